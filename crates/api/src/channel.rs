@@ -8,6 +8,7 @@ use willow_model::Value;
 pub use crate::taint::{QueryTaints, Taint};
 use crate::{
     item::Item,
+    item_group::ItemGroup,
     keys::{Id, KeyValues, KeyValuesInput, Revision},
     limiter::Blocking,
     page::QueryInput,
@@ -221,6 +222,13 @@ pub struct ChannelExplanation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub ahead: Option<ItemsAhead>,
+    /// With the reason `paused`: the time until the last pause ends, in ms. Absent unless all of them end by themselves.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub pause_ends_in_ms: Option<u64>,
+    /// With the reason `after`: the item groups among the dependencies.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub after_groups: Vec<ItemGroup>,
 }
 
 /// How many waiting items are delivered before an item, if workers take the most urgent first. Items that a limit

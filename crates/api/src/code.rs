@@ -149,6 +149,9 @@ error_codes! {
     BacklogFull "BACKLOG_FULL" 429 Soon "The backlog limit is reached";
     QueueDraining "QUEUE_DRAINING" 409 Never "The queue is draining";
     ChannelNotFound "CHANNEL_NOT_FOUND" 404 Never "There is no such channel";
+    ItemGroupNotFound "ITEM_GROUP_NOT_FOUND" 404 Never "There is no such item group";
+    ItemGroupConflict "ITEM_GROUP_CONFLICT" 409 Never "The state of the item group does not allow this";
+    QueueHasDependencies "QUEUE_HAS_DEPENDENCIES" 409 Never "The queue is tied to item groups or other queues";
     ScheduleNotFound "SCHEDULE_NOT_FOUND" 404 Never "There is no such schedule";
     TooManySchedules "TOO_MANY_SCHEDULES" 409 Never "The queue has too many schedules";
     AlreadyAdded "ALREADY_ADDED" 409 Never "The item was already added";

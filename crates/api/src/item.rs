@@ -2,6 +2,7 @@
 
 mod delivery;
 mod fair;
+mod finished;
 mod new_item;
 mod positions;
 mod source;
@@ -10,7 +11,7 @@ mod upkeep;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    keys::{Id, KeyValues, LeaseToken, Revision},
+    keys::{Costs, Id, KeyValues, LeaseToken, Revision},
     limiter::Limit,
     object::present,
     page::QueryInput,
@@ -25,7 +26,7 @@ use crate::{
 
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
-pub use self::{delivery::*, fair::*, new_item::*, positions::*, source::*, upkeep::*};
+pub use self::{delivery::*, fair::*, finished::*, new_item::*, positions::*, source::*, upkeep::*};
 pub use crate::{
     order::{OrderBy, RoundRobin},
     queue::IfFailed,
@@ -83,6 +84,9 @@ pub struct EnqueueReply {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub max_weight: Option<u64>,
+    /// Whether one of its costs is more than a limit allows at all. It then waits until that limit is raised.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub cost_exceeds_limit: bool,
 }
 
 /// Whether an item was created or updated, or existed already.
@@ -241,6 +245,14 @@ pub struct DequeueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// Batching: after the first item, wait up to this long for `max_items` items, in ms. This comes on top of `wait_ms`.
+    /// The leases start with the response.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(maximum = 3600000))]
+    pub batch_wait_ms: Option<u64>,
+    /// Batching: all items have the same value for this key as the first one, or lack it alike.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub batch_key: Option<String>,
 }
 
 /// The items that were taken. Empty if none arrived before the timeout.
@@ -305,6 +317,34 @@ pub struct Delivery {
     pub priority: i32,
     /// The time since it was enqueued, in ms.
     pub age_ms: u64,
+    /// What it counts under rules with a unit.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub costs: Costs,
+    /// The key values of its item group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
+    pub group: Option<KeyValues>,
+    /// Its index in that group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub group_index: Option<u32>,
+    /// The item groups that it depends on. Their results are kept until it has finished.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<KeyValuesSchema>))]
+    pub after_groups: Vec<KeyValues>,
+    /// The time that this attempt has left, in ms, if the item has a `max_runtime_ms`. Stop the work then.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub timeout_in_ms: Option<u64>,
+    /// The last state that an earlier attempt has saved.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
+    pub checkpoint: Option<RawJson>,
+    /// The last progress that an earlier attempt has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub last_progress: Option<String>,
 }
 
 /// The state of an item.
@@ -452,6 +492,41 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub death: Option<Death>,
+    /// What it counts under rules with a unit.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub costs: Costs,
+    /// The key values of its item group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<KeyValuesSchema>))]
+    pub group: Option<KeyValues>,
+    /// Its index in that group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub group_index: Option<u32>,
+    /// The item groups that it depends on. Their results are kept until it has finished.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = Vec<KeyValuesSchema>))]
+    pub after_groups: Vec<KeyValues>,
+    /// The longest time that one attempt may take, in ms.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub max_runtime_ms: Option<u64>,
+    /// The last state that a worker has saved. It comes with the data.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
+    pub checkpoint: Option<RawJson>,
+    /// The last progress that an earlier attempt has reported.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub last_progress: Option<String>,
+    /// Its last 10 failed attempts, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub failed_attempts: Vec<FailedAttempt>,
+    /// The name of its queue. Only where it is named as a dependency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub queue: Option<String>,
 }
 
 crate::object::object! {

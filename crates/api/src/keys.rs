@@ -66,6 +66,9 @@ impl<'de> Deserialize<'de> for KeyValuesInput {
     }
 }
 
+/// Amounts by unit, such as 1,500 `tokens`.
+pub type Costs = std::collections::BTreeMap<String, u64>;
+
 /// The secret that identifies a session. Any client that knows it can use the locks of the session, so debug output
 /// hides it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

@@ -21,6 +21,7 @@ pub mod channel;
 pub mod code;
 pub mod event;
 pub mod item;
+pub mod item_group;
 pub mod keys;
 pub mod limiter;
 pub mod lock;
@@ -39,7 +40,7 @@ mod taint;
 
 pub use admin::{access, changes, cluster, login, space};
 pub use code::ErrorCode;
-pub use keys::{Id, KeyValues, KeyValuesInput, Revision};
+pub use keys::{Costs, Id, KeyValues, KeyValuesInput, Revision};
 pub use object::read_reply;
 pub use page::{Consistency, Page, QueryInput};
 pub use problem::Problem;

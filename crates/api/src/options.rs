@@ -37,6 +37,11 @@ macro_rules! with_item_options {
             /// others wait until it is retried.
             #[serde(default, skip_serializing_if = "Option::is_none")]
             pub in_order: Option<bool>,
+            /// Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and
+            /// its limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+            #[serde(default, skip_serializing_if = "Option::is_none")]
+            #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
+            pub max_runtime_ms: Option<u64>,
         }
     };
 }

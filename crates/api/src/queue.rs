@@ -100,6 +100,12 @@ pub struct CreateQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// How long finished items are kept with their data and results, in ms. Of those without a result, only the last 200
+    /// are kept. Under `max_bytes`, the oldest make room for new items. The default is a day. With 0, only the history has
+    /// results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
+    pub keep_results_ms: Option<u64>,
 }
 
 impl CreateQueueRequest {
@@ -113,6 +119,7 @@ impl CreateQueueRequest {
             max_bytes: None,
             max_dead_letters: None,
             history_bytes: None,
+            keep_results_ms: None,
             defaults: None,
             request_id: None,
         }
@@ -152,6 +159,11 @@ pub struct UpdateQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// How long finished items are kept, in ms. If you leave it out, it stays as it is, because older clients do not know
+    /// it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
+    pub keep_results_ms: Option<u64>,
 }
 
 /// Changes some settings of a queue. Those that you leave out stay as they are.
@@ -189,6 +201,10 @@ pub struct PatchQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// How long finished items are kept, in ms. This also applies to those that have finished already.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[cfg_attr(feature = "schema", schema(nullable = false, maximum = 31622400000_i64))]
+    pub keep_results_ms: Option<u64>,
 }
 
 /// A queue.
@@ -255,6 +271,18 @@ pub struct Queue {
     pub data_bytes: u64,
     /// How many workers wait for an item.
     pub consumers_waiting: u64,
+    /// How long it keeps finished items, in ms.
+    #[serde(default)]
+    pub keep_results_ms: u64,
+    /// The number of finished items that it keeps.
+    #[serde(default)]
+    pub finished_items: u64,
+    /// The bytes of their data, results and tracebacks.
+    #[serde(default)]
+    pub finished_bytes: u64,
+    /// How many results it has removed before their time, because of `max_bytes`.
+    #[serde(default)]
+    pub evicted_results: u64,
 }
 
 /// The state of a queue.
@@ -297,6 +325,10 @@ pub struct StandingPause {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<QuerySchema>))]
     pub query: Option<QueryInput>,
+    /// When it ends by itself, such as `2026-12-24T08:00:00Z`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub ends_at: Option<String>,
 }
 
 /// The queue is being deleted.
@@ -324,6 +356,10 @@ pub struct QueueActionRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// With `pause` or `drain`: it ends by itself after this time, in ms. If the same pause exists, this replaces its end.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(minimum = 1, maximum = 31622400000_i64))]
+    pub for_ms: Option<u64>,
 }
 
 /// Removes all items of a queue, or those that match.

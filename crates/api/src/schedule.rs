@@ -75,6 +75,9 @@ pub struct Schedule {
     pub revision: Revision,
     /// The item.
     pub item: NewItem,
+    /// Whether its due times are skipped.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paused: bool,
 }
 
 /// What happened at a due time.

@@ -149,6 +149,23 @@ impl Command {
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
             Self::Queue(queue::Command::ResolveSources(_)) => Feature::SourceReceipts.since(),
             Self::Queue(queue::Command::AwaitResult(_)) => Feature::ResultWaits.since(),
+            Self::Queue(queue::Command::CreateItemGroup(_) | queue::Command::ChangeItemGroup(_)) => {
+                Feature::ItemGroups.since()
+            }
+            _ if self
+                .new_items()
+                .iter()
+                .flat_map(queue::NewItem::dependencies)
+                .any(|other| !matches!(other, queue::Other::Item(_) | queue::Other::Channel(_))) =>
+            {
+                Feature::ItemGroups.since()
+            }
+            Self::Queue(queue::Command::PauseSchedule(_)) => Feature::Snoozing.since(),
+            Self::Queue(queue::Command::Settle(settle)) if settle.has_snooze() => Feature::Snoozing.since(),
+            Self::Limit(
+                limiter::Command::CreateRule(limiter::CreateRule { limit, .. })
+                | limiter::Command::UpdateRule(limiter::UpdateRule { limit, .. }),
+            ) if limit.calendar() == Some(limiter::CalendarPeriod::Year) => Feature::YearlyQuotas.since(),
             Self::AddEntry(_)
             | Self::Machine(machine::Command::Fence(_))
             | Self::Queue(
@@ -187,18 +204,20 @@ impl Command {
     }
 
     /// The first version of the log that keeps everything of this command. An older one lacks the traces of new items, who has a
-    /// hold, what a call waits within, or which work is only prefetched.
+    /// hold, what a call waits within, which work is only prefetched, or tracebacks.
     #[must_use]
     pub fn complete_since(&self) -> LogVersion {
-        match self.itself() {
+        let extras = match self.itself() {
+            Self::Queue(queue::Command::Settle(settle)) if settle.has_traceback() => Feature::KeptResults.since(),
             _ if self.has_unstarted_work() => Feature::UnstartedWork.since(),
             _ if !self.within().is_empty() => Feature::DeadlockDetection.since(),
             Self::Limit(limiter::Command::Increment(increment)) if increment.owner.is_some() => {
                 Feature::HoldOwners.since()
             }
             _ if self.has_trace() => Feature::ItemTraces.since(),
-            _ => self.since(),
-        }
+            _ => LogVersion::FIRST,
+        };
+        extras.max(self.since())
     }
 
     /// The same command without what clients send by themselves, and a log of this version lacks.
@@ -207,6 +226,11 @@ impl Command {
         let mut command = &mut self;
         while let Self::OnBehalf(on_behalf) = command {
             command = &mut on_behalf.command;
+        }
+        if let Self::Queue(queue::Command::Settle(settle)) = command
+            && !version.has(Feature::KeptResults)
+        {
+            settle.forget_tracebacks();
         }
         match command {
             _ if version.has(Feature::UnstartedWork) => {}
@@ -231,7 +255,7 @@ impl Command {
     /// The id of the queue that the command is about.
     pub(crate) fn queue(&self) -> Option<Id> {
         match self {
-            Self::Queue(command) => Some(command.queue()),
+            Self::Queue(command) => command.queue(),
             Self::AddEntry(AddEntry::QueueIsolated(name)) => Some(queue_id(name)),
             _ => None,
         }
@@ -248,12 +272,15 @@ impl Command {
 
     /// Whether it adds an item that belongs to a trace.
     pub(crate) fn has_trace(&self) -> bool {
-        let items = match self.itself() {
-            Self::Queue(queue::Command::Enqueue(enqueue)) => &*enqueue.items,
+        self.new_items().iter().any(|item| item.trace.is_some())
+    }
+
+    fn new_items(&self) -> &[queue::NewItem] {
+        match self.itself() {
+            Self::Queue(queue::Command::Enqueue(enqueue)) => &enqueue.items,
             Self::Queue(queue::Command::SetSchedule(set)) => std::slice::from_ref(&set.item),
             _ => &[],
-        };
-        items.iter().any(|item| item.trace.is_some())
+        }
     }
 
     /// Whether it prefetches items, or returns one whose work has not started.
@@ -285,6 +312,7 @@ impl Command {
             },
             Self::Queue(queue::Command::PrepareChannel(prepare)) => find(&prepare.key_values),
             Self::Queue(queue::Command::SetSchedule(set)) => find(&set.item.key_values),
+            Self::Queue(queue::Command::CreateItemGroup(create)) => find(&create.key_values),
             _ => None,
         }
     }
@@ -358,6 +386,7 @@ impl Command {
                 | Self::Queue(
                     queue::Command::CreateQueue(_)
                         | queue::Command::Enqueue(_)
+                        | queue::Command::CreateItemGroup(_)
                         | queue::Command::PatchMetadata(_)
                         | queue::Command::PrepareChannel(_)
                         | queue::Command::SetSchedule(_)
@@ -397,6 +426,10 @@ impl Command {
                     | queue::Command::DeleteChannel(_)
                     | queue::Command::DeleteSchedule(_)
                     | queue::Command::DeleteQueue(_)
+                    | queue::Command::ChangeItemGroup(queue::ChangeItemGroup {
+                        change: queue::GroupChange::Cancel | queue::GroupChange::Delete,
+                        ..
+                    })
             ),
             Self::Machine(command) => matches!(command, machine::Command::RemoveSpace { .. }),
             _ => false,
@@ -409,7 +442,7 @@ impl Command {
         let wait_ms = match self.itself() {
             Self::Lock(locker::Command::Acquire(acquire)) => acquire.wait_ms,
             Self::Limit(limiter::Command::Increment(increment)) => increment.wait_ms,
-            Self::Queue(queue::Command::Dequeue(dequeue)) => dequeue.wait_ms,
+            Self::Queue(queue::Command::Dequeue(dequeue)) => return dequeue.wait_ms > 0 || dequeue.batch.is_some(),
             Self::Queue(queue::Command::AwaitResult(wait)) => wait.wait_ms,
             // These are answered when all counters have been counted.
             Self::Limit(

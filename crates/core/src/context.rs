@@ -15,7 +15,7 @@ use crate::{
     context::{callers::Callers, jobs::Jobs, timer::Timers, work::Work},
     types::{
         item::Data,
-        payload::{INLINE_BYTES, PayloadRef},
+        payload::{Blob, INLINE_BYTES, PayloadRef},
     },
 };
 use links::Links;
@@ -133,6 +133,12 @@ impl Context {
         let payload = PayloadRef::of(&data);
         self.effect(Effect::StorePayload(payload, data));
         (Data::default(), Some(Box::new(payload)))
+    }
+
+    /// The same as one value.
+    pub(crate) fn store_blob(&mut self, data: Data) -> Blob {
+        let (inline, payload) = self.store(data);
+        payload.map_or(Blob::Inline(inline), |payload| Blob::Stored(*payload))
     }
 
     /// The deadline in `ms` from now. If it is beyond the largest time, it never comes.

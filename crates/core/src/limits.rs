@@ -170,7 +170,9 @@ pub const LABEL_BYTES: usize = 256;
 /// Items that one item can wait for.
 pub const WAITED_FOR: usize = 100;
 /// Items that can wait for one item.
-pub const WAITING_FOR_ONE: usize = 100;
+pub const WAITING_FOR_ONE: usize = 1000;
+/// The same before [`Feature::ItemGroups`]. So many always learn at once that their dependency has ended.
+pub const WAITING_FOR_ONE_AT_ONCE: usize = 100;
 /// Items in one batch call.
 pub const BATCH_ITEMS: usize = 1000;
 /// Longest delay, backoff or expiry of an item, ms (366 days).
@@ -235,6 +237,32 @@ pub const WHAT_IF_RULES: usize = 100;
 /// Rows that a background task (deleting a queue, purge, redrive) handles in one entry.
 pub const ROWS_PER_STEP: usize = 1000;
 
+/// How far the mirror of a space may fall behind, in bytes of commands. They stay in memory with their data until it has repeated them.
+pub const TAPE_BYTES: usize = in_tests(1_000_000, 256 * 1024 * 1024);
+
+/// Different units in the increments of one counter. Each reply lists them all.
+pub const UNITS_PER_COUNTER: usize = 32;
+/// Timed pauses of one value of a key, such as a tenant, in one queue. They are indexed, and do not count as other pauses.
+pub const VALUE_PAUSES_PER_QUEUE: usize = 1000;
+/// The longest time for which a batch is filled, in ms.
+pub const BATCH_FILL_MAX_MS: u64 = 60 * 60 * 1000;
+/// Failed attempts that an item remembers.
+pub const ATTEMPTS_KEPT: usize = 10;
+/// How long a new queue keeps results, and a new item group those of its members, in ms.
+pub const KEEP_RESULTS_DEFAULT_MS: u64 = DAY_MS;
+/// The largest result that the history has besides its finished item. Before [`Feature::KeptResults`], no result was larger.
+pub const HISTORY_OUTPUT_BYTES: usize = 16 * 1024;
+/// Finished items without a result that a queue keeps. Keeping all would fill the memory of a busy queue within minutes.
+pub const RECENT_ITEMS: usize = 200;
+/// The bytes of their data.
+pub const RECENT_ITEM_BYTES: u64 = 2 * 1024 * 1024;
+/// If a space has so many of them, each queue keeps only its last one.
+pub const RECENT_ITEMS_OF_SPACE: usize = 20_000;
+/// Item groups in one space.
+pub const ITEM_GROUPS: usize = in_tests(100, 1_000_000);
+/// The shortest time for which an item group is kept, in ms. A group in use is checked this often at most.
+pub const GROUP_KEEP_MIN_MS: u64 = 60_000;
+
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// The longest lease in this version of the log, in ms.
@@ -262,6 +290,3 @@ const fn in_tests(small: usize, real: usize) -> usize {
 
 #[cfg(test)]
 mod tests;
-
-/// How far the mirror of a space may fall behind, in bytes of commands. They stay in memory with their data until it has repeated them.
-pub const TAPE_BYTES: usize = in_tests(1_000_000, 256 * 1024 * 1024);

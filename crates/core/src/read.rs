@@ -25,9 +25,10 @@ use crate::{
     paging::facets::{FacetsOf, FindFacets},
     queue::{
         CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindHolders, FindUnknownKeys, GetActivity,
-        GetChannel, GetIsolatedQueues, GetItem, GetItemResult, GetOverview, GetQueryTaints, GetQueue,
-        GetRecentConsumers, GetSchedule, QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems,
-        QueryQueues, QuerySchedules, WatchDeliveries,
+        GetChannel, GetFinishedItem, GetGroupResults, GetIsolatedQueues, GetItem, GetItemGroup, GetItemResult,
+        GetOverview, GetQueryTaints, GetQueue, GetRecentConsumers, GetSchedule, QueryChannels, QueryConsumers,
+        QueryDeadLetters, QueryFinishedItems, QueryHistory, QueryItemGroups, QueryItems, QueryQueues, QuerySchedules,
+        WatchDeliveries,
     },
     read::all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
     read::isolated::{BucketsAfter, CountersAfter},
@@ -233,6 +234,16 @@ reads! {
     CountersAfter,
     /// What the calls within a holding wait for.
     GetHoldingChain,
+    /// One finished item.
+    GetFinishedItem,
+    /// A page of a queue's finished items.
+    QueryFinishedItems,
+    /// One item group.
+    GetItemGroup,
+    /// A page of item groups.
+    QueryItemGroups,
+    /// A page of the members of an item group.
+    GetGroupResults,
 }
 
 impl Read {
@@ -240,6 +251,10 @@ impl Read {
     #[must_use]
     pub fn since(&self) -> LogVersion {
         let has_rule_fields = match self {
+            Self::GetFinishedItem(_) | Self::QueryFinishedItems(_) => return Feature::KeptResults.since(),
+            Self::GetItemGroup(_) | Self::QueryItemGroups(_) | Self::GetGroupResults(_) => {
+                return Feature::ItemGroups.since();
+            }
             Self::GetIsolatedQueues(_) | Self::BucketsAfter(_) | Self::CountersAfter(_) | Self::GetHoldingChain(_) => {
                 return Feature::IsolatedReads.since();
             }
@@ -261,6 +276,8 @@ impl Read {
             Self::QueryChannels(read) => &read.queue,
             Self::ExplainChannel(read) => &read.queue,
             Self::GetItem(read) => &read.queue,
+            Self::GetFinishedItem(read) => &read.queue,
+            Self::QueryFinishedItems(read) => &read.queue,
             Self::QueryItems(read) => &read.queue,
             Self::QueryDeadLetters(read) => &read.queue,
             Self::FindUnknownKeys(read) => &read.queue,

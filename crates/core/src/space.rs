@@ -139,7 +139,9 @@ impl Space {
         const ROW_BYTES: usize = 128;
         let (queue_rows, data_bytes) = self.queues.size();
         let rows = queue_rows + self.locker.len() + self.limiter.counter_count();
-        data_bytes + (ROW_BYTES * rows + self.dedup.bytes() + self.queues.history_bytes()) as u64
+        data_bytes
+            + self.queues.finished_bytes()
+            + (ROW_BYTES * rows + self.dedup.bytes() + self.queues.history_bytes()) as u64
     }
 
     /// Number of waiting commands.
@@ -193,6 +195,9 @@ impl Space {
             Timer::Starts(slot) => self.limiter.starts_due(slot.row(), &mut self.cx),
             Timer::FairKey(slot) => self.queues.check_fair_key(slot.row(), &mut self.cx),
             Timer::ResultWait(slot) => self.queues.result_wait_expired(slot.row(), &mut self.cx),
+            Timer::PauseEnd(slot) => self.queues.end_due_pause(slot.row(), &mut self.limiter, &mut self.cx),
+            Timer::FinishedItems(slot) => self.queues.expire_finished(slot.row(), &mut self.cx),
+            Timer::ItemGroup(slot) => self.queues.expire_group(slot.row(), &mut self.cx),
         }
     }
 
@@ -215,6 +220,8 @@ impl Space {
                 }
                 Job::LockLine(slot) => self.locker.line_step(slot.row(), &mut self.cx),
                 Job::Session(slot) => self.locker.session_step(slot.row(), &mut self.cx),
+                Job::ItemGroup(slot) => self.queues.continue_group_task(slot.row(), &mut self.limiter, &mut self.cx),
+                Job::Dependents => self.queues.continue_notifying(&mut self.cx),
             }
             self.follow_up();
         }

@@ -3,10 +3,13 @@
 //! These types are below all services, because a wait ends long after its command, in whichever code frees the resource. Each
 //! service exports its own part.
 
+pub(crate) mod attempt;
 pub(crate) mod chain;
+pub(crate) mod costs;
 pub(crate) mod dequeue;
 pub mod effect;
 pub(crate) mod item;
+pub(crate) mod item_group;
 pub(crate) mod journal;
 pub(crate) mod limit;
 pub(crate) mod limit_error;

@@ -203,6 +203,16 @@ features! {
     PreparedMoves = 14,
     /// A rule on waiting items scans up to the last channel, and not up to a slot that depends on the replica's last restore.
     ScansEndAtLastRow = 14,
+    /// Rules can count a unit of cost, and a hold knows the windows that count it.
+    NamedCosts = 14,
+    /// A quota can be for a year.
+    YearlyQuotas = 14,
+    /// Workers can snooze items, and schedules can be paused.
+    Snoozing = 14,
+    /// Items remember their failed attempts and their progress. Finished items are kept, with results of up to 1 MiB.
+    KeptResults = 14,
+    /// Items can belong to groups. Dependencies work across queues, and ten times as many items can wait for one.
+    ItemGroups = 14,
 }
 
 /// This build is too old for the log.

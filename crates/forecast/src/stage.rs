@@ -94,7 +94,7 @@ impl Stage {
     /// Adds the pauses and the taints for queries that the queue has now.
     pub(crate) fn add_obstacles(&mut self, queue: &QueueCopy) {
         for (kind, query) in queue.view.pauses.iter().filter(|(kind, _)| *kind == PauseKind::Dequeue) {
-            self.ask(Pause { queue: selector(queue), query: query.clone(), kind: *kind });
+            self.ask(Pause { queue: selector(queue), query: query.clone(), kind: *kind, for_ms: None });
         }
         for one in &queue.taints {
             self.ask(TaintChannels { queue: selector(queue), filter: one.filter.clone(), taints: one.taints.clone() });
@@ -104,7 +104,12 @@ impl Stage {
     /// Adds the current usage of holds, counters and other queues. When it will end is unknown, so it stays.
     pub(crate) fn add_others(&mut self, workload: &Workload) {
         for counter in &workload.others {
-            self.ask(SetCounter { key_values: counter.key_values.clone(), amount: counter.amount, only_begun: false });
+            self.ask(SetCounter {
+                key_values: counter.key_values.clone(),
+                amount: counter.amount,
+                only_begun: false,
+                unit: None,
+            });
         }
     }
 
@@ -112,13 +117,24 @@ impl Stage {
     pub(crate) fn add_rule(&mut self, rule: &RuleCopy) -> Result<(), Refusal> {
         let (view, zone) = (&rule.view, rule.zone.clone().map(Box::new));
         let (name, key_values) = (view.name.clone(), view.key_values.clone());
-        self.send(CreateRule { name, key_values, limit: view.limit, mode: view.mode, zone, beside: true })?;
+        self.send(CreateRule {
+            name,
+            key_values,
+            limit: view.limit,
+            mode: view.mode,
+            zone,
+            beside: true,
+            anchor: None,
+            unit: None,
+        })?;
         let mut result = Ok(());
         for one in &rule.overrides {
             let limit = Limit::new(one.limit.most().filter(|_| one.guarantee.is_none()), None);
             let (name, key_values, rule) =
                 (one.name.clone(), one.key_values.clone(), Selector::Name(view.name.clone()));
-            let added = self.send(CreateOverride { rule, name, key_values, limit, guarantee: one.guarantee }).map(drop);
+            let added = self
+                .send(CreateOverride { rule, name, key_values, limit, guarantee: one.guarantee, anchor: None })
+                .map(drop);
             result = result.and(added);
         }
         result
@@ -133,6 +149,7 @@ impl Stage {
             wait_ms: 0,
             owner: None,
             within: Box::default(),
+            costs: Default::default(),
         });
     }
 

@@ -414,6 +414,7 @@ fn new_share(rule: Id, key_values: &KeyValues, guarantee: u64) -> OverrideView {
         overlaps: Vec::new(),
         guarantee: Some(guarantee),
         used: None,
+        anchor: None,
     }
 }
 

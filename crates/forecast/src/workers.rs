@@ -169,6 +169,7 @@ fn request(queue: &QueueCopy, asked: Option<&Dequeue>) -> Dequeue {
         lease_ms: Some(LEASE_MAX_MS),
         wait_ms: WAIT_MAX_MS,
         consumer: None,
+        batch: None,
     }
 }
 

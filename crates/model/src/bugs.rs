@@ -102,6 +102,14 @@ pub enum Bug {
     MirrorMissesSteps,
     /// Moves: the draft of a first snapshot keeps a row that has changed since it was written.
     DraftMissesChanges,
+    /// Costs: work that has used more than its estimate is not charged the difference.
+    ExcessUsageIgnored,
+    /// Timeouts: a heartbeat extends an attempt beyond its maximum runtime.
+    HeartbeatOutlivesTimeout,
+    /// Groups: a group ends as soon as its members have, although it is not sealed.
+    GroupEndsUnsealed,
+    /// Snoozing: a snoozed item goes to the back of its channel.
+    SnoozeLosesPosition,
     /// Moves: a queue that has left its space can still be used there.
     QueueInTwoSpaces,
     /// Access: an identity uses permissions that it has lost, at a node that does not know this.

@@ -124,6 +124,7 @@ pub const RULES: Fields = Fields {
         ("limit", Takes::NumberOr("unlimited")),
         ("per_ms", Takes::Number),
         ("mode", Takes::OneOf(&["enforce", "shadow"])),
+        ("unit", Takes::Text),
         ("revision", Takes::Number),
     ],
 };
@@ -149,11 +150,37 @@ pub const BUCKETS: Fields = Fields {
     all: &[
         ("rule", Takes::Text),
         ("mode", Takes::OneOf(&["enforce", "shadow"])),
+        ("unit", Takes::Text),
         ("used", Takes::Number),
         ("limit", Takes::NumberOr("unlimited")),
         ("fullness", Takes::Number),
         ("waiting", Takes::Number),
         ("held_back", Takes::Number),
+    ],
+};
+
+/// The fields of item groups.
+pub const ITEM_GROUPS: Fields = Fields {
+    of: "item groups",
+    all: &[
+        ("state", Takes::OneOf(&["open", "running", "cancelling", "done", "failed", "cancelled", "deleting"])),
+        ("total", Takes::Number),
+        ("pending", Takes::Number),
+        ("done", Takes::Number),
+        ("failed", Takes::Number),
+        ("cancelled", Takes::Number),
+        ("age_ms", Takes::Number),
+    ],
+};
+
+/// The fields of finished items.
+pub const FINISHED_ITEMS: Fields = Fields {
+    of: "finished items",
+    all: &[
+        ("result", Takes::OneOf(&["done", "dead", "cancelled"])),
+        ("attempts", Takes::Number),
+        ("output_bytes", Takes::Number),
+        ("ended_ago_ms", Takes::Number),
     ],
 };
 

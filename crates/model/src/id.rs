@@ -32,6 +32,8 @@ pub enum Kind {
     Item = 9,
     /// A session that holds locks.
     Session = 10,
+    /// A group of items.
+    ItemGroup = 11,
 }
 
 /// The identity of a resource: 128 bits, written as a lower-case UUID.

@@ -63,7 +63,21 @@ pub const CURSOR_NAME_BYTES: usize = 128;
 pub const ITEM_DATA_BYTES: usize = 1024 * 1024;
 
 /// Bytes in the result of an item. Keep a larger result in an object store, and return its address.
-pub const OUTPUT_BYTES: usize = 16 * 1024;
+pub const OUTPUT_BYTES: usize = 1024 * 1024;
+/// Bytes of a checkpoint. Every delivery of its item carries it.
+pub const CHECKPOINT_BYTES: usize = 64 * 1024;
+/// Bytes of the traceback of a failed attempt.
+pub const TRACEBACK_BYTES: usize = 16 * 1024;
+/// Units in the costs of one item or increment.
+pub const UNITS: usize = 8;
+/// Bytes of the name of a unit.
+pub const UNIT_BYTES: usize = 64;
+/// The largest cost in one unit. It keeps sums far from an overflow, and exact in JavaScript.
+pub const COST_MAX: u64 = 1_000_000_000_000;
+/// In reported usage, this stands for what rules without a unit count.
+pub const WEIGHT_UNIT: &str = "weight";
+/// Members of one item group.
+pub const GROUP_ITEMS: u32 = 1_000_000;
 
 /// Bytes in the idempotency key of an item: enough for several UUIDs or hashes.
 pub const IDEMPOTENCY_KEY_BYTES: usize = 256;

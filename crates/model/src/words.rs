@@ -55,6 +55,8 @@ pub enum CalendarPeriod {
     Week,
     /// From the first day of a month to that of the next.
     Month,
+    /// From 1 January to 1 January. Only for quotas.
+    Year,
 }
 
 impl CalendarPeriod {
@@ -66,6 +68,7 @@ impl CalendarPeriod {
             Self::Day => "day",
             Self::Week => "week",
             Self::Month => "month",
+            Self::Year => "year",
         }
     }
 }
@@ -244,5 +247,62 @@ impl GrantEnd {
             Self::Expired => "expired",
             Self::Forced => "forced",
         }
+    }
+}
+
+/// What happens to an item group if one of its members is dead-lettered or cancelled.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum OnFailure {
+    /// The other members still run. Then the group fails.
+    #[default]
+    Fail,
+    /// The other members are cancelled, and the group fails.
+    Cancel,
+    /// The other members still run. Then the group is done all the same.
+    Continue,
+}
+
+/// The state of an item group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum ItemGroupState {
+    /// It accepts members, and they run. It cannot be done before it is sealed.
+    Open,
+    /// It is sealed, and has unfinished members.
+    Running,
+    /// Its unfinished members are being cancelled.
+    Cancelling,
+    /// All members have ended, and the items that wait for it can start.
+    Done,
+    /// All members have ended, but not all have succeeded.
+    Failed,
+    /// It was cancelled.
+    Cancelled,
+    /// It is being deleted.
+    Deleting,
+}
+
+impl ItemGroupState {
+    /// Its value in queries.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Open => "open",
+            Self::Running => "running",
+            Self::Cancelling => "cancelling",
+            Self::Done => "done",
+            Self::Failed => "failed",
+            Self::Cancelled => "cancelled",
+            Self::Deleting => "deleting",
+        }
+    }
+
+    /// Whether nothing more will run, unless it is retried.
+    #[must_use]
+    pub const fn has_ended(self) -> bool {
+        !matches!(self, Self::Open | Self::Running | Self::Cancelling)
     }
 }

@@ -245,7 +245,7 @@ impl Node {
         const ORDERED_BYTES: usize = 8 * 1024;
         let (inner, data) = (&self.inner, &self.inner.data);
         let space = match command.itself() {
-            Command::Queue(command) => inner.space_of_queue(space, || Some(command.queue())),
+            Command::Queue(command) => inner.space_of_queue(space, || command.queue()),
             Command::CancelRequest(_) => return false,
             _ => space,
         };
@@ -270,7 +270,7 @@ impl Node {
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
         let inner = &self.inner;
         let space = match command.itself() {
-            Command::Queue(command) => inner.space_of_queue(space, || Some(command.queue())),
+            Command::Queue(command) => inner.space_of_queue(space, || command.queue()),
             Command::CancelRequest(cancel) => return Box::pin(inner.cancel_everywhere(space, *cancel, caller)),
             _ => space,
         };

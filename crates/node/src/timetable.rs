@@ -89,11 +89,13 @@ fn start_and_end(unit: CalendarPeriod, now: &ZonedDateTime) -> Result<(ZonedDate
         CalendarPeriod::Day => now.clone(),
         CalendarPeriod::Week => now.checked_sub(i64::from(now.weekday().to_monday_zero_offset()).days())?,
         CalendarPeriod::Month => now.first_of_month()?,
+        CalendarPeriod::Year => now.first_of_year()?,
     };
     let length = match unit {
         CalendarPeriod::Hour | CalendarPeriod::Day => 1.day(),
         CalendarPeriod::Week => 1.week(),
         CalendarPeriod::Month => 1.month(),
+        CalendarPeriod::Year => 1.year(),
     };
     let start = start.start_of_day()?;
     // If a day begins at 01:00, because clocks change at midnight, the next one does not.

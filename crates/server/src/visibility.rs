@@ -8,6 +8,7 @@
 
 mod facets;
 mod in_use;
+mod item_groups;
 mod items;
 mod reads;
 
@@ -29,11 +30,12 @@ use willow_core::{
         QueryLockHistory, QueryLocks, Release, SessionId, ValidateLock,
     },
     queue::{
-        Cancel, ConfigureQueue, CountHistory, CountItems, CountItemsAhead, CreateQueue, DeleteChannel, DeleteQueue,
-        DeleteSchedule, Dequeue, Enqueue, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel, GetItemResult,
-        GetQueryTaints, GetQueue, GetSchedule, Order, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge,
-        PurgeDeadLetters, QueryChannels, QueryConsumers, QueryDeadLetters, QueryHistory, QueryItems, QuerySchedules,
-        QueueChange, ResolveSources, Resume, SetSchedule, TaintChannels, UpdateQueue,
+        Cancel, ConfigureQueue, CountHistory, CountItems, CountItemsAhead, CreateItemGroup, CreateQueue, DeleteChannel,
+        DeleteQueue, DeleteSchedule, Dequeue, Enqueue, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel,
+        GetGroupResults, GetItemGroup, GetQueryTaints, GetQueue, GetSchedule, Order, PatchMetadata, PatchQueue, Pause,
+        PauseSchedule, PrepareChannel, Purge, PurgeDeadLetters, QueryChannels, QueryConsumers, QueryDeadLetters,
+        QueryFinishedItems, QueryHistory, QueryItemGroups, QueryItems, QuerySchedules, QueueChange, ResolveSources,
+        Resume, TaintChannels, UpdateQueue,
     },
 };
 use willow_model::KeyValues;
@@ -205,7 +207,7 @@ macro_rules! with_key_values {
     };
 }
 
-with_key_values!(Increment, Decrement, CreateRule);
+with_key_values!(Increment, Decrement, CreateRule, CreateItemGroup, GetItemGroup, GetGroupResults);
 
 impl Restrict for SetCounter {
     /// This checks no limit. So a counter could use up limits that it shares with others.
@@ -345,7 +347,7 @@ macro_rules! with_query {
     };
 }
 
-with_query!(QueryLocks, QueryLockHistory, QueryRules, QueryCounters, QueryHolds);
+with_query!(QueryLocks, QueryLockHistory, QueryRules, QueryCounters, QueryHolds, QueryItemGroups);
 
 /// Queries in a queue.
 macro_rules! with_query_in_queue {
@@ -367,6 +369,7 @@ with_query_in_queue!(
     FindUnknownKeys,
     QueryHistory,
     CountHistory,
+    QueryFinishedItems,
 );
 
 impl Restrict for FindChanges {
@@ -422,17 +425,6 @@ impl Restrict for GetQueryTaints {
     }
 }
 
-/// The item may be gone, so the caller must be allowed to see the key values that it had.
-impl Restrict for GetItemResult {
-    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
-        let Self { queue, within, .. } = self;
-        visibility.in_queue(queue, |visibility| {
-            *within = visibility.scope.condition();
-            Ok(())
-        })
-    }
-}
-
 /// Operations on a whole queue.
 macro_rules! with_whole_queue {
     ($($operation:ty),+ $(,)?) => {
@@ -465,6 +457,7 @@ impl Restrict for ConfigureQueue {
 impl Restrict for Enqueue {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, items } = self;
+        items.iter().try_for_each(|item| visibility.check_ties(queue, item))?;
         // Otherwise, a client could use a key before others do, and their items would count as duplicates.
         // An item that is added once in a period is the same for all callers, and they cannot choose its key.
         for key in items.iter_mut().filter_map(|item| item.idempotency_key.as_mut()).filter(|key| can_choose(key)) {
@@ -514,7 +507,7 @@ macro_rules! with_key_values_in_queue {
 }
 
 with_key_values_in_queue! {
-    PrepareChannel: key_values, SetSchedule: item.key_values, GetSchedule: key_values, DeleteSchedule: key_values,
+    PrepareChannel: key_values, PauseSchedule: key_values, GetSchedule: key_values, DeleteSchedule: key_values,
 }
 
 /// Operations on a channel.

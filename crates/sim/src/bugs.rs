@@ -84,6 +84,10 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::SecondClusterServes
         | Bug::MirrorMissesSteps
         | Bug::DraftMissesChanges
+        | Bug::ExcessUsageIgnored
+        | Bug::HeartbeatOutlivesTimeout
+        | Bug::GroupEndsUnsealed
+        | Bug::SnoozeLosesPosition
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use crate::keys::IdSchema;
 use crate::{
     item::{Delivery, DequeueRequest, RawJson},
-    keys::{Id, LeaseToken},
+    keys::{Costs, Id, LeaseToken},
     object::present,
     problem::Problem,
     queue::Position,
@@ -176,7 +176,7 @@ pub struct Settlement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub again_in_ms: Option<u64>,
-    /// With `nack`: the retry delay, in ms. It replaces the backoff.
+    /// With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay, which is required.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub delay_ms: Option<u64>,
@@ -191,22 +191,40 @@ pub struct Settlement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub lease_ms: Option<u64>,
-    /// With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
-    /// history keeps it.
+    /// With `ack` or `nack`: the result of the work, any JSON of at most 1 MiB. The queue keeps it for its
+    /// `keep_results_ms`.
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
     pub output: Option<RawJson>,
     /// With `nack`: the item is not retried, and is dead-lettered immediately.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub give_up: bool,
-    /// With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most
-    /// 256 bytes.
+    /// The progress of the work, as human-readable text, such as `40%`, or a link to its log. At most
+    /// 256 bytes. The next attempt gets it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub progress: Option<String>,
     /// With `release`: the work has not started, so rate limits do not count this delivery.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub unstarted: bool,
+    /// What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
+    /// against, the windows in which it started. `weight` corrects the rules without a unit. Not with `extend` or
+    /// `unstarted`.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub used: Costs,
+    /// State for the next attempt: any JSON of at most 64 KiB. It replaces the last one. Not with `ack`.
+    #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
+    #[cfg_attr(feature = "schema", schema(value_type = serde_json::Value))]
+    pub checkpoint: Option<RawJson>,
+    /// With `nack`: the stack trace or the last lines of the log. At most 16 KiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(max_length = 16384))]
+    pub traceback: Option<String>,
+    /// With `snooze`: a key of the item, such as `tenant`. All items of the queue with the same value are paused for
+    /// `delay_ms`, too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pause_key: Option<String>,
 }
 
 impl Settlement {
@@ -228,6 +246,10 @@ impl Settlement {
             give_up,
             progress,
             unstarted,
+            used: Costs::new(),
+            checkpoint: None,
+            traceback: None,
+            pause_key: None,
         }
     }
 
@@ -251,6 +273,8 @@ pub enum SettleAction {
     Release,
     /// The work continues, and the lease is renewed.
     Extend,
+    /// Like `release`, but the item is only delivered again after `delay_ms`. In strict order, the items behind it wait.
+    Snooze,
 }
 
 impl SettleAction {
@@ -262,6 +286,7 @@ impl SettleAction {
             Self::Nack => "nack",
             Self::Release => "release",
             Self::Extend => "extend",
+            Self::Snooze => "snooze",
         }
     }
 }
@@ -311,6 +336,10 @@ pub struct SettleResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub error: Option<Box<Problem>>,
+    /// With `snoozed`: whether a pause for `pause_key` is in force. It is not if the queue has too many pauses.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub paused: Option<bool>,
 }
 
 /// The outcome of a delivery.
@@ -334,6 +363,8 @@ pub enum SettleStatus {
     Extended,
     /// The work was cancelled. Stop it. The item is gone.
     Cancelled,
+    /// It is delivered again after its delay.
+    Snoozed,
 }
 
 /// The outcome of cancelling an item.

@@ -8,7 +8,7 @@ use willow_model::reserved::RESULT_ERROR;
 
 use super::source::ItemSource;
 use crate::{
-    keys::{Id, KeyValues, KeyValuesInput},
+    keys::{Costs, Id, KeyValues, KeyValuesInput},
     limiter::{CalendarPeriod, Limit},
     object::present,
     options::with_item_options,
@@ -85,13 +85,13 @@ fn idempotency_key() -> Object {
         .build()
 }
 
-/// A dependency of an item. Give either `item` or `key_values`.
+/// A dependency of an item. Give one of `item`, `key_values` and `group`.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields, remote = "Self")]
 #[cfg_attr(feature = "schema", schema(example = json!({"key_values": {"repo": "willow", "os": "linux"}})))]
 pub struct Earlier {
-    /// This item. If it no longer exists, it counts as finished.
+    /// This item, in any queue of the space. If it has finished, it must still be known to have succeeded.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<IdSchema>))]
     pub item: Option<Id>,
@@ -99,6 +99,14 @@ pub struct Earlier {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
     pub key_values: Option<KeyValuesInput>,
+    /// The name of the queue of `item` or `key_values`, if that is another one. An item needs it only if just the history
+    /// of its queue still has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<String>,
+    /// The item group with these key values.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
+    pub group: Option<KeyValuesInput>,
 }
 
 /// The fields of an item to add, alone or with those of the whole request.
@@ -137,7 +145,7 @@ macro_rules! new_item {
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
                 pub postpone_max_ms: Option<u64>,
-                /// Dependencies: the item is not delivered until these items of the same queue have finished. At most
+                /// Dependencies: the item is not delivered until these items and item groups have finished. At most
                 /// 100.
                 #[serde(default, skip_serializing_if = "Vec::is_empty")]
                 #[cfg_attr(feature = "schema", schema(max_items = 100))]
@@ -186,6 +194,20 @@ macro_rules! new_item {
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[cfg_attr(feature = "schema", schema(max_length = 256))]
                 pub source_created_at: Option<String>,
+                /// What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to
+                /// 10^12.
+                #[serde(default, skip_serializing_if = "Costs::is_empty")]
+                #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+                pub costs: Costs,
+                /// The key values of the item group that it joins. The group must exist, and must not be sealed.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>))]
+                pub group: Option<KeyValuesInput>,
+                /// Its position among the results of its group. If the group has the same item at this index, nothing is
+                /// added, so a fan-out can be repeated. By default, it is one more than the highest index so far.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                #[cfg_attr(feature = "schema", schema(maximum = 1000000))]
+                pub group_index: Option<u32>,
                 $($extra)*
             }
         }
@@ -244,6 +266,10 @@ macro_rules! with_fields_of {
             source: $item.source,
             source_id: $item.source_id,
             source_created_at: $item.source_created_at,
+            max_runtime_ms: $item.max_runtime_ms,
+            costs: $item.costs,
+            group: $item.group,
+            group_index: $item.group_index,
             $($extra)*
         }
     };
@@ -313,6 +339,10 @@ impl NewItem {
             source: None,
             source_id: None,
             source_created_at: None,
+            max_runtime_ms: None,
+            costs: Costs::new(),
+            group: None,
+            group_index: None,
         }
     }
 
@@ -328,16 +358,27 @@ impl NewItem {
             priority: self.priority,
             weight: self.weight,
             in_order: self.in_order,
+            max_runtime_ms: self.max_runtime_ms,
         }
     }
 
     /// Replaces all its options.
     pub fn set_options(&mut self, options: ItemDefaults) {
-        let ItemDefaults { updatable, max_attempts, backoff, retry_position, lease_ms, priority, weight, in_order } =
-            options;
+        let ItemDefaults {
+            updatable,
+            max_attempts,
+            backoff,
+            retry_position,
+            lease_ms,
+            priority,
+            weight,
+            in_order,
+            max_runtime_ms,
+        } = options;
         (self.updatable, self.max_attempts, self.backoff) = (updatable, max_attempts, backoff);
         (self.retry_position, self.lease_ms) = (retry_position, lease_ms);
         (self.priority, self.weight, self.in_order) = (priority, weight, in_order);
+        self.max_runtime_ms = max_runtime_ms;
     }
 
     /// The request that adds only this item.

@@ -60,4 +60,8 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub isolated_queue: Option<String>,
+    /// The unit that the rule counts. Absent if it counts weights and amounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub unit: Option<String>,
 }

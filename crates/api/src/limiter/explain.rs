@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Blocking, CalendarPeriod, Limit, RuleMode};
-use crate::keys::{Id, KeyValues, KeyValuesInput, Revision};
+use crate::keys::{Costs, Id, KeyValues, KeyValuesInput, Revision};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
 
@@ -29,6 +29,10 @@ pub struct ExplainRequest {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[cfg_attr(feature = "schema", schema(max_items = 100))]
     pub rules: Vec<UnsavedRule>,
+    /// The costs of the increment, by unit.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub costs: Costs,
 }
 
 /// A rule to try out.
@@ -55,6 +59,9 @@ pub struct UnsavedRule {
     /// Whether it refuses requests. The default is `enforce`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mode: Option<RuleMode>,
+    /// The unit that it counts. By default, this is that of the stored rule that it replaces, or none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
 }
 
 /// Whether an increment would succeed, and why.
@@ -162,6 +169,10 @@ pub struct LimitExplanation {
     pub waiting: u32,
     /// Whether there is enough capacity, and no waiter is ahead.
     pub allowed: bool,
+    /// The unit that the rule counts. Absent if it counts weights and amounts.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub unit: Option<String>,
 }
 
 crate::object::object! {

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::keys::{Id, KeyValues};
+use crate::keys::{Costs, Id, KeyValues};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
 
@@ -31,6 +31,10 @@ pub struct ListedHold {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub owner: Option<String>,
+    /// Its costs by unit.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub costs: Costs,
 }
 
 /// Renews a hold.
@@ -69,6 +73,11 @@ pub struct ReleaseHoldRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
+    /// against, the windows in which it started. `weight` corrects the rules without a unit.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub used: Costs,
 }
 
 /// A hold was released.

@@ -33,13 +33,24 @@ pub struct CreateOverrideRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
+    /// month, the last day counts. The override then counts from its own creation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchor_date: Option<String>,
 }
 
 impl CreateOverrideRequest {
     /// An override.
     #[must_use]
     pub fn new(name: impl Into<String>, key_values: impl Into<KeyValuesInput>, limit: Limit) -> Self {
-        Self { name: name.into(), key_values: key_values.into(), limit, guarantee: None, request_id: None }
+        Self {
+            name: name.into(),
+            key_values: key_values.into(),
+            limit,
+            guarantee: None,
+            anchor_date: None,
+            request_id: None,
+        }
     }
 
     /// A share: so much of the rule's limit is guaranteed to these key values, such as `team=search`.
@@ -73,6 +84,9 @@ pub struct UpdateOverrideRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// The anchor date. It cannot change, so if you give it, it must be the current one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchor_date: Option<String>,
 }
 
 /// An override of a rule.
@@ -129,6 +143,10 @@ pub struct Override {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub borrowed: Option<u64>,
+    /// A date on which its calendar period starts. Absent if it has the periods of its rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub anchor_date: Option<String>,
 }
 
 crate::object::object! {

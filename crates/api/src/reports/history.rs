@@ -7,7 +7,7 @@ use willow_model::Value;
 
 use crate::{
     item::RawJson,
-    keys::{Id, KeyValues},
+    keys::{Costs, Id, KeyValues},
     object::present,
     page::QueryInput,
 };
@@ -65,6 +65,14 @@ pub struct HistoryEntry {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub progress: Option<String>,
+    /// The costs of the item.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub costs: Costs,
+    /// What its worker has reported as used.
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
+    pub used: Costs,
 }
 
 /// Counts the entries of a history by the values of some keys.

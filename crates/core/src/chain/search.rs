@@ -14,7 +14,7 @@ use willow_model::Id;
 use super::Holding;
 use crate::{
     Space, WaiterId,
-    limiter::{BucketNumber, LimitNeed},
+    limiter::{BucketNumber, Demand, LimitNeed},
     locker::LockNeed,
     types::chain::{Awaited, Link, Party, PartyKind},
 };
@@ -220,14 +220,17 @@ impl<'a> Search<'a> {
             if !self.spend(COST_OF_HOLDING) {
                 break;
             }
-            let Some((counter, amount)) = space.counted(holding) else { continue };
+            let Some((counter, demand)) = space.counted(holding) else { continue };
             for bucket in space.limiter.buckets_of_counter(counter) {
                 self.spend(1);
                 let at = *places.entry(bucket).or_insert_with(|| {
                     self.users.push(Users::default());
                     self.users.len() - 1
                 });
-                self.users[at].add(holding, amount);
+                match space.limiter.counted_in(bucket, &demand) {
+                    0 => {}
+                    amount => self.users[at].add(holding, amount),
+                }
             }
         }
         places
@@ -376,7 +379,7 @@ impl Users {
 
 impl Space {
     /// The id of the counter of an item in flight or of a hold, and how much it counts there.
-    pub(super) fn counted(&self, holding: Holding) -> Option<(Id, u64)> {
+    pub(super) fn counted(&self, holding: Holding) -> Option<(Id, Demand)> {
         match holding {
             Holding::Item(item) => self.queues.counted(item),
             Holding::Hold(hold) => self.limiter.counted(hold),

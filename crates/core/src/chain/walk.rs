@@ -156,7 +156,10 @@ impl<'a> Walk<'a> {
         let space = self.search.space;
         let amount = match &need.resource {
             Resource::Lock(need) => space.locker.in_the_way_of(need, holding),
-            Resource::Limit(_) => space.counted(holding).map_or(0, |(_, amount)| amount),
+            Resource::Limit(need) => need
+                .number
+                .zip(space.counted(holding))
+                .map_or(0, |(bucket, (_, demand))| space.limiter.counted_in(bucket, &demand)),
             Resource::Item(_) => 1,
         };
         need.others_may_keep.is_some_and(|most| u128::from(amount) > most)
@@ -174,7 +177,8 @@ impl<'a> Walk<'a> {
                 let users = space.limiter.users_in_the_way(need, USERS);
                 let counter = users.iter().find(|user| user.free > 0).map(|user| user.key_values.clone());
                 let holds = users.iter().flat_map(|user| &user.holds).map(|hold| Holding::Hold(hold.id));
-                let items = users.iter().flat_map(|user| space.queues.items_under(&user.key_values));
+                let items =
+                    users.iter().flat_map(|user| space.queues.items_under(&user.key_values, user.unit.as_deref()));
                 (items.map(Holding::Item).chain(holds).take(USERS).collect::<Vec<_>>(), counter)
             }
         };

@@ -80,7 +80,9 @@ operations! {
     AwaitResult -> (), Outcome::Awaited => ();
     Cancel -> Removed, Outcome::Removed(removed) => removed;
     CancelItem -> ItemCancelled, Outcome::ItemCancelled(cancelled) => cancelled;
+    ChangeItemGroup -> ItemGroupView, Outcome::ItemGroup(group) => group;
     ConfigureQueue -> QueueView, Outcome::Queue(queue) => queue;
+    CreateItemGroup -> ItemGroupView, Outcome::ItemGroup(group) => group;
     CreateQueue -> QueueView, Outcome::Queue(queue) => queue;
     DeleteChannel -> Removed, Outcome::Removed(removed) => removed;
     DeleteQueue -> (), Outcome::Deleting => ();
@@ -93,6 +95,7 @@ operations! {
     PatchMetadata -> Option<ChannelView>, Outcome::Channel(channel) => channel;
     PatchQueue -> QueueView, Outcome::Queue(queue) => queue;
     Pause -> (), Outcome::Paused => ();
+    PauseSchedule -> (), Outcome::Scheduled => ();
     PrepareChannel -> Option<ChannelView>, Outcome::Channel(channel) => channel;
     Purge -> Removed, Outcome::Removed(removed) => removed;
     PurgeDeadLetters -> Removed, Outcome::Removed(removed) => removed;

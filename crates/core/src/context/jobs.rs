@@ -31,6 +31,10 @@ pub(crate) enum Job {
     LockLine(Slot<tag::Lock>),
     /// A session has ended but still holds locks, or it waits for a lock that it holds by now.
     Session(Slot<tag::Session>),
+    /// An item group is cancelled, retried or deleted.
+    ItemGroup(Slot<tag::ItemGroup>),
+    /// Items have yet to learn that a dependency has ended.
+    Dependents,
 }
 
 /// All jobs. They are derived from the rows to which they belong, and rebuilt on restore.

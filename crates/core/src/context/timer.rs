@@ -34,6 +34,12 @@ pub(crate) enum Timer {
     FairKey(Slot<tag::FairKey>),
     /// A client has waited for the result of an item as long as it wanted.
     ResultWait(Slot<tag::ResultWait>),
+    /// A timed pause of a queue ends.
+    PauseEnd(Slot<tag::Queue>),
+    /// Finished items of a queue may have expired.
+    FinishedItems(Slot<tag::Queue>),
+    /// An item group may have expired.
+    ItemGroup(Slot<tag::ItemGroup>),
 }
 
 impl Timer {
@@ -59,6 +65,14 @@ impl Timers {
     pub(crate) fn clear(&mut self, at_ms: u64, timer: Timer) {
         let was_set = self.due.remove(&(at_ms, timer));
         debug_assert!(was_set, "cleared a timer that was not set: {timer:?} at {at_ms}");
+    }
+
+    /// Moves a deadline, which may have fired. `None` is no deadline.
+    pub(crate) fn reset(&mut self, timer: Timer, from_ms: Option<u64>, to_ms: Option<u64>) {
+        if let Some(from_ms) = from_ms {
+            self.due.remove(&(from_ms, timer));
+        }
+        self.due.extend(to_ms.map(|to_ms| (to_ms, timer)));
     }
 
     /// Whether this deadline is set. While a deadline is being handled, it is not set.

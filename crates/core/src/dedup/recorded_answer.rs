@@ -7,7 +7,7 @@ use willow_model::{Id, Kind, Revision};
 use crate::{
     LogVersion, Outcome,
     ids::id_of,
-    limiter::{self},
+    limiter::{self, Costs},
     locker,
     queue::{self},
     types::{
@@ -22,7 +22,13 @@ pub(crate) enum RecordedAnswer {
     /// The complete answer, which is small.
     Whole(Box<Outcome>),
     /// An increment, with the counter at that time.
-    Incremented { counter: RecordedCounter, added: u64, hold: Option<Id> },
+    Incremented {
+        counter: RecordedCounter,
+        added: u64,
+        hold: Option<Id>,
+        #[serde(rename = "+14 costs")]
+        costs: Costs,
+    },
     /// A decrement or a set counter.
     Counter(RecordedCounter),
     /// A rule. A retry shows its current state.
@@ -52,12 +58,14 @@ pub(crate) struct RecordedAcks {
 }
 
 /// A counter without its key values.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RecordedCounter {
     id: Id,
     amount: u64,
     held: u64,
     revision: Revision,
+    #[serde(rename = "+14 costs")]
+    costs: Costs,
 }
 
 /// The result for an enqueued item. Revisions are relative to the previous item.
@@ -77,6 +85,7 @@ impl RecordedAnswer {
             Outcome::Limit(limiter::Outcome::Incremented(incremented)) => Self::Incremented {
                 counter: RecordedCounter::of(&incremented.counter),
                 added: incremented.amount,
+                costs: incremented.costs.clone(),
                 hold: incremented.hold.as_ref().map(|hold| hold.id),
             },
             Outcome::Limit(limiter::Outcome::Counter(counter)) => Self::Counter(RecordedCounter::of(counter)),
@@ -129,7 +138,7 @@ impl RecordedAnswer {
 impl RecordedCounter {
     fn of(counter: &CounterView) -> Self {
         let CounterView { id, amount, held, revision, .. } = *counter;
-        Self { id, amount, held, revision }
+        Self { id, amount, held, revision, costs: counter.costs.clone() }
     }
 
     /// The counter that an increment added to.
@@ -145,18 +154,18 @@ impl RecordedCounter {
             limiter::Command::SetCounter(command) => &command.key_values,
             _ => return None,
         };
-        let Self { id, amount, held, revision } = self;
-        Some(CounterView { id, key_values: key_values.clone(), amount, held, revision })
+        let Self { id, amount, held, revision, costs } = self;
+        Some(CounterView { id, key_values: key_values.clone(), amount, held, revision, costs })
     }
 
     /// The answer to an increment. Shadow rules that would have denied it are not recorded.
     pub(crate) fn incremented(
         self,
         command: &limiter::Command,
-        amount: u64,
+        (amount, costs): (u64, Costs),
         hold: Option<HoldView>,
     ) -> Option<Incremented> {
-        Some(Incremented { counter: self.view(command)?, amount, hold, shadow_denied_by: Vec::new() })
+        Some(Incremented { counter: self.view(command)?, amount, hold, shadow_denied_by: Vec::new(), costs })
     }
 }
 
@@ -184,6 +193,7 @@ fn items(answers: &[Result<Enqueued, queue::Error>]) -> Vec<RecordedItem> {
             max_weight: None,
             unknown_after: None,
             channel: _,
+            is_too_costly: false,
         }) => {
             let after = now.0.wrapping_sub(std::mem::replace(&mut revision, now.0));
             if *how == How::Created {

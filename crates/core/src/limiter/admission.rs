@@ -13,7 +13,7 @@ pub(super) mod watch;
 use willow_model::{Id, KeyValues};
 
 use super::{
-    Blocking, BucketId, Error, HoldView, Incremented, Limiter, RuleMode,
+    Blocking, BucketId, Demand, Error, HoldView, Incremented, Limiter, RuleMode,
     admission::{
         denial::DetailBudget,
         fairness::{NEWCOMER, Reserved},
@@ -21,7 +21,7 @@ use super::{
     state::{
         bucket::{Bucket, pairs, values_of},
         counters::Amounts,
-        rows::{Counter, Hold, LimitRef},
+        rows::{Counter, Hold, HoldCharge, LimitRef},
         stage::CounterVersion,
         target::{AppliedLimit, Target},
     },
@@ -31,7 +31,7 @@ use crate::{Context, Feature, WaiterId, context::timer::Timer, limits, table::Sl
 /// An increment that is to be done.
 #[derive(Clone, Debug)]
 pub(super) struct PendingIncrement {
-    pub(super) amount: u64,
+    pub(super) demand: Demand,
     pub(super) hold_ttl_ms: Option<u64>,
     /// Becomes the id of the hold.
     pub(super) entropy: u128,
@@ -56,10 +56,19 @@ impl Limiter {
         target
     }
 
+    /// The same, with what a request would count under each limit.
+    pub(super) fn target_for(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> Target {
+        let mut target = self.target(key_values, now_ms);
+        for applied in &mut target.limits {
+            applied.requested = demand.of(self.rule_set.unit(applied.limit));
+        }
+        target
+    }
+
     fn target_of_counter(&self, id: Id, key_values: KeyValues, slot: Slot<Counter>) -> Target {
         let applied = |bucket: &Slot<Bucket>| {
             let limit = self.buckets.get(*bucket).limit;
-            AppliedLimit { limit, is_in_force: true, bucket: Some(*bucket), begun: None, end: 0 }
+            AppliedLimit { limit, is_in_force: true, bucket: Some(*bucket), begun: None, end: 0, requested: 0 }
         };
         let mut limits: Vec<AppliedLimit> = self.counters.buckets_of(slot).iter().map(applied).collect();
         if self.rule_set.changing > 0 {
@@ -82,7 +91,7 @@ impl Limiter {
                 let start = values.len();
                 values_of(self.rule_set.pattern(limit), &pairs, &mut values);
                 let bucket = self.buckets.find(limit, &values[start..]);
-                applied.push(AppliedLimit { limit, is_in_force, bucket, begun: None, end: values.len() });
+                applied.push(AppliedLimit { limit, is_in_force, bucket, begun: None, end: values.len(), requested: 0 });
             }
         }
         Target { id, key_values, counter: None, limits: applied, values, now_ms: 0 }
@@ -103,11 +112,11 @@ impl Limiter {
     }
 
     /// The waiters that go before a request which comes now, and the capacity that is kept for them.
-    pub(super) fn waiters_ahead(&self, target: &Target, applied: AppliedLimit, amount: u64) -> Reserved {
+    pub(super) fn waiters_ahead(&self, target: &Target, applied: AppliedLimit) -> Reserved {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
-        line.map_or_else(Reserved::default, |line| {
+        line.filter(|_| applied.requested > 0).map_or_else(Reserved::default, |line| {
             let reserved = self.reserved(line, NEWCOMER);
-            if !self.is_behind(target, applied, amount, NEWCOMER) {
+            if !self.is_behind(target, applied, NEWCOMER) {
                 return reserved;
             }
             Reserved { room: u64::MAX.into(), waiters: reserved.waiters + line.blocked_here.len() }
@@ -121,20 +130,20 @@ impl Limiter {
         u32::try_from(older).unwrap_or(u32::MAX)
     }
 
-    /// Whether the limit allows `amount` to a waiter of this age, or to a [`NEWCOMER`].
-    pub(super) fn allows(&self, target: &Target, applied: AppliedLimit, amount: u64, age: WaiterId) -> bool {
+    /// Whether the limit allows the request of a waiter of this age, or of a [`NEWCOMER`].
+    pub(super) fn allows(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> bool {
         let terms = self.rule_set.terms(applied.limit);
-        if !applied.is_in_force || !terms.denies() {
+        if !applied.is_in_force || !terms.denies() || applied.requested == 0 {
             return true;
         }
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
-        self.has_capacity_for(self.used(applied), line, terms, amount, age)
-            && !self.is_behind(target, applied, amount, age)
+        self.has_capacity_for(self.used(applied), line, terms, applied.requested, age)
+            && !self.is_behind(target, applied, age)
     }
 
     /// The first limit that blocks the request.
-    pub(super) fn first_blocking(&self, target: &Target, amount: u64, age: WaiterId) -> Option<AppliedLimit> {
-        target.limits.iter().copied().find(|applied| !self.allows(target, *applied, amount, age))
+    pub(super) fn first_blocking(&self, target: &Target, age: WaiterId) -> Option<AppliedLimit> {
+        target.limits.iter().copied().find(|applied| !self.allows(target, *applied, age))
     }
 
     /// Does an increment that nothing blocks. Also counts what shadow rules would have denied.
@@ -144,34 +153,46 @@ impl Limiter {
         increment: PendingIncrement,
         cx: &mut Context,
     ) -> Result<Incremented, Error> {
-        let PendingIncrement { amount, hold_ttl_ms, entropy, age, owner } = increment;
-        self.check_sum(target, amount)?;
-        self.note_overtaking(target, age, cx);
-        let shadow_denied_by = self.count_shadow_denials(target, amount, cx);
-        let amounts = if hold_ttl_ms.is_some() { Amounts::held(amount) } else { Amounts::free(amount) };
-        let slot = self.add(target, amounts, cx);
-        self.note_start(slot, amount, cx);
-        let hold = hold_ttl_ms.map(|ttl_ms| self.store_hold(slot, (amount, owner), ttl_ms, entropy, cx));
-        Ok(Incremented { counter: self.counter_view(slot), amount, hold, shadow_denied_by })
+        let demand = increment.demand.clone();
+        self.check_sum(target, &demand)?;
+        self.note_overtaking(target, increment.age, cx);
+        let shadow_denied_by = self.count_shadow_denials(target, cx);
+        let part = if increment.hold_ttl_ms.is_some() { Amounts::held } else { Amounts::free };
+        let slot = self.add(target, part(demand.clone()), cx);
+        let windows = self.note_start(slot, &demand, cx);
+        let hold = self.store_hold(slot, increment, windows, cx);
+        let Demand { weight: amount, costs } = demand;
+        Ok(Incremented { counter: self.counter_view(slot), amount, hold, shadow_denied_by, costs })
     }
 
     /// # Errors
-    /// If the counter would need more than 64 bits.
-    pub(super) fn check_sum(&self, target: &Target, amount: u64) -> Result<(), Error> {
+    /// If the counter would need more than 64 bits, or would have too many units.
+    pub(super) fn check_sum(&self, target: &Target, demand: &Demand) -> Result<(), Error> {
         let Some(slot) = target.counter else { return Ok(()) };
         let counter = self.counters.row(slot);
-        let sum = counter.free.checked_add(counter.held).and_then(|sum| sum.checked_add(amount));
-        sum.map(|_| ()).ok_or(Error::Overflow)
+        counter.free.checked_add(counter.held).and_then(|sum| sum.checked_add(demand.weight)).ok_or(Error::Overflow)?;
+        if demand.costs.is_empty() {
+            return Ok(());
+        }
+        let mut costs = counter.total().costs;
+        costs.add(&demand.costs);
+        if costs.iter().len() > limits::UNITS_PER_COUNTER {
+            let bounds = format!("at most {} different units in one counter", limits::UNITS_PER_COUNTER);
+            return Err(Error::OutOfBounds { field: "costs".into(), bounds: bounds.into() });
+        }
+        if costs.iter().any(|(_, sum)| sum == u64::MAX) { Err(Error::Overflow) } else { Ok(()) }
     }
 
     /// The shadow limits that would have denied the increment. Each of their rules counts one denial.
-    pub(super) fn count_shadow_denials(&mut self, target: &Target, amount: u64, cx: &mut Context) -> Vec<Blocking> {
+    pub(super) fn count_shadow_denials(&mut self, target: &Target, cx: &mut Context) -> Vec<Blocking> {
         if self.rule_set.shadows == 0 {
             return Vec::new();
         }
         let past = |applied: &&AppliedLimit| {
             let terms = self.rule_set.terms(applied.limit);
-            applied.is_in_force && terms.mode == RuleMode::Shadow && !terms.fits(self.used(**applied), amount)
+            applied.is_in_force
+                && terms.mode == RuleMode::Shadow
+                && !terms.fits(self.used(**applied), applied.requested)
         };
         let past: Vec<AppliedLimit> = target.limits.iter().filter(past).copied().collect();
         let mut rules: Vec<_> = past.iter().map(|applied| self.rule_set.rule_of(applied.limit)).collect();
@@ -183,7 +204,7 @@ impl Limiter {
             }
         }
         let mut budget = DetailBudget::within(&cx.work);
-        let describe = |applied| self.describe_blocking(applied, target, amount, cx.now_ms, &mut budget);
+        let describe = |applied| self.describe_blocking(applied, target, cx.now_ms, &mut budget);
         let denials = past.into_iter().map(describe).collect();
         budget.spend(&mut cx.work);
         denials
@@ -192,11 +213,12 @@ impl Limiter {
     fn store_hold(
         &mut self,
         counter: Slot<Counter>,
-        (amount, owner): (u64, Option<Box<str>>),
-        ttl_ms: u64,
-        entropy: u128,
+        increment: PendingIncrement,
+        windows: Box<[Id]>,
         cx: &mut Context,
-    ) -> HoldView {
+    ) -> Option<HoldView> {
+        let PendingIncrement { demand: Demand { weight: amount, costs }, hold_ttl_ms, entropy, owner, .. } = increment;
+        let ttl_ms = hold_ttl_ms?;
         let mut id = Id::from_u128(entropy);
         while self.counters.holds.slot(&id).is_some() {
             // Entropy should never repeat. If it does, the hold gets another id.
@@ -204,11 +226,14 @@ impl Limiter {
         }
         let expires_ms = cx.after(ttl_ms);
         let since_ms = cx.has(Feature::HoldStartTimes).then_some(cx.now_ms);
-        let hold = Hold { id, counter, amount, ttl_ms, expires_ms, give_back_ms: None, owner, since_ms };
+        let is_charged = !windows.is_empty() && cx.has(Feature::NamedCosts);
+        let charged = is_charged.then(|| Box::new(HoldCharge { windows, at_ms: cx.after(0), at: cx.next_revision() }));
+        let hold =
+            Hold { id, counter, amount, ttl_ms, expires_ms, give_back_ms: None, owner, since_ms, costs, charged };
         let hold = self.counters.holds.insert(hold);
         self.counters.holds_by_end.insert((counter, expires_ms, hold));
         cx.timers.set(expires_ms, Timer::Hold(hold.tag()));
-        HoldView { id, expires_in_ms: ttl_ms }
+        Some(HoldView { id, expires_in_ms: ttl_ms })
     }
 
     /// Computes the id by which the queue knows a bucket.

@@ -28,7 +28,9 @@ mod retry;
 mod rules;
 pub(crate) mod state;
 
+pub(crate) use crate::types::costs::Demand;
 pub(crate) use admission::claim::Claim;
+pub(crate) use admission::claim::Denied;
 pub(crate) use admission::preemption::NextItem;
 pub use command::Command;
 pub use commands::create_override::CreateOverride;
@@ -55,13 +57,15 @@ pub use reads::{
 };
 pub(crate) use rules::copy::RuleCopy;
 pub use state::calendar::{CalendarPeriod, Zone};
+pub(crate) use state::window::Charge;
 
 pub use crate::{
     ids::Selector,
     types::{
+        costs::{Costs, Unit},
         limit::{
-            Blocking, CounterView, HoldView, Increment, Incremented, Lent, Limit, Outcome, OverrideView, Renewal,
-            Retry, RuleView, State,
+            AnchorDate, Blocking, CounterView, HoldView, Increment, Incremented, Lent, Limit, Outcome, OverrideView,
+            Renewal, Retry, RuleView, State,
         },
         limit_error::Error,
     },

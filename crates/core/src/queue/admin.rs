@@ -11,6 +11,7 @@ pub(super) mod options;
 pub(crate) mod patch_metadata;
 pub(super) mod patch_queue;
 pub(crate) mod pause;
+pub(super) mod pause_schedule;
 pub(super) mod prepare_channel;
 pub(super) mod purge;
 pub(super) mod purge_dead_letters;

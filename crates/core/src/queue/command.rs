@@ -5,10 +5,10 @@ use willow_model::Id;
 use willow_query::Query;
 
 use super::{
-    Ack, AddDueItem, AwaitResult, Cancel, CancelItem, ConfigureQueue, CreateQueue, DeleteChannel, DeleteQueue,
-    DeleteSchedule, Dequeue, Enqueue, Extend, Nack, PatchMetadata, PatchQueue, Pause, PrepareChannel, Purge,
-    PurgeDeadLetters, Redrive, Release, Reschedule, ResolveSources, Resume, SetSchedule, Settle, TaintChannels,
-    UpdateQueue,
+    Ack, AddDueItem, AwaitResult, Cancel, CancelItem, ChangeItemGroup, ConfigureQueue, CreateItemGroup, CreateQueue,
+    DeleteChannel, DeleteQueue, DeleteSchedule, Dequeue, Enqueue, Extend, Nack, PatchMetadata, PatchQueue, Pause,
+    PauseSchedule, PrepareChannel, Purge, PurgeDeadLetters, Redrive, Release, Reschedule, ResolveSources, Resume,
+    SetSchedule, Settle, TaintChannels, UpdateQueue,
 };
 use crate::ids::{id_of, queue_id};
 
@@ -73,13 +73,19 @@ pub enum Command {
     ResolveSources(ResolveSources),
     /// Records a wait for the result of an item.
     AwaitResult(AwaitResult),
+    /// Pauses or resumes a schedule.
+    PauseSchedule(PauseSchedule),
+    /// Creates an item group.
+    CreateItemGroup(CreateItemGroup),
+    /// Seals, cancels, retries or deletes an item group.
+    ChangeItemGroup(ChangeItemGroup),
 }
 
 impl Command {
-    /// The id of the queue that the command is about.
+    /// The id of the queue that the command is about. Item groups belong to no queue.
     #[must_use]
-    pub fn queue(&self) -> Id {
-        match self {
+    pub fn queue(&self) -> Option<Id> {
+        Some(match self {
             Self::CreateQueue(command) => queue_id(&command.name),
             Self::UpdateQueue(command) => id_of(&command.queue),
             Self::PatchQueue(command) => id_of(&command.queue),
@@ -109,7 +115,9 @@ impl Command {
             Self::TaintChannels(command) => id_of(&command.queue),
             Self::ResolveSources(command) => id_of(&command.queue),
             Self::AwaitResult(command) => id_of(&command.queue),
-        }
+            Self::PauseSchedule(command) => id_of(&command.queue),
+            Self::CreateItemGroup(_) | Self::ChangeItemGroup(_) => return None,
+        })
     }
 
     /// The query of the command, if it has one.

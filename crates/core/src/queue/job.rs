@@ -30,7 +30,7 @@ impl Queues {
         self.continue_sorting(slot, cx);
         self.continue_serving(slot, limiter, cx);
         self.empty_sets(slot, limiter, cx);
-        let is_trimmed = self.histories.trim(slot, cx);
+        let is_trimmed = self.histories.trim(slot, cx) && self.trim_finished(slot, cx);
         let (row, state) = (self.queue_row(slot), self.state(slot));
         let is_done = row.buckets_with_room.is_empty()
             && row.purges.is_empty()

@@ -23,6 +23,7 @@ pub(crate) mod admin;
 mod command;
 mod commands;
 mod dispatch;
+mod item_groups;
 mod job;
 mod moved;
 pub(crate) mod reads;
@@ -32,13 +33,18 @@ pub(crate) mod state;
 mod validate;
 
 pub use crate::types::{
-    dequeue::{Dequeue, Fair, Order, Toleration, TolerationOperator},
+    attempt::{FailedAttempt, ItemDetails, PastAttempts},
+    dequeue::{BatchOptions, Dequeue, Fair, Order, Toleration, TolerationOperator},
     item::{
         After, Backoff, Data, ItemChange, ItemOptions, ItemSource, NewItem, Other, Period, SomeBackoff,
         SomeItemOptions, Timing,
     },
-    queue::{ChannelView, Counts, LastDue, NO_MAX_BYTES, QueueConfig, QueueView, ScheduleView, Taint, Timetable},
-    queue_error::{DependencyProblem, Error},
+    item_group::{ItemGroupView, Member, MemberCounts},
+    queue::{
+        ChannelView, Counts, FinishedCounts, LastDue, NO_MAX_BYTES, QueueConfig, QueueView, ScheduleView, Taint,
+        Timetable,
+    },
+    queue_error::{DependencyProblem, Error, GroupConflict},
     queue_outcome::{
         Delivered, Delivery, Enqueued, How, ItemCancelled, LeaseToken, Nacked, Outcome, Redriven, Removed, Rescheduled,
         Resolved, SettleReply, Settled, SourceStatus,
@@ -53,6 +59,7 @@ pub use admin::delete_schedule::DeleteSchedule;
 pub use admin::patch_metadata::{PatchMetadata, TaintEffect};
 pub use admin::patch_queue::PatchQueue;
 pub use admin::pause::{Pause, PauseKind};
+pub use admin::pause_schedule::PauseSchedule;
 pub use admin::prepare_channel::PrepareChannel;
 pub use admin::purge::Purge;
 pub use admin::purge_dead_letters::PurgeDeadLetters;
@@ -71,8 +78,10 @@ pub use commands::extend::Extend;
 pub use commands::nack::Nack;
 pub use commands::release::Release;
 pub use commands::resolve_sources::ResolveSources;
-pub use commands::settle::{How as Settling, Settle, Settlement};
+pub use commands::settle::{How as Settling, Report, Settle, Settlement, SnoozePause};
 pub(crate) use dispatch::turns::FairKey;
+pub use item_groups::commands::{ChangeItemGroup, CreateItemGroup, GroupChange};
+pub use item_groups::reads::{GetGroupResults, GetItemGroup, GroupResults, MemberView, QueryItemGroups};
 pub use moved::GetIsolatedQueues;
 pub(crate) use moved::QueueCopy;
 pub(crate) use reads::Services;
@@ -81,6 +90,7 @@ pub use reads::count_items::CountItems;
 pub use reads::count_items_ahead::{CountItemsAhead, ItemsAhead};
 pub use reads::explain::{ChannelExplanation, ExplainChannel, Reason};
 pub use reads::find_holders::{FindHolders, HOLDERS_NAMED, Holder, HolderKind};
+pub use reads::finished_items::{FinishedView, GetFinishedItem, QueryFinishedItems};
 pub use reads::item_result::{GetItemResult, ItemResult};
 pub use reads::lookup::{FindUnknownKeys, GetChannel, GetItem, GetQueue, QueryChannels, QueryDeadLetters, QueryQueues};
 pub use reads::lookup_items::QueryItems;
@@ -92,10 +102,12 @@ pub(crate) use reads::view::OLDEST_LOOKED_AT;
 pub use reads::view::{Death, ItemState, ItemView};
 pub use reads::watch_deliveries::{EndedDeliveries, WatchDeliveries};
 pub use state::activity::{Activity, GetActivity};
+pub use state::finished_items::Ending;
 pub use state::history::{HistoryEntry, Minute, WorkResult};
 pub use state::items::Position;
 pub use state::query_taints::{GetQueryTaints, QueryTaints};
 pub use state::schedules::{DueSchedule, GetSchedule, IfMissed, QuerySchedules};
+pub use willow_model::words::{ItemGroupState, OnFailure};
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -103,12 +115,12 @@ use std::{
 };
 
 use willow_model::{Id, Kind, Revision};
-use willow_query::{Compiled, Index, Options};
+use willow_query::{Index, Options};
 
 use crate::{
     Context, Reply,
     access::identity::IdentityNumber,
-    context::{changes::NewChanges, jobs::Job},
+    context::{changes::NewChanges, jobs::Job, timer::Timer},
     cursor::Cursors,
     limiter::{Limiter, Selector},
     shared_capacity::SharedCapacity,
@@ -125,13 +137,17 @@ use dispatch::{
     background_search::BackgroundSearches, consumer_groups::Groups, fair_keys::FairOrder, match_cache::MatchCache,
     pool::Pools,
 };
+use item_groups::rows::ItemGroups;
 use reads::recent_consumers::RecentRequests;
 use state::dead_letters::DeadLettersByChannel;
-use state::dependencies::Dependents;
+use state::dependents::Dependents;
 use state::directory::Directory;
+use state::finished_items::FinishedItems;
 use state::history::Histories;
 use state::idempotency_keys::IdempotencyKeys;
 use state::item_extras::ItemExtras;
+use state::item_notes::Ties;
+use state::pauses::PauseIndex;
 use state::query_taints::TaintsByQueue;
 use state::schedules::Schedules;
 use state::{
@@ -173,6 +189,10 @@ pub struct Queues {
     schedules: Schedules,
     histories: Histories,
     query_taints: TaintsByQueue,
+    finished: FinishedItems,
+    ties: Ties,
+
+    item_groups: ItemGroups,
 
     // The parts in `dispatch`.
     blocked_sets: BlockedSets,
@@ -200,8 +220,7 @@ struct QueueState {
     fair_orders: BTreeMap<Slot<FairKey>, FairOrder>,
     groups: Groups,
     searches: SearchOrders,
-    /// Queries of the pauses that stop deliveries, by the ids of the pauses.
-    pauses: Vec<(Revision, Compiled)>,
+    pauses: PauseIndex,
     query_taints: Vec<CompiledTaints>,
     /// Channels with an [`Offer`](state::rows::Offer).
     offers: BTreeSet<Slot<Channel>>,
@@ -227,7 +246,7 @@ impl QueueState {
             fair_orders: BTreeMap::new(),
             groups: Groups::default(),
             searches: SearchOrders::default(),
-            pauses: vec![],
+            pauses: PauseIndex::default(),
             query_taints: vec![],
             offers: BTreeSet::new(),
             counts: Counts::default(),
@@ -258,6 +277,8 @@ mod tables {
     pub(super) const HISTORY_PARTS: u8 = 46;
     pub(super) const SCHEDULES: u8 = 47;
     pub(super) const QUERY_TAINTS: u8 = 48;
+    pub(super) const FINISHED_ITEMS: u8 = 60;
+    pub(super) const ENDED_DEPENDENCIES: u8 = 61;
 }
 
 impl Queues {
@@ -292,6 +313,9 @@ impl Queues {
             Command::TaintChannels(command) => self.taint_channels(command, cx),
             Command::ResolveSources(command) => self.resolve_sources(command, cx),
             Command::AwaitResult(command) => self.await_result(command, cx),
+            Command::PauseSchedule(command) => self.pause_schedule(&command, cx),
+            Command::CreateItemGroup(command) => self.create_group(command, cx),
+            Command::ChangeItemGroup(command) => self.change_group(&command, limiter, cx),
         }
     }
 
@@ -320,12 +344,15 @@ impl Queues {
             (tables::HISTORY_PARTS, history_parts),
             (tables::QUERY_TAINTS, self.query_taints.table()),
             (49, &mut self.result_waits),
+            (tables::FINISHED_ITEMS, self.finished.table()),
+            (tables::ENDED_DEPENDENCIES, self.dependents.table()),
+            (62, self.item_groups.table()),
         ]
     }
 
-    /// The number of items, channels and dead letters, and the bytes of their data.
+    /// The number of items, channels, dead letters and finished items, and the bytes of data in items and dead letters.
     pub(crate) fn size(&self) -> (usize, u64) {
-        (self.items.len() + self.channels.len() + self.dead_letters.len(), self.data_bytes)
+        (self.items.len() + self.channels.len() + self.dead_letters.len() + self.finished.rows().len(), self.data_bytes)
     }
 
     /// A queue that exists and is not being deleted.
@@ -343,6 +370,10 @@ impl Queues {
 
     fn queue_row(&self, slot: Slot<QueueRow>) -> &QueueRow {
         self.queues.get(slot).expect("a channel's or consumer's queue is stored")
+    }
+
+    fn queue_of(&self, item: &Item) -> &QueueRow {
+        self.queue_row(self.channel_row(item.channel).queue)
     }
 
     fn queue_mut(&mut self, slot: Slot<QueueRow>) -> &mut QueueRow {
@@ -368,7 +399,8 @@ impl Queues {
         if row.has_job {
             cx.jobs.add(Job::Queue(slot.tag()));
         }
-        self.compile_pauses(slot);
+        cx.timers.reset(Timer::FinishedItems(slot.tag()), None, row.finished_check_ms);
+        self.link_pauses(slot, cx);
         self.compile_query_taints(slot);
     }
 }

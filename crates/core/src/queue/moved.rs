@@ -6,6 +6,9 @@
 //! ```
 //! Searches and offers that are under way are not copied. All consumers are searched for again when their callers come
 //! back, because the new Raft group starts with a new leader. Limits are tried again, too.
+//!
+//! Item groups stay in the old space. The server refuses to isolate a queue that is tied to them or to other queues. If a tie comes
+//! during the move, its waiting side fails in both spaces.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +20,7 @@ use super::{
     Error, Queues,
     dispatch::turns::FairKey,
     state::{
+        finished_items::FinishedItem,
         history::{HistoryPart, QueueHistory},
         query_taints::QueueTaints,
         rows::{BlockedBy, Channel, Consumer, DeadLetter, Item, PurgePosition, PurgeRow, PurgedList, QueueRow},
@@ -106,11 +110,13 @@ impl Queues {
         }
     }
 
-    /// The number of items, channels and dead letters of a queue.
+    /// The number of items, channels, dead letters and finished items of a queue.
     pub(crate) fn rows_of(&self, name: &str) -> usize {
-        let Some(state) = self.directory.find(name).map(|slot| self.state(slot)) else { return 0 };
+        let Some(slot) = self.directory.find(name) else { return 0 };
+        let state = self.state(slot);
         let Counts { waiting, delayed, in_flight } = state.counts;
-        let items = usize::try_from(waiting + delayed + in_flight).unwrap_or(usize::MAX);
+        let items =
+            usize::try_from(waiting + delayed + in_flight + self.finished_counts(slot).items).unwrap_or(usize::MAX);
         items + state.index.len() + state.dead_letters_by_age.len()
     }
 
@@ -168,6 +174,7 @@ impl QueueCopy {
             tables::CHANNELS => from.channels.read_wanted(bytes, |channel| is_own(channel.queue)),
             tables::ITEMS => from.items.read_wanted(bytes, |item| self.channels.contains_key(&item.channel)),
             tables::DEAD_LETTERS => from.dead_letters.read_wanted(bytes, |letter| is_own(letter.queue)),
+            tables::FINISHED_ITEMS => from.finished.table().read_wanted(bytes, |row| is_own(row.queue)),
             _ => None,
         }
     }
@@ -194,7 +201,8 @@ impl QueueCopy {
                 self.channels.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
             }
             tables::ITEMS => {
-                let item = |item: Item| Some(Item { channel: *self.channels.get(&item.channel)?, ..item });
+                let item =
+                    |item: Item| Some(Item { channel: *self.channels.get(&item.channel)?, ..without_group(item) });
                 to.items.add_copy(row, item)?;
             }
             tables::ITEM_EXTRAS => {
@@ -210,7 +218,11 @@ impl QueueCopy {
             }
             tables::DEAD_LETTERS => {
                 let letter = |letter: DeadLetter| {
-                    (letter.queue == queue.from).then_some(DeadLetter { queue: queue.to, ..letter })
+                    (letter.queue == queue.from).then_some(DeadLetter {
+                        queue: queue.to,
+                        item: without_group(letter.item),
+                        ..letter
+                    })
                 };
                 to.dead_letters.add_copy(row, letter)?;
             }
@@ -255,6 +267,17 @@ impl QueueCopy {
                     |part: HistoryPart| (part.queue == queue.from).then_some(HistoryPart { queue: queue.to, ..part });
                 to.histories.tables().1.add_copy(row, part)?;
             }
+            tables::FINISHED_ITEMS => {
+                let finished = |it: FinishedItem| {
+                    (it.queue == queue.from).then(|| FinishedItem {
+                        queue: queue.to,
+                        item: without_group(it.item),
+                        ..it
+                    })
+                };
+                to.finished.table().add_copy(row, finished)?;
+            }
+            tables::ENDED_DEPENDENCIES => drop(to.dependents.table().add_copy(row, Some)?),
             tables::QUERY_TAINTS => {
                 let taints = |taints: QueueTaints| {
                     (taints.queue == queue.from).then_some(QueueTaints { queue: queue.to, ..taints })
@@ -286,4 +309,9 @@ fn at_rest(mut queue: QueueRow) -> QueueRow {
 fn unblocked(channel: Channel, queue: Slot<QueueRow>) -> Channel {
     let blocked_by = channel.blocked_by.filter(|by| matches!(by, BlockedBy::Pause(_)));
     Channel { queue, blocked_by, limit_history: None, ..channel }
+}
+
+fn without_group(mut item: Item) -> Item {
+    item.notes.iter_mut().for_each(|notes| notes.membership = None);
+    item
 }

@@ -7,6 +7,7 @@ pub(super) mod explain;
 pub(super) mod facets;
 pub(super) mod fields;
 pub(super) mod find_holders;
+pub(super) mod finished_items;
 pub(super) mod item_result;
 pub(crate) mod lookup;
 pub(super) mod lookup_items;

@@ -78,6 +78,10 @@ impl Queues {
         }
         self.link_fair_caches();
         self.histories.rebuild();
+        self.dependents.rebuild(cx);
+        slots(self.finished.rows().iter()).into_iter().for_each(|slot| self.finished.link(slot));
+        let finished = self.finished.rows().iter().map(|(_, row)| &row.item);
+        self.item_groups.rebuild(self.items.iter().map(|(_, item)| item).chain(finished), cx);
         self.idempotency_keys.rebuild();
         self.cursors.rebuild();
     }

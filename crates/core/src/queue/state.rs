@@ -1,17 +1,22 @@
 //! The rows that a queue stores, and the state transitions of items and channels.
 
 pub(super) mod activity;
+mod attempts;
+mod backoff;
 mod byte_limit;
 pub(super) mod changed_items;
 pub(super) mod channel;
 pub(super) mod dead_letters;
 pub(super) mod dependencies;
+pub(super) mod dependents;
 pub(super) mod directory;
 pub(super) mod ended_dependencies;
+pub(super) mod finished_items;
 pub(super) mod history;
 pub(super) mod idempotency_keys;
 pub(super) mod item_deadlines;
 pub(super) mod item_extras;
+pub(super) mod item_notes;
 pub(super) mod items;
 pub(super) mod once_per_period;
 pub(crate) mod pauses;

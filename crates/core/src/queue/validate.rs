@@ -44,8 +44,10 @@ pub(super) fn label(field: &str, text: Option<&str>) -> Result<(), Error> {
     }
 }
 
-pub(super) fn output(output: Option<&Data>) -> Result<(), Error> {
-    length("output", output.map_or(0, |output| output.len()), model_limits::OUTPUT_BYTES)
+pub(super) fn output(output: Option<&Data>, version: LogVersion) -> Result<(), Error> {
+    let most =
+        if version.has(Feature::KeptResults) { model_limits::OUTPUT_BYTES } else { limits::HISTORY_OUTPUT_BYTES };
+    length("output", output.map_or(0, |output| output.len()), most)
 }
 
 pub(super) fn query(query: &Query) -> Result<(), Error> {
@@ -71,10 +73,14 @@ pub(super) fn options(options: &ItemOptions, version: LogVersion) -> Result<(), 
     }
     backoff(&options.backoff)?;
     lease(options.lease_ms, version)?;
+    if let Some(ms @ 1..) = options.max_runtime_ms {
+        range("max_runtime_ms", ms, limits::LEASE_MIN_MS, limits::ITEM_DELAY_MAX_MS)?;
+    }
     range("weight", u64::from(options.weight), 1, WEIGHT_MAX)
 }
 
 pub(super) fn config(config: &QueueConfig, version: LogVersion) -> Result<(), Error> {
+    delay("keep_results_ms", config.keep_results_ms.unwrap_or(0))?;
     options(&config.defaults, version).map_err(|error| match error {
         Error::OutOfBounds { field, bounds } => out_of_bounds(&format!("defaults.{field}"), bounds),
         other => other,
@@ -113,6 +119,10 @@ pub(super) fn item(item: &NewItem, cx: &Context) -> Result<(), Error> {
         &item.content_type
     };
     data(&item.data, content_type)?;
+    item.costs.check().map_err(|bounds| out_of_bounds("costs", bounds))?;
+    if item.member.is_some() && item.options.updatable == Some(true) {
+        return Err(out_of_bounds("updatable", "false for an item in a group, because each member must run"));
+    }
     delay("delay_ms", item.delay_ms)?;
     let (none, timing) = (Timing::default(), item.timing.as_deref());
     let timing = timing.unwrap_or(&none);

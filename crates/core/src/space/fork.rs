@@ -26,6 +26,7 @@ impl Space {
             }
         }
         take(&mut self.locker).discard(&mut self.cx);
+        self.queues.delete_groups(&mut self.cx);
         self.queues.delete_all_but(queue, &mut self.limiter, &mut self.cx);
         self.follow_up();
         self.limiter.keep_only_limits_of(name, &mut self.cx);

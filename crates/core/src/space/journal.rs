@@ -144,6 +144,11 @@ impl Note {
             }
             C::DeleteChannel(delete) => channel(Action::Deleted, Target::Channel(delete.queue.clone(), delete.channel)),
             C::SetSchedule(set) => schedule(Action::Updated, &set.queue, &set.item.key_values),
+            C::PauseSchedule(pause) => schedule(
+                if pause.is_paused { Action::Paused } else { Action::Resumed },
+                &pause.queue,
+                &pause.key_values,
+            ),
             C::DeleteSchedule(delete) => schedule(Action::Deleted, &delete.queue, &delete.key_values),
             _ => return None,
         })
@@ -210,9 +215,9 @@ impl Space {
             // A schedule that stays the same has no note.
             Action::Updated => kind == Kind::Schedule || old != new,
             Action::TaintsChanged => old != new,
-            Action::Paused | Action::Draining => self.revision() > revision,
+            Action::Paused | Action::Draining | Action::Resumed => self.revision() > revision,
             Action::ForceReleased => !matches!(outcome, Outcome::Lock(locker::Outcome::Forced { holders: 0 })),
-            Action::Created | Action::Deleted | Action::Resumed | Action::Isolated => true,
+            Action::Created | Action::Deleted | Action::Isolated => true,
             Action::ItemsPurged
             | Action::ItemsCancelled
             | Action::ItemsRescheduled

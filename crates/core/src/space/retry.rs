@@ -144,8 +144,8 @@ impl Space {
                     self.locker.undo_lost_answer(granted, &mut self.cx);
                 }
             }
-            RecordedAnswer::Incremented { counter, added, hold } => {
-                self.limiter.undo_lost_answer(counter.id(), *added, *hold, &mut self.cx);
+            RecordedAnswer::Incremented { counter, added, hold, costs } => {
+                self.limiter.undo_lost_answer(counter.id(), &limiter::Demand::new(*added, costs), *hold, &mut self.cx);
             }
             RecordedAnswer::Dequeued(deliveries) | RecordedAnswer::Settled(_, deliveries) => {
                 self.queues.return_lost_deliveries(deliveries, &mut self.limiter, &mut self.cx)
@@ -163,9 +163,11 @@ impl Space {
                 self.refresh(command, &mut outcome)?;
                 Some(*outcome)
             }
-            (RecordedAnswer::Incremented { counter, added, hold }, Command::Limit(command)) => {
+            (RecordedAnswer::Incremented { counter, added, hold, costs }, Command::Limit(command)) => {
                 let hold = hold.map(|hold| limiter.hold_now(hold, cx)).transpose()?;
-                counter.incremented(command, added, hold).map(|answer| limiter::Outcome::Incremented(answer).into())
+                counter
+                    .incremented(command, (added, costs), hold)
+                    .map(|answer| limiter::Outcome::Incremented(answer).into())
             }
             (RecordedAnswer::Counter(counter), Command::Limit(command)) => {
                 counter.view(command).map(|counter| limiter::Outcome::Counter(counter).into())

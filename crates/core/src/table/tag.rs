@@ -49,3 +49,4 @@ pub(crate) enum LostDeliveries {}
 pub(crate) enum FairKey {}
 pub(crate) enum Away {}
 pub(crate) enum ResultWait {}
+pub(crate) enum ItemGroup {}

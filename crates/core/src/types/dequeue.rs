@@ -29,6 +29,18 @@ pub struct Dequeue {
     /// without having run. Such a request never waits.
     #[serde(rename = "+10 is_prefetch")]
     pub is_prefetch: bool,
+    /// Collects a batch, instead of replying with the first items.
+    #[serde(rename = "+14 batch")]
+    pub batch: Option<Box<BatchOptions>>,
+}
+
+/// How a dequeue collects up to `max_items` items.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BatchOptions {
+    /// How long to wait for more after the first item, in ms.
+    pub fill_ms: u64,
+    /// All items have the same value for this key as the first one, or lack it alike.
+    pub key: Option<Key>,
 }
 
 /// The order of the channels.

@@ -5,6 +5,8 @@ use std::{borrow::Cow, ops::Deref, sync::Arc};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use willow_model::{Id, KeyValues, words::Position};
 
+use super::{costs::Costs, item_group::Member};
+
 /// A new item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct NewItem {
@@ -32,6 +34,20 @@ pub struct NewItem {
     /// The system from which it comes, and its position there. The queue adds no item of a source twice.
     #[serde(rename = "+6 source")]
     pub source: Option<Box<ItemSource>>,
+    /// What a delivery counts under rules with a unit.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
+    /// The group that it joins.
+    #[serde(rename = "+14 member")]
+    pub member: Option<Box<Member>>,
+}
+
+impl NewItem {
+    /// What it waits for.
+    #[must_use]
+    pub fn dependencies(&self) -> &[Other] {
+        self.timing.as_ref().and_then(|timing| timing.after.as_ref()).map_or(&[], |after| &after.others)
+    }
 }
 
 /// When a new item is due, besides its delay.
@@ -125,6 +141,12 @@ pub struct ItemOptions {
     /// wait until it is tried again.
     #[serde(rename = "+5 in_order")]
     pub in_order: bool,
+    /// What a delivery counts under rules with a unit. A queue has no default for this.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
+    /// The longest time that one attempt may take, in ms. In an update of a queue's defaults, `None` means no change, and 0 no limit.
+    #[serde(rename = "+14 max_runtime_ms")]
+    pub max_runtime_ms: Option<u64>,
 }
 
 /// Exponential backoff. The delay before attempt n+1 is `min(max, initial · factor^(n-1))`. It then changes randomly by
@@ -161,6 +183,9 @@ pub struct SomeItemOptions {
     /// See [`ItemOptions`].
     #[serde(rename = "+5 in_order")]
     pub in_order: Option<bool>,
+    /// See [`ItemOptions`]. 0 means no limit.
+    #[serde(rename = "+14 max_runtime_ms")]
+    pub max_runtime_ms: Option<u64>,
 }
 
 /// Some parts of a [`Backoff`]. Those that are `None` do not change.
@@ -188,7 +213,7 @@ pub struct Period {
 /// What a new item waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct After {
-    /// Items of the same queue. The history says how those that are no longer there have ended.
+    /// Items and groups of the same space. The history says how those that are no longer there have ended.
     pub others: Vec<Other>,
     /// Whether it is delivered even if one of them fails. Otherwise, it becomes a dead letter then.
     pub ignores_failures: bool,
@@ -197,10 +222,16 @@ pub struct After {
 /// One or more items that another one waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Other {
-    /// This item.
+    /// This item, in whichever queue.
     Item(Id),
     /// All items that the channel with these key values has now.
     Channel(KeyValues),
+    /// This item of the queue with this name, whose history then says how it has ended.
+    ItemIn(Box<str>, Id),
+    /// Like `Channel`, in the queue with this name.
+    ChannelIn(Box<str>, KeyValues),
+    /// The group with these key values.
+    Group(KeyValues),
 }
 
 /// The position of an item in the system from which it comes.

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Holding, Id, KeyValues, Revision};
 
+use super::costs::{Costs, Unit};
 use crate::limiter::{commands::create_rule::RuleMode, state::calendar::CalendarPeriod};
 
 /// Results of Limiter commands.
@@ -120,6 +121,10 @@ impl Limit {
     }
 }
 
+/// A date on which a week, a month or a year of a quota starts, such as a customer's first billing day. In days since the Unix epoch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct AnchorDate(pub i32);
+
 /// A rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RuleView {
@@ -146,6 +151,12 @@ pub struct RuleView {
     /// The time zone of its window of the calendar. `None` is UTC.
     #[serde(rename = "+6 time_zone")]
     pub time_zone: Option<Box<str>>,
+    /// The unit that the rule counts. `None` is the weight.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
+    /// Where its calendar periods start.
+    #[serde(rename = "+14 anchor")]
+    pub anchor: Option<AnchorDate>,
 }
 
 /// An override.
@@ -174,6 +185,9 @@ pub struct OverrideView {
     /// What is used of a share now, also beyond its guarantee. `None` if it has several buckets.
     #[serde(rename = "+6 used")]
     pub used: Option<u64>,
+    /// Where its calendar periods start.
+    #[serde(rename = "+14 anchor")]
+    pub anchor: Option<AnchorDate>,
 }
 
 /// The state of a rule or an override.
@@ -201,6 +215,9 @@ pub struct CounterView {
     pub held: u64,
     /// Revision of its last change.
     pub revision: Revision,
+    /// The total costs, with those of holds and items in flight.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
 }
 
 /// Adds `amount` if every bucket stays within its limit.
@@ -221,6 +238,9 @@ pub struct Increment {
     /// What the caller does not give back while it waits. At most [`Holding::MOST`].
     #[serde(rename = "+7 within")]
     pub within: Box<[Holding]>,
+    /// What it counts under rules with a unit.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
 }
 
 /// A successful increment.
@@ -234,6 +254,9 @@ pub struct Incremented {
     pub hold: Option<HoldView>,
     /// Shadow rules that would have denied the increment.
     pub shadow_denied_by: Vec<Blocking>,
+    /// The costs that were added.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
 }
 
 /// A hold, as shown to its owner.
@@ -280,6 +303,9 @@ pub struct Blocking {
     /// If others use what a share guarantees to this request.
     #[serde(rename = "+6 lent")]
     pub lent: Option<Lent>,
+    /// The unit that the rule counts. `None` is the weight.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
 }
 
 /// A part of a share that others use.
@@ -342,6 +368,7 @@ pub(crate) const fn length_ms(period: CalendarPeriod) -> u64 {
         CalendarPeriod::Day => 1,
         CalendarPeriod::Week => 7,
         CalendarPeriod::Month => 31,
+        CalendarPeriod::Year => 366,
     };
     days * DAY_MS.unsigned_abs()
 }

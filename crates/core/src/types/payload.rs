@@ -44,3 +44,39 @@ pub trait HasPayload {
     /// Puts the data in the place of its reference.
     fn set_loaded(&mut self, data: Data);
 }
+
+/// Bytes that are here if they are few, and otherwise in the payload store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Blob {
+    /// The bytes.
+    Inline(Data),
+    /// A reference to them.
+    Stored(PayloadRef),
+}
+
+impl Blob {
+    /// The number of bytes.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        match self {
+            Self::Inline(data) => data.len(),
+            Self::Stored(payload) => payload.len as usize,
+        }
+    }
+
+    /// The bytes, unless they are still to be loaded.
+    #[must_use]
+    pub const fn data(&self) -> Option<&Data> {
+        if let Self::Inline(data) = self { Some(data) } else { None }
+    }
+}
+
+impl HasPayload for Blob {
+    fn payload(&self) -> Option<PayloadRef> {
+        if let Self::Stored(payload) = self { Some(*payload) } else { None }
+    }
+
+    fn set_loaded(&mut self, data: Data) {
+        *self = Self::Inline(data);
+    }
+}

@@ -26,6 +26,9 @@ pub struct QueueConfig {
     /// because older clients do not know this setting. An update removes the limit with [`NO_MAX_BYTES`].
     #[serde(rename = "+12 max_bytes")]
     pub max_bytes: Option<u64>,
+    /// How long finished items are kept, in ms. `None` means the default in a new queue, no change in an update, and 0 in a stored one.
+    #[serde(rename = "+14 keep_results_ms")]
+    pub keep_results_ms: Option<u64>,
 }
 
 /// Removes the limit [`QueueConfig::max_bytes`].
@@ -61,6 +64,26 @@ pub struct QueueView {
     /// Bytes of data in its items and dead letters.
     #[serde(rename = "+12 data_bytes")]
     pub data_bytes: u64,
+    /// When each of the pauses ends, in ms since the Unix epoch.
+    #[serde(rename = "+14 pause_ends_ms")]
+    pub pause_ends_ms: Vec<Option<u64>>,
+    /// Its finished items.
+    #[serde(rename = "+14 finished")]
+    pub finished: FinishedCounts,
+    /// Items that tie it to item groups or to other queues. It cannot be isolated while there are any.
+    #[serde(rename = "+14 ties")]
+    pub ties: u64,
+}
+
+/// What a queue keeps of its finished items.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FinishedCounts {
+    /// Their number.
+    pub items: u64,
+    /// The bytes of their data, results and tracebacks.
+    pub bytes: u64,
+    /// Results that were removed before their time because of `max_bytes`, since the queue was created.
+    pub evicted: u64,
 }
 
 /// Numbers of items by state.
@@ -141,4 +164,7 @@ pub struct ScheduleView {
     pub due_ms: Option<u64>,
     /// What happened at the last due time.
     pub last: Option<LastDue>,
+    /// Whether its due times are skipped.
+    #[serde(rename = "+14 is_paused")]
+    pub is_paused: bool,
 }

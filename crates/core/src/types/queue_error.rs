@@ -143,7 +143,7 @@ pub enum Error {
     /// The data would take the queue over its `max_bytes`.
     #[error(
         "the queue is full ({data_bytes} of {max_bytes} bytes, including dead letters); retry when some items are done, or purge \
-         dead letters"
+         dead letters and delete finished item groups"
     )]
     QueueBytesFull {
         /// The limit.
@@ -160,6 +160,53 @@ pub enum Error {
         /// The limit.
         max_bytes: u64,
     },
+    /// The space has no group with these key values.
+    #[error(
+        "there is no item group {name}: it was never created, has expired or was deleted. An isolated queue cannot use the groups of \
+         its former space"
+    )]
+    NoSuchItemGroup {
+        /// Its key values.
+        name: Box<str>,
+    },
+    /// The state of the group does not allow this.
+    #[error("the item group {name} {conflict}")]
+    ItemGroupConflict {
+        /// Its key values.
+        name: Box<str>,
+        /// What is in the way.
+        conflict: GroupConflict,
+    },
+}
+
+/// Why an item group refuses a request.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum GroupConflict {
+    /// It accepts no more members.
+    #[error("is sealed, and accepts no more items; use other key values, or delete the group first")]
+    Sealed,
+    /// It was created with other settings.
+    #[error(
+        "exists with another `on_failure` or `keep_ms`; use the same settings or other key values, or delete it first"
+    )]
+    OtherSettings,
+    /// Another item has this index.
+    #[error("has an item with other key values or data at index {0}; give each item an index of its own")]
+    IndexTaken(u32),
+    /// Members are still being cancelled.
+    #[error("is still being cancelled; retry when its workers have stopped")]
+    Cancelling,
+    /// It is being deleted.
+    #[error("is being deleted; retry when it is gone")]
+    Deleting,
+    /// It has unfinished members.
+    #[error("has {0} unfinished items; cancel it first, or wait until they have ended")]
+    Unfinished(u32),
+    /// Members are gone with their queue.
+    #[error(
+        "has lost {0} items and their results, because their queue was deleted or isolated; delete the group, and add them again"
+    )]
+    MembersLost(u32),
 }
 
 /// Why a dependency cannot be met.

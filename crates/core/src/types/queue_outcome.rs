@@ -6,7 +6,10 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 
 use super::{
+    attempt::ItemDetails,
+    costs::Costs,
     item::Data,
+    item_group::ItemGroupView,
     payload::{HasPayload, PayloadRef},
     queue::{ChannelView, QueueView},
     queue_error::Error,
@@ -59,6 +62,8 @@ pub enum Outcome {
     SourcesResolved(Vec<Resolved>),
     /// The time of a wait for a result is over.
     Awaited,
+    /// An item group was created or changed.
+    ItemGroup(ItemGroupView),
 }
 
 /// The result of enqueuing an item.
@@ -81,13 +86,25 @@ pub struct Enqueued {
     /// The positions in its `after` of the channels of which the queue has no trace. `None` if there are none.
     #[serde(rename = "+12 unknown_after")]
     pub unknown_after: Option<Box<[u8]>>,
+    /// Whether one of its costs is larger than a limit allows at all.
+    #[serde(rename = "+14 is_too_costly")]
+    pub is_too_costly: bool,
 }
 
 impl Enqueued {
     /// A result that has nothing to say about dependencies or weight.
     #[must_use]
     pub const fn new(item: Id, channel: Id, revision: Revision, how: How) -> Self {
-        Self { item, channel, revision, how, waits_for: None, max_weight: None, unknown_after: None }
+        Self {
+            item,
+            channel,
+            revision,
+            how,
+            waits_for: None,
+            max_weight: None,
+            unknown_after: None,
+            is_too_costly: false,
+        }
     }
 }
 
@@ -133,6 +150,24 @@ pub struct Delivery {
     /// Its data, if that is in the payload store. Then `data` is empty.
     #[serde(rename = "+13 payload")]
     pub payload: Option<PayloadRef>,
+    /// What it counts under rules with a unit.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
+    /// The time that this attempt has left, in ms, if the item has a maximum runtime.
+    #[serde(rename = "+14 timeout_in_ms")]
+    pub timeout_in_ms: Option<u64>,
+    /// Its group and its checkpoint.
+    #[serde(rename = "+14 details")]
+    pub details: Option<Box<ItemDetails>>,
+}
+
+impl Delivery {
+    /// The bytes of its data and of its checkpoint.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        super::payload::length(&self.data, self.payload.as_ref())
+            + self.details.as_ref().map_or(0, |details| details.past.bytes())
+    }
 }
 
 impl HasPayload for Delivery {
@@ -200,6 +235,11 @@ pub enum Settled {
     },
     /// The work was cancelled meanwhile. The consumer has to stop, and nothing of the item comes back.
     Cancelled,
+    /// The item is delivered again after its delay.
+    Snoozed {
+        /// Whether the pause that the worker asked for is in force. It is not if the queue has too many.
+        is_paused: bool,
+    },
 }
 
 impl From<Nacked> for Settled {

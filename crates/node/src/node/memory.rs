@@ -45,7 +45,7 @@ impl Inner {
             return None;
         }
         let space = match command.itself() {
-            Command::Queue(command) => self.space_of_queue(space, || Some(command.queue())),
+            Command::Queue(command) => self.space_of_queue(space, || command.queue()),
             _ => space,
         };
         // The first group with data has no record, because every node has it.

@@ -138,6 +138,7 @@ fn all(settings: &Settings) -> Shown {
             show("max_bytes", json(config.max_bytes));
             show("max_dead_letters", json(config.max_dead_letters));
             show("history_bytes", json(*history_bytes));
+            show("keep_results_ms", json(config.keep_results_ms));
             show("", json(queue::defaults(&config.defaults)));
         }
         Settings::Space { max_bytes } => show("max_bytes", json(max_bytes)),

@@ -3,17 +3,23 @@
 use willow_api::{
     QueryInput,
     channel::{ChannelExplanation, ItemsAhead, PauseScope, Reason},
+    item::Item,
 };
 use willow_core::queue as core;
 use willow_query::Query;
 
 use super::{
     item::item,
-    limiter,
+    item_group, limiter,
     queue::{channel, query_taints, taint_out},
 };
 
-pub(crate) fn channel_explanation(explanation: core::ChannelExplanation) -> ChannelExplanation {
+pub(crate) fn channel_explanation(mut explanation: core::ChannelExplanation) -> ChannelExplanation {
+    let groups = explanation.reasons.iter_mut().flat_map(|reason| match reason {
+        core::Reason::After { groups, .. } => std::mem::take(groups),
+        _ => Vec::new(),
+    });
+    let after_groups = groups.map(item_group::group).collect();
     ChannelExplanation {
         revision: explanation.revision,
         channel: channel(explanation.channel),
@@ -21,6 +27,8 @@ pub(crate) fn channel_explanation(explanation: core::ChannelExplanation) -> Chan
         reasons: explanation.reasons.into_iter().map(reason).collect(),
         matching_consumers: explanation.matching_consumers,
         ahead: None,
+        after_groups,
+        pause_ends_in_ms: explanation.pause_ends_in_ms,
     }
 }
 
@@ -50,6 +58,9 @@ fn reason(reason: core::Reason) -> Reason {
         }
         core::Reason::NoConsumerMatches { waiting } => Reason::NoConsumerMatches { waiting },
         core::Reason::InFlight { items } => Reason::InFlight { items },
-        core::Reason::After { items } => Reason::After { items: items.into_iter().map(item).collect() },
+        core::Reason::After { items, queues, .. } => {
+            let mut queues = queues.into_iter().map(String::from);
+            Reason::After { items: items.into_iter().map(|view| Item { queue: queues.next(), ..item(view) }).collect() }
+        }
     }
 }

@@ -4,7 +4,7 @@ use willow_api::history::{Activity, CountHistoryRequest, HistoryCounts, HistoryE
 use willow_core::{limiter::Selector, limits, queue as core};
 use willow_model::{Key, fields};
 
-use super::{invalid, item::as_json, out_of_bounds, owned, some_query_with};
+use super::{costs_out, invalid, item::as_json, out_of_bounds, owned, some_query_with};
 use crate::reply::Failure;
 
 pub(crate) fn entry(view: core::HistoryView) -> HistoryEntry {
@@ -22,6 +22,8 @@ pub(crate) fn entry(view: core::HistoryView) -> HistoryEntry {
         ended_ago_ms: view.ended_ago_ms,
         output: entry.output.as_deref().and_then(as_json),
         progress: owned(entry.progress),
+        costs: costs_out(&entry.costs),
+        used: costs_out(&entry.used),
     }
 }
 

@@ -3,23 +3,23 @@
 use base64::{Engine as _, engine};
 use serde_json::value::RawValue;
 use willow_api::{
-    Problem,
     item::{
         self as wire, CalendarPeriod, CancelReply, CancelStatus, ChangeItemsRequest, CorrectItemRequest, DequeueOrder,
         DequeueRequest, Earlier, EnqueueReply, EnqueueStatus, Fair, IfFailed, Item, ItemResult, ItemSource, ItemState,
-        NackReply, NackStatus, NewItem, RawJson, SentItem, SettleAction, SettleResult, SettleStatus, Toleration,
-        TolerationOperator,
+        NackReply, NackStatus, NewItem, RawJson, SentItem, Toleration, TolerationOperator,
     },
-    keys::LeaseToken,
+    keys::{KeyValuesInput, LeaseToken},
 };
-use willow_core::{limiter::Selector, limits, queue as core};
+use willow_core::{limiter::Selector, limits, payload::Blob, queue as core};
 use willow_model::{
     Id, Origin,
-    limits::{ITEM_DATA_BYTES, OUTPUT_BYTES, SOURCE_ID_BYTES, SOURCE_NAME_BYTES, SOURCE_POSITION_MAX},
+    limits::{ITEM_DATA_BYTES, SOURCE_ID_BYTES, SOURCE_NAME_BYTES, SOURCE_POSITION_MAX},
 };
 use willow_query::{OrderBy, Pick, Query};
 
-use super::{UTC, chosen_name, key_values, label, misplaced, order_key, out_of_bounds, queue, readable};
+use super::{
+    UTC, chosen_name, costs, costs_out, key_values, label, misplaced, order_key, out_of_bounds, queue, readable,
+};
 use crate::{config::JSON_DEPTH, reply::Failure, trace_context};
 
 /// Standard base64, with SIMD instructions where the library has them.
@@ -30,7 +30,7 @@ static BASE64: std::sync::LazyLock<engine::Simd> =
 static BASE64: engine::GeneralPurpose = engine::general_purpose::STANDARD;
 
 /// How deep JSON of users may be nested in a reply.
-const REPLY_DEPTH: usize = JSON_DEPTH / 2;
+pub(super) const REPLY_DEPTH: usize = JSON_DEPTH / 2;
 /// Content type of `data`.
 const JSON: &str = "application/json";
 /// The content type of `data_base64` by default.
@@ -82,7 +82,17 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         trace: item.traceparent.map(Into::into),
         timing: (timing != core::Timing::default()).then(|| timing.into()),
         source: source.map(Box::new),
+        costs: costs(item.costs),
+        member: member(item.group.as_ref(), item.group_index)?,
     })
+}
+
+fn member(group: Option<&KeyValuesInput>, index: Option<u32>) -> Result<Option<Box<core::Member>>, Failure> {
+    match group {
+        Some(group) => Ok(Some(Box::new(core::Member { group: key_values(group, Origin::User, "group")?, index }))),
+        None if index.is_some() => Err(misplaced("group_index", "`group_index` needs `group`")),
+        None => Ok(None),
+    }
 }
 
 /// Where an item comes from.
@@ -133,8 +143,15 @@ fn source_id(id: Option<&str>, field: &str) -> Result<Option<u64>, Failure> {
 pub(crate) fn after_out(after: Option<core::After>) -> (Vec<Earlier>, Option<IfFailed>) {
     let Some(after) = after else { return (vec![], None) };
     let earlier = |other| match other {
-        core::Other::Item(item) => Earlier { item: Some(item), key_values: None },
-        core::Other::Channel(key_values) => Earlier { item: None, key_values: Some(key_values.into()) },
+        core::Other::Item(item) => Earlier { item: Some(item), ..Earlier::default() },
+        core::Other::Channel(channel) => Earlier { key_values: Some(channel.into()), ..Earlier::default() },
+        core::Other::ItemIn(queue, item) => {
+            Earlier { item: Some(item), queue: Some(queue.into()), ..Earlier::default() }
+        }
+        core::Other::ChannelIn(queue, channel) => {
+            Earlier { key_values: Some(channel.into()), queue: Some(queue.into()), ..Earlier::default() }
+        }
+        core::Other::Group(group) => Earlier { group: Some(group.into()), ..Earlier::default() },
     };
     (after.others.into_iter().map(earlier).collect(), after.ignores_failures.then_some(IfFailed::Continue))
 }
@@ -152,13 +169,20 @@ fn after(earlier: Vec<Earlier>, if_failed: Option<IfFailed>) -> Result<Option<co
     }
     let other = |(index, earlier): (usize, Earlier)| {
         let field = format!("after[{index}]");
-        match (earlier.item, earlier.key_values) {
-            (Some(item), None) => Ok(core::Other::Item(item)),
-            (None, Some(pairs)) => {
-                key_values(&pairs, Origin::User, &format!("{field}.key_values")).map(core::Other::Channel)
+        let checked = |pairs, name| key_values(&pairs, Origin::User, &format!("{field}.{name}"));
+        Ok(match (earlier.item, earlier.key_values, earlier.group, label(earlier.queue, &field)?) {
+            (Some(item), None, None, None) => core::Other::Item(item),
+            (Some(item), None, None, Some(queue)) => core::Other::ItemIn(queue, item),
+            (None, Some(pairs), None, None) => core::Other::Channel(checked(pairs, "key_values")?),
+            (None, Some(pairs), None, Some(queue)) => core::Other::ChannelIn(queue, checked(pairs, "key_values")?),
+            (None, None, Some(pairs), None) => core::Other::Group(checked(pairs, "group")?),
+            _ => {
+                return Err(misplaced(
+                    &field,
+                    "give either `item` or `key_values`, each with an optional `queue`, or only `group`",
+                ));
             }
-            _ => Err(misplaced(&field, "give either `item` or `key_values`")),
-        }
+        })
     };
     let others = earlier.into_iter().enumerate().map(other).collect::<Result<_, _>>()?;
     Ok(Some(core::After { others, ignores_failures: if_failed == Some(IfFailed::Continue) }))
@@ -197,12 +221,11 @@ pub(crate) fn result(found: core::ItemResult) -> ItemResult {
         }
         core::ItemResult::Ended { result, output, reason, revision, payload } => {
             assert!(payload.is_none(), "an output is loaded before it is sent");
-            let output = output.as_deref().and_then(as_json);
-            let output_error = output.as_ref().and_then(RawJson::as_output_error);
+            let (output, output_error) = self::output(output.map(Blob::Inline).as_ref());
             ItemResult {
                 ended: true,
                 result: Some(result),
-                output: output.filter(|_| output_error.is_none()),
+                output,
                 output_error,
                 reason: super::owned(reason),
                 revision: Some(revision),
@@ -214,6 +237,9 @@ pub(crate) fn result(found: core::ItemResult) -> ItemResult {
 
 /// The idempotency key of an item that is added once in the hour, day, week or month of this time.
 fn once_per(per: CalendarPeriod, zone: Option<&str>, time_ms: u64) -> Result<Box<str>, Failure> {
+    if per == CalendarPeriod::Year {
+        return Err(out_of_bounds("once_per", "hour, day, week or month"));
+    }
     let period = willow_node::period(per, zone.unwrap_or(UTC), time_ms);
     let period = period.map_err(|error| misplaced("time_zone", &error.to_string()))?;
     Ok(period.idempotency_key())
@@ -296,6 +322,11 @@ pub(crate) fn dequeue(request: DequeueRequest, queue: Selector) -> Result<core::
     if request.prefetch && request.wait_ms.is_some_and(|wait_ms| wait_ms > 0) {
         return Err(misplaced("prefetch", "a prefetch never waits; leave out `prefetch` or `wait_ms`"));
     }
+    let is_batch = request.batch_wait_ms.is_some() || request.batch_key.is_some();
+    if is_batch && request.prefetch {
+        return Err(misplaced("prefetch", "a batch cannot be prefetched"));
+    }
+    let key = request.batch_key.map(|key| order_key(key, "batch_key")).transpose()?;
     let tolerations = request.tolerations.into_iter().enumerate().map(|(at, toleration)| tolerate(toleration, at));
     let tolerations = tolerations.collect::<Result<_, _>>()?;
     let (query, limit) = super::query_with_limit(request.query.as_ref())?;
@@ -311,6 +342,7 @@ pub(crate) fn dequeue(request: DequeueRequest, queue: Selector) -> Result<core::
         wait_ms: request.wait_ms.unwrap_or(0),
         consumer: label(request.consumer, "consumer")?,
         is_prefetch: request.prefetch,
+        batch: is_batch.then(|| Box::new(core::BatchOptions { fill_ms: request.batch_wait_ms.unwrap_or(0), key })),
     })
 }
 
@@ -319,6 +351,9 @@ pub(crate) fn next(request: DequeueRequest, queue: Selector) -> Result<core::Deq
     if request.wait_ms.is_some_and(|wait_ms| wait_ms > 0) {
         let hint = "this request never waits for the next items; if there are none, call dequeue, which can wait";
         return Err(misplaced("next.wait_ms", hint));
+    }
+    if request.batch_wait_ms.is_some() || request.batch_key.is_some() {
+        return Err(misplaced("next", "this request never waits, so it cannot collect a batch; call dequeue"));
     }
     if request.request_id.is_some() {
         return Err(misplaced("next.request_id", "the id belongs to the whole request, beside `items`"));
@@ -401,6 +436,8 @@ pub(crate) fn delivered(item: Id, token: LeaseToken) -> core::Delivered {
 pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
     assert!(delivery.payload.is_none(), "the data of a delivery is loaded before it is sent");
     let (data, data_base64) = data_out(&delivery.data, &delivery.content_type);
+    let core::ItemDetails { member, after_groups, past } = delivery.details.map(|details| *details).unwrap_or_default();
+    let (group, group_index) = member.map_or((None, None), |member| (Some(member.group), member.index));
     wire::Delivery {
         item: delivery.item,
         channel: delivery.channel,
@@ -415,6 +452,13 @@ pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
         expires_in_ms: delivery.expires_in_ms,
         priority: delivery.priority,
         age_ms: delivery.age_ms,
+        costs: costs_out(&delivery.costs),
+        timeout_in_ms: delivery.timeout_in_ms,
+        group,
+        group_index,
+        after_groups,
+        checkpoint: past.checkpoint.as_ref().and_then(json_of),
+        last_progress: super::owned(past.progress),
     }
 }
 
@@ -431,6 +475,7 @@ pub(crate) fn enqueued(done: &core::Enqueued) -> EnqueueReply {
         waits_for: done.waits_for,
         unknown_after: done.unknown_after.iter().flatten().map(|at| usize::from(*at)).collect(),
         max_weight: done.max_weight,
+        cost_exceeds_limit: done.is_too_costly,
     }
 }
 
@@ -440,80 +485,6 @@ pub(crate) fn nacked(nacked: core::Nacked) -> NackReply {
         core::Nacked::DeadLetter => NackReply { status: NackStatus::DeadLetter, delay_ms: None },
         core::Nacked::Superseded => NackReply { status: NackStatus::Superseded, delay_ms: None },
         core::Nacked::Cancelled => NackReply { status: NackStatus::Cancelled, delay_ms: None },
-    }
-}
-
-pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core::Settlement, Failure> {
-    let wire::Settlement { item, lease_token, action, again_in_ms, delay_ms, position, .. } = settlement;
-    let wire::Settlement { reason, lease_ms, output, give_up, progress, unstarted, .. } = settlement;
-    let options = [
-        ("again_in_ms", SettleAction::Ack, again_in_ms.is_some()),
-        ("output", SettleAction::Ack, output.is_some() && action != SettleAction::Nack),
-        ("delay_ms", SettleAction::Nack, delay_ms.is_some()),
-        ("position", SettleAction::Nack, position.is_some()),
-        ("reason", SettleAction::Nack, reason.is_some()),
-        ("give_up", SettleAction::Nack, give_up),
-        ("unstarted", SettleAction::Release, unstarted),
-        ("lease_ms", SettleAction::Extend, lease_ms.is_some()),
-        ("progress", SettleAction::Extend, progress.is_some()),
-    ];
-    if let Some((field, belongs_to, _)) = options.iter().find(|(_, of, is_given)| *is_given && *of != action) {
-        let belongs_to = format!("`{field}` belongs to the action `{}`", belongs_to.as_str());
-        return Err(misplaced(&format!("items[{at}].{field}"), &belongs_to));
-    }
-    let field = |name: &str| format!("items[{at}].{name}");
-    let output = output.map(|json| checked_output(&json, &field("output"))).transpose()?;
-    let how = match action {
-        SettleAction::Ack => core::Settling::Ack { again_in_ms, output },
-        SettleAction::Nack => {
-            let reason = label(reason, &field("reason"))?;
-            core::Settling::Nack { delay_ms, position, reason, gives_up: give_up, output }
-        }
-        SettleAction::Release if unstarted => core::Settling::ReleaseUnstarted,
-        SettleAction::Release => core::Settling::Release,
-        SettleAction::Extend => core::Settling::Extend { lease_ms, progress: label(progress, &field("progress"))? },
-    };
-    Ok(core::Settlement { delivered: delivered(item, lease_token), how })
-}
-
-fn checked_output(json: &RawJson, field: &str) -> Result<core::Data, Failure> {
-    if json.get().len() > OUTPUT_BYTES {
-        let most = format!("at most {} bytes; store more elsewhere, and return its address", OUTPUT_BYTES);
-        return Err(out_of_bounds(field, &most));
-    }
-    readable::check(json.get())
-        .map_err(|error| misplaced(field, &format!("some parsers cannot read this JSON: {error}")))?;
-    let depth = format!("at most {REPLY_DEPTH} levels of arrays and objects");
-    crate::json::check_depth(json.get().as_bytes(), REPLY_DEPTH).map_err(|_| out_of_bounds(field, &depth))?;
-    Ok(json.get().as_bytes().into())
-}
-
-pub(crate) fn settled(item: Id, result: Result<core::Settled, Box<Problem>>) -> SettleResult {
-    let nothing = SettleResult {
-        item,
-        status: None,
-        delay_ms: None,
-        expires_in_ms: None,
-        superseded: None,
-        wanted_back: false,
-        error: None,
-    };
-    let with = |status| SettleResult { status: Some(status), ..nothing.clone() };
-    match result {
-        Ok(core::Settled::Done) => with(SettleStatus::Done),
-        Ok(core::Settled::Again) => with(SettleStatus::Again),
-        Ok(core::Settled::Retry { delay_ms }) => SettleResult { delay_ms: Some(delay_ms), ..with(SettleStatus::Retry) },
-        Ok(core::Settled::DeadLetter) => with(SettleStatus::DeadLetter),
-        Ok(core::Settled::Superseded) => with(SettleStatus::Superseded),
-        Ok(core::Settled::Released) => with(SettleStatus::Released),
-        Ok(core::Settled::Extended { expires_in_ms, is_superseded, is_wanted_back }) => SettleResult {
-            expires_in_ms: Some(expires_in_ms),
-            superseded: Some(is_superseded),
-            wanted_back: is_wanted_back,
-            ..with(SettleStatus::Extended)
-        },
-        Ok(core::Settled::Cancelled) => with(SettleStatus::Cancelled),
-        Err(error) => SettleResult { error: Some(error), ..nothing },
     }
 }
 
@@ -534,7 +505,7 @@ pub(crate) fn state(state: ItemState) -> core::ItemState {
     }
 }
 
-fn state_out(state: core::ItemState) -> ItemState {
+pub(super) fn state_out(state: core::ItemState) -> ItemState {
     match state {
         core::ItemState::Waiting => ItemState::Waiting,
         core::ItemState::Delayed => ItemState::Delayed,
@@ -548,6 +519,8 @@ pub(crate) fn item(view: core::ItemView) -> Item {
     let data = view.data.as_ref().map(|data| data_out(data, &view.content_type));
     let (data, data_base64) = data.unwrap_or_default();
     let options = view.options;
+    let core::ItemDetails { member, after_groups, past } = view.details.map(|details| *details).unwrap_or_default();
+    let (group, group_index) = member.map_or((None, None), |member| (Some(member.group), member.index));
     Item {
         data_error: None,
         id: view.id,
@@ -583,5 +556,41 @@ pub(crate) fn item(view: core::ItemView) -> Item {
         after: view.after,
         reason: super::owned(view.reason),
         death: view.death,
+        costs: costs_out(&options.costs),
+        max_runtime_ms: options.max_runtime_ms,
+        queue: None,
+        failed_attempts: past.failures.into_iter().map(failed_attempt).collect(),
+        group,
+        group_index,
+        after_groups,
+        checkpoint: past.checkpoint.as_ref().and_then(json_of),
+        last_progress: super::owned(past.progress),
     }
+}
+
+fn failed_attempt(failure: core::FailedAttempt) -> wire::FailedAttempt {
+    wire::FailedAttempt {
+        attempt: failure.attempt,
+        consumer: super::owned(failure.consumer),
+        ended_at: willow_node::on_the_clock(failure.ended_ms, UTC),
+        worked_ms: failure.ended_ms.saturating_sub(failure.started_ms),
+        reason: super::owned(failure.reason),
+        traceback: failure
+            .traceback
+            .as_ref()
+            .and_then(Blob::data)
+            .map(|text| String::from_utf8_lossy(text).into_owned()),
+    }
+}
+
+/// `None` unless it is loaded.
+fn json_of(blob: &Blob) -> Option<RawJson> {
+    as_json(blob.data()?)
+}
+
+/// A loaded result, or else why it is missing.
+pub(super) fn output(output: Option<&Blob>) -> (Option<RawJson>, Option<String>) {
+    let output = output.and_then(json_of);
+    let error = output.as_ref().and_then(RawJson::as_output_error);
+    (output.filter(|_| error.is_none()), error)
 }

@@ -14,7 +14,7 @@ use willow_core::{
 };
 use willow_model::Origin;
 
-use super::{misplaced, owned};
+use super::{costs_out, misplaced, owned};
 use crate::reply::Failure;
 
 /// A limit, and the length of its window or the period of the calendar that it is.
@@ -51,6 +51,11 @@ pub(crate) fn zone(
     }
 }
 
+pub(crate) fn anchor(date: Option<&str>) -> Result<Option<core::AnchorDate>, Failure> {
+    let invalid = || misplaced("anchor_date", "this is not a date from 1970 on, such as 2026-03-15");
+    date.map(|date| core::AnchorDate::parse(date).ok_or_else(invalid)).transpose()
+}
+
 /// The length of a window that is not a period of the calendar.
 pub(super) fn sliding_ms(limit: core::Limit) -> Option<u64> {
     limit.per_ms().filter(|_| limit.calendar().is_none())
@@ -85,6 +90,8 @@ pub(crate) fn rule(view: core::RuleView) -> Rule {
         overrides: view.overrides,
         buckets: view.buckets,
         shadow_denials: view.shadow_denials,
+        unit: view.unit.as_deref().map(str::to_owned),
+        anchor_date: view.anchor.map(|date| date.to_string()),
         missed_queues: Vec::new(),
     }
 }
@@ -103,6 +110,7 @@ pub(crate) fn override_(view: core::OverrideView) -> Override {
         revision: view.revision,
         overlaps: view.overlaps.into_iter().map(Into::into).collect(),
         guarantee: view.guarantee,
+        anchor_date: view.anchor.map(|date| date.to_string()),
         used: view.used,
         borrowed: view.used.zip(view.guarantee).map(|(used, guarantee)| used.saturating_sub(guarantee)),
     }
@@ -115,6 +123,7 @@ pub(crate) fn counter(view: core::CounterView) -> Counter {
         key_values: view.key_values,
         amount: view.amount,
         held: view.held,
+        costs: costs_out(&view.costs),
         revision: view.revision,
     }
 }
@@ -134,6 +143,7 @@ pub(crate) fn bucket(view: core::BucketView) -> Bucket {
         fullness: view.fullness,
         waiting: view.waiting,
         held_back: view.held_back,
+        unit: view.unit.as_deref().map(str::to_owned),
         isolated_queue: owned(view.isolated_queue),
     }
 }
@@ -143,8 +153,8 @@ pub(crate) fn renewed(core::Renewal { expires_in_ms, is_wanted_back }: core::Ren
 }
 
 pub(crate) fn listed_hold(hold: core::ListedHold) -> ListedHold {
-    let core::ListedHold { id, key_values, amount, ttl_ms, expires_in_ms, owner } = hold;
-    ListedHold { id, key_values, amount, ttl_ms, expires_in_ms, owner: owner.map(Into::into) }
+    let core::ListedHold { id, key_values, amount, ttl_ms, expires_in_ms, owner, costs } = hold;
+    ListedHold { id, key_values, amount, ttl_ms, expires_in_ms, owner: owner.map(Into::into), costs: costs_out(&costs) }
 }
 
 pub(crate) fn incremented(done: core::Incremented) -> IncrementReply {
@@ -168,6 +178,7 @@ pub(crate) fn blocking(blocking: core::Blocking) -> Blocking {
         used: blocking.used,
         requested: blocking.requested,
         limit: blocking.limit,
+        unit: blocking.unit.as_deref().map(str::to_owned),
         per_ms: blocking.retry.per_ms().filter(|_| blocking.retry.calendar().is_none()),
         each: blocking.retry.calendar(),
         waiting: blocking.waiting,
@@ -221,6 +232,8 @@ pub(crate) fn unsaved(rule: UnsavedRule, at: usize) -> Result<core::CreateRule, 
         mode: rule.mode.unwrap_or_default(),
         beside: false,
         zone: None,
+        unit: rule.unit.map(Into::into),
+        anchor: None,
     })
 }
 
@@ -263,5 +276,6 @@ fn limit_explanation(explained: core::LimitExplanation) -> LimitExplanation {
         each: explained.limit.calendar(),
         waiting: explained.waiting,
         allowed: explained.allowed,
+        unit: explained.unit.as_deref().map(str::to_owned),
     }
 }

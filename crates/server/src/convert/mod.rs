@@ -7,16 +7,19 @@ pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod explain;
 pub(crate) mod facets;
+pub(crate) mod finished;
 pub(crate) mod forecast;
 pub(crate) mod history;
 pub(crate) mod invalid;
 pub(crate) mod item;
+pub(crate) mod item_group;
 pub(crate) mod limiter;
 pub(crate) mod lock;
 pub(crate) mod queue;
 mod readable;
 pub(crate) mod refusal;
 pub(crate) mod schedule;
+pub(crate) mod settlement;
 pub(crate) mod space;
 
 use willow_api::{ErrorCode, Id, KeyValues, KeyValuesInput, Page, Problem, QueryInput, page};
@@ -206,4 +209,13 @@ fn plan(plan: plan::Plan) -> page::Plan {
 /// Text for a reply.
 pub(crate) fn owned(text: Option<Box<str>>) -> Option<String> {
     text.map(Into::into)
+}
+
+/// The costs of a request. The machine checks their bounds.
+pub(crate) fn costs(costs: willow_api::Costs) -> willow_core::limiter::Costs {
+    costs.into_iter().collect()
+}
+
+pub(crate) fn costs_out(costs: &willow_core::limiter::Costs) -> willow_api::Costs {
+    costs.iter().map(|(unit, amount)| (unit.to_owned(), amount)).collect()
 }

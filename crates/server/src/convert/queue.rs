@@ -28,6 +28,8 @@ const DEFAULTS: core::ItemOptions = core::ItemOptions {
     priority: 0,
     weight: 1,
     in_order: false,
+    costs: willow_core::limiter::Costs::NONE,
+    max_runtime_ms: None,
 };
 
 pub(crate) fn waiting_consumer(consumer: core::WaitingConsumer) -> WaitingConsumer {
@@ -43,6 +45,7 @@ pub(crate) fn create(request: CreateQueueRequest) -> Result<core::CreateQueue, F
             request.max_items,
             request.max_bytes.and_then(bound),
             request.max_dead_letters,
+            request.keep_results_ms,
             request.defaults,
         )?,
     })
@@ -56,6 +59,7 @@ pub(crate) fn config(
     max_items: Option<Limit>,
     max_bytes: Option<u64>,
     max_dead_letters: Option<u64>,
+    keep_results_ms: Option<u64>,
     defaults: Option<ItemDefaults>,
 ) -> Result<core::QueueConfig, Failure> {
     let mut defaults = defaults.unwrap_or_default();
@@ -66,6 +70,7 @@ pub(crate) fn config(
     Ok(core::QueueConfig {
         max_items: max_items.and_then(bound),
         max_bytes,
+        keep_results_ms,
         max_dead_letters: max_dead_letters.unwrap_or(MAX_DEAD_LETTERS),
         defaults: DEFAULTS.with(&options(defaults).map_err(|failure| failure.inside("defaults."))?),
     })
@@ -77,8 +82,14 @@ pub(crate) fn patch(
     if_match: Option<Revision>,
 ) -> Result<core::PatchQueue, Failure> {
     let defaults = options(request.defaults.unwrap_or_default()).map_err(|failure| failure.inside("defaults."))?;
-    let settings = (request.max_items, request.max_bytes, request.max_dead_letters, request.history_bytes);
-    if settings == (None, None, None, None) && defaults == core::SomeItemOptions::default() {
+    let settings = (
+        request.max_items,
+        request.max_bytes,
+        request.max_dead_letters,
+        request.history_bytes,
+        request.keep_results_ms,
+    );
+    if settings == (None, None, None, None, None) && defaults == core::SomeItemOptions::default() {
         return Err(Problem::new(ErrorCode::InvalidField, "give at least one setting to change").into());
     }
     let max_items = request.max_items.map(bound);
@@ -89,6 +100,7 @@ pub(crate) fn patch(
         max_dead_letters: request.max_dead_letters,
         defaults,
         if_match,
+        keep_results_ms: request.keep_results_ms,
     })
 }
 
@@ -116,6 +128,7 @@ pub(crate) fn options(given: ItemDefaults) -> Result<core::SomeItemOptions, Fail
         priority: given.priority,
         weight: given.weight,
         in_order: given.in_order,
+        max_runtime_ms: given.max_runtime_ms,
     })
 }
 
@@ -184,12 +197,21 @@ pub(crate) fn queue(view: core::QueueView) -> Queue {
         defaults: defaults(&view.config.defaults),
         revision: view.revision,
         state,
-        pauses: view.pauses.into_iter().map(standing_pause).collect(),
+        pauses: view
+            .pauses
+            .into_iter()
+            .zip(view.pause_ends_ms.into_iter().chain(std::iter::repeat(None)))
+            .map(standing_pause)
+            .collect(),
         query_taints: vec![],
         counts: counts(view.counts),
         channels: view.channels,
         dead_letters: view.dead_letters,
         data_bytes: view.data_bytes,
+        keep_results_ms: view.config.keep_results_ms.unwrap_or(0),
+        finished_items: view.finished.items,
+        finished_bytes: view.finished.bytes,
+        evicted_results: view.finished.evicted,
         consumers_waiting: view.consumers_waiting,
     }
 }
@@ -205,11 +227,16 @@ pub(super) fn defaults(options: &core::ItemOptions) -> ItemDefaults {
         weight: Some(options.weight),
         // The Rust client of earlier releases does not know this field, and refuses the whole reply.
         in_order: options.in_order.then_some(true),
+        max_runtime_ms: options.max_runtime_ms,
     }
 }
 
-fn standing_pause((kind, query): (PauseKind, Option<Query>)) -> StandingPause {
-    StandingPause { kind, query: query.map(QueryInput::from) }
+fn standing_pause(((kind, query), end_ms): ((PauseKind, Option<Query>), Option<u64>)) -> StandingPause {
+    StandingPause {
+        kind,
+        query: query.map(QueryInput::from),
+        ends_at: end_ms.map(|end_ms| willow_node::on_the_clock(end_ms, super::UTC)),
+    }
 }
 
 fn counts(counts: core::Counts) -> ItemCounts {

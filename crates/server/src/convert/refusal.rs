@@ -338,6 +338,8 @@ fn queue(error: queue::Error, detail: String) -> Problem {
         E::TooMuchMetadata => plain(ErrorCode::TooMuchMetadata),
         E::NoSuchSchedule => Problem::new(ErrorCode::ScheduleNotFound, "there is no schedule for these key values")
             .advise("find schedules with `POST /v1/queues/{queue}/schedules/query`"),
+        E::NoSuchItemGroup { .. } => plain(ErrorCode::ItemGroupNotFound),
+        E::ItemGroupConflict { .. } => plain(ErrorCode::ItemGroupConflict),
         E::TooManySchedules => plain(ErrorCode::TooManySchedules),
         E::AlreadyAdded { .. } => plain(ErrorCode::AlreadyAdded),
         E::PositionPassed { .. } => plain(ErrorCode::PositionPassed)

@@ -99,6 +99,7 @@ pub(crate) fn schedule(view: core::ScheduleView) -> Schedule {
         time_zone: time_zone.into(),
         last,
         revision: view.revision,
+        paused: view.is_paused,
         item: new_item(view.item),
     }
 }
@@ -112,6 +113,7 @@ fn new_item(item: core::NewItem) -> NewItem {
     shown.set_options(options(item.options));
     shown.delay_ms = (item.delay_ms > 0).then_some(item.delay_ms);
     shown.expires_in_ms = item.expires_in_ms;
+    shown.costs = super::costs_out(&item.costs);
     let timing = item.timing.map_or_else(core::Timing::default, |timing| *timing);
     shown.postpone_max_ms = timing.postpone_max_ms;
     (shown.after, shown.if_failed) = item::after_out(timing.after);
@@ -136,6 +138,7 @@ fn options(some: core::SomeItemOptions) -> ItemDefaults {
         priority: some.priority,
         weight: some.weight,
         in_order: some.in_order,
+        max_runtime_ms: some.max_runtime_ms,
     }
 }
 

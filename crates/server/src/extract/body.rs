@@ -6,8 +6,8 @@ use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use willow_api::{
-    ErrorCode, Problem, access, changes, channel, cluster, facets, history, item, limiter, lock, login, page,
-    query_text, queue, request, schedule, space,
+    ErrorCode, Problem, access, changes, channel, cluster, facets, history, item, item_group, limiter, lock, login,
+    page, query_text, queue, request, schedule, space,
 };
 
 use super::{Extract, RawBody, RequestContext, params, subject};
@@ -171,6 +171,13 @@ wire! {
             subject::pairs(&self.item.key_values)
         }
     };
+    item_group::CreateItemGroupRequest;
+    item_group::SealItemGroupRequest;
+    item_group::ItemGroupRequest {
+        fn subject(&self) -> Option<String> {
+            subject::pairs(&self.key_values)
+        }
+    };
     schedule::ScheduleActionRequest {
         fn subject(&self) -> Option<String> {
             subject::pairs(&self.key_values)
@@ -228,6 +235,8 @@ impl Wire for login::FinishLoginRequest {
 }
 impl Wire for lock::ValidateRequest {}
 impl Wire for item::WatchRequest {}
+impl Wire for item_group::GetItemGroupRequest {}
+impl Wire for item_group::ItemGroupResultsRequest {}
 impl Wire for limiter::ExplainRequest {}
 impl Wire for changes::QueryChangesRequest {}
 impl Wire for history::CountHistoryRequest {}

@@ -39,6 +39,7 @@ pub(crate) async fn increment_counter(
     let increment = Increment {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
         amount: request.amount.unwrap_or(1),
+        costs: convert::costs(request.costs),
         hold_ttl_ms: request.hold.map(|hold| hold.ttl_ms),
         wait_ms: request.wait_ms.unwrap_or(0),
         owner: request.owner.map(Into::into),
@@ -57,6 +58,7 @@ pub(crate) async fn decrement_counter(app: Allowed<LimitsUse>, body: Body<Decrem
     let decrement = Decrement {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
         amount: request.amount.unwrap_or(1),
+        costs: convert::costs(request.costs),
     };
     let view = app.propose(decrement, body.caller).await?;
     Ok(reply::json(&to::counter(view)))
@@ -64,10 +66,14 @@ pub(crate) async fn decrement_counter(app: Allowed<LimitsUse>, body: Body<Decrem
 
 pub(crate) async fn set_counter(app: Allowed<LimitsManage>, body: Body<SetCounterRequest>) -> HandlerResult {
     let request = body.value;
+    if request.unit.is_some() && request.only_begun != Some(true) {
+        return Err(convert::misplaced("unit", "`unit` belongs to `only_begun`"));
+    }
     let set = SetCounter {
         key_values: convert::key_values(&request.key_values, Origin::Counter, "key_values")?,
         amount: request.amount,
         only_begun: request.only_begun.unwrap_or(false),
+        unit: request.unit.map(Into::into),
     };
     let view = app.propose(set, body.caller).await?;
     Ok(reply::json(&to::counter(view)))
@@ -119,7 +125,8 @@ pub(crate) async fn heartbeat_hold(app: Allowed<LimitsUse>, body: Body<Heartbeat
 }
 
 pub(crate) async fn release_hold(app: Allowed<LimitsUse>, body: Body<ReleaseHoldRequest>) -> HandlerResult {
-    let amount = app.propose(ReleaseHold { hold: body.value.hold }, body.caller).await?;
+    let amount =
+        app.propose(ReleaseHold { hold: body.value.hold, used: convert::costs(body.value.used) }, body.caller).await?;
     Ok(reply::json(&ReleaseHoldReply { amount }))
 }
 
@@ -139,7 +146,9 @@ pub(crate) async fn explain_limits(
     }
     let rules = request.rules.into_iter().enumerate().map(|(at, rule)| to::unsaved(rule, at));
     let app = app.at_rules_for(&key_values, params.consistency).await?.seen_with(Permission::LimitsRead);
-    let explain = ExplainLimits { key_values, amount, rules: rules.collect::<Result<_, _>>()? };
+    let costs = convert::costs(request.costs);
+    costs.check().map_err(|bounds| convert::out_of_bounds("costs", &bounds))?;
+    let explain = ExplainLimits { key_values, amount, costs, rules: rules.collect::<Result<_, _>>()? };
     let unsaved: BTreeSet<Id> = explain.rules.iter().map(CreateRule::id).collect();
     let mut explanation = app.read(explain, params.consistency).await?;
     app.hide_rules(&mut explanation.denied_by, |limit| Some(limit.rule).filter(|rule| !unsaved.contains(rule))).await?;

@@ -10,7 +10,7 @@ use willow_core::{
     catalogue::GROUP_NODES,
     journal::AddEntry,
     limiter::{QueryRules, RuleMode, RuleView, Selector},
-    queue::{GetQueue, QueryChannels},
+    queue::{GetQueue, QueryChannels, QueueView},
     space_list::{QueueOfSpace, SpaceRecord},
 };
 use willow_model::{Key, KeyValues, ValueRef, limits, reserved};
@@ -65,7 +65,7 @@ pub(crate) async fn isolate_queue(
     let request_id = body.caller.request_id;
     let IsolateQueueRequest { space, nodes, copy_rules, .. } = body.value;
     let nodes = check_nodes(&nodes)?;
-    let queue = app.read(GetQueue { queue }, Consistency::Linearizable).await?.name;
+    let QueueView { name: queue, ties, .. } = app.read(GetQueue { queue }, Consistency::Linearizable).await?;
     let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
     let queue = QueueOfSpace { space: app.number(), queue };
     let isolated = spaces.iter().find(|space| space.made_for.as_deref() == Some(&queue));
@@ -75,6 +75,12 @@ pub(crate) async fn isolate_queue(
         let detail =
             format!("the queue is in the space {} already, which keeps its name; leave out the name", isolated.name);
         return Err(Problem::new(ErrorCode::InvalidName, detail).at("space").into());
+    }
+    if isolated.is_none() && ties > 0 {
+        let detail =
+            format!("{ties} items tie the queue to item groups or to other queues, which works only within one space");
+        let advice = "isolate the whole space; or let these items finish, and delete their groups";
+        return Err(Problem::new(ErrorCode::QueueHasDependencies, detail).advise(advice).into());
     }
     if isolated.is_none() && !copy_rules {
         check_rules(&app, &queue.queue).await?;

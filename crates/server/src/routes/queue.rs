@@ -3,9 +3,11 @@
 pub(super) mod bulk;
 pub(super) mod channels;
 pub(super) mod explain;
+pub(super) mod finished;
 pub(super) mod forecast;
 mod hints;
 pub(super) mod history;
+pub(super) mod item_groups;
 pub(super) mod items;
 mod payloads;
 pub(super) mod queues;

@@ -60,6 +60,8 @@ pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRul
         mode: request.mode.unwrap_or_default(),
         beside: request.beside.unwrap_or(true),
         zone: to::zone(request.each, request.time_zone.as_deref(), app.backend.wall_clock_ms())?,
+        unit: request.unit.map(Into::into),
+        anchor: to::anchor(request.anchor_date.as_deref())?,
     };
     let created = match app.propose(create.clone(), body.caller.clone()).await {
         // During an upgrade, the log may still be too old for several rules with the same key values.
@@ -125,6 +127,8 @@ pub(crate) async fn update_rule(
         mode: request.mode,
         if_match,
         zone: to::zone(request.each, request.time_zone.as_deref(), app.backend.wall_clock_ms())?,
+        unit: request.unit.map(Into::into),
+        anchor: to::anchor(request.anchor_date.as_deref())?,
     };
     Ok(changed_rule_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
 }
@@ -151,6 +155,7 @@ pub(crate) async fn create_override(
         name: convert::name(request.name)?,
         limit: to::limit(request.limit, None, None, "")?,
         guarantee: request.guarantee,
+        anchor: to::anchor(request.anchor_date.as_deref())?,
     };
     Ok(changed_override_reply(&app, StatusCode::CREATED, app.propose(create, body.caller).await?).await)
 }
@@ -190,6 +195,7 @@ pub(crate) async fn update_override(
         limit: to::limit(request.limit, None, None, "")?,
         if_match,
         guarantee: request.guarantee,
+        anchor: to::anchor(request.anchor_date.as_deref())?,
     };
     Ok(changed_override_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
 }

@@ -261,6 +261,7 @@ macro_rules! endpoints {
 
 mod access;
 mod forecast;
+mod item_groups;
 mod items;
 mod limiter;
 mod locks;
@@ -269,11 +270,12 @@ mod operations;
 mod queues;
 mod spaces;
 
-static PARTS: [&Part; 9] = [
+static PARTS: [&Part; 10] = [
     &locks::PART,
     &limiter::PART,
     &queues::PART,
     &items::PART,
+    &item_groups::PART,
     &forecast::PART,
     &spaces::PART,
     &access::PART,

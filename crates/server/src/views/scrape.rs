@@ -68,6 +68,7 @@ struct QueueTotals {
     dead: u64,
     consumers: u64,
     data_bytes: u64,
+    finished: willow_core::queue::FinishedCounts,
     /// How long the next item of any channel has been due, in ms.
     oldest_waiting_ms: u64,
     /// Spaces that have not responded, and are missing from the other numbers.
@@ -86,6 +87,9 @@ impl QueueTotals {
         self.dead += other.dead;
         self.consumers += other.consumers;
         self.data_bytes += other.data_bytes;
+        self.finished.items += other.finished.items;
+        self.finished.bytes += other.finished.bytes;
+        self.finished.evicted += other.finished.evicted;
         self.oldest_waiting_ms = self.oldest_waiting_ms.max(other.oldest_waiting_ms);
         self.of_queues.extend(other.of_queues);
         self.of_spaces.extend(other.of_spaces);
@@ -155,6 +159,7 @@ async fn totals_of_space(
                 dead,
                 consumers,
                 data_bytes,
+                finished: queue.finished,
                 ..QueueTotals::default()
             });
         }
@@ -236,6 +241,13 @@ impl Collector for Moment {
         out.gauge("queue_spaces_unreachable", "Spaces that the metrics of queues lack", queues.unreachable_spaces)?;
         out.gauge("queue_channels", "Channels of all queues", queues.channels)?;
         out.gauge("queue_data_bytes", "Bytes of data in all items and dead letters", queues.data_bytes)?;
+        out.gauge("queue_finished_items", "Finished items that are kept", queues.finished.items)?;
+        out.gauge("queue_finished_bytes", "Bytes of their data, results and tracebacks", queues.finished.bytes)?;
+        out.gauge(
+            "queue_evicted_results",
+            "Results that existing queues have removed early for max_bytes",
+            queues.finished.evicted,
+        )?;
         data_usage::encode(out.0, "queue", &queues.of_queues)?;
         data_usage::encode(out.0, "space", &queues.of_spaces)?;
         out.gauge("queue_consumers_waiting", "Workers waiting for an item", queues.consumers)?;

@@ -3,7 +3,8 @@
 use willow_core::{
     chain::GetItemChain,
     queue::{
-        Ack, AwaitResult, CancelItem, Extend, GetItem, Nack, Redrive, Release, Reschedule, Settle, WatchDeliveries,
+        Ack, AwaitResult, CancelItem, Extend, GetFinishedItem, GetItem, GetItemResult, Nack, Redrive, Release,
+        Reschedule, Settle, Settling, WatchDeliveries,
     },
 };
 
@@ -83,7 +84,15 @@ impl Restrict for Settle {
         if let Some(next) = &mut self.next {
             next.restrict(visibility)?;
         }
-        visibility.in_queue(&self.queue, |_| Ok(()))
+        let Self { queue, settlements, .. } = self;
+        visibility.in_queue(queue, |visibility| {
+            for settlement in settlements {
+                if let Settling::Snooze { pause: Some(pause), .. } = &mut settlement.how {
+                    pause.within = visibility.scope.condition();
+                }
+            }
+            Ok(())
+        })
     }
 
     fn targets(&self) -> Vec<Target> {
@@ -96,13 +105,16 @@ impl Restrict for Settle {
     }
 }
 
-/// A hidden item looks as if it were gone.
-impl Restrict for WatchDeliveries {
-    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
-        let Self { queue, within, .. } = self;
-        visibility.in_queue(queue, |visibility| {
-            *within = visibility.scope.condition();
-            Ok(())
-        })
-    }
+/// Reads of items that may be gone, and so cannot be looked up first. A hidden item looks as if it were gone.
+macro_rules! with_filter {
+    ($($read:ty),+) => {
+        $(impl Restrict for $read {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                self.within = visibility.in_queue(&self.queue, |visibility| Ok(visibility.scope.condition()))?;
+                Ok(())
+            }
+        })+
+    };
 }
+
+with_filter!(WatchDeliveries, GetItemResult, GetFinishedItem);

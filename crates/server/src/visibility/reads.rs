@@ -11,9 +11,10 @@ use willow_core::{
     },
     locker::{GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
     queue::{
-        CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel, GetItem,
-        GetItemResult, GetOverview, GetQueryTaints, GetQueue, GetSchedule, QueryChannels, QueryConsumers,
-        QueryDeadLetters, QueryHistory, QueryItems, QueryQueues, QuerySchedules, WatchDeliveries,
+        CountHistory, CountItems, CountItemsAhead, ExplainChannel, FindUnknownKeys, GetActivity, GetChannel,
+        GetFinishedItem, GetGroupResults, GetItem, GetItemGroup, GetItemResult, GetOverview, GetQueryTaints, GetQueue,
+        GetSchedule, QueryChannels, QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory,
+        QueryItemGroups, QueryItems, QueryQueues, QuerySchedules, WatchDeliveries,
     },
 };
 use willow_query::Query;
@@ -63,6 +64,9 @@ plain_reads!(
     FindFacets,
     QueryJournal,
     WatchDeliveries,
+    GetFinishedItem,
+    GetItemGroup,
+    GetGroupResults,
 );
 
 /// Reads of a page.
@@ -108,6 +112,8 @@ pages!(
     QueryHolds,
     QuerySessions,
     QueryConsumers,
+    QueryFinishedItems,
+    QueryItemGroups,
 );
 
 impl RestrictRead for FindUnknownKeys {

@@ -9,13 +9,13 @@
 //! A watch is enough for most channels. A claim that needs capacity under several limits may never find all of them with
 //! capacity at the same moment. So it can wait in the wait queue, and capacity is kept for it.
 
-use willow_model::{Id, KeyValues};
+use willow_model::{Id, KeyValues, limits::WEIGHT_UNIT};
 
 use super::{denial::DetailBudget, fairness::NEWCOMER};
 use crate::{
     Context, Feature, WaiterId,
     limiter::{
-        BucketId, Limiter,
+        BucketId, Costs, Demand, Limiter, Unit,
         state::{
             counters::Amounts,
             rows::{Counter, Waiter, WaiterKind},
@@ -30,9 +30,17 @@ use crate::{
 pub(crate) struct Claim {
     /// The key values of its channel, and `_willow_queue_name`.
     pub(crate) counter: KeyValues,
-    pub(crate) weight: u64,
+    pub(crate) demand: Demand,
     /// The position of its channel in the wait queue, if it has one.
     pub(crate) waiter: Option<WaiterId>,
+}
+
+/// The bucket that blocks a claim, and what the claim needs there.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Denied {
+    pub(crate) bucket: BucketId,
+    pub(crate) amount: u64,
+    pub(crate) unit: Option<Unit>,
 }
 
 impl Limiter {
@@ -45,30 +53,31 @@ impl Limiter {
     pub(crate) fn claim(
         &mut self,
         key_values: &KeyValues,
-        weight: u64,
+        demand: &Demand,
         waiter: Option<WaiterId>,
         cx: &mut Context,
-    ) -> Result<Box<[Id]>, BucketId> {
+    ) -> Result<Box<[Id]>, Denied> {
         let waiter = waiter.and_then(|waiter| Some((waiter, self.leave_lines_to_claim(waiter)?)));
-        let target = self.target(key_values, cx.now_ms);
+        let target = self.target_for(key_values, demand, cx.now_ms);
         let age = waiter.map_or(NEWCOMER, |(waiter, _)| waiter);
-        let blocking = if weight == 0 { None } else { self.first_blocking(&target, weight, age) };
-        if let Some(applied) = blocking {
+        if let Some(applied) = self.first_blocking(&target, age) {
             let Some((_, slot)) = waiter else {
-                return Err(self.watched_id(applied, &target, cx));
+                let (bucket, unit) =
+                    (self.watched_id(applied, &target, cx), self.rule_set.shared_unit(applied.limit).cloned());
+                return Err(Denied { bucket, amount: applied.requested, unit });
             };
-            self.rejoin_lines(slot, key_values, weight, cx);
-            let bucket = self.blocking_bucket_id(slot);
+            self.rejoin_lines(slot, key_values, demand, cx);
+            let denied = self.denial_of_waiting(slot);
             self.serve_due(Vec::new(), cx);
-            return Err(bucket);
+            return Err(denied);
         }
         let mut windows = Box::default();
-        if weight > 0 {
+        if demand.weight > 0 {
             // Items cannot sum up to more than 64 bits: each is in memory, with a 32-bit weight.
             self.note_overtaking(&target, age, cx);
-            self.count_shadow_denials(&target, weight, cx);
-            let counter = self.add(&target, Amounts::held(weight), cx);
-            windows = self.note_start(counter, weight, cx);
+            self.count_shadow_denials(&target, cx);
+            let counter = self.add(&target, Amounts::held(demand.clone()), cx);
+            windows = self.note_start(counter, demand, cx);
         }
         if let Some((_, slot)) = waiter {
             self.remove_waiter(slot);
@@ -79,38 +88,49 @@ impl Limiter {
         Ok(if cx.has(Feature::UnstartedWork) { windows } else { Box::default() })
     }
 
-    /// The smallest limit that does not allow this weight at all. A limit of 0 is left out, because it stops every weight alike.
-    pub(crate) fn exceeded_limit(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Option<u64> {
-        let target = self.target(key_values, cx.now_ms);
+    /// The smallest limit of each unit, and of [`WEIGHT_UNIT`], that does not allow so much at all. A limit of 0 is left out, because it
+    /// stops every amount alike.
+    pub(crate) fn exceeded_limits(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> Costs {
+        let target = self.target_for(key_values, demand, cx.now_ms);
         cx.work.spend(target.limits.len());
-        let in_force = target.limits.iter().filter(|applied| applied.is_in_force);
-        let exceeded =
-            in_force.map(|applied| self.rule_set.terms(applied.limit)).filter(|terms| !terms.could_fit(weight));
-        exceeded.filter_map(|terms| terms.limit.most()).filter(|most| *most > 0).min()
+        let exceeded = |applied: &AppliedLimit| {
+            let terms = self.rule_set.terms(applied.limit);
+            let most = terms.limit.most().filter(|most| *most > 0 && !terms.could_fit(applied.requested))?;
+            Some((self.rule_set.unit(applied.limit).unwrap_or(WEIGHT_UNIT), most))
+        };
+        target.limits.iter().filter(|applied| applied.is_in_force).filter_map(exceeded).collect()
     }
 
-    /// The watched buckets in which a new claim would count. None if it would be blocked.
-    pub(crate) fn watched_if_admitted(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Vec<BucketId> {
-        let target = self.target(key_values, cx.now_ms);
+    /// The watched buckets in which a new claim would count, each with the amount. None if it would be blocked.
+    pub(crate) fn watched_if_admitted(
+        &self,
+        key_values: &KeyValues,
+        demand: &Demand,
+        cx: &mut Context,
+    ) -> Vec<(BucketId, u64)> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
         cx.work.spend(target.limits.len());
-        if self.first_blocking(&target, weight, NEWCOMER).is_some() {
+        if self.first_blocking(&target, NEWCOMER).is_some() {
             return Vec::new();
         }
-        let watched = target.limits.iter().filter_map(|applied| applied.bucket).filter(|slot| self.is_watched(*slot));
-        watched.filter_map(|slot| self.buckets.get(slot).line.as_ref()?.bucket_id).collect()
+        let watched = |applied: &AppliedLimit| {
+            let slot = applied.bucket.filter(|slot| applied.requested > 0 && self.is_watched(*slot))?;
+            Some((self.buckets.get(slot).line.as_ref()?.bucket_id?, applied.requested))
+        };
+        target.limits.iter().filter_map(watched).collect()
     }
 
     /// Takes back the claim of an item that is no longer in flight, then serves those who wait for the capacity.
-    pub(crate) fn release_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) {
+    pub(crate) fn release_claim(&mut self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
         let Some(slot) = self.counters.rows.slot(&Counter::id_of(key_values)) else {
-            debug_assert!(weight == 0, "what is released was claimed before");
+            debug_assert!(demand.weight == 0, "what is released was claimed before");
             return;
         };
-        let weight = weight.min(self.counters.row(slot).held);
+        let weight = demand.weight.min(self.counters.row(slot).held);
         if weight == 0 {
             return;
         }
-        let with_room = self.subtract(slot, Amounts::held(weight), cx);
+        let with_room = self.subtract(slot, Amounts::held(Demand::new(weight, &demand.costs)), cx);
         self.serve_due(with_room, cx);
     }
 
@@ -118,26 +138,26 @@ impl Limiter {
     pub(crate) fn explain_claim(
         &self,
         key_values: &KeyValues,
-        weight: u64,
+        demand: &Demand,
         waiter: Option<WaiterId>,
         now_ms: u64,
     ) -> Vec<Blocking> {
-        let (target, mut budget) = (self.target(key_values, now_ms), DetailBudget::default());
-        let Some(age) = waiter else { return self.describe_all_blocking(&target, weight, now_ms, &mut budget) };
-        let blocking = target.limits.iter().filter(|applied| !self.allows(&target, **applied, weight, age));
+        let (target, mut budget) = (self.target_for(key_values, demand, now_ms), DetailBudget::default());
+        let Some(age) = waiter else { return self.describe_all_blocking(&target, now_ms, &mut budget) };
+        let blocking = target.limits.iter().filter(|applied| !self.allows(&target, **applied, age));
         let describe = |applied: &AppliedLimit| Blocking {
             waiting: self.count_older_waiters(*applied, age),
-            ..self.describe_blocking(*applied, &target, weight, now_ms, &mut budget)
+            ..self.describe_blocking(*applied, &target, now_ms, &mut budget)
         };
         blocking.map(describe).collect()
     }
 
     /// Puts a claim into the wait queues of all its limits. No call waits for it, and it has no deadline. It may be ready at
     /// once: see [`Limiter::take_ready_claims`].
-    pub(crate) fn wait_to_claim(&mut self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> WaiterId {
+    pub(crate) fn wait_to_claim(&mut self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> WaiterId {
         let id = cx.new_waiter_without_caller();
-        let (key_values, amount) = (key_values.clone(), weight);
-        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind: WaiterKind::Claim, lines: None });
+        let (key_values, Demand { weight: amount, costs }) = (key_values.clone(), demand.clone());
+        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind: WaiterKind::Claim, lines: None, costs });
         self.waiters_by_age.insert(id, slot);
         self.join_lines(slot, cx);
         id
@@ -185,18 +205,21 @@ impl Limiter {
     }
 
     /// Puts a claim that was blocked after all back into its wait queues, at its old position.
-    fn rejoin_lines(&mut self, slot: Slot<Waiter>, key_values: &KeyValues, weight: u64, cx: &mut Context) {
+    fn rejoin_lines(&mut self, slot: Slot<Waiter>, key_values: &KeyValues, demand: &Demand, cx: &mut Context) {
         if let Some(waiter) = self.waiters.get_mut(slot) {
-            (waiter.key_values, waiter.amount) = (key_values.clone(), weight);
+            (waiter.key_values, waiter.amount, waiter.costs) =
+                (key_values.clone(), demand.weight, demand.costs.clone());
         }
         self.join_lines(slot, cx);
     }
 
-    /// The id of the bucket that blocks a waiting claim.
-    fn blocking_bucket_id(&mut self, slot: Slot<Waiter>) -> BucketId {
+    /// What blocks a waiting claim.
+    fn denial_of_waiting(&mut self, slot: Slot<Waiter>) -> Denied {
         let Waiter { key_values, lines, .. } = self.waiter(slot).clone();
         let lines = lines.expect("a claim that waits is in a line");
         let bucket = self.bucket_of_limit(lines.share.unwrap_or(lines.blocked_by), &key_values);
-        self.bucket_id(bucket)
+        let (amount, unit) =
+            (self.wanted(slot, lines.blocked_by), self.rule_set.shared_unit(lines.blocked_by).cloned());
+        Denied { bucket: self.bucket_id(bucket), amount, unit }
     }
 }

@@ -49,30 +49,25 @@ impl Default for DetailBudget {
 
 impl Limiter {
     /// All limits that block a request which comes now.
-    pub(in crate::limiter) fn blocking_limits(
-        &self,
-        target: &Target,
-        amount: u64,
-    ) -> impl Iterator<Item = AppliedLimit> {
-        target.limits.iter().copied().filter(move |applied| !self.allows(target, *applied, amount, NEWCOMER))
+    pub(in crate::limiter) fn blocking_limits(&self, target: &Target) -> impl Iterator<Item = AppliedLimit> {
+        target.limits.iter().copied().filter(move |applied| !self.allows(target, *applied, NEWCOMER))
     }
 
     /// As [`Limiter::blocking_limits`], as a denial describes them.
     pub(in crate::limiter) fn describe_all_blocking(
         &self,
         target: &Target,
-        amount: u64,
         now_ms: u64,
         budget: &mut DetailBudget,
     ) -> Vec<Blocking> {
-        let blocking = self.blocking_limits(target, amount);
-        blocking.map(|applied| self.describe_blocking(applied, target, amount, now_ms, budget)).collect()
+        let blocking = self.blocking_limits(target);
+        blocking.map(|applied| self.describe_blocking(applied, target, now_ms, budget)).collect()
     }
 
     /// The refusal that lists all limits which block the request.
-    pub(in crate::limiter) fn denial(&self, target: &Target, amount: u64, cx: &mut Context) -> Error {
+    pub(in crate::limiter) fn denial(&self, target: &Target, cx: &mut Context) -> Error {
         let mut budget = DetailBudget::within(&cx.work);
-        let denied_by = self.describe_all_blocking(target, amount, cx.now_ms, &mut budget);
+        let denied_by = self.describe_all_blocking(target, cx.now_ms, &mut budget);
         budget.spend(&mut cx.work);
         cx.work.spend(denied_by.len());
         let all: Option<Vec<u64>> = denied_by.iter().map(|blocking| blocking.retry.after_ms()).collect();
@@ -84,12 +79,11 @@ impl Limiter {
         &self,
         applied: AppliedLimit,
         target: &Target,
-        amount: u64,
         now_ms: u64,
         budget: &mut DetailBudget,
     ) -> Blocking {
         let terms = self.rule_set.terms(applied.limit);
-        self.describe_blocking_with(terms, applied, target, amount, now_ms, budget)
+        self.describe_blocking_with(terms, applied, target, now_ms, budget)
     }
 
     /// The same as if the limit had these terms.
@@ -98,7 +92,6 @@ impl Limiter {
         terms: Terms,
         applied: AppliedLimit,
         target: &Target,
-        amount: u64,
         now_ms: u64,
         budget: &mut DetailBudget,
     ) -> Blocking {
@@ -111,10 +104,10 @@ impl Limiter {
         let bucket = budget.bucket(self.rule_set.pattern(applied.limit), key_values);
         let retry = match (terms.limit.per_ms(), &bucket) {
             (Some(per_ms), _) => {
-                let after_ms = self.ms_until_capacity(applied, terms, key_values, amount, now_ms);
+                let after_ms = self.ms_until_capacity(applied, terms, key_values, now_ms);
                 Retry::Window { per_ms, after_ms, calendar: terms.limit.calendar() }
             }
-            (None, Some(bucket)) => self.ms_until_leases_end(applied, terms, bucket, amount, now_ms, budget),
+            (None, Some(bucket)) => self.ms_until_leases_end(applied, terms, bucket, now_ms, budget),
             (None, None) => Retry::Unknown,
         };
         Blocking {
@@ -125,9 +118,10 @@ impl Limiter {
             retry,
             bucket,
             used: clamp(self.used(applied)),
-            requested: amount,
+            requested: applied.requested,
+            unit: rule.unit.clone(),
             limit: number(terms.limit),
-            waiting: u32::try_from(self.waiters_ahead(target, applied, amount).waiters).unwrap_or(u32::MAX),
+            waiting: u32::try_from(self.waiters_ahead(target, applied).waiters).unwrap_or(u32::MAX),
             lent: self.lent(target, applied),
         }
     }
@@ -138,10 +132,9 @@ impl Limiter {
         applied: AppliedLimit,
         terms: Terms,
         key_values: &KeyValues,
-        amount: u64,
         now_ms: u64,
     ) -> Option<u64> {
-        let rest = number(terms.limit).checked_sub(amount)?.saturating_sub(self.amount_ahead(applied));
+        let rest = number(terms.limit).checked_sub(applied.requested)?.saturating_sub(self.amount_ahead(applied));
         let starts = self.starts_within(terms.limit, applied.limit, key_values, now_ms);
         Some(starts.map_or(0, |(starts, window)| starts.falls_to_ms(rest, window, now_ms) - now_ms))
     }
@@ -150,7 +143,7 @@ impl Limiter {
     fn amount_ahead(&self, applied: AppliedLimit) -> u64 {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let first = line.into_iter().flat_map(|line| line.blocked_here.values()).take(RETRY_WAITERS);
-        first.fold(0, |sum, waiter| sum.saturating_add(self.waiter(*waiter).amount))
+        first.fold(0, |sum, waiter| sum.saturating_add(self.wanted(*waiter, applied.limit)))
     }
 
     /// When ending leases will have made enough capacity. Unknown if they may not suffice, or if there are too many to look at.
@@ -159,11 +152,10 @@ impl Limiter {
         applied: AppliedLimit,
         terms: Terms,
         bucket: &KeyValues,
-        amount: u64,
         now_ms: u64,
         budget: &mut DetailBudget,
     ) -> Retry {
-        let ends_ms = self.leases_end_ms(applied, terms, bucket, amount, budget);
+        let ends_ms = self.leases_end_ms(applied, terms, bucket, budget);
         ends_ms.map_or(Retry::Unknown, |ends_ms| Retry::AfterLeases(ends_ms.saturating_sub(now_ms)))
     }
 
@@ -172,10 +164,9 @@ impl Limiter {
         applied: AppliedLimit,
         terms: Terms,
         bucket: &KeyValues,
-        amount: u64,
         budget: &mut DetailBudget,
     ) -> Option<u64> {
-        let wanted = applied.bucket?;
+        let (wanted, amount, unit) = (applied.bucket?, applied.requested, self.rule_set.unit(applied.limit));
         let enough = RETRY_COUNTERS + 2 * RETRY_HOLDS;
         if self.counters.holds.is_empty() || !terms.could_fit(amount) || budget.rows < enough {
             return None;
@@ -201,7 +192,7 @@ impl Limiter {
         ends.sort_unstable();
         let mut used = self.used(applied);
         for (at_ms, hold) in ends {
-            used = used.saturating_sub(self.counters.holds.get(hold).map_or(0, |hold| hold.amount.into()));
+            used = used.saturating_sub(self.counters.holds.get(hold).map_or(0, |hold| hold.demand().of(unit).into()));
             if terms.fits(used, amount) {
                 return Some(at_ms);
             }

@@ -23,7 +23,7 @@ use crate::{
     Context, WaiterId,
     context::work::Work,
     limiter::{
-        BucketId, Limiter,
+        BucketId, Demand, Limiter,
         state::{
             bucket::Bucket,
             rows::{LimitRef, LineRow},
@@ -37,8 +37,8 @@ use crate::{
 const NEEDED_BY: usize = 64;
 
 /// Goes through the items for which waiting claims stand, as long as consumers wait for them. The first call for a claim is about the
-/// item that it waits for, and each later one about the item behind. Returns the weight.
-pub(crate) type NextItem<'a> = Box<dyn FnMut(WaiterId, &mut Work) -> Option<u64> + 'a>;
+/// item that it waits for, and each later one about the item behind. Returns what the item counts.
+pub(crate) type NextItem<'a> = Box<dyn FnMut(WaiterId, &mut Work) -> Option<Demand> + 'a>;
 
 /// An amount that was asked back, and the share to which it belongs.
 type Asked = (Option<LimitRef>, u64);
@@ -67,27 +67,27 @@ impl Limiter {
     pub(crate) fn needed_back<'a>(
         &mut self,
         key_values: &KeyValues,
-        amount: u64,
+        demand: &Demand,
         items: &dyn Fn() -> NextItem<'a>,
         cx: &mut Context,
     ) -> Option<u64> {
-        if amount == 0 || !self.rule_set.has_any_shares() || bugs::is_on(Bug::LentRoomKept) {
+        if demand.weight == 0 || !self.rule_set.has_any_shares() || bugs::is_on(Bug::LentRoomKept) {
             return None;
         }
-        let target = self.target(key_values, cx.now_ms);
+        let target = self.target_for(key_values, demand, cx.now_ms);
         cx.work.spend(target.limits.len());
-        let is_needed = |applied: &AppliedLimit| self.is_needed_back(&target, *applied, amount, items, &mut cx.work);
+        let is_needed = |applied: &AppliedLimit| self.is_needed_back(&target, *applied, items, &mut cx.work);
         if !target.limits.iter().any(is_needed) {
             return None;
         }
         let until_ms = cx.after(limits::GIVE_BACK_MS);
         // It comes back under all limits, whichever of them needs it.
-        for applied in &target.limits {
+        for applied in target.limits.iter().filter(|applied| applied.requested > 0) {
             let LimitRef::Rule(rule) = applied.limit else { continue };
             let Some(bucket) = applied.bucket.filter(|_| self.rule_set.has_shares(rule)) else { continue };
             let (row, share) = (self.line_row(bucket), self.share_of(&target, applied.limit).map(|share| share.limit));
             if let Some(line) = self.lines.get_mut(row) {
-                line.ask(share, amount, cx.now_ms, until_ms);
+                line.ask(share, applied.requested, cx.now_ms, until_ms);
             }
         }
         Some(until_ms)
@@ -98,13 +98,13 @@ impl Limiter {
         &self,
         target: &Target,
         applied: AppliedLimit,
-        amount: u64,
+
         items: &dyn Fn() -> NextItem<'a>,
         work: &mut Work,
     ) -> bool {
         let (Some(slot), terms) = (applied.bucket, self.rule_set.terms(applied.limit)) else { return false };
         // What has started within a window cannot be given back.
-        if !applied.is_in_force || !terms.denies() || terms.limit.per_ms().is_some() {
+        if !applied.is_in_force || applied.requested == 0 || !terms.denies() || terms.limit.per_ms().is_some() {
             return false;
         }
         let bucket = self.buckets.get(slot);
@@ -114,7 +114,7 @@ impl Limiter {
             && let LimitRef::Override(of) = share.limit
         {
             let asked = asked.iter().find(|(of, _)| *of == Some(share.limit)).map_or(0, |(_, asked)| *asked);
-            let kept = self.used(share).saturating_sub(u128::from(asked) + u128::from(amount));
+            let kept = self.used(share).saturating_sub(u128::from(asked) + u128::from(applied.requested));
             if kept < self.rule_set.override_(of).guarantee.unwrap_or(0).into() {
                 // At least a part of it is guaranteed to this share.
                 return false;
@@ -138,7 +138,7 @@ impl Limiter {
             let Some(share) = self.share_in_use(self.buckets.get(share), now_ms) else { continue };
             let (mut rest, mut waiters) = (share.rest(), Vec::new());
             for (id, waiter) in share.line.into_iter().flat_map(|line| &line.blocked_here).take(NEEDED_BY) {
-                let amount = self.waiter(*waiter).amount;
+                let amount = self.wanted(*waiter, bucket.limit);
                 if amount <= rest {
                     (rest, needed) = (rest - amount, needed.saturating_add(amount));
                     waiters.push(*id);
@@ -150,14 +150,15 @@ impl Limiter {
             return true;
         }
         // All waiters come before the further items of one of them.
-        let mut next_item = items();
+        let (mut next_item, unit) = (items(), self.rule_set.unit(bucket.limit));
         for waiter in fitting.iter().flat_map(|(_, waiters)| waiters) {
             next_item(*waiter, work);
         }
         for (mut rest, waiters) in fitting {
             for waiter in waiters {
                 while rest > 0
-                    && let Some(amount) = next_item(waiter, work).filter(|amount| *amount <= rest)
+                    && let Some(amount) =
+                        next_item(waiter, work).map(|item| item.of(unit)).filter(|amount| *amount <= rest)
                 {
                     (rest, needed) = (rest - amount, needed.saturating_add(amount));
                     if needed > coming {
@@ -170,8 +171,8 @@ impl Limiter {
     }
 
     /// Something has ended that had to be given back.
-    pub(crate) fn gave_back(&mut self, key_values: &KeyValues, amount: u64, now_ms: u64) {
-        let target = self.target(key_values, now_ms);
+    pub(crate) fn gave_back(&mut self, key_values: &KeyValues, demand: &Demand, now_ms: u64) {
+        let target = self.target_for(key_values, demand, now_ms);
         for applied in &target.limits {
             let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
             let share = self.share_of(&target, applied.limit).map(|share| share.limit);
@@ -179,7 +180,7 @@ impl Limiter {
                 row.asked
                     .iter_mut()
                     .filter(|(of, _)| *of == share)
-                    .for_each(|(_, asked)| *asked = asked.saturating_sub(amount));
+                    .for_each(|(_, asked)| *asked = asked.saturating_sub(applied.requested));
                 row.asked.retain(|(_, asked)| *asked > 0);
             }
         }
@@ -187,17 +188,17 @@ impl Limiter {
 
     /// Whether a claim has to wait although its share would allow it, because others use what is guaranteed to it. Returns the bucket
     /// that blocks it.
-    pub(crate) fn is_lent_out(&self, key_values: &KeyValues, weight: u64, now_ms: u64) -> Option<BucketId> {
-        let target = self.target(key_values, now_ms);
-        let blocked_by = self.first_blocking(&target, weight, NEWCOMER)?;
+    pub(crate) fn is_lent_out(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> Option<BucketId> {
+        let target = self.target_for(key_values, demand, now_ms);
+        let blocked_by = self.first_blocking(&target, NEWCOMER)?;
         let bucket = self.buckets.get(blocked_by.bucket?);
         let share = self.share_of(&target, blocked_by.limit)?;
         let LimitRef::Override(of) = share.limit else { return None };
         let line = share.bucket.and_then(|share| self.buckets.get(share).line.as_deref());
         let waiters = line.into_iter().flat_map(|line| line.blocked_here.values()).take(NEEDED_BY);
-        let waiting: u128 = waiters.map(|waiter| u128::from(self.waiter(*waiter).amount)).sum();
+        let waiting: u128 = waiters.map(|waiter| u128::from(self.wanted(*waiter, share.limit))).sum();
         let is_guaranteed =
-            self.used(share) + waiting + u128::from(weight) <= self.rule_set.override_(of).guarantee?.into();
+            self.used(share) + waiting + u128::from(share.requested) <= self.rule_set.override_(of).guarantee?.into();
         let can_come_back = self.rule_set.terms(blocked_by.limit).limit.per_ms().is_none();
         (is_guaranteed && can_come_back).then(|| self.derive_bucket_id(bucket.limit, &bucket.values))
     }

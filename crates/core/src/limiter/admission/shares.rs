@@ -23,7 +23,7 @@ use super::{denial::clamp, fairness::NEWCOMER};
 use crate::{
     Context, Feature, LogVersion, WaiterId,
     limiter::{
-        BucketId, Error, Limiter,
+        BucketId, Demand, Error, Limiter,
         state::{
             bucket::{Bucket, Line, bucket_of, pairs, values_around, values_of, values_within},
             rows::{Counter, LimitRef, Override, Rule, Waiter, is_for_waiting},
@@ -44,6 +44,7 @@ type First = (WaiterId, Slot<Waiter>);
 /// A share, in one bucket of its rule.
 #[derive(Clone, Copy, Debug)]
 pub(in crate::limiter) struct ShareInUse<'a> {
+    limit: LimitRef,
     pub(in crate::limiter) guarantee: u64,
     pub(in crate::limiter) used: u128,
     pub(in crate::limiter) line: Option<&'a Line>,
@@ -148,17 +149,11 @@ impl Limiter {
     }
 
     /// Whether a waiter in the wait queue of this limit goes before a request of this age.
-    pub(in crate::limiter) fn is_behind(
-        &self,
-        target: &Target,
-        applied: AppliedLimit,
-        amount: u64,
-        age: WaiterId,
-    ) -> bool {
+    pub(in crate::limiter) fn is_behind(&self, target: &Target, applied: AppliedLimit, age: WaiterId) -> bool {
         let Some(bucket) = applied.bucket.map(|bucket| self.buckets.get(bucket)) else { return false };
         let Some(line) = bucket.line.as_deref().filter(|line| !line.blocked_here.is_empty()) else { return false };
         let first = self.first_entitled(bucket, target.now_ms);
-        if self.is_entitled(target, applied.limit, amount, age) {
+        if self.is_entitled(target, applied.limit, applied.requested, age) {
             first.is_some_and(|(first, _)| first < age)
         } else {
             first.is_some() || line.has_older_waiter(age)
@@ -170,14 +165,15 @@ impl Limiter {
         let LimitRef::Override(share) = applied.limit else { return false };
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let guarantee = self.rule_set.override_(share).guarantee.unwrap_or(0);
-        let share = ShareInUse { guarantee, used: self.used(applied), line };
+        let share = ShareInUse { limit, guarantee, used: self.used(applied), line };
         amount <= share.rest() && self.first_of(&share).is_none_or(|(first, _)| first >= age)
     }
 
     /// The oldest in the wait queue of a bucket who is entitled.
     pub(in crate::limiter) fn first_entitled(&self, bucket: &Bucket, now_ms: u64) -> Option<First> {
-        let entitled =
-            |share: ShareInUse<'_>| self.first_of(&share).filter(|(_, slot)| self.waiter(*slot).amount <= share.rest());
+        let entitled = |share: ShareInUse<'_>| {
+            self.first_of(&share).filter(|(_, slot)| self.wanted(*slot, share.limit) <= share.rest())
+        };
         self.share_buckets(bucket)
             .filter_map(|share| entitled(self.share_in_use(self.buckets.get(share), now_ms)?))
             .min()
@@ -186,13 +182,18 @@ impl Limiter {
     /// The first in the wait queue of a share that its guarantee could ever serve.
     fn first_of(&self, share: &ShareInUse<'_>) -> Option<First> {
         let first = share.line.into_iter().flat_map(|line| &line.blocked_here).take(LOOKED_AT);
-        first.map(|(id, slot)| (*id, *slot)).find(|(_, slot)| self.waiter(*slot).amount <= share.guarantee)
+        first.map(|(id, slot)| (*id, *slot)).find(|(_, slot)| self.wanted(*slot, share.limit) <= share.guarantee)
     }
 
     pub(in crate::limiter) fn share_in_use<'a>(&'a self, bucket: &'a Bucket, now_ms: u64) -> Option<ShareInUse<'a>> {
         let LimitRef::Override(share) = bucket.limit else { return None };
         let guarantee = self.rule_set.override_(share).guarantee?;
-        Some(ShareInUse { guarantee, used: self.used_in(bucket, now_ms), line: bucket.line.as_deref() })
+        Some(ShareInUse {
+            limit: bucket.limit,
+            guarantee,
+            used: self.used_in(bucket, now_ms),
+            line: bucket.line.as_deref(),
+        })
     }
 
     /// The buckets of the shares of this bucket, as far as they exist.
@@ -317,21 +318,21 @@ impl Limiter {
 
     /// Who goes before a claim of this weight, because a limit has not more capacity than it has guaranteed to them: the key
     /// values of their work, under every such limit.
-    pub(crate) fn owners_before(&self, key_values: &KeyValues, weight: u64, cx: &mut Context) -> Vec<KeyValues> {
+    pub(crate) fn owners_before(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> Vec<KeyValues> {
         let now_ms = cx.now_ms;
-        let target = self.target(key_values, now_ms);
+        let target = self.target_for(key_values, demand, now_ms);
         let mut owners = Vec::new();
-        for applied in target.limits.iter().filter(|applied| applied.is_in_force) {
+        for applied in target.limits.iter().filter(|applied| applied.is_in_force && applied.requested > 0) {
             let (LimitRef::Rule(rule), terms) = (applied.limit, self.rule_set.terms(applied.limit)) else { continue };
             let room = terms.room(self.used(*applied));
-            let is_within = self.rest_of_share(&target, applied.limit).is_some_and(|rest| weight <= rest);
+            let is_within = self.rest_of_share(&target, applied.limit).is_some_and(|rest| applied.requested <= rest);
             if !terms.denies() || !self.rule_set.has_shares(rule) || is_within {
                 continue;
             }
             cx.work.spend(self.rule_set.shares_of(rule).count());
             let bucket = bucket_of(self.rule_set.pattern(applied.limit), key_values);
             let idle: Vec<(u64, KeyValues)> = self.idle_shares(rule, &bucket, now_ms).collect();
-            if idle.iter().fold(weight, |sum, (rest, _)| sum.saturating_add(*rest)) > room {
+            if idle.iter().fold(applied.requested, |sum, (rest, _)| sum.saturating_add(*rest)) > room {
                 owners.extend(idle.into_iter().map(|(_, key_values)| key_values));
             }
         }
@@ -339,10 +340,11 @@ impl Limiter {
     }
 
     /// Whether a share would allow this to a request that comes now, if the limits had capacity.
-    pub(crate) fn is_guaranteed(&self, key_values: &KeyValues, weight: u64, now_ms: u64) -> bool {
-        let target = self.target(key_values, now_ms);
-        let mut rests = target.limits.iter().filter_map(|applied| self.rest_of_share(&target, applied.limit));
-        rests.any(|rest| weight <= rest)
+    pub(crate) fn is_guaranteed(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> bool {
+        let target = self.target_for(key_values, demand, now_ms);
+        target.limits.iter().any(|applied| {
+            self.rest_of_share(&target, applied.limit).is_some_and(|rest| (1..=rest).contains(&applied.requested))
+        })
     }
 
     /// What is left of the share of a request under this limit.
@@ -350,7 +352,7 @@ impl Limiter {
         let applied = self.share_of(target, limit)?;
         let LimitRef::Override(share) = applied.limit else { return None };
         let guarantee = self.rule_set.override_(share).guarantee?;
-        Some(ShareInUse { guarantee, used: self.used(applied), line: None }.rest())
+        Some(ShareInUse { limit, guarantee, used: self.used(applied), line: None }.rest())
     }
 
     /// The shares of a rule that have something left of their guarantee in this bucket: how much, and the key values of their work.
@@ -363,7 +365,7 @@ impl Limiter {
             let mut values = Vec::new();
             values_of(&share.key_values, &pairs(&key_values), &mut values);
             let used = self.used_at(limit, &values, now_ms);
-            let rest = ShareInUse { guarantee: share.guarantee?, used, line: None }.rest();
+            let rest = ShareInUse { limit, guarantee: share.guarantee?, used, line: None }.rest();
             (rest > 0 && self.rule_set.is_in_force(limit)).then_some((rest, key_values))
         })
     }

@@ -31,7 +31,7 @@ use crate::{
     Context, Outcome, Refusal, Reply, WaiterId,
     context::{jobs::Job, timer::Timer},
     limiter::{
-        Error, Limiter,
+        Demand, Error, Limiter,
         state::{
             bucket::{Bucket, Line, pairs, values_of},
             counters::Amounts,
@@ -53,10 +53,10 @@ impl Limiter {
     pub(in crate::limiter) fn wait(&mut self, command: Increment, cx: &mut Context) -> Reply {
         let Some(id) = cx.new_waiter() else { return Err(Refusal::TooManyWaiters) };
         let deadline_ms = cx.after(command.wait_ms);
-        let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner, within } = command;
+        let Increment { key_values, amount, hold_ttl_ms, wait_ms: _, owner, within, costs } = command;
         cx.links.add(id, &within);
         let kind = WaiterKind::Increment { hold_ttl_ms, entropy: cx.entropy, deadline_ms, owner, within };
-        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind, lines: None });
+        let slot = self.waiters.insert(Waiter { id, key_values, amount, kind, lines: None, costs });
         self.waiters_by_age.insert(id, slot);
         cx.timers.set(deadline_ms, Timer::IncrementWait(slot.tag()));
         self.join_lines(slot, cx);
@@ -74,18 +74,26 @@ impl Limiter {
         self.waiters.get(slot).expect("a waiter in a line is stored")
     }
 
+    /// What a waiter would count under a limit.
+    pub(in crate::limiter) fn wanted(&self, slot: Slot<Waiter>, limit: LimitRef) -> u64 {
+        let waiter = self.waiter(slot);
+        waiter.costs.counted(self.rule_set.unit(limit), waiter.amount)
+    }
+
+    pub(in crate::limiter) fn target_of_waiter(&self, waiter: &Waiter, now_ms: u64) -> Target {
+        self.target_for(&waiter.key_values, &waiter.demand(), now_ms)
+    }
+
     /// Puts a waiter that is in no wait queue into those of all its limits, at the position of its age. If nothing blocks it, it
     /// is served at once. The caller then calls [`Limiter::serve_due`].
     pub(in crate::limiter) fn join_lines(&mut self, slot: Slot<Waiter>, cx: &mut Context) {
-        let Waiter { id, amount, key_values, .. } = self.waiter(slot);
-        let (id, amount) = (*id, *amount);
-        let target = self.target(&key_values.clone(), cx.now_ms);
+        let (id, target) = (self.waiter(slot).id, self.target_of_waiter(self.waiter(slot), cx.now_ms));
         cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
-        match self.where_to_wait(&target, amount, id) {
+        match self.where_to_wait(&target, id) {
             Some(blocked_by) => self.enter_lines(slot, &target, blocked_by, cx),
             None if self.waiter(slot).kind == WaiterKind::Claim => {
                 // It stays in the wait queue until the queue has answered.
-                if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force) {
+                if let Some(first) = target.limits.iter().find(|applied| applied.is_in_force && applied.requested > 0) {
                     self.enter_lines(slot, &target, *first, cx);
                 }
                 self.report_ready_claim(slot);
@@ -95,21 +103,17 @@ impl Limiter {
     }
 
     /// The limit at which a request has to wait: the first that never allows so much, or else the first that blocks it.
-    pub(in crate::limiter) fn where_to_wait(
-        &self,
-        target: &Target,
-        amount: u64,
-        age: WaiterId,
-    ) -> Option<AppliedLimit> {
-        let first_blocking = self.first_blocking(target, amount, age)?;
-        let never_fits =
-            |applied: &&AppliedLimit| applied.is_in_force && !self.rule_set.terms(applied.limit).could_fit(amount);
+    pub(in crate::limiter) fn where_to_wait(&self, target: &Target, age: WaiterId) -> Option<AppliedLimit> {
+        let first_blocking = self.first_blocking(target, age)?;
+        let never_fits = |applied: &&AppliedLimit| {
+            applied.is_in_force && !self.rule_set.terms(applied.limit).could_fit(applied.requested)
+        };
         Some(target.limits.iter().find(never_fits).copied().unwrap_or(first_blocking))
     }
 
     fn enter_lines(&mut self, slot: Slot<Waiter>, target: &Target, blocked_by: AppliedLimit, cx: &mut Context) {
-        let (id, amount) = (self.waiter(slot).id, self.waiter(slot).amount);
-        let can_ever_fit = self.rule_set.terms(blocked_by.limit).could_fit(amount);
+        let id = self.waiter(slot).id;
+        let can_ever_fit = self.rule_set.terms(blocked_by.limit).could_fit(blocked_by.requested);
         let bucket = self.bucket_or_create(blocked_by, target);
         let (mut also_needs, mut share) = (Vec::new(), None);
         if can_ever_fit {
@@ -117,9 +121,9 @@ impl Limiter {
             self.await_capacity(bucket, cx);
             for applied in target.limits.iter().filter(|applied| applied.limit != blocked_by.limit) {
                 // No request waits for a limit that denies nothing.
-                if applied.is_in_force && self.rule_set.terms(applied.limit).denies() {
+                if applied.is_in_force && applied.requested > 0 && self.rule_set.terms(applied.limit).denies() {
                     let bucket = self.bucket_or_create(*applied, target);
-                    self.line(bucket).blocked_elsewhere.insert(id, amount);
+                    self.line(bucket).blocked_elsewhere.insert(id, applied.requested);
                     also_needs.push(applied.limit);
                 }
             }
@@ -220,9 +224,9 @@ impl Limiter {
                 // Its caller has a moment to come back.
                 return;
             }
-            let (amount, target) = (waiter.amount, self.target(&waiter.key_values.clone(), cx.now_ms));
+            let target = self.target_of_waiter(waiter, cx.now_ms);
             cx.work.spend(COST_OF_TRY + COST_OF_LIMIT * target.limits.len());
-            match self.where_to_wait(&target, amount, id) {
+            match self.where_to_wait(&target, id) {
                 Some(blocked_by) => {
                     self.leave_lines(slot);
                     self.enter_lines(slot, &target, blocked_by, cx);
@@ -242,7 +246,7 @@ impl Limiter {
         let line = bucket.line.as_deref().filter(|_| !self.rule_set.is_share(bucket.limit))?;
         let oldest = line.blocked_here.first_key_value().map(|(id, slot)| (*id, *slot))?;
         let (id, slot) = self.first_entitled(bucket, now_ms).unwrap_or(oldest);
-        let amount = self.waiter(slot).amount;
+        let amount = self.wanted(slot, bucket.limit);
         let terms = self.rule_set.terms(bucket.limit);
         let has_capacity = self.has_capacity_for(self.used_in(bucket, now_ms), Some(line), terms, amount, id);
         (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
@@ -269,9 +273,9 @@ impl Limiter {
 
     /// Does a waiting increment, which is in no wait queue any more and which nothing blocks.
     fn grant(&mut self, slot: Slot<Waiter>, target: &Target, cx: &mut Context) {
-        let Waiter { id, amount, kind, .. } = self.waiter(slot);
+        let waiter @ Waiter { id, kind, .. } = self.waiter(slot);
         let WaiterKind::Increment { hold_ttl_ms, entropy, owner, .. } = kind.clone() else { return };
-        let increment = PendingIncrement { amount: *amount, hold_ttl_ms, entropy, age: *id, owner };
+        let increment = PendingIncrement { demand: waiter.demand(), hold_ttl_ms, entropy, age: *id, owner };
         let reply = match self.admit(target, increment, cx) {
             Ok(incremented) => Ok(crate::limiter::Outcome::Incremented(incremented).into()),
             Err(error) => Err(error.into()),
@@ -309,8 +313,8 @@ impl Limiter {
         let Some(slot) = self.waiters.slot(&id) else { return };
         let waiter = self.waiter(slot).clone();
         self.leave_lines(slot);
-        let target = self.target(&waiter.key_values, cx.now_ms);
-        let mut denial = self.denial(&target, waiter.amount, cx);
+        let target = self.target_of_waiter(&waiter, cx.now_ms);
+        let mut denial = self.denial(&target, cx);
         if let Error::LimitReached { denied_by, .. } = &mut denial
             && denied_by.is_empty()
             && let Some(lines) = waiter.lines
@@ -319,8 +323,8 @@ impl Limiter {
             // Nothing blocks a new increment now: only this waiter was in the wait queue, or its limit changed. Name that
             // limit.
             let mut budget = DetailBudget::default();
-            let amount = waiter.amount;
-            denied_by.push(self.describe_blocking(*applied, &target, amount, cx.now_ms, &mut budget));
+
+            denied_by.push(self.describe_blocking(*applied, &target, cx.now_ms, &mut budget));
         }
         self.end_wait(slot, Err(refusal(denial)), cx);
         self.serve_due(Vec::new(), cx);
@@ -342,7 +346,7 @@ impl Limiter {
     pub(crate) fn undo_lost_answer(
         &mut self,
         counter: willow_model::Id,
-        amount: u64,
+        added: &Demand,
         hold: Option<willow_model::Id>,
         cx: &mut Context,
     ) {
@@ -350,16 +354,17 @@ impl Limiter {
             Some(hold) => {
                 self.release_if_held(hold, cx);
             }
-            None => self.undo_increment(counter, amount, cx),
+            None => self.undo_increment(counter, added, cx),
         }
     }
 
-    fn undo_increment(&mut self, counter: willow_model::Id, amount: u64, cx: &mut Context) {
+    fn undo_increment(&mut self, counter: willow_model::Id, added: &Demand, cx: &mut Context) {
         let Some(slot) = self.counters.rows.slot(&counter) else { return };
         // Less may be left if a request has set the counter or decremented it since.
-        let amount = amount.min(self.counters.row(slot).free);
-        if amount > 0 {
-            let with_room = self.subtract(slot, Amounts::free(amount), cx);
+        let row = self.counters.row(slot);
+        let left = Demand { weight: added.weight.min(row.free), costs: added.costs.within(&row.free_costs) };
+        if left.weight > 0 {
+            let with_room = self.subtract(slot, Amounts::free(left), cx);
             self.serve_due(with_room, cx);
         }
     }
@@ -378,7 +383,7 @@ impl Limiter {
         }
         let slots: Vec<_> = self.waiters.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
-            let Waiter { id, key_values, amount, kind, lines } = self.waiter(slot).clone();
+            let Waiter { id, key_values, kind, lines, .. } = self.waiter(slot).clone();
             self.waiters_by_age.insert(id, slot);
             if let WaiterKind::Increment { deadline_ms, within, .. } = kind {
                 cx.links.add(id, &within);
@@ -391,7 +396,7 @@ impl Limiter {
             let waiters = if lines.can_ever_fit { &mut line.blocked_here } else { &mut line.can_never_fit };
             waiters.insert(id, slot);
             for limit in lines.also_needs {
-                let bucket = self.bucket_of_limit(limit, &key_values);
+                let (bucket, amount) = (self.bucket_of_limit(limit, &key_values), self.wanted(slot, limit));
                 self.line(bucket).blocked_elsewhere.insert(id, amount);
             }
             if let Some(share) = lines.share {

@@ -81,16 +81,16 @@ impl Limiter {
         key_values: &KeyValues,
         cx: &mut Context,
     ) -> Result<(), Vec<Blocking>> {
-        let target = self.target(key_values, cx.now_ms);
-        if self.first_blocking(&target, 1, NEWCOMER).is_none() {
-            self.count_shadow_denials(&target, 1, cx);
+        let target = self.target_for(key_values, &1.into(), cx.now_ms);
+        if self.first_blocking(&target, NEWCOMER).is_none() {
+            self.count_shadow_denials(&target, cx);
             return Ok(());
         }
         let mut budget = DetailBudget::within(&cx.work);
         // A batch may be refused many times. Then one limit is enough to understand the last refusals.
         let most = if cx.work.is_spent() { 1 } else { usize::MAX };
-        let describe = |applied| self.describe_blocking(applied, &target, 1, cx.now_ms, &mut budget);
-        let denied_by: Vec<Blocking> = self.blocking_limits(&target, 1).take(most).map(describe).collect();
+        let describe = |applied| self.describe_blocking(applied, &target, cx.now_ms, &mut budget);
+        let denied_by: Vec<Blocking> = self.blocking_limits(&target).take(most).map(describe).collect();
         budget.spend(&mut cx.work);
         cx.work.spend(denied_by.len() * COST_OF_DENIAL);
         Err(denied_by)

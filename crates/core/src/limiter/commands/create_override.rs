@@ -4,11 +4,11 @@ use roaring::RoaringBitmap;
 use serde::{Deserialize, Serialize};
 use willow_model::{KeyValues, encoding::ENCODED_ANY};
 
-use super::create_rule::{check_name, check_no_window};
+use super::create_rule::{check_anchor, check_name, check_no_window};
 use crate::{
     Context, Reply,
     limiter::{
-        Error, Limiter, Selector,
+        AnchorDate, Error, Limiter, Selector,
         admission::waiting_items::with_subject_of,
         rules::shapes::shape_of_override,
         state::rows::{CounterScan, LimitRef, Override, Rule, Stage},
@@ -34,15 +34,19 @@ pub struct CreateOverride {
     /// rule can be left out.
     #[serde(rename = "+6 guarantee")]
     pub guarantee: Option<u64>,
+    /// Where its calendar periods start, instead of where those of the rule do.
+    #[serde(rename = "+14 anchor")]
+    pub anchor: Option<AnchorDate>,
 }
 
 impl Limiter {
     pub(in crate::limiter) fn create_override(&mut self, command: CreateOverride, cx: &mut Context) -> Reply {
-        let CreateOverride { rule, name, key_values, limit, guarantee } = command;
+        let CreateOverride { rule, name, key_values, limit, guarantee, anchor } = command;
         check_name(&name)?;
         check_no_window(limit)?;
         let parent = self.rule_set.find_live_rule(&rule)?;
         let rule = self.rule_set.rule(parent);
+        check_anchor(anchor, if guarantee.is_some() { limit } else { rule.limit })?;
         let key_values = if let Some(guarantee) = guarantee {
             check_unlimited(limit)?;
             self.check_guarantee(parent, guarantee, None)?;
@@ -63,7 +67,8 @@ impl Limiter {
         self.rule_set.override_shapes.check(&shape_of_override(rule, &key_values))?;
         let revision = cx.next_revision();
         let stage = Stage::Counting(CounterScan::start(cx));
-        let stored = Override { id, rule: parent, name, key_values, limit, revision, stage, caller: None, guarantee };
+        let stored =
+            Override { id, rule: parent, name, key_values, limit, revision, stage, caller: None, guarantee, anchor };
         let slot = self.rule_set.insert_override(stored);
         let limit = LimitRef::Override(slot);
         self.continue_change(limit, cx);

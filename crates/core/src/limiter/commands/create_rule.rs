@@ -3,10 +3,11 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 
+use super::increment::out_of_bounds;
 use crate::{
     Context, Feature, LogVersion, Reply,
     limiter::{
-        Error, Limiter,
+        AnchorDate, CalendarPeriod, Error, Limiter, Unit,
         admission::waiting_items::check_rule,
         rules::{
             ids::{WITH_SAME_KEYS, id_of},
@@ -14,12 +15,15 @@ use crate::{
         },
         state::{
             calendar::Zone,
-            rows::{CounterScan, LimitRef, Rule, Stage},
+            rows::{CounterScan, LimitRef, Rule, Stage, is_for_waiting},
         },
     },
     limits,
     table::Slot,
-    types::limit::{Limit, Outcome},
+    types::{
+        costs::check_unit,
+        limit::{Limit, Outcome},
+    },
 };
 
 pub use willow_model::words::RuleMode;
@@ -42,6 +46,12 @@ pub struct CreateRule {
     /// Another rule may have the same key values if it counts in another way. Otherwise, the new one is refused.
     #[serde(rename = "+6 beside")]
     pub beside: bool,
+    /// The unit that it counts. `None` is the weight. Rules with different units can have the same key values.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
+    /// Where its calendar periods start.
+    #[serde(rename = "+14 anchor")]
+    pub anchor: Option<AnchorDate>,
 }
 
 impl CreateRule {
@@ -49,6 +59,16 @@ impl CreateRule {
     #[must_use]
     pub fn id(&self) -> Id {
         id_of(&self.key_values, 0)
+    }
+
+    pub(in crate::limiter) fn check_unit_and_anchor(&self) -> Result<(), Error> {
+        if let Some(unit) = &self.unit {
+            check_unit(unit).map_err(|bounds| out_of_bounds("unit", &bounds))?;
+            if is_for_waiting(&self.key_values) {
+                return Err(out_of_bounds("unit", "not for a rule on waiting items, which counts items"));
+            }
+        }
+        check_anchor(self.anchor, self.limit)
     }
 }
 
@@ -61,7 +81,8 @@ impl Rule {
 
 impl Limiter {
     pub(in crate::limiter) fn create_rule(&mut self, command: CreateRule, cx: &mut Context) -> Reply {
-        let CreateRule { name, key_values, limit, mode, zone, beside } = command;
+        command.check_unit_and_anchor()?;
+        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor } = command;
         check_name(&name)?;
         check_window(limit, zone.as_deref(), cx.version)?;
         check_rule(&key_values, limit)?;
@@ -69,7 +90,7 @@ impl Limiter {
             // A client that ensures a rule changes the one that the refusal names, and the name says best which one it means.
             self.check_rule_name(&name, None)?;
         }
-        let number = self.free_number(&key_values, (limit, mode), beside, cx.version)?;
+        let number = self.free_number(&key_values, unit.as_deref(), (limit, mode), beside, cx.version)?;
         let id = id_of(&key_values, number);
         self.check_rule_name(&name, None)?;
         if self.rule_set.rules.len() >= limits::RULES {
@@ -88,6 +109,8 @@ impl Limiter {
             stage: Stage::Counting(CounterScan::start(cx)),
             caller: None,
             recheck: None,
+            unit,
+            anchor,
         };
         let slot = self.rule_set.insert_rule(rule, zone);
         self.start_item_scan(slot);
@@ -101,12 +124,13 @@ impl Limiter {
     fn free_number(
         &self,
         key_values: &KeyValues,
+        unit: Option<&str>,
         terms: (Limit, RuleMode),
         beside: bool,
         version: LogVersion,
     ) -> Result<u8, Error> {
         let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number));
-        let others = || (0..WITH_SAME_KEYS).filter_map(rule_with);
+        let others = || (0..WITH_SAME_KEYS).filter_map(rule_with).filter(|rule| rule.unit.as_deref() == unit);
         // An enforced rule is not added beside a shadow rule: a client that renames that one must not start to enforce it.
         let is_its_shadow = |rule: &&Rule| terms.1 == RuleMode::Enforce && rule.limit.has_window_of(terms.0);
         let same = others().find(|rule| !beside || rule.is_of_kind(terms, version));
@@ -126,7 +150,7 @@ impl Limiter {
         let rule = self.rule_set.rule(slot);
         let with_same_keys = (0..WITH_SAME_KEYS).map(|number| id_of(&rule.key_values, number));
         let mut others = with_same_keys.filter(|id| *id != rule.id).filter_map(|id| self.rule_set.rules.by_key(&id));
-        let same = others.find(|other| other.is_of_kind(terms, version));
+        let same = others.find(|other| other.unit == rule.unit && other.is_of_kind(terms, version));
         same.map_or(Ok(()), |other| Err(other.already_exists()))
     }
 
@@ -149,6 +173,27 @@ pub(in crate::limiter) fn check_window(limit: Limit, zone: Option<&Zone>, versio
     }
     let bounds = format!("{} to {longest_ms}", limits::WINDOW_MIN_MS);
     Err(Error::OutOfBounds { field: "per_ms".into(), bounds: bounds.into() })
+}
+
+/// Refuses an anchor date that would mean nothing under this limit.
+pub(super) fn check_anchor(anchor: Option<AnchorDate>, limit: Limit) -> Result<(), Error> {
+    if anchor.is_none() || limit.calendar() >= Some(CalendarPeriod::Week) {
+        return Ok(());
+    }
+    Err(out_of_bounds("anchor_date", "only for a quota per week, month or year, and not for a share"))
+}
+
+/// Refuses a change of a setting on which the counted usage depends.
+pub(super) fn check_unchanged<T: PartialEq + std::fmt::Display>(
+    field: &str,
+    given: Option<T>,
+    stored: Option<T>,
+) -> Result<(), Error> {
+    if given.is_none() || given == stored {
+        return Ok(());
+    }
+    let stored = stored.map_or_else(|| "none".to_owned(), |stored| format!("`{stored}`"));
+    Err(out_of_bounds(field, &format!("{stored}, because it cannot change; delete the limit, and create it again")))
 }
 
 /// Refuses an override with a window of its own.

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
-use super::increment::check_amount;
+use super::increment::{check_amount, out_of_bounds};
 use crate::{
     Context, Reply,
     limiter::{
-        Error, Limiter,
+        Costs, Demand, Error, Limiter,
         state::{counters::Amounts, rows::Counter},
     },
     types::limit::Outcome,
@@ -20,6 +20,9 @@ pub struct Decrement {
     pub key_values: KeyValues,
     /// At least 1.
     pub amount: u64,
+    /// The costs to subtract. With the last of the amount, all that are left go.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
 }
 
 impl Limiter {
@@ -30,8 +33,21 @@ impl Limiter {
         if command.amount > available {
             return Err(Error::Underflow { available }.into());
         }
+        command.costs.check().map_err(|bounds| out_of_bounds("costs", &bounds))?;
+        let free = &self.counters.row(slot).free_costs;
+        for (unit, amount) in command.costs.iter() {
+            let available = free.get(unit).unwrap_or(0);
+            if amount > available {
+                return Err(out_of_bounds(
+                    "costs",
+                    &format!("at most {available} of `{unit}`, which is what the counter has outside of holds"),
+                )
+                .into());
+            }
+        }
         let mut view = self.counter_view(slot);
-        let with_room = self.subtract(slot, Amounts::free(command.amount), cx);
+        view.costs.subtract(if command.amount == available { free } else { &command.costs });
+        let with_room = self.subtract(slot, Amounts::free(Demand::new(command.amount, &command.costs)), cx);
         view.amount -= command.amount;
         view.revision = cx.revision();
         // Waiters are served after this, so that the answer shows the result of this command alone.

@@ -26,9 +26,9 @@ impl Limiter {
         self.live_hold(command.hold, cx.now_ms)?;
         let slot = self.counters.holds.slot(&command.hold).ok_or(Error::NoSuchHold)?;
         let hold = self.counters.holds.get(slot).expect("its slot was just found");
-        let (amount, key_values) = (hold.amount, self.counters.row(hold.counter).key_values.clone());
+        let (demand, key_values) = (hold.demand(), self.counters.row(hold.counter).key_values.clone());
         let give_back_ms =
-            hold.give_back_ms.or_else(|| self.needed_back(&key_values, amount, &|| Box::new(|_, _| None), cx));
+            hold.give_back_ms.or_else(|| self.needed_back(&key_values, &demand, &|| Box::new(|_, _| None), cx));
         let hold = self.counters.holds.get_mut(slot).expect("its slot was just found");
         hold.give_back_ms = give_back_ms;
         let before_ms = hold.expires_ms;

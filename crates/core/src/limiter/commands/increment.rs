@@ -5,7 +5,7 @@ use willow_model::{Holding, KeyValues};
 use crate::{
     Context, LogVersion, Reply,
     limiter::{
-        Error, Limiter,
+        Demand, Error, Limiter,
         admission::{PendingIncrement, fairness::NEWCOMER},
     },
     limits,
@@ -22,14 +22,16 @@ impl Limiter {
         if command.within.len() > Holding::MOST {
             return Err(out_of_bounds("within", &format!("at most {}", Holding::MOST)).into());
         }
-        let target = self.target(&command.key_values, cx.now_ms);
-        match self.first_blocking(&target, command.amount, NEWCOMER) {
+        command.costs.check().map_err(|bounds| out_of_bounds("costs", &bounds))?;
+        let demand = Demand::new(command.amount, &command.costs);
+        let target = self.target_for(&command.key_values, &demand, cx.now_ms);
+        match self.first_blocking(&target, NEWCOMER) {
             None => {
-                let Increment { amount, hold_ttl_ms, owner, .. } = command;
-                let increment = PendingIncrement { amount, hold_ttl_ms, entropy: cx.entropy, age: NEWCOMER, owner };
+                let Increment { hold_ttl_ms, owner, .. } = command;
+                let increment = PendingIncrement { demand, hold_ttl_ms, entropy: cx.entropy, age: NEWCOMER, owner };
                 Ok(Outcome::Incremented(self.admit(&target, increment, cx)?).into())
             }
-            Some(_) if command.wait_ms == 0 => Err(self.denial(&target, command.amount, cx).into()),
+            Some(_) if command.wait_ms == 0 => Err(self.denial(&target, cx).into()),
             Some(_) => self.wait(command, cx),
         }
     }
@@ -66,6 +68,6 @@ pub(in crate::limiter) fn check_concrete(key_values: &KeyValues) -> Result<(), E
     Ok(())
 }
 
-fn out_of_bounds(field: &str, bounds: &str) -> Error {
+pub(super) fn out_of_bounds(field: &str, bounds: &str) -> Error {
     Error::OutOfBounds { field: field.into(), bounds: bounds.into() }
 }

@@ -3,10 +3,11 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
+use super::increment::out_of_bounds;
 use crate::{
     Context, Reply,
     context::timer::Timer,
-    limiter::{Error, Limiter, state::rows::Hold},
+    limiter::{Charge, Costs, Error, Limiter, state::rows::Hold},
     table::Slot,
     types::limit::Outcome,
 };
@@ -16,10 +17,23 @@ use crate::{
 pub struct ReleaseHold {
     /// The hold.
     pub hold: Id,
+    /// What was really used. Rate limits count this instead of the amount and the costs.
+    #[serde(rename = "+14 used")]
+    pub used: Costs,
 }
 
 impl Limiter {
     pub(in crate::limiter) fn release_hold(&mut self, command: &ReleaseHold, cx: &mut Context) -> Reply {
+        command.used.check_usage().map_err(|bounds| out_of_bounds("used", &bounds))?;
+        if !command.used.is_empty()
+            && let Some(hold) = self.counters.holds.by_key(&command.hold)
+            && let Some(charged) = hold.charged.clone()
+        {
+            let charge =
+                Charge { windows: &charged.windows, at_ms: charged.at_ms, at: charged.at, demand: hold.demand() };
+            let counter = self.counters.row(hold.counter).key_values.clone();
+            self.correct_start(&counter, &charge, &command.used, cx);
+        }
         let amount = self.release_if_held(command.hold, cx).ok_or(Error::NoSuchHold)?;
         Ok(Outcome::Released { amount }.into())
     }

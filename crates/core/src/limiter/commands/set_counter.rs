@@ -8,7 +8,7 @@ use willow_model::{Id, KeyValues};
 use super::increment::check_concrete;
 use crate::{
     Context, Reply,
-    limiter::{Limiter, state::counters::Amounts},
+    limiter::{Costs, Limiter, Unit, state::counters::Amounts},
     types::limit::{CounterView, Outcome},
 };
 
@@ -22,6 +22,9 @@ pub struct SetCounter {
     /// The counter stays as it is. Instead, exactly this amount has then started in each window that counts only this counter.
     #[serde(rename = "+6 only_begun")]
     pub only_begun: bool,
+    /// With `only_begun`: the unit of the windows. `None` is the weight.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
 }
 
 impl Limiter {
@@ -29,7 +32,7 @@ impl Limiter {
         let amount = (!command.only_begun).then_some(command.amount);
         let reply = self.set_amount(&command.key_values, amount, cx)?;
         if command.only_begun {
-            self.set_begun(&command.key_values, command.amount, cx);
+            self.set_begun(&command.key_values, command.unit.as_deref(), command.amount, cx);
         }
         Ok(reply)
     }
@@ -46,7 +49,7 @@ impl Limiter {
         match amount.cmp(&free) {
             Ordering::Greater => {
                 let more = amount - free;
-                self.check_sum(&target, more)?;
+                self.check_sum(&target, &more.into())?;
                 self.add(&target, Amounts::free(more), cx);
             }
             Ordering::Less => {
@@ -71,6 +74,7 @@ impl Limiter {
                 amount: free.saturating_add(held),
                 held,
                 revision: cx.revision(),
+                costs: Costs::NONE,
             },
         }
     }

@@ -5,11 +5,11 @@ use willow_model::{KeyValues, Revision};
 
 use super::{
     create_override::check_unlimited,
-    create_rule::{check_name, check_no_window, check_revision, check_same},
+    create_rule::{check_name, check_no_window, check_revision, check_same, check_unchanged},
 };
 use crate::{
     Context, Reply,
-    limiter::{Error, Limiter, Selector, state::rows::LimitRef},
+    limiter::{AnchorDate, Error, Limiter, Selector, state::rows::LimitRef},
     types::limit::{Limit, Outcome},
 };
 
@@ -31,17 +31,21 @@ pub struct UpdateOverride {
     /// What a share guarantees from now on. `None` changes nothing.
     #[serde(rename = "+6 guarantee")]
     pub guarantee: Option<u64>,
+    /// If given, it must be the current one.
+    #[serde(rename = "+14 anchor")]
+    pub anchor: Option<AnchorDate>,
 }
 
 impl Limiter {
     pub(in crate::limiter) fn update_override(&mut self, command: UpdateOverride, cx: &mut Context) -> Reply {
-        let UpdateOverride { rule, override_, name, key_values, limit, if_match, guarantee } = command;
+        let UpdateOverride { rule, override_, name, key_values, limit, if_match, guarantee, anchor } = command;
         check_no_window(limit)?;
         let parent = self.rule_set.find_live_rule(&rule)?;
         let slot = self.rule_set.find_live_override(parent, &override_)?;
         let stored = self.rule_set.override_(slot);
         check_revision(if_match, stored.revision)?;
         check_same(key_values.as_ref(), &stored.key_values)?;
+        check_unchanged("anchor_date", anchor, stored.anchor)?;
         if let Some(name) = &name {
             check_name(name)?;
             self.check_override_name(parent, name, Some(slot))?;

@@ -3,11 +3,11 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{KeyValues, Revision};
 
-use super::create_rule::{check_name, check_revision, check_same, check_window};
+use super::create_rule::{check_name, check_revision, check_same, check_unchanged, check_window};
 use crate::{
     Context, Reply,
     limiter::{
-        Limiter, RuleMode, Selector,
+        AnchorDate, Limiter, RuleMode, Selector, Unit,
         admission::waiting_items::check_rule,
         state::{calendar::Zone, rows::LimitRef},
     },
@@ -33,16 +33,24 @@ pub struct UpdateRule {
     /// The new time zone of a window of the calendar, if it changes.
     #[serde(rename = "+6 zone")]
     pub zone: Option<Box<Zone>>,
+    /// If given, it must be the current one.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
+    /// If given, it must be the current one.
+    #[serde(rename = "+14 anchor")]
+    pub anchor: Option<AnchorDate>,
 }
 
 impl Limiter {
     pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {
-        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone } = command;
+        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor } = command;
         check_window(limit.of_new_rule(), zone.as_deref(), cx.version)?;
         let slot = self.rule_set.find_live_rule(&rule)?;
         let stored = self.rule_set.rule(slot);
         check_revision(if_match, stored.revision)?;
         check_same(key_values.as_ref(), &stored.key_values)?;
+        check_unchanged("unit", unit.as_ref(), stored.unit.as_ref())?;
+        check_unchanged("anchor_date", anchor, stored.anchor)?;
         if let Some(name) = &name {
             check_name(name)?;
             self.check_rule_name(name, Some(slot))?;

@@ -69,8 +69,8 @@ impl Limiter {
 
     /// The first limit that has no capacity for a claim.
     pub(crate) fn limit_in_the_way(&self, claim: &Claim, now_ms: u64) -> Option<(BucketId, BucketOfLimit)> {
-        let target = self.target(&claim.counter, now_ms);
-        let applied = self.first_blocking(&target, claim.weight, claim.waiter.unwrap_or(NEWCOMER))?;
+        let target = self.target_for(&claim.counter, &claim.demand, now_ms);
+        let applied = self.first_blocking(&target, claim.waiter.unwrap_or(NEWCOMER))?;
         let mut values = Vec::new();
         values_of(self.rule_set.pattern(applied.limit), &pairs(&claim.counter), &mut values);
         let bucket =

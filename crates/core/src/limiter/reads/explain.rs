@@ -10,7 +10,7 @@ use crate::{
     LogVersion,
     answer::{Answer, Answered, Lookup, Step},
     limiter::{
-        CreateRule, Error, Limiter, RuleMode,
+        CreateRule, Demand, Error, Limiter, RuleMode, Unit,
         admission::{
             denial::{DetailBudget, clamp, number},
             waiting_items::check_rule,
@@ -109,6 +109,9 @@ pub struct LimitExplanation {
     pub waiting: u32,
     /// Whether the amount fits and no request is in the wait queue.
     pub allowed: bool,
+    /// The unit that the rule counts. `None` is the weight.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
 }
 
 /// Bytes of key values of rules that an explanation lists.
@@ -124,7 +127,7 @@ struct Limits {
 /// The data for the answer.
 struct Facts<'a> {
     target: Target,
-    amount: u64,
+    demand: Demand,
     now_ms: u64,
     /// Unsaved rules by name, each with what its bucket counts.
     unsaved: BTreeMap<&'a str, (&'a CreateRule, u128)>,
@@ -134,6 +137,7 @@ impl Limiter {
     /// Refuses an unsaved rule that could not be saved, or for which nothing has been counted.
     fn check_unsaved(&self, rule: &CreateRule) -> Result<(), Error> {
         let limit = rule.limit.of_new_rule();
+        rule.check_unit_and_anchor()?;
         check_window(limit, rule.zone.as_deref(), LogVersion::NEWEST)?;
         check_rule(&rule.key_values, limit)?;
         if !is_for_waiting(&rule.key_values) || self.stored_as(rule).is_some() {
@@ -150,11 +154,12 @@ impl Limiter {
         gathered: &Gathered,
         lookup: Lookup<'_>,
     ) -> Result<Explanation, Error> {
-        let ExplainLimits { key_values, amount, rules: what_if } = read;
+        let ExplainLimits { key_values, amount, rules: what_if, costs } = read;
+        let demand = Demand::new(*amount, costs);
         let Gathered { sums, rules: candidates, .. } = gathered;
         let facts = Facts {
-            target: self.target(key_values, lookup.now_ms),
-            amount: *amount,
+            target: self.target_for(key_values, &demand, lookup.now_ms),
+            demand,
             now_ms: lookup.now_ms,
             unsaved: what_if.iter().zip(sums).map(|(rule, used)| (&*rule.name, (rule, *used))).collect(),
         };
@@ -193,7 +198,7 @@ impl Limiter {
         rules.truncate(EXPLAINED_RULES);
         let allowed = denied_by.is_empty();
         if allowed {
-            self.check_sum(&facts.target, *amount)?;
+            self.check_sum(&facts.target, &facts.demand)?;
         }
         Ok(Explanation { revision: lookup.revision, allowed, rules, truncated, denied_by })
     }
@@ -211,14 +216,14 @@ impl Limiter {
 
     /// The stored limits that deny the increment, without those that an unsaved rule replaces.
     fn stored_denials(&self, facts: &Facts<'_>) -> Vec<Blocking> {
-        let Facts { target, amount, now_ms, unsaved } = facts;
+        let Facts { target, now_ms, unsaved, .. } = facts;
         let mut budget = DetailBudget::default();
         let is_stored = |applied: &AppliedLimit| {
             let rule = self.rule_set.rule(self.rule_set.rule_of(applied.limit));
             !unsaved.contains_key(&*rule.name)
         };
-        let denying = self.blocking_limits(target, *amount).filter(is_stored);
-        denying.map(|applied| self.describe_blocking(applied, target, *amount, *now_ms, &mut budget)).collect()
+        let denying = self.blocking_limits(target).filter(is_stored);
+        denying.map(|applied| self.describe_blocking(applied, target, *now_ms, &mut budget)).collect()
     }
 
     fn explain_limit(
@@ -233,20 +238,21 @@ impl Limiter {
             LimitRef::Rule(_) => None,
             LimitRef::Override(slot) => Some(self.rule_set.override_(slot)),
         };
-        let ahead = self.waiters_ahead(&facts.target, applied, facts.amount);
+        let ahead = self.waiters_ahead(&facts.target, applied);
         let shown = LimitExplanation {
             override_: override_.map(|override_| override_.id),
             override_name: override_.map(|override_| override_.name.clone()),
             bucket: budget.bucket(self.rule_set.pattern(applied.limit), &facts.target.key_values),
             used: clamp(self.used(applied)),
-            requested: facts.amount,
+            requested: applied.requested,
+            unit: self.rule_set.shared_unit(applied.limit).cloned(),
             limit: terms.limit,
             waiting: u32::try_from(ahead.waiters).unwrap_or(u32::MAX),
-            allowed: terms.fits(self.used(applied) + ahead.room, facts.amount),
+            allowed: terms.fits(self.used(applied) + ahead.room, applied.requested),
         };
         if !shown.allowed && terms.mode == RuleMode::Enforce {
             let (target, now_ms) = (&facts.target, facts.now_ms);
-            let blocking = self.describe_blocking_with(terms, applied, target, facts.amount, now_ms, budget);
+            let blocking = self.describe_blocking_with(terms, applied, target, now_ms, budget);
             into.denied_by.push(blocking);
         }
         into.shown.push(shown);
@@ -289,7 +295,7 @@ impl Limiter {
 
 /// The bucket of an unsaved rule, which is not stored.
 fn unsaved_bucket(facts: &Facts<'_>, rule: &CreateRule, used: u128, budget: &mut DetailBudget) -> Limits {
-    let limit = rule.limit.of_new_rule();
+    let (limit, requested) = (rule.limit.of_new_rule(), facts.demand.of(rule.unit.as_deref()));
     let terms = Terms { limit, mode: rule.mode };
     let bucket = budget.bucket(&rule.key_values, &facts.target.key_values);
     let shown = LimitExplanation {
@@ -297,10 +303,11 @@ fn unsaved_bucket(facts: &Facts<'_>, rule: &CreateRule, used: u128, budget: &mut
         override_name: None,
         bucket: bucket.clone(),
         used: clamp(used),
-        requested: facts.amount,
+        requested,
+        unit: rule.unit.clone(),
         limit,
         waiting: 0,
-        allowed: terms.fits(used, facts.amount),
+        allowed: terms.fits(used, requested),
     };
     let denies = !shown.allowed && rule.mode == RuleMode::Enforce;
     let blocking = denies.then(|| Blocking {
@@ -310,7 +317,8 @@ fn unsaved_bucket(facts: &Facts<'_>, rule: &CreateRule, used: u128, budget: &mut
         override_name: None,
         bucket,
         used: clamp(used),
-        requested: facts.amount,
+        requested,
+        unit: rule.unit.clone(),
         limit: number(limit),
         waiting: 0,
         lent: None,

@@ -6,7 +6,7 @@ use willow_query::{Direction, Filter, Missing, Op, OrderBy, Position, Query, eva
 
 use crate::{
     limiter::{
-        CreateRule, Limiter, Selector,
+        Costs, CreateRule, Limiter, Selector,
         state::{
             bucket::bucket_of,
             rows::{Rule, is_for_waiting},
@@ -81,7 +81,7 @@ impl Limiter {
         let amount = |doc: &u32| {
             let counter = self.counters.row(Slot::of_doc(*doc));
             let is_counted = !is_for_waiting(&counter.key_values);
-            if is_counted { u128::from(counter.free) + u128::from(counter.held) } else { 0 }
+            if is_counted { u128::from(counter.total().of(rule.unit.as_deref())) } else { 0 }
         };
         *gathered.sums.last_mut().expect("it was just added") += counters.iter().map(amount).sum::<u128>();
         left.saturating_sub(1)
@@ -90,7 +90,8 @@ impl Limiter {
     /// The stored rule that an unsaved one changes: it has the same name and key values.
     pub(in crate::limiter) fn stored_as(&self, rule: &CreateRule) -> Option<Slot<Rule>> {
         let slot = self.rule_set.find_rule(&Selector::Name(rule.name.clone()))?;
-        (self.rule_set.rule(slot).key_values == rule.key_values).then_some(slot)
+        let stored = self.rule_set.rule(slot);
+        (stored.key_values == rule.key_values && (rule.unit.is_none() || rule.unit == stored.unit)).then_some(slot)
     }
 
     /// Continues to list the stored rules that have a key of the counter.
@@ -119,6 +120,9 @@ pub struct ExplainLimits {
     /// Unsaved rules. If one has the name of a stored rule, it replaces that one. It gets the overrides of the stored
     /// rule if their key values are the same, and its window unless it has one.
     pub rules: Vec<CreateRule>,
+    /// The costs of the increment.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
 }
 
 /// Rules listed in one explanation.

@@ -6,7 +6,7 @@ use super::users::User;
 use crate::{
     WaiterId,
     limiter::{
-        Claim, Limiter,
+        Claim, Demand, Limiter,
         admission::fairness::NEWCOMER,
         state::{
             bucket::Bucket,
@@ -41,23 +41,23 @@ impl Limiter {
     /// limits apply to it.
     pub(crate) fn needs_of(&self, waiter: WaiterId, now_ms: u64) -> (Vec<Need<LimitNeed>>, usize) {
         let Some(row) = self.waiters.by_key(&waiter) else { return (Vec::new(), 0) };
-        let target = self.target(&row.key_values, now_ms);
-        (self.needs(&target, row.amount, waiter), target.limits.len())
+        let target = self.target_of_waiter(row, now_ms);
+        (self.needs(&target, waiter), target.limits.len())
     }
 
     /// The limits that have no capacity for a claim, and how many limits apply to it.
     pub(crate) fn needs_of_claim(&self, claim: &Claim, now_ms: u64) -> (Vec<Need<LimitNeed>>, usize) {
-        let target = self.target(&claim.counter, now_ms);
-        (self.needs(&target, claim.weight, claim.waiter.unwrap_or(NEWCOMER)), target.limits.len())
+        let target = self.target_for(&claim.counter, &claim.demand, now_ms);
+        (self.needs(&target, claim.waiter.unwrap_or(NEWCOMER)), target.limits.len())
     }
 
-    fn needs(&self, target: &Target, amount: u64, age: WaiterId) -> Vec<Need<LimitNeed>> {
-        let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, amount, age));
-        blocking.map(|applied| self.need(*applied, &target.key_values, amount, age)).collect()
+    fn needs(&self, target: &Target, age: WaiterId) -> Vec<Need<LimitNeed>> {
+        let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, age));
+        blocking.map(|applied| self.need(*applied, &target.key_values, age)).collect()
     }
 
-    fn need(&self, applied: AppliedLimit, key_values: &KeyValues, amount: u64, age: WaiterId) -> Need<LimitNeed> {
-        let (limit, used) = (applied.limit, self.used(applied));
+    fn need(&self, applied: AppliedLimit, key_values: &KeyValues, age: WaiterId) -> Need<LimitNeed> {
+        let (limit, used, amount) = (applied.limit, self.used(applied), applied.requested);
         let terms = self.rule_set.terms(limit);
         let is_reserved = terms.fits(used, amount);
         // Under a window, time makes capacity available. Under shares, borrowers must give it back, and the wait queue has
@@ -67,7 +67,7 @@ impl Limiter {
         // and be overtaken here.
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let first = line.and_then(|line| line.blocked_here.range(..age).next());
-        let amount = first.map_or(amount, |(_, first)| amount.max(self.waiter(*first).amount));
+        let amount = first.map_or(amount, |(_, first)| amount.max(self.wanted(*first, limit)));
         let others_may_keep = terms.room(0).checked_sub(amount).filter(|_| is_plain);
         let need = LimitNeed {
             number: applied.bucket.map(|bucket| BucketNumber(bucket.index())),
@@ -84,10 +84,10 @@ impl Limiter {
         }
     }
 
-    /// The id of a hold's counter, and the amount of the hold.
-    pub(crate) fn counted(&self, hold: Id) -> Option<(Id, u64)> {
+    /// The id of a hold's counter, and what the hold counts.
+    pub(crate) fn counted(&self, hold: Id) -> Option<(Id, Demand)> {
         let hold = self.counters.holds.by_key(&hold)?;
-        Some((self.counters.row(hold.counter).id, hold.amount))
+        Some((self.counters.row(hold.counter).id, hold.demand()))
     }
 
     /// The id of the counter with these key values.
@@ -97,6 +97,11 @@ impl Limiter {
 
     pub(crate) fn buckets_of_counter(&self, counter: Id) -> impl Iterator<Item = BucketNumber> {
         self.bucket_slots(counter).iter().map(|bucket| BucketNumber(bucket.index()))
+    }
+
+    /// How much of a demand counts in a bucket.
+    pub(crate) fn counted_in(&self, bucket: BucketNumber, demand: &Demand) -> u64 {
+        demand.of(self.rule_set.unit(self.buckets.get(Slot::at(bucket.0)).limit))
     }
 
     fn bucket_slots(&self, counter: Id) -> &[Slot<Bucket>] {

@@ -9,7 +9,7 @@ use willow_query::{Direction, Filter, Missing, OrderBy, Query};
 use crate::{
     answer::{Answer, Answered, Lookup},
     limiter::{
-        BucketId, Limiter, RuleMode,
+        BucketId, Limiter, RuleMode, Unit,
         admission::denial::clamp,
         rules::rule_set::Terms,
         state::{
@@ -65,6 +65,9 @@ pub struct BucketView {
     /// The isolated queue whose copy of the rule has the bucket. Only the server sets this.
     #[serde(rename = "+11 isolated_queue")]
     pub isolated_queue: Option<Box<str>>,
+    /// The unit that the rule counts. `None` is the weight.
+    #[serde(rename = "+14 unit")]
+    pub unit: Option<Unit>,
 }
 
 impl Shown for BucketView {
@@ -225,7 +228,7 @@ impl Limiter {
         now_ms: u64,
     ) -> Vec<BucketRow<'a>> {
         let Some(row) = self.starts.get(slot) else { return Vec::new() };
-        let window = self.rule_set.window(row.rule, now_ms).filter(|(since, _)| *since == row.since);
+        let window = self.rule_set.window(row.rule, row.anchor, now_ms).filter(|(since, _)| *since == row.since);
         let (Some((_, window)), Some(key_values)) = (window, &row.key_values) else { return Vec::new() };
         let used = clamp(row.starts.begun(window, now_ms));
         if used == 0 {
@@ -305,6 +308,7 @@ impl ScannedRow for BucketRow<'_> {
                 let rules = &self.limiter.rule_set;
                 ValueRef::String(&rules.rule(rules.rule_of(self.limit)).name)
             }
+            Some("unit") => ValueRef::String(self.limiter.rule_set.unit(self.limit)?),
             Some("mode") => ValueRef::String(self.terms.mode.as_str()),
             Some("used") => ValueRef::U64(self.used),
             Some("limit") => self.terms.limit.most().map_or(ValueRef::String("unlimited"), ValueRef::U64),
@@ -335,6 +339,7 @@ impl ScannedRow for BucketRow<'_> {
             waiting: self.waiting,
             held_back: self.held_back(),
             isolated_queue: None,
+            unit: rule.unit.clone(),
         }
     }
 }

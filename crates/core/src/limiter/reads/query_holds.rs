@@ -9,7 +9,7 @@ use willow_query::Query;
 use crate::{
     answer::{Answer, Answered, Lookup},
     limiter::{
-        Limiter,
+        Costs, Limiter,
         state::rows::{Counter, Hold},
     },
     paging::{
@@ -42,6 +42,9 @@ pub struct ListedHold {
     /// Who has it.
     #[serde(rename = "+6 owner")]
     pub owner: Option<Box<str>>,
+    /// What it counts under rules with a unit.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
 }
 
 impl Shown for ListedHold {
@@ -103,6 +106,14 @@ impl ScannedRow for HoldRow<'_> {
     fn view(&self) -> ListedHold {
         let Hold { amount, ttl_ms, ref owner, .. } = *self.hold;
         let (id, key_values) = (self.id(), self.counter.key_values.clone());
-        ListedHold { id, key_values, amount, ttl_ms, expires_in_ms: self.expires_in_ms(), owner: owner.clone() }
+        ListedHold {
+            id,
+            key_values,
+            amount,
+            ttl_ms,
+            expires_in_ms: self.expires_in_ms(),
+            owner: owner.clone(),
+            costs: self.hold.costs.clone(),
+        }
     }
 }

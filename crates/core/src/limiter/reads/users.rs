@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
 use crate::limiter::{
-    Limiter, Selector,
+    Limiter, Selector, Unit,
     state::{
         bucket::{Bucket, pairs, values_of},
         rows::{Counter, LimitRef},
@@ -31,6 +31,8 @@ pub(crate) struct User {
     pub(crate) free: u64,
     /// The first of its holds.
     pub(crate) holds: Vec<UsersHold>,
+    /// The unit of the limit, and of the amounts here.
+    pub(crate) unit: Option<Unit>,
 }
 
 /// A hold of such a counter.
@@ -79,7 +81,8 @@ impl Limiter {
         };
         let counters = counters.into_iter().map(Slot::of_doc);
         let users = counters.filter(|counter| self.counters.buckets_of(*counter).contains(&wanted));
-        Users { found: users.map(|counter| self.user(counter, holds)).collect(), next }
+        let unit = self.rule_set.shared_unit(self.buckets.get(wanted).limit);
+        Users { found: users.map(|counter| self.user(counter, unit.cloned(), holds)).collect(), next }
     }
 
     fn find_bucket(&self, bucket: &NamedBucket) -> Option<Slot<Bucket>> {
@@ -96,19 +99,24 @@ impl Limiter {
         self.buckets.find(limit, &values)
     }
 
-    fn user(&self, slot: Slot<Counter>, holds: usize) -> User {
+    fn user(&self, slot: Slot<Counter>, unit: Option<Unit>, holds: usize) -> User {
         let counter = self.counters.row(slot);
         let ends = self.counters.holds_by_end.range((slot, 0, Slot::MIN)..=(slot, u64::MAX, Slot::MAX)).take(holds);
         let holds = ends.filter_map(|(_, at_ms, hold)| {
             let hold = self.counters.holds.get(*hold)?;
             Some(UsersHold {
                 id: hold.id,
-                amount: hold.amount,
+                amount: Some(hold.demand().of(unit.as_deref())).filter(|amount| *amount > 0)?,
                 since_ms: hold.since_ms,
                 expires_ms: *at_ms,
                 owner: hold.owner.clone(),
             })
         });
-        User { key_values: counter.key_values.clone(), free: counter.free, holds: holds.collect() }
+        User {
+            key_values: counter.key_values.clone(),
+            free: counter.free_costs.counted(unit.as_deref(), counter.free),
+            holds: holds.collect(),
+            unit,
+        }
     }
 }

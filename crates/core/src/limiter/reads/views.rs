@@ -35,6 +35,8 @@ impl Limiter {
             buckets: self.buckets.counting(LimitRef::Rule(slot)),
             shadow_denials: rule.shadow_denials,
             time_zone: self.rule_set.time_zone(slot),
+            unit: rule.unit.clone(),
+            anchor: rule.anchor,
         }
     }
 
@@ -51,6 +53,7 @@ impl Limiter {
             overlaps: Vec::new(),
             guarantee: override_.guarantee,
             used: None,
+            anchor: override_.anchor,
         }
     }
 
@@ -58,6 +61,7 @@ impl Limiter {
     pub(crate) fn field_of_rule(&self, doc: u32, field: &str) -> Option<ValueRef<'_>> {
         let rule = self.rule_set.rule(Slot::of_doc(doc));
         match field {
+            "unit" => rule.unit.as_deref().map(ValueRef::String),
             "mode" => Some(ValueRef::String(rule.mode.as_str())),
             "revision" => Some(ValueRef::U64(rule.revision.0)),
             _ => field_of_limit(rule.limit, field),

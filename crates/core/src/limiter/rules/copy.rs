@@ -11,7 +11,7 @@ use willow_model::{KeyValues, ValueRef, reserved};
 use crate::{
     Context,
     limiter::{
-        Limiter,
+        Costs, Limiter,
         state::{
             counters::Amounts,
             rows::{BucketStarts, Counter, Hold, ItemScan, Override, Rule, RuleWindow, Stage},
@@ -63,8 +63,13 @@ impl RuleCopy {
                 let is_own = |counter: &Counter| {
                     counter.key_values.get(reserved::QUEUE_NAME) == Some(ValueRef::String(&self.queue))
                 };
-                let of_items =
-                    |counter: Counter| (is_own(&counter) && counter.held > 0).then_some(Counter { free: 0, ..counter });
+                let of_items = |counter: Counter| {
+                    (is_own(&counter) && counter.held > 0).then_some(Counter {
+                        free: 0,
+                        free_costs: Costs::NONE,
+                        ..counter
+                    })
+                };
                 let copied = to.counters.rows.add_copy(row, of_items)?;
                 self.counters.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
             }
@@ -74,6 +79,7 @@ impl RuleCopy {
                     let slot = *self.counters.get(&hold.counter)?;
                     let counter = rows.get_mut(slot)?;
                     counter.held = counter.held.saturating_sub(hold.amount);
+                    counter.held_costs.subtract(&hold.costs);
                     if counter.held == 0 {
                         rows.remove(slot);
                     }

@@ -17,7 +17,7 @@ use super::{
 use crate::{
     Context, WaiterId,
     limiter::{
-        Error, RuleMode, Selector,
+        AnchorDate, Error, RuleMode, Selector, Unit,
         state::{
             calendar::{Zone, period_at},
             rows::{Counter, CounterScan, LimitRef, Override, Rule, RuleWindow, Stage, is_for_waiting},
@@ -47,6 +47,8 @@ pub(in crate::limiter) struct RuleSet {
     pub(in crate::limiter) override_shapes: Shapes,
     /// How many rules are in shadow mode.
     pub(in crate::limiter) shadows: usize,
+    /// How many rules have a unit.
+    with_unit: usize,
     /// How many rules are on items that wait.
     pub(in crate::limiter) on_waiting_items: usize,
     /// How many rules and overrides are being created or deleted.
@@ -73,6 +75,7 @@ impl Default for RuleSet {
             rule_shapes: Shapes::default(),
             override_shapes: Shapes::default(),
             shadows: 0,
+            with_unit: 0,
             on_waiting_items: 0,
             changing: 0,
             overrides_by_rule: BTreeMap::new(),
@@ -174,6 +177,20 @@ impl RuleSet {
         }
     }
 
+    /// The unit that a limit counts. `None` is the weight.
+    pub(in crate::limiter) fn shared_unit(&self, limit: LimitRef) -> Option<&Unit> {
+        if self.with_unit == 0 { None } else { self.rule(self.rule_of(limit)).unit.as_ref() }
+    }
+
+    pub(in crate::limiter) fn unit(&self, limit: LimitRef) -> Option<&str> {
+        self.shared_unit(limit).map(|unit| &**unit)
+    }
+
+    /// The anchor date of an override that has one of its own.
+    pub(in crate::limiter) fn own_anchor(&self, limit: LimitRef) -> Option<AnchorDate> {
+        if let LimitRef::Override(slot) = limit { self.override_(slot).anchor } else { None }
+    }
+
     pub(in crate::limiter) fn terms(&self, limit: LimitRef) -> Terms {
         match limit {
             LimitRef::Rule(slot) => {
@@ -188,16 +205,22 @@ impl RuleSet {
         }
     }
 
-    /// The window of a rule, and since when it has one.
-    pub(in crate::limiter) fn window(&self, rule: Slot<Rule>, now_ms: u64) -> Option<(Revision, Window)> {
+    /// The window of a rule, and since when it has one. `anchor` replaces its own.
+    pub(in crate::limiter) fn window(
+        &self,
+        rule: Slot<Rule>,
+        anchor: Option<AnchorDate>,
+        now_ms: u64,
+    ) -> Option<(Revision, Window)> {
         let RuleWindow { since, from_ms, .. } = self.windows.by_key(&rule)?;
-        Some((*since, self.window_as(rule, self.rule(rule).limit, *from_ms, now_ms)?))
+        Some((*since, self.window_as(rule, anchor, self.rule(rule).limit, *from_ms, now_ms)?))
     }
 
     /// The window that the rule would have with another limit.
     pub(in crate::limiter) fn window_as(
         &self,
         rule: Slot<Rule>,
+        anchor: Option<AnchorDate>,
         limit: Limit,
         from_ms: u64,
         now_ms: u64,
@@ -206,7 +229,7 @@ impl RuleSet {
         let Some(calendar) = limit.calendar() else { return Some(Window::sliding(per_ms, from_ms)) };
         let utc = Zone::default();
         let zone = self.windows.by_key(&rule).and_then(|row| row.zone.as_deref()).unwrap_or(&utc);
-        let period = period_at(calendar, zone, now_ms);
+        let period = period_at(calendar, anchor.or_else(|| self.rule(rule).anchor), zone, now_ms);
         Some(Window { per_ms, from_ms: from_ms.max(period.start), until_ms: Some(period.end) })
     }
 
@@ -371,6 +394,7 @@ impl RuleSet {
     fn link_rule(&mut self, slot: Slot<Rule>) {
         let rule = self.rules.get(slot).expect("the caller stored it");
         self.shadows += usize::from(rule.mode == RuleMode::Shadow);
+        self.with_unit += usize::from(rule.unit.is_some());
         self.on_waiting_items += usize::from(is_for_waiting(&rule.key_values));
         self.changing += usize::from(rule.stage != Stage::Active);
         self.rule_patterns.insert(slot.doc(), &rule.key_values);
@@ -387,6 +411,7 @@ impl RuleSet {
             self.windows.remove(window);
         }
         self.shadows -= usize::from(rule.mode == RuleMode::Shadow);
+        self.with_unit -= usize::from(rule.unit.is_some());
         self.on_waiting_items -= usize::from(is_for_waiting(&rule.key_values));
         self.changing -= usize::from(rule.stage != Stage::Active);
         self.rule_patterns.remove(slot.doc(), &rule.key_values);
@@ -396,7 +421,7 @@ impl RuleSet {
     }
 
     pub(in crate::limiter) fn set_rule(&mut self, slot: Slot<Rule>, limit: Limit, mode: RuleMode, cx: &mut Context) {
-        let old_window = self.window(slot, cx.now_ms);
+        let old_window = self.window(slot, None, cx.now_ms);
         let Some(rule) = self.rules.get_mut(slot) else { return };
         let revision = cx.next_revision();
         self.shadows -= usize::from(rule.mode == RuleMode::Shadow);

@@ -12,7 +12,7 @@ use willow_query::NumbersByHash;
 use super::rows::{BucketKey, LimitRef, LineRow, Rule, Waiter};
 use crate::{
     WaiterId,
-    limiter::BucketId,
+    limiter::{BucketId, Demand},
     table::{Slot, chunked::ChunkedVec},
 };
 use std::hash::{BuildHasher as _, Hasher as _};
@@ -30,8 +30,10 @@ impl LimitRef {
 /// One bucket.
 #[derive(Debug)]
 pub(in crate::limiter) struct Bucket {
-    /// The sum of its counters. It is wider than a counter, so that it cannot overflow.
+    /// The sum of its counters, in the unit of its rule. It is wider than a counter, so that it cannot overflow.
     pub(in crate::limiter) used: u128,
+    /// The sum of their weights. It is 0 only if there is no counter.
+    weight: u128,
     pub(in crate::limiter) limit: LimitRef,
     /// The counters' values for the limit's keys; see [`values_of`].
     pub(in crate::limiter) values: Box<[u8]>,
@@ -131,7 +133,7 @@ impl Buckets {
     /// Creates a bucket, which must not exist yet.
     pub(in crate::limiter) fn create(&mut self, limit: LimitRef, values: &[u8]) -> Slot<Bucket> {
         debug_assert!(self.find(limit, values).is_none(), "a bucket is made once");
-        let bucket = Some(Bucket { used: 0, limit, values: values.into(), line: None });
+        let bucket = Some(Bucket { used: 0, weight: 0, limit, values: values.into(), line: None });
         let slot = match self.free.pop() {
             Some(slot) => {
                 self.slots[slot.index()] = bucket;
@@ -158,8 +160,9 @@ impl Buckets {
         self.long_values.get(&slot)
     }
 
-    pub(in crate::limiter) fn add(&mut self, slot: Slot<Bucket>, amount: u64) {
-        let bucket = self.get_mut(slot);
+    pub(in crate::limiter) fn add(&mut self, slot: Slot<Bucket>, demand: &Demand, unit: Option<&str>) {
+        let (bucket, amount) = (self.get_mut(slot), demand.of(unit));
+        bucket.weight += u128::from(demand.weight);
         let first = bucket.used == 0 && amount > 0;
         bucket.used += u128::from(amount);
         if first {
@@ -169,8 +172,9 @@ impl Buckets {
     }
 
     /// Subtracts an amount that was added before. The caller then calls [`Buckets::drop_if_unused`].
-    pub(in crate::limiter) fn subtract(&mut self, slot: Slot<Bucket>, amount: u64) {
-        let bucket = self.get_mut(slot);
+    pub(in crate::limiter) fn subtract(&mut self, slot: Slot<Bucket>, demand: &Demand, unit: Option<&str>) {
+        let (bucket, amount) = (self.get_mut(slot), demand.of(unit));
+        bucket.weight = bucket.weight.saturating_sub(demand.weight.into());
         debug_assert!(bucket.used >= u128::from(amount), "more is taken off a bucket than was added");
         let before = bucket.used;
         bucket.used = before.saturating_sub(u128::from(amount));
@@ -205,7 +209,7 @@ impl Buckets {
             self.with_line.remove(&(line.rule, bucket.limit, bucket.values.clone()));
             bucket.line = None;
         }
-        if bucket.used == 0 {
+        if bucket.weight == 0 {
             self.by_values.remove(hash(bucket.limit, &bucket.values), slot.doc());
             self.slots[slot.index()] = None;
             self.long_values.remove(&slot);

@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     limiter::Error,
-    types::limit::{DAY_MS, HOUR_MS},
+    types::limit::{AnchorDate, DAY_MS, HOUR_MS},
 };
 
 pub use willow_model::words::CalendarPeriod;
@@ -63,24 +63,60 @@ impl Zone {
     }
 }
 
-/// The hour, day, week or month in which this time is.
-pub(in crate::limiter) fn period_at(period: CalendarPeriod, zone: &Zone, at_ms: u64) -> Range<u64> {
+/// The period in which this time is. If a month lacks the day of the anchor, its last day counts.
+pub(in crate::limiter) fn period_at(
+    period: CalendarPeriod,
+    anchor: Option<AnchorDate>,
+    zone: &Zone,
+    at_ms: u64,
+) -> Range<u64> {
     let local_ms = i64::try_from(at_ms).unwrap_or(i64::MAX / 2).saturating_add(zone.offset_ms(at_ms));
     if period == CalendarPeriod::Hour {
         let start_ms = at_ms.saturating_sub(local_ms.rem_euclid(HOUR_MS).unsigned_abs());
         return start_ms..start_ms.saturating_add(HOUR_MS.unsigned_abs());
     }
     let today = date(1970, 1, 1).checked_add(local_ms.div_euclid(DAY_MS).min(LAST_DAY).days()).unwrap_or(Date::MAX);
-    let (first, length) = match period {
-        CalendarPeriod::Hour | CalendarPeriod::Day => (today, 1.day()),
+    // A Monday, and the first day of a month and of a year.
+    let anchor = anchor.map_or(const { date(2001, 1, 1) }, AnchorDate::date);
+    let (first, next) = match period {
+        CalendarPeriod::Hour | CalendarPeriod::Day => (today, today.saturating_add(1.day())),
         CalendarPeriod::Week => {
-            let since_monday = i64::from(today.weekday().to_monday_zero_offset());
-            (today.saturating_sub(since_monday.days()), 1.week())
+            let first = today.saturating_sub(i64::from(today.weekday().since(anchor.weekday())).days());
+            (first, first.saturating_add(1.week()))
         }
-        CalendarPeriod::Month => (today.first_of_month(), 1.month()),
+        CalendarPeriod::Month => months_around(today, anchor, 1),
+        CalendarPeriod::Year => months_around(today, anchor, 12),
     };
     let midnight_ms = |of: Date| of.duration_since(date(1970, 1, 1)).as_secs() * 1000;
-    zone.first_at_ms(midnight_ms(first))..zone.first_at_ms(midnight_ms(first.saturating_add(length)))
+    zone.first_at_ms(midnight_ms(first))..zone.first_at_ms(midnight_ms(next))
+}
+
+/// The first days of the period of so many months that has `today`, and of the next one.
+fn months_around(today: Date, anchor: Date, months: i32) -> (Date, Date) {
+    let month_of = |of: Date| i32::from(of.year()) * 12 + i32::from(of.month());
+    let start = |number: i32| anchor.saturating_add((number * months).months());
+    let number = (month_of(today) - month_of(anchor)).div_euclid(months);
+    let number = if start(number) > today { number - 1 } else { number };
+    (start(number), start(number + 1))
+}
+
+impl AnchorDate {
+    fn date(self) -> Date {
+        date(1970, 1, 1).saturating_add(i64::from(self.0).clamp(0, LAST_DAY).days())
+    }
+
+    /// Reads a date such as `2026-03-15`, from 1970 on.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let days = Date::strptime("%Y-%m-%d", text).ok()?.duration_since(date(1970, 1, 1)).as_hours() / 24;
+        (0..=LAST_DAY).contains(&days).then_some(Self(days as i32))
+    }
+}
+
+impl std::fmt::Display for AnchorDate {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        self.date().fmt(f)
+    }
 }
 
 #[cfg(test)]
@@ -95,8 +131,12 @@ mod tests {
     }
 
     fn shown(period: CalendarPeriod, zone: &Zone, at: &str) -> String {
+        shown_from(period, None, zone, at)
+    }
+
+    fn shown_from(period: CalendarPeriod, anchor: Option<AnchorDate>, zone: &Zone, at: &str) -> String {
         let at_ms = at.parse::<jiff::Timestamp>().unwrap().as_millisecond().unsigned_abs();
-        let range = period_at(period, zone, at_ms);
+        let range = period_at(period, anchor, zone, at_ms);
         assert!(range.contains(&at_ms), "{at} is in {range:?}");
         assert!(range.end - range.start <= length_ms(period) + 3_600_000);
         let time = |ms: u64| jiff::Timestamp::from_millisecond(ms.cast_signed()).unwrap().to_string();
@@ -118,6 +158,23 @@ mod tests {
         let skips = Zone { name: "x".into(), offsets: vec![(0, 7200), (1_777_586_400_000, 10_800)] };
         assert_eq!(shown(Month, &skips, "2026-05-01T12:00:00Z"), "2026-04-30T22:00:00Z 2026-05-31T21:00:00Z");
         assert_eq!(shown(Month, &skips, "2026-04-30T21:59:59Z"), "2026-03-31T22:00:00Z 2026-04-30T22:00:00Z");
+    }
+
+    #[test]
+    fn periods_follow_their_anchor_date() {
+        use CalendarPeriod::{Month, Week, Year};
+        for (period, anchor, today, expected) in [
+            (Month, "2025-01-31", "2026-02-27", "2026-01-31 2026-02-28"),
+            (Month, "2025-01-31", "2026-02-28", "2026-02-28 2026-03-31"),
+            (Month, "2030-06-15", "2026-01-14", "2025-12-15 2026-01-15"),
+            (Year, "2024-02-29", "2027-12-01", "2027-02-28 2028-02-29"),
+            (Year, "", "2026-12-31", "2026-01-01 2027-01-01"),
+            (Week, "2026-12-02", "2026-12-22", "2026-12-16 2026-12-23"),
+        ] {
+            let shown = shown_from(period, AnchorDate::parse(anchor), &Zone::default(), &format!("{today}T00:00:00Z"));
+            assert_eq!(shown.replace("T00:00:00Z", ""), expected);
+        }
+        assert_eq!(AnchorDate::parse("2026-02-30"), None);
     }
 
     #[test]

@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Context,
-    limiter::Limiter,
+    limiter::{Costs, Demand, Limiter},
     table::{Slot, Table, chunked::ChunkedVec},
     types::limit::CounterView,
 };
@@ -71,19 +71,26 @@ impl Counters {
 }
 
 /// Added to a counter, or subtracted from it.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::limiter) struct Amounts {
-    pub(in crate::limiter) free: u64,
-    pub(in crate::limiter) held: u64,
+    demand: Demand,
+    /// Whether it belongs to a hold or to an item in flight.
+    is_held: bool,
 }
 
 impl Amounts {
-    pub(in crate::limiter) const fn free(amount: u64) -> Self {
-        Self { free: amount, held: 0 }
+    pub(in crate::limiter) fn free(demand: impl Into<Demand>) -> Self {
+        Self { demand: demand.into(), is_held: false }
     }
 
-    pub(in crate::limiter) const fn held(amount: u64) -> Self {
-        Self { free: 0, held: amount }
+    pub(in crate::limiter) fn held(demand: impl Into<Demand>) -> Self {
+        Self { demand: demand.into(), is_held: true }
+    }
+}
+
+impl Counter {
+    fn part_mut(&mut self, is_held: bool) -> (&mut u64, &mut Costs) {
+        if is_held { (&mut self.held, &mut self.held_costs) } else { (&mut self.free, &mut self.free_costs) }
     }
 }
 
@@ -96,6 +103,7 @@ impl Limiter {
             amount: counter.free.saturating_add(counter.held),
             held: counter.held,
             revision: counter.revision,
+            costs: counter.total().costs,
         }
     }
 
@@ -104,11 +112,13 @@ impl Limiter {
         let revision = cx.next_revision();
         let slot = target.counter.unwrap_or_else(|| self.create_counter(target));
         let counter = self.counters.row_mut(slot);
-        counter.free = counter.free.saturating_add(amounts.free);
-        counter.held = counter.held.saturating_add(amounts.held);
+        let Amounts { demand, is_held } = amounts;
+        let (weight, costs) = counter.part_mut(is_held);
+        *weight = weight.saturating_add(demand.weight);
+        costs.add(&demand.costs);
         counter.revision = revision;
         for bucket in self.counters.buckets_of(slot) {
-            self.buckets.add(*bucket, amounts.free + amounts.held);
+            self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit));
         }
         self.serve_again_if_share_is_used(slot);
         self.update_buckets_if_rules_change(slot);
@@ -130,6 +140,8 @@ impl Limiter {
             free: 0,
             held: 0,
             revision: Revision(0),
+            free_costs: Costs::NONE,
+            held_costs: Costs::NONE,
         });
         self.counters.index.insert(slot.doc(), target.id, &target.key_values, &[]);
         self.counters.set_buckets_of(slot, buckets);
@@ -161,9 +173,15 @@ impl Limiter {
         cx: &mut Context,
     ) -> Vec<Slot<Bucket>> {
         let counter = self.counters.row_mut(slot);
-        debug_assert!(counter.free >= amounts.free && counter.held >= amounts.held, "more is taken than there is");
-        counter.free = counter.free.saturating_sub(amounts.free);
-        counter.held = counter.held.saturating_sub(amounts.held);
+        let Amounts { mut demand, is_held } = amounts;
+        let (weight, costs) = counter.part_mut(is_held);
+        debug_assert!(*weight >= demand.weight, "more is taken than there is");
+        *weight = weight.saturating_sub(demand.weight);
+        if *weight == 0 {
+            // No costs remain without a weight.
+            demand.costs = std::mem::take(costs);
+        }
+        costs.subtract(&demand.costs);
         counter.revision = cx.next_revision();
         let is_gone = counter.free == 0 && counter.held == 0;
         let buckets = if is_gone {
@@ -175,8 +193,7 @@ impl Limiter {
         };
         // A counter may fall under hundreds of limits.
         cx.work.spend(buckets.len());
-        let amount = amounts.free + amounts.held;
-        let with_line = buckets.into_iter().filter(|bucket| self.subtract_from_bucket(*bucket, amount)).collect();
+        let with_line = buckets.into_iter().filter(|bucket| self.subtract_from_bucket(*bucket, &demand)).collect();
         if !is_gone {
             self.update_buckets_if_rules_change(slot);
         }
@@ -184,8 +201,8 @@ impl Limiter {
     }
 
     /// Subtracts from one bucket; true if it has a wait queue. Without a wait queue, an empty bucket is dropped.
-    fn subtract_from_bucket(&mut self, bucket: Slot<Bucket>, amount: u64) -> bool {
-        self.buckets.subtract(bucket, amount);
+    fn subtract_from_bucket(&mut self, bucket: Slot<Bucket>, demand: &Demand) -> bool {
+        self.buckets.subtract(bucket, demand, self.rule_set.unit(self.buckets.get(bucket).limit));
         self.notify_shares(bucket);
         let has_line = self.buckets.has_line(bucket);
         if !has_line {
@@ -197,7 +214,7 @@ impl Limiter {
     /// Moves a counter into the buckets where it belongs now, while a limit is created or deleted.
     pub(in crate::limiter) fn update_buckets_of(&mut self, slot: Slot<Counter>) {
         let counter = self.counters.row(slot);
-        let (key_values, amount) = (counter.key_values.clone(), counter.free.saturating_add(counter.held));
+        let (key_values, demand) = (counter.key_values.clone(), counter.total());
         let limits = self.rule_set.limits_of(&key_values, CounterVersion { slot, revision: counter.revision });
         let old = self.counters.buckets_of(slot).to_vec();
         let before: Vec<LimitRef> = old.iter().map(|bucket| self.buckets.get(*bucket).limit).collect();
@@ -214,13 +231,13 @@ impl Limiter {
             values_of(self.rule_set.pattern(*limit), &pairs, &mut values);
             let bucket = self.buckets.find_or_create(*limit, &values);
             self.buckets.note_long_values(bucket, &key_values);
-            self.buckets.add(bucket, amount);
+            self.buckets.add(bucket, &demand, self.rule_set.unit(*limit));
             bucket
         };
         let buckets: Vec<_> = limits.iter().map(find_or_create).collect();
         for (bucket, limit) in old.iter().zip(&before) {
             if limits.binary_search_by_key(limit, |(limit, _)| *limit).is_err()
-                && self.subtract_from_bucket(*bucket, amount)
+                && self.subtract_from_bucket(*bucket, &demand)
             {
                 self.mark_due(*bucket);
             }
@@ -236,13 +253,14 @@ impl Limiter {
 
     /// Removes a hold and takes its amount off the counter.
     pub(in crate::limiter) fn end_hold(&mut self, hold: Slot<Hold>, cx: &mut Context) -> Option<u64> {
-        let Hold { counter, amount, expires_ms, give_back_ms, .. } = self.counters.holds.remove(hold)?;
+        let Hold { counter, amount, expires_ms, give_back_ms, costs, .. } = self.counters.holds.remove(hold)?;
+        let demand = Demand { weight: amount, costs };
         if give_back_ms.is_some() {
             let key_values = self.counters.row(counter).key_values.clone();
-            self.gave_back(&key_values, amount, cx.now_ms);
+            self.gave_back(&key_values, &demand, cx.now_ms);
         }
         self.counters.holds_by_end.remove(&(counter, expires_ms, hold));
-        let with_room = self.subtract(counter, Amounts::held(amount), cx);
+        let with_room = self.subtract(counter, Amounts::held(demand), cx);
         self.serve_due(with_room, cx);
         Some(amount)
     }
@@ -252,7 +270,7 @@ impl Limiter {
         let slots: Vec<_> = self.counters.rows.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
             let counter = self.counters.row(slot);
-            let (id, amount) = (counter.id, counter.free.saturating_add(counter.held));
+            let (id, demand) = (counter.id, counter.total());
             let version = CounterVersion { slot, revision: counter.revision };
             let key_values = counter.key_values.clone();
             let buckets = self.find_or_create_buckets(&self.target_of_new_counter(id, key_values.clone(), version));
@@ -263,7 +281,7 @@ impl Limiter {
             }
             self.counters.index.insert(slot.doc(), id, &key_values, &[]);
             for bucket in &buckets {
-                self.buckets.add(*bucket, amount);
+                self.buckets.add(*bucket, &demand, self.rule_set.unit(self.buckets.get(*bucket).limit));
             }
             self.counters.set_buckets_of(slot, buckets);
         }

@@ -6,7 +6,7 @@ use willow_model::{Holding, Id, KeyValues, Kind, Revision, reserved};
 use super::{calendar::Zone, starts::Starts};
 use crate::{
     WaiterId,
-    limiter::{BucketId, Error, RuleMode},
+    limiter::{AnchorDate, BucketId, Costs, Demand, Error, RuleMode, Unit},
     table::{
         Row, Slot,
         tag::{self, tagged},
@@ -39,6 +39,12 @@ pub(crate) struct Rule {
     pub(in crate::limiter) caller: Option<WaiterId>,
     /// Set while waiters under the rule or its overrides are checked again, after a change.
     pub(in crate::limiter) recheck: Option<Recheck>,
+    /// The unit that the rule counts. `None` is the weight.
+    #[serde(rename = "+14 unit")]
+    pub(in crate::limiter) unit: Option<Unit>,
+    /// Where its calendar periods start.
+    #[serde(rename = "+14 anchor")]
+    pub(in crate::limiter) anchor: Option<AnchorDate>,
 }
 
 impl Rule {
@@ -95,6 +101,9 @@ pub(crate) struct BucketStarts {
     /// The latest revision when the row was created, or its usage was set. It has nothing that was granted up to then.
     #[serde(rename = "+10 reset")]
     pub(in crate::limiter) reset: Revision,
+    /// That of its override, if this has one.
+    #[serde(rename = "+14 anchor")]
+    pub(in crate::limiter) anchor: Option<AnchorDate>,
 }
 
 impl Row for BucketStarts {
@@ -134,6 +143,9 @@ pub(crate) struct Override {
     /// What it guarantees, if it is a share. Then it replaces no limit: see [`crate::limiter::admission::shares`].
     #[serde(rename = "+6 guarantee")]
     pub(in crate::limiter) guarantee: Option<u64>,
+    /// Where its calendar periods start, instead of where those of its rule do.
+    #[serde(rename = "+14 anchor")]
+    pub(in crate::limiter) anchor: Option<AnchorDate>,
 }
 
 impl Override {
@@ -164,9 +176,22 @@ pub(in crate::limiter) struct Counter {
     /// The amount of its holds and of items in flight. `free + held` always fits 64 bits.
     pub(in crate::limiter) held: u64,
     pub(in crate::limiter) revision: Revision,
+    /// The costs that belong to `free`. There are none if that is 0.
+    #[serde(rename = "+14 free_costs")]
+    pub(in crate::limiter) free_costs: Costs,
+    /// The costs that belong to `held`.
+    #[serde(rename = "+14 held_costs")]
+    pub(in crate::limiter) held_costs: Costs,
 }
 
 impl Counter {
+    /// Everything that it counts.
+    pub(in crate::limiter) fn total(&self) -> Demand {
+        let mut costs = self.held_costs.clone();
+        costs.add(&self.free_costs);
+        Demand { weight: self.free.saturating_add(self.held), costs }
+    }
+
     pub(in crate::limiter) fn id_of(key_values: &KeyValues) -> Id {
         Id::derive(Kind::Counter, None, key_values.as_bytes())
     }
@@ -197,6 +222,25 @@ pub(crate) struct Hold {
     /// When it started.
     #[serde(rename = "+7 since_ms")]
     pub(in crate::limiter) since_ms: Option<u64>,
+    #[serde(rename = "+14 costs")]
+    pub(in crate::limiter) costs: Costs,
+    /// `None` if no rate limit counts it.
+    #[serde(rename = "+14 charged")]
+    pub(in crate::limiter) charged: Option<Box<HoldCharge>>,
+}
+
+/// The windows that count a hold, and the time and the revision at which they did.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) struct HoldCharge {
+    pub(in crate::limiter) windows: Box<[Id]>,
+    pub(in crate::limiter) at_ms: u64,
+    pub(in crate::limiter) at: Revision,
+}
+
+impl Hold {
+    pub(in crate::limiter) fn demand(&self) -> Demand {
+        Demand::new(self.amount, &self.costs)
+    }
 }
 
 impl Row for Hold {
@@ -215,6 +259,14 @@ pub(crate) struct Waiter {
     pub(in crate::limiter) kind: WaiterKind,
     /// `None` while its caller is away: then it is in no wait queue.
     pub(in crate::limiter) lines: Option<WaiterLines>,
+    #[serde(rename = "+14 costs")]
+    pub(in crate::limiter) costs: Costs,
+}
+
+impl Waiter {
+    pub(in crate::limiter) fn demand(&self) -> Demand {
+        Demand::new(self.amount, &self.costs)
+    }
 }
 
 /// Who waits.

@@ -48,7 +48,7 @@ impl Window {
         one_ms == other_ms || self.until_ms.is_some_and(|until_ms| one_ms.max(other_ms) < until_ms)
     }
 
-    fn contains(self, at_ms: u64, now_ms: u64) -> bool {
+    pub(super) fn contains(self, at_ms: u64, now_ms: u64) -> bool {
         if bugs::is_on(Bug::FixedWindow) {
             return at_ms / self.per_ms == now_ms / self.per_ms;
         }
@@ -91,6 +91,19 @@ impl Starts {
         if let Some(start) = start.filter(|_| window.contains(at_ms, now_ms)) {
             start.amount = start.amount.saturating_sub(amount);
             self.0.retain(|start| start.amount > 0);
+        }
+    }
+
+    /// Adds to what started at `at_ms`, which is still in the window.
+    pub(in crate::limiter) fn add_earlier(&mut self, at_ms: u64, amount: u64, window: Window, now_ms: u64) {
+        let later = self.0.partition_point(|start| start.at_ms < at_ms);
+        match self.0.get_mut(later) {
+            None => self.add(at_ms, amount, window, now_ms),
+            Some(start) if window.ends_both(start.at_ms, at_ms) => start.amount = start.amount.saturating_add(amount),
+            Some(_) => self.0.insert(later, Start { at_ms, amount }),
+        }
+        if self.0.len() > limits::STARTS {
+            self.merge(window.per_ms);
         }
     }
 

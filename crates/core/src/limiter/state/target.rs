@@ -35,4 +35,6 @@ pub(in crate::limiter) struct AppliedLimit {
     pub(in crate::limiter) begun: Option<u128>,
     /// Where the bucket's part of [`Target::values`] ends. It starts where the one before ends.
     pub(in crate::limiter) end: usize,
+    /// What the request counts here, in the unit of the rule. With 0, the limit does not concern it.
+    pub(in crate::limiter) requested: u64,
 }

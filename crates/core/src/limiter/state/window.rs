@@ -8,19 +8,31 @@
 //! ```
 //! **What counts.** A rule counts from the moment it gets its window. An override has the window of its rule. If it has the same
 //! keys, both use the same row. So nothing is forgotten or counted twice when it is created or deleted. An override with more
-//! keys has smaller buckets. It counts from its own creation, and the rule does not count what starts under it.
+//! keys has smaller buckets. It counts from its own creation, and the rule does not count what starts under it. The same
+//! holds for one with an anchor date.
 //!
 //! **Time.** Something starts at the time of its log entry. The time of the machine may be behind this time, but never ahead. So
 //! nothing leaves the window too early.
 
-use willow_model::{Id, KeyValues, Kind, Revision};
+use willow_model::{
+    Id, KeyValues, Kind, Revision,
+    bugs::{self, Bug},
+    limits::WEIGHT_UNIT,
+};
 
 use super::{
     bucket::{Bucket, are_short, bucket_of, pairs, values_of},
     rows::{BucketStarts, Counter, LimitRef, Rule},
     starts::{Starts, Window},
 };
-use crate::{Context, Feature, context::timer::Timer, limiter::Limiter, limits, table::Slot, types::limit::Limit};
+use crate::{
+    Context, Feature,
+    context::timer::Timer,
+    limiter::{AnchorDate, Costs, Demand, Limiter},
+    limits,
+    table::Slot,
+    types::limit::Limit,
+};
 
 /// The most bytes of key values that a row stores. Without them, its bucket is listed only while it has a counter or a waiter.
 const STORED_BYTES_MAX: usize = 8 * 1024;
@@ -31,6 +43,17 @@ pub(in crate::limiter) struct StartsKey {
     pub(in crate::limiter) id: Id,
     rule: Slot<Rule>,
     since: Revision,
+    anchor: Option<AnchorDate>,
+}
+
+/// What rate limits have counted for an item in flight or a hold.
+#[derive(Debug)]
+pub(crate) struct Charge<'a> {
+    pub(crate) windows: &'a [Id],
+    /// The time and the revision at which it started.
+    pub(crate) at_ms: u64,
+    pub(crate) at: Revision,
+    pub(crate) demand: Demand,
 }
 
 impl Limiter {
@@ -41,11 +64,12 @@ impl Limiter {
         values: &[u8],
         now_ms: u64,
     ) -> Option<(StartsKey, Window)> {
-        let rule = self.rule_set.rule_of(limit);
-        let (since, window) = self.rule_set.window(rule, now_ms)?;
-        let bytes = [&since.0.to_be_bytes(), values].concat();
+        let (rule, anchor) = (self.rule_set.rule_of(limit), self.rule_set.own_anchor(limit));
+        let (since, window) = self.rule_set.window(rule, anchor, now_ms)?;
+        let mut bytes = [&since.0.to_be_bytes(), values].concat();
+        bytes.extend(anchor.into_iter().flat_map(|anchor| anchor.0.to_be_bytes()));
         let id = Id::derive(Kind::Bucket, Some(self.rule_set.counts_starts_for(limit)), &bytes);
-        Some((StartsKey { id, rule, since }, window))
+        Some((StartsKey { id, rule, since, anchor }, window))
     }
 
     /// What has started in a bucket and still counts. `None` if its limit has no window.
@@ -72,7 +96,7 @@ impl Limiter {
         let window = if self.rule_set.rule(rule).limit.has_window_of(terms) {
             window
         } else {
-            self.rule_set.window_as(rule, terms, window.counts_from_ms(now_ms), now_ms)?
+            self.rule_set.window_as(rule, key.anchor, terms, window.counts_from_ms(now_ms), now_ms)?
         };
         Some((&self.starts.by_key(&key.id)?.starts, window))
     }
@@ -81,7 +105,7 @@ impl Limiter {
     pub(in crate::limiter) fn note_start(
         &mut self,
         counter: Slot<Counter>,
-        amount: u64,
+        demand: &Demand,
         cx: &mut Context,
     ) -> Box<[Id]> {
         if self.rule_set.windows.is_empty() {
@@ -90,8 +114,11 @@ impl Limiter {
         let keys = self.starts_keys_of(counter, cx.now_ms);
         cx.work.spend(keys.len() * limits::STARTS_COST);
         for &(key, window, limit) in &keys {
-            let counted = self.counters.row(counter).key_values.clone();
-            self.add_start(key, window, (limit, &counted), amount, cx);
+            let amount = demand.of(self.rule_set.unit(limit));
+            if amount > 0 {
+                let counted = self.counters.row(counter).key_values.clone();
+                self.add_start(key, window, (limit, &counted), amount, cx);
+            }
         }
         keys.iter().map(|(key, ..)| key.id).collect()
     }
@@ -109,16 +136,42 @@ impl Limiter {
         keys
     }
 
-    /// Takes an amount out of the windows that counted it at this time and revision, and serves those who wait for capacity. A window
-    /// that has been reset since no longer has it.
-    pub(crate) fn refund_start(&mut self, windows: &[Id], (at_ms, at): (u64, Revision), amount: u64, cx: &mut Context) {
-        for id in windows {
+    /// Takes work that has not started out of its windows.
+    pub(crate) fn refund_start(&mut self, charge: &Charge<'_>, cx: &mut Context) {
+        self.refund(charge, |_| Some(0), cx);
+    }
+
+    /// Replaces the estimates in the windows by what was really used. The counter with these key values must still count the work.
+    pub(crate) fn correct_start(&mut self, counter: &KeyValues, charge: &Charge<'_>, used: &Costs, cx: &mut Context) {
+        let used = |unit: Option<&str>| used.get(unit.unwrap_or(WEIGHT_UNIT));
+        let slot = self.counters.rows.slot(&Counter::id_of(counter));
+        // First, because a refund lets others start.
+        for (key, window, limit) in slot.map(|slot| self.starts_keys_of(slot, cx.now_ms)).unwrap_or_default() {
+            let unit = self.rule_set.unit(limit);
+            let excess = used(unit).map_or(0, |used| used.saturating_sub(charge.demand.of(unit)));
+            let is_counted = charge.windows.contains(&key.id) && window.contains(charge.at_ms, cx.now_ms);
+            if excess > 0 && is_counted && !bugs::is_on(Bug::ExcessUsageIgnored) {
+                cx.work.spend(limits::STARTS_COST);
+                self.starts_mut(key, window, (limit, counter), cx).add_earlier(charge.at_ms, excess, window, cx.now_ms);
+            }
+        }
+        self.refund(charge, used, cx);
+    }
+
+    /// Takes what was not `used` out of the windows, and serves those who wait for capacity. A window that has been reset since no longer
+    /// has it.
+    fn refund(&mut self, charge: &Charge<'_>, used: impl Fn(Option<&str>) -> Option<u64>, cx: &mut Context) {
+        for id in charge.windows {
             cx.work.spend(limits::STARTS_COST);
             let Some(slot) = self.starts.slot(id) else { continue };
             let row = self.starts.get_mut(slot).expect("its slot was just found");
-            let window = self.rule_set.window(row.rule, cx.now_ms);
-            let Some((_, window)) = window.filter(|(since, _)| *since == row.since && row.reset < at) else { continue };
-            row.starts.take_back(at_ms, amount, window, cx.now_ms);
+            let window = self.rule_set.window(row.rule, row.anchor, cx.now_ms);
+            let Some((_, window)) = window.filter(|(since, _)| *since == row.since && row.reset < charge.at) else {
+                continue;
+            };
+            let unit = self.rule_set.unit(LimitRef::Rule(row.rule));
+            let Some(used) = used(unit) else { continue };
+            row.starts.take_back(charge.at_ms, charge.demand.of(unit).saturating_sub(used), window, cx.now_ms);
             cx.timers.clear(row.due_ms, Timer::Starts(slot.tag()));
             self.starts_due(slot, cx);
         }
@@ -129,13 +182,24 @@ impl Limiter {
         &mut self,
         key: StartsKey,
         window: Window,
-        (limit, counted): (LimitRef, &KeyValues),
+        bucket: (LimitRef, &KeyValues),
         amount: u64,
         cx: &mut Context,
     ) {
+        self.starts_mut(key, window, bucket, cx).add(cx.after(0), amount, window, cx.now_ms);
+    }
+
+    /// What has started in such a bucket. Creates its row if it has none.
+    fn starts_mut(
+        &mut self,
+        key: StartsKey,
+        window: Window,
+        (limit, counted): (LimitRef, &KeyValues),
+        cx: &mut Context,
+    ) -> &mut Starts {
         let at_ms = cx.after(0);
         let slot = self.starts.slot(&key.id).unwrap_or_else(|| {
-            let StartsKey { id, rule, since } = key;
+            let StartsKey { id, rule, since, anchor } = key;
             let due_ms = forgotten_at_ms(at_ms.saturating_add(window.per_ms));
             let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(|key_values| {
                 are_short(key_values)
@@ -143,26 +207,39 @@ impl Limiter {
             });
             let (starts, awaited_by) = (Starts::default(), Vec::new());
             let reset = if cx.has(Feature::UnstartedWork) { cx.revision() } else { Revision(0) };
-            let slot =
-                self.starts.insert(BucketStarts { id, rule, since, key_values, starts, awaited_by, due_ms, reset });
+            let slot = self.starts.insert(BucketStarts {
+                id,
+                rule,
+                since,
+                key_values,
+                starts,
+                awaited_by,
+                due_ms,
+                reset,
+                anchor,
+            });
             cx.timers.set(due_ms, Timer::Starts(slot.tag()));
             slot
         });
-        if let Some(row) = self.starts.get_mut(slot) {
-            row.starts.add(at_ms, amount, window, cx.now_ms);
-        }
+        &mut self.starts.get_mut(slot).expect("its slot was just found").starts
     }
 
     /// Corrects what has started in the windows that count only this counter. Others may have started something in all other
     /// windows.
-    pub(in crate::limiter) fn set_begun(&mut self, key_values: &KeyValues, amount: u64, cx: &mut Context) {
+    pub(in crate::limiter) fn set_begun(
+        &mut self,
+        key_values: &KeyValues,
+        unit: Option<&str>,
+        amount: u64,
+        cx: &mut Context,
+    ) {
         if self.rule_set.windows.is_empty() {
             return;
         }
         let keys = key_values.byte_pairs().count();
         for limit in self.target(key_values, cx.now_ms).limits.into_iter().map(|applied| applied.limit) {
             let pattern = self.rule_set.pattern(limit);
-            if pattern.byte_pairs().count() != keys {
+            if pattern.byte_pairs().count() != keys || self.rule_set.unit(limit) != unit {
                 continue;
             }
             let mut values = Vec::new();
@@ -222,7 +299,7 @@ impl Limiter {
     pub(crate) fn starts_due(&mut self, slot: Slot<BucketStarts>, cx: &mut Context) {
         let Some(row) = self.starts.get_mut(slot) else { return };
         let awaited_by = std::mem::take(&mut row.awaited_by);
-        let window = self.rule_set.window(row.rule, cx.now_ms).filter(|(since, _)| *since == row.since);
+        let window = self.rule_set.window(row.rule, row.anchor, cx.now_ms).filter(|(since, _)| *since == row.since);
         if let Some(last_ms) = window.and_then(|(_, window)| row.starts.last_end_ms(window, cx.now_ms)) {
             row.due_ms = forgotten_at_ms(last_ms);
             cx.timers.set(row.due_ms, Timer::Starts(slot.tag()));

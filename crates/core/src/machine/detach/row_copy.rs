@@ -77,7 +77,7 @@ impl RowCopy {
                             journal.entries.add_copy(row, |entry| is_of_queue(&entry).then_some(entry)).map(drop)
                         }
                         20..30 => self.rules.add(limiter, table, row),
-                        30..50 => self.queue.add(queues, table, row),
+                        30..50 | 60..70 => self.queue.add(queues, table, row),
                         _ => Ok(()),
                     };
                     added.map_err(|source| Error::Row { table, source })?;
@@ -93,7 +93,10 @@ impl RowCopy {
         // Other waits stay in the old space.
         dedup.keep_waits(|waiter| queues.is_waiting(waiter));
         cx.callers.keep_away(|waiter| queues.is_waiting(waiter));
-        self.space.work_with(shared, Space::rebuild);
+        self.space.work_with(shared, |space| {
+            space.rebuild();
+            space.queues.cut_ties(&mut space.cx);
+        });
         self.space
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     ids::queue_id,
     limits,
     queue::{Error, Queues, state::rows::QueueRow, validate},
@@ -26,7 +26,11 @@ pub struct CreateQueue {
 
 impl Queues {
     pub(in crate::queue) fn create_queue(&mut self, command: CreateQueue, cx: &mut Context) -> Reply {
-        let CreateQueue { name, key_values, config } = command;
+        let CreateQueue { name, key_values, mut config } = command;
+        config.defaults.max_runtime_ms.take_if(|ms| *ms == 0);
+        if cx.has(Feature::KeptResults) {
+            config.keep_results_ms.get_or_insert(limits::KEEP_RESULTS_DEFAULT_MS);
+        }
         willow_model::check_name(&name).map_err(|error| validate::out_of_bounds("name", error.to_string()))?;
         validate::config(&config, cx.version)?;
         let id = queue_id(&name);
@@ -56,6 +60,8 @@ impl Queues {
             has_job: false,
             sources: BTreeMap::new(),
             receipts: BTreeMap::new(),
+            finished_check_ms: None,
+            evicted_results: 0,
         });
         self.link_queue(slot, cx);
         Ok(Outcome::Queue(self.queue_view(slot)).into())

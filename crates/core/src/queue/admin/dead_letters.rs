@@ -139,7 +139,7 @@ impl Queues {
         selection: &Selection<'_>,
         cx: &mut Context,
     ) -> bool {
-        let DeadLetter { item, died, .. } = self.dead_letter(letter);
+        let DeadLetter { item, died, queue, .. } = self.dead_letter(letter);
         let has_passes = cx.has(Feature::OrderedRedrives);
         if !(waives_failures || has_passes && item.ignores_failures()) {
             return self.check_dependencies_of_dead_letter(letter, cx).is_err();
@@ -149,19 +149,23 @@ impl Queues {
         }
         // A dependency that the same redrive brings back must not be waived.
         cx.work.spend(item.dependencies().len() * (1 + selection.rows_per_test()));
-        item.dependencies().iter().filter_map(|id| self.dead_letters.slot(id)).any(|other| {
-            let other_died = self.dead_letter(other).died;
-            if other_died > selection.until {
-                // It has failed since the redrive started, so the operator has not waived this.
-                return has_passes && !item.ignores_failures();
-            }
-            self.is_selected(other, selection, cx.now_ms)
-                && if has_passes {
-                    waives_failures || self.check_dependencies_of_dead_letter(other, cx).is_ok()
-                } else {
-                    other_died > *died
+        item.dependencies()
+            .iter()
+            .filter_map(|id| self.dead_letters.slot(id))
+            .filter(|other| self.dead_letter(*other).queue == *queue)
+            .any(|other| {
+                let other_died = self.dead_letter(other).died;
+                if other_died > selection.until {
+                    // It has failed since the redrive started, so the operator has not waived this.
+                    return has_passes && !item.ignores_failures();
                 }
-        })
+                self.is_selected(other, selection, cx.now_ms)
+                    && if has_passes {
+                        waives_failures || self.check_dependencies_of_dead_letter(other, cx).is_ok()
+                    } else {
+                        other_died > *died
+                    }
+            })
     }
 
     /// The next dead letters by age, among them all that match.

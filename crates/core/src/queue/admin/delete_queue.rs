@@ -5,11 +5,11 @@ use willow_model::Revision;
 
 use crate::{
     Context, Reply,
-    context::jobs::Job,
+    context::{jobs::Job, timer::Timer},
     ids::Selector,
     limiter::Limiter,
     queue::{
-        CHANNEL_REMOVED, Queues, ROW_CHANGED,
+        CHANNEL_REMOVED, Queues, ROW_CHANGED, WorkResult,
         state::rows::{Channel, QueueRow, State},
     },
     table::Slot,
@@ -45,6 +45,8 @@ impl Queues {
     pub(in crate::queue) fn begin_deletion(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
         let revision = cx.next_revision();
         let row = self.queue_mut(slot);
+        cx.timers.reset(Timer::PauseEnd(slot.tag()), row.next_pause_end_ms(), None);
+        cx.timers.reset(Timer::FinishedItems(slot.tag()), row.finished_check_ms.take(), None);
         row.deleting = true;
         row.revision = revision;
         row.purges.clear();
@@ -91,8 +93,15 @@ impl Queues {
             cx.work.spend(ROW_CHANGED);
             self.remove_dead_letter(letter);
         }
+        while !cx.work.is_spent()
+            && let Some(finished) = self.finished.take_any(queue)
+        {
+            cx.work.spend(ROW_CHANGED);
+            self.member_lost(finished.item.membership(), Some(finished.ending.result), cx);
+        }
         let state = self.state(queue);
-        let is_empty = self.schedules.count_of(queue) == 0
+        let is_empty = self.finished_counts(queue).items == 0
+            && self.schedules.count_of(queue) == 0
             && state.groups.anyone().is_none()
             && state.index.is_empty()
             && state.dead_letters_by_age.is_empty();
@@ -106,6 +115,10 @@ impl Queues {
         let items: Vec<_> = lines.take(AT_ONCE).map(|entry| entry.item).collect();
         for item in items {
             cx.work.spend(ROW_CHANGED);
+            if self.ties.of_queue(self.queue_of(self.item_row(item)).id) > 0 {
+                self.end_dependency(self.item_row(item).id, WorkResult::Cancelled, cx);
+                self.member_lost(self.item_row(item).membership(), None, cx);
+            }
             if matches!(self.item_row(item).state, State::InFlight(_)) {
                 self.end_delivery(item, false, limiter, cx);
                 self.remove_ended_item(item, cx);

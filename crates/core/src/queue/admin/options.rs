@@ -15,6 +15,8 @@ impl ItemOptions {
             priority: some.priority.unwrap_or(self.priority),
             weight: some.weight.unwrap_or(self.weight),
             in_order: some.in_order.unwrap_or(self.in_order),
+            costs: self.costs.clone(),
+            max_runtime_ms: some.max_runtime_ms.or(self.max_runtime_ms),
         }
     }
 }

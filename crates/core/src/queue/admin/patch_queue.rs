@@ -27,6 +27,9 @@ pub struct PatchQueue {
     /// See [`QueueConfig`].
     #[serde(rename = "+12 max_bytes")]
     pub max_bytes: Option<u64>,
+    /// See [`QueueConfig`].
+    #[serde(rename = "+14 keep_results_ms")]
+    pub keep_results_ms: Option<u64>,
 }
 
 impl Queues {
@@ -38,6 +41,7 @@ impl Queues {
             max_dead_letters: command.max_dead_letters.unwrap_or(config.max_dead_letters),
             defaults: config.defaults.with(&command.defaults),
             max_bytes: command.max_bytes,
+            keep_results_ms: command.keep_results_ms,
         };
         self.configure(slot, config, command.if_match, cx)
     }

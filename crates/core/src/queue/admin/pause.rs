@@ -4,17 +4,19 @@
 //! when a consumer is about to get it. If a pause matches, it blocks the channel.
 
 use serde::{Deserialize, Serialize};
-use willow_query::Query;
+use willow_model::{Key, Revision};
+use willow_query::{Filter, Op, Query};
 
 use crate::{
     Context, Feature, Reply,
+    context::timer::Timer,
     ids::Selector,
     limits,
     queue::{
         Error, Queues,
         state::{
             pauses::selection,
-            rows::{PauseRow, QueueRow},
+            rows::{Channel, Item, PauseRow, QueueRow},
         },
         validate,
     },
@@ -33,6 +35,9 @@ pub struct Pause {
     pub query: Option<Query>,
     /// What the pause stops.
     pub kind: PauseKind,
+    /// It ends by itself after this time, in ms. If the same pause exists, this replaces its end.
+    #[serde(rename = "+14 for_ms")]
+    pub for_ms: Option<u64>,
 }
 
 impl Queues {
@@ -42,30 +47,106 @@ impl Queues {
         if let Some(query) = &query {
             validate::query(query)?;
         }
-        let pauses = &self.queue_row(slot).pauses;
-        if pauses.iter().any(|pause| pause.kind == command.kind && pause.query == query) {
-            return Ok(Outcome::Paused.into());
+        if let Some(for_ms) = command.for_ms {
+            validate::range("for_ms", for_ms, 1, limits::ITEM_DELAY_MAX_MS)?;
         }
-        let index = &self.state(slot).index;
-        let rows = |query: &Query| index.compile(query).rows_per_test();
-        let all = pauses.iter().filter_map(|pause| pause.query.as_ref()).chain(&query).map(rows).sum::<usize>();
-        if pauses.len() >= limits::PAUSES_PER_QUEUE || all > limits::PAUSE_ROWS_PER_QUEUE {
-            return Err(Error::TooManyPauses.into());
-        }
-        let id = cx.next_revision();
-        self.queue_mut(slot).pauses.push(PauseRow { id, kind: command.kind, query });
-        self.compile_pauses(slot);
-        if cx.has(Feature::HeavyItems) {
-            self.cancel_paused_claims(slot, cx);
-        }
+        let until_ms = command.for_ms.map(|ms| cx.after(ms));
+        self.set_pause(slot, command.kind, query, |_| until_ms, cx)?;
         Ok(Outcome::Paused.into())
     }
 
-    /// Compiles the queries of a queue's pauses, after these have changed.
-    pub(in crate::queue) fn compile_pauses(&mut self, slot: Slot<QueueRow>) {
-        let index = &self.state(slot).index;
-        let dequeue = self.queue_row(slot).pauses.iter().filter(|pause| pause.kind == PauseKind::Dequeue);
-        let pauses = dequeue.filter_map(|pause| Some((pause.id, index.compile(pause.query.as_ref()?)))).collect();
-        self.state_mut(slot).pauses = pauses;
+    /// Pauses the channels `within` a filter that have an item's value for a key. This never shortens a pause. Returns false if the queue
+    /// has too many.
+    pub(in crate::queue) fn pause_like(
+        &mut self,
+        item: Slot<Item>,
+        (key, within): (&Key, &Filter),
+        for_ms: u64,
+        cx: &mut Context,
+    ) -> Result<bool, Error> {
+        let Channel { queue, key_values, .. } = self.channel_row(self.item_row(item).channel);
+        let Some(value) = key_values.get(key) else {
+            let keys: Vec<&str> = key_values.iter().map(|(key, _)| key).collect();
+            return Err(validate::out_of_bounds("pause_key", format!("a key of the item: {}", keys.join(", "))));
+        };
+        let same = Filter::term(key.clone(), Op::Eq(value.to_value()));
+        let filter = if within.is_all() || *within == same { same } else { Filter::and([same, within.clone()]) };
+        let until_ms = cx.after(for_ms);
+        let later =
+            |old: Option<&PauseRow>| old.map_or(Some(until_ms), |old| old.until_ms.map(|old_ms| old_ms.max(until_ms)));
+        Ok(self.set_pause(*queue, PauseKind::Dequeue, Some(Query::of(filter)), later, cx).is_ok())
+    }
+
+    /// `until_ms` gets the same pause, if it exists.
+    fn set_pause(
+        &mut self,
+        slot: Slot<QueueRow>,
+        kind: PauseKind,
+        query: Option<Query>,
+        until_ms: impl FnOnce(Option<&PauseRow>) -> Option<u64>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        let pauses = &self.queue_row(slot).pauses;
+        let at = pauses.iter().position(|pause| pause.kind == kind && pause.query == query);
+        let old = at.map(|at| &pauses[at]);
+        let mut pause = PauseRow { id: old.map_or(Revision(0), |old| old.id), kind, query, until_ms: until_ms(old) };
+        if old.is_some_and(|old| old.until_ms == pause.until_ms) {
+            return Ok(());
+        }
+        if old.is_none_or(|old| old.term() != pause.term()) {
+            self.check_capacity_for_pause(slot, &pause)?;
+        }
+        let (revision, due_ms) = (cx.next_revision(), self.queue_row(slot).next_pause_end_ms());
+        let pauses = &mut self.queues.get_mut(slot).expect("the caller's queue is stored").pauses;
+        let state = self.queue_states[slot.index()].as_deref_mut().expect("a stored queue has derived state");
+        match at {
+            Some(at) => state.pauses.remove(&pauses.remove(at)),
+            None => pause.id = revision,
+        }
+        state.pauses.insert(&pause, &state.index);
+        pauses.insert(at.unwrap_or(pauses.len()), pause);
+        cx.timers.reset(Timer::PauseEnd(slot.tag()), due_ms, self.queue_row(slot).next_pause_end_ms());
+        if at.is_none() && cx.has(Feature::HeavyItems) {
+            self.cancel_paused_claims(slot, cx);
+        }
+        Ok(())
+    }
+
+    fn check_capacity_for_pause(&self, slot: Slot<QueueRow>, new: &PauseRow) -> Result<(), Error> {
+        let (pauses, state) = (&self.queue_row(slot).pauses, self.state(slot));
+        let fits = if new.term().is_some() {
+            state.pauses.terms() < limits::VALUE_PAUSES_PER_QUEUE
+        } else {
+            let queries = pauses
+                .iter()
+                .chain([new])
+                .filter(|pause| pause.term().is_none())
+                .filter_map(|pause| pause.query.as_ref());
+            pauses.len() - state.pauses.terms() < limits::PAUSES_PER_QUEUE
+                && queries.map(|query| state.index.compile(query).rows_per_test()).sum::<usize>()
+                    <= limits::PAUSE_ROWS_PER_QUEUE
+        };
+        if fits { Ok(()) } else { Err(Error::TooManyPauses) }
+    }
+
+    /// Sets up what is derived from the pauses of a queue.
+    pub(in crate::queue) fn link_pauses(&mut self, slot: Slot<QueueRow>, cx: &mut Context) {
+        let row = self.queues.get(slot).expect("the caller's queue is stored");
+        let state = self.queue_states[slot.index()].as_deref_mut().expect("a stored queue has derived state");
+        row.pauses.iter().for_each(|pause| state.pauses.insert(pause, &state.index));
+        cx.timers.reset(Timer::PauseEnd(slot.tag()), None, row.next_pause_end_ms());
+    }
+
+    /// The ids of the pauses whose queries stop a channel, for reads.
+    pub(in crate::queue) fn pauses_of(&self, slot: Slot<Channel>) -> impl Iterator<Item = Revision> {
+        let channel = self.channel_row(slot);
+        let state = self.state(channel.queue);
+        state.pauses.of(slot, channel, &state.index, drop)
+    }
+}
+
+impl QueueRow {
+    pub(super) fn next_pause_end_ms(&self) -> Option<u64> {
+        self.pauses.iter().filter_map(|pause| pause.until_ms).min().filter(|_| !self.deleting)
     }
 }

@@ -11,7 +11,7 @@ use crate::{
     ids::Selector,
     limiter::Limiter,
     queue::{
-        CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, RescheduleTo, WorkResult,
+        CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, RescheduleTo,
         state::{
             changed_items::note_change,
             pauses::selection,
@@ -320,8 +320,7 @@ impl Queues {
                 if is_remembered {
                     self.remember_cancelled(item, cx);
                 } else {
-                    self.end_dependency(self.item_row(item).id, WorkResult::Cancelled, cx);
-                    self.histories.count_cancelled(self.channel_row(self.item_row(item).channel).queue, cx);
+                    self.note_cancelled(item, cx);
                 }
                 self.remove_item(item, cx);
             }

@@ -115,6 +115,8 @@ impl Queues {
         let added_by = self.extras.get(*item).added_by;
         if let Some(mut letter) = self.remove_dead_letter(slot) {
             letter.item.revision = cx.next_revision();
+            // The checkpoint is for the old data.
+            letter.item.forget_attempts();
             (letter.item.data, letter.item.payload) = cx.store(data.clone());
             letter.item.content_type = Arc::from(&**content_type);
             self.return_dead_letter(letter, added_by, false, limiter, cx);
@@ -145,11 +147,14 @@ impl Queues {
         if item.options.updatable && self.is_outdated(channel, &item) {
             return self.update_channel(channel, limiter, cx);
         }
+        if let Some(finished) = self.finished.take(item.id) {
+            self.member_returned(item.membership(), finished.ending.result);
+        }
         let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
         let older = older.map(|older| self.displace(older, cx));
         let due_ms = item.due_ms_after_redrive(cx.now_ms);
         let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
-        let after = self.hold_again(queue, item.after.take(), ignores_later_failures);
+        let after = self.hold_again(queue, item.after.take(), ignores_later_failures, cx);
         let sequence = cx.next_revision();
         let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
         let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);

@@ -5,15 +5,17 @@ use willow_query::Query;
 
 use crate::{
     Context, Reply,
+    context::timer::Timer,
     ids::Selector,
     limiter::Limiter,
     queue::{
         Error, PauseKind, Queues,
         state::{
             pauses::selection,
-            rows::{BlockedBy, PauseRow},
+            rows::{BlockedBy, PauseRow, QueueRow},
         },
     },
+    table::Slot,
     types::queue_outcome::Outcome,
 };
 
@@ -30,14 +32,34 @@ impl Queues {
     pub(in crate::queue) fn resume(&mut self, command: &Resume, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let slot = self.active_queue(&command.queue)?;
         let query = command.query.clone().map(selection);
-        let row = self.queue_mut(slot);
-        let (ended, standing): (Vec<PauseRow>, Vec<PauseRow>) =
-            std::mem::take(&mut row.pauses).into_iter().partition(|pause| pause.query == query);
-        row.pauses = standing;
-        if ended.is_empty() {
+        if !self.queue_row(slot).pauses.iter().any(|pause| pause.query == query) {
             return Err(Error::NoSuchPause.into());
         }
-        self.compile_pauses(slot);
+        self.end_pauses(slot, |pause| pause.query == query, limiter, cx);
+        Ok(Outcome::Paused.into())
+    }
+
+    /// Ends one timed pause. If more are due, the timer fires again.
+    pub(crate) fn end_due_pause(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
+        let pauses = &self.queue_row(slot).pauses;
+        cx.work.spend(pauses.len() / 8);
+        if let Some((_, id)) = pauses.iter().filter_map(|pause| Some((pause.until_ms?, pause.id))).min() {
+            self.end_pauses(slot, |pause| pause.id == id, limiter, cx);
+        }
+    }
+
+    fn end_pauses(
+        &mut self,
+        slot: Slot<QueueRow>,
+        ends: impl Fn(&PauseRow) -> bool,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        let row = self.queue_mut(slot);
+        let due_ms = row.next_pause_end_ms();
+        let ended: Vec<PauseRow> = row.pauses.extract_if(.., |pause| ends(pause)).collect();
+        cx.timers.reset(Timer::PauseEnd(slot.tag()), due_ms, row.next_pause_end_ms());
+        ended.iter().for_each(|pause| self.state_mut(slot).pauses.remove(pause));
         cx.next_revision();
         for pause in ended.iter().filter(|pause| pause.kind == PauseKind::Dequeue) {
             if pause.query.is_none() {
@@ -46,6 +68,5 @@ impl Queues {
                 self.open_set(slot, BlockedBy::Pause(pause.id), limiter, cx);
             }
         }
-        Ok(Outcome::Paused.into())
     }
 }

@@ -42,6 +42,9 @@ impl Queues {
                 validate::out_of_bounds("source", "a recurring item has none, because it has no position").into()
             );
         }
+        if item.member.is_some() {
+            return Err(validate::out_of_bounds("group", "a recurring item has none, because a group ends").into());
+        }
         let revision = cx.next_revision();
         let set_by = cx.identity;
         if let Some(slot) = self.schedule_of(queue, &item.key_values) {
@@ -60,7 +63,17 @@ impl Queues {
         }
         let channel = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), item.key_values.as_bytes());
         let last = None;
-        self.schedules.insert(Schedule { channel, queue, item, timetable, revision, due_ms, last, set_by });
+        self.schedules.insert(Schedule {
+            channel,
+            queue,
+            item,
+            timetable,
+            revision,
+            due_ms,
+            last,
+            set_by,
+            is_paused: false,
+        });
         Ok(Outcome::Scheduled.into())
     }
 }

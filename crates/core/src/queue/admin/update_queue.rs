@@ -45,9 +45,13 @@ impl Queues {
         let revision = cx.next_revision();
         let row = self.queue_mut(slot);
         let max_bytes = config.max_bytes.or(row.config.max_bytes).filter(|max| *max != NO_MAX_BYTES);
-        row.config = QueueConfig { max_bytes, ..config };
+        let keep_results_ms = config.keep_results_ms.or(row.config.keep_results_ms);
+        let max_runtime_ms = config.defaults.max_runtime_ms.or(row.config.defaults.max_runtime_ms).filter(|ms| *ms > 0);
+        row.config = QueueConfig { max_bytes, keep_results_ms, ..config };
+        row.config.defaults.max_runtime_ms = max_runtime_ms;
         row.revision = revision;
         self.trim_dead_letters(slot, max_dead_letters, cx);
+        self.trim_finished(slot, cx);
         Ok(Outcome::Queue(self.queue_view(slot)).into())
     }
 

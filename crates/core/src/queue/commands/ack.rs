@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Context, Reply,
     ids::Selector,
-    limiter::Limiter,
+    limiter::{Costs, Limiter},
     queue::{Error, Queues, state::rows::QueueRow, validate},
     table::Slot,
     types::queue_outcome::{Delivered, Outcome},
@@ -36,7 +36,7 @@ impl Queues {
         cx: &mut Context,
     ) -> Result<(), Error> {
         let slot = self.delivery(queue, delivered, cx.now_ms)?;
-        self.finish(slot, None, limiter, cx);
+        self.finish(slot, (None, Costs::NONE), limiter, cx);
         Ok(())
     }
 }

@@ -47,14 +47,14 @@ impl Queues {
             return Ok(Outcome::Scheduled.into());
         }
         let (item, set_by) = (schedule.item.clone(), schedule.set_by);
-        let added = (!command.is_skipped).then(|| {
+        let added = (!command.is_skipped && !schedule.is_paused).then(|| {
             let sender = std::mem::replace(&mut cx.identity, set_by);
             let added = self.enqueue_one(queue, item, limiter, cx);
             cx.identity = sender;
             added.map(|added| added.item)
         });
         self.schedules.set_due(slot, command.next_ms);
-        if let Some(schedule) = self.schedules.get_mut(slot) {
+        if let Some(schedule) = self.schedules.get_mut(slot).filter(|schedule| !schedule.is_paused) {
             schedule.last = Some(LastDue { due_ms: command.due_ms, added });
         }
         Ok(Outcome::Scheduled.into())

@@ -50,15 +50,27 @@ impl Queues {
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
         let is_done = taken.is_done || self.is_searched_for_equals(queue, &dequeue) == Some(true);
-        if !taken.items.is_empty() || (dequeue.wait_ms == 0 && is_done) {
+        let collects = dequeue.batch.is_some() && !cx.callers.is_full();
+        let is_answered = if taken.items.is_empty() { dequeue.wait_ms == 0 && is_done } else { !collects };
+        if is_answered {
             return Ok(Outcome::Dequeued(taken.items).into());
         }
         let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
         let deadline_ms = cx.after(if dequeue.wait_ms == 0 { SEARCH_MS } else { dequeue.wait_ms });
         let dequeue = Arc::new(dequeue);
-        let slot = self.consumers.insert(Consumer { waiter, queue, dequeue, deadline_ms, entropy: seed });
+        let slot = self.consumers.insert(Consumer {
+            waiter,
+            queue,
+            dequeue,
+            deadline_ms,
+            entropy: seed,
+            batch: vec![],
+            batch_bytes: 0,
+        });
         self.link_consumer(slot, cx);
-        if !is_done && self.state(queue).groups.group_of(waiter).is_some() {
+        if !taken.items.is_empty() {
+            self.give_items(waiter, taken.items, limiter, cx);
+        } else if !is_done && self.state(queue).groups.group_of(waiter).is_some() {
             self.search_in_background(waiter, taken.scan, None, cx);
         } else if !is_done {
             self.extend_sweep(queue, waiter);
@@ -99,7 +111,7 @@ impl Queues {
     }
 
     /// Removes a waiting consumer.
-    fn remove_consumer(&mut self, slot: Slot<Consumer>) -> Option<Consumer> {
+    pub(in crate::queue) fn remove_consumer(&mut self, slot: Slot<Consumer>) -> Option<Consumer> {
         let consumer = self.consumers.remove(slot)?;
         self.state_mut(consumer.queue).groups.remove(consumer.waiter, &consumer.dequeue);
         self.hand_on_search(consumer.waiter, &consumer.dequeue);
@@ -111,6 +123,7 @@ impl Queues {
         let Some(slot) = self.consumers.slot(&waiter) else { return };
         if let Some(consumer) = self.remove_consumer(slot) {
             cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
+            self.return_later(consumer.batch, cx);
             cx.resolve(waiter, reply);
         }
     }
@@ -118,7 +131,7 @@ impl Queues {
     /// Ends the wait of a consumer whose deadline has come.
     pub(crate) fn wait_expired(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
         if let Some(consumer) = self.remove_consumer(slot) {
-            cx.resolve(consumer.waiter, Ok(Outcome::Dequeued(vec![]).into()));
+            self.reply_with_batch(consumer, cx);
         }
     }
 
@@ -126,10 +139,13 @@ impl Queues {
     /// job.
     pub(crate) fn return_lost_deliveries(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) {
         let left = self.return_items(deliveries, limiter, cx);
-        if left > 0 {
-            let slot = self
-                .lost_deliveries
-                .insert(LostDeliveries { since: cx.next_revision(), deliveries: deliveries[..left].to_vec() });
+        self.return_later(deliveries[..left].to_vec(), cx);
+    }
+
+    /// Leaves such items to a job.
+    pub(in crate::queue) fn return_later(&mut self, deliveries: Vec<Delivered>, cx: &mut Context) {
+        if !deliveries.is_empty() {
+            let slot = self.lost_deliveries.insert(LostDeliveries { since: cx.next_revision(), deliveries });
             cx.jobs.add(Job::LostDeliveries(slot.tag()));
         }
     }
@@ -174,6 +190,16 @@ pub(in crate::queue) fn check(dequeue: &Dequeue, version: LogVersion) -> Result<
     validate::label("consumer", dequeue.consumer.as_deref())?;
     validate::length("tolerations", dequeue.tolerations.len(), limits::TOLERATIONS)?;
     validate::query(&dequeue.query)?;
+    if let Some(batch) = &dequeue.batch {
+        validate::range("batch_wait_ms", batch.fill_ms, 0, limits::BATCH_FILL_MAX_MS)?;
+        if batch
+            .key
+            .as_ref()
+            .is_some_and(|key| key.metadata_key().is_some() || willow_model::fields::field(key).is_some())
+        {
+            return Err(validate::out_of_bounds("batch_key", "a key of the items, and no metadata or field"));
+        }
+    }
     for toleration in &dequeue.tolerations {
         validate::label("tolerations.key", toleration.key.as_deref())?;
         if let TolerationOperator::Equal(value) = &toleration.operator {

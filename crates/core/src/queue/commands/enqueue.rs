@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Kind};
+use willow_model::{Id, KeyValues, Kind, limits::WEIGHT_UNIT};
 
 use crate::{
     Context, Feature, LogVersion, Reply,
     ids::Selector,
-    limiter::Limiter,
+    limiter::{Costs, Limiter},
     queue::{
         Error, PauseKind, Position, Queues,
         state::{
@@ -18,7 +18,7 @@ use crate::{
             items::{due, earlier, is_due, raise_priority},
             pauses,
             positions::position_at,
-            rows::{Channel, Held, Item, QueueRow, State},
+            rows::{Channel, Held, Item, ItemNotes, QueueRow, State},
         },
         validate,
     },
@@ -68,6 +68,8 @@ impl NewItem {
             trace: None,
             timing: None,
             source: None,
+            costs: Costs::NONE,
+            member: None,
         }
     }
 
@@ -106,7 +108,11 @@ impl Queues {
     pub(in crate::queue) fn enqueue(&mut self, command: Enqueue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
         validate::batch("items", command.items.len())?;
-        Ok(Outcome::Enqueued(self.enqueue_in_order(queue, command.items, limiter, cx)).into())
+        let answers = self.enqueue_in_order(queue, command.items, limiter, cx);
+        if self.queue_row(queue).config.max_bytes.or(self.max_bytes).is_some() {
+            self.trim_finished(queue, cx);
+        }
+        Ok(Outcome::Enqueued(answers).into())
     }
 
     pub(in crate::queue) fn enqueue_one(
@@ -138,11 +144,33 @@ impl Queues {
         if let Some(key) = &key
             && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx.now_ms)?
         {
+            self.check_duplicate_is_member(&new, known.item)?;
             return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
+        }
+        if let Some(known) = self.same_member(queue, id, &new)? {
+            return Ok(known);
         }
         if period.is_some() {
             self.idempotency_keys.check_capacity_for_period(self.queue_row(queue).created)?;
         }
+        let enqueued = self.add_or_update(queue, id, new, options, limiter, cx)?;
+        if let Some(key) = key {
+            self.idempotency_keys.forget_old(cx.now_ms);
+            self.idempotency_keys.remember(self.queue_row(queue).created, key, enqueued.clone(), cx);
+        }
+        Ok(enqueued)
+    }
+
+    /// `id` is that of the item's channel.
+    fn add_or_update(
+        &mut self,
+        queue: Slot<QueueRow>,
+        id: Id,
+        new: NewItem,
+        options: Arc<ItemOptions>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<Enqueued, Error> {
         let channel = self.channels.slot(&id);
         if self.is_draining(queue, id, channel, &new) {
             return Err(Error::Draining);
@@ -153,28 +181,33 @@ impl Queues {
         if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
             self.check_deadlock_in_order(updated, held.as_deref(), cx)?;
         }
+        let notes = self.notes_for(queue, &new, held.as_deref())?;
+        let membership = notes.as_ref().and_then(|notes| notes.membership);
+        self.check_group_cycle(membership, updated, held.as_deref(), channel.filter(|_| options.in_order), cx)?;
         let replaced = updated.map_or(0, |updated| self.item_row(updated).data_bytes());
         self.check_bytes(queue, new.data.len() as u64, replaced)?;
         let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
         let unknown_after = after.and_then(|after| self.unknown_channels(queue, &after.others, cx));
         let mut enqueued = match updated {
-            Some(slot) => self.update(slot, new, options, held, cx),
+            Some(slot) => self.update(slot, new, options, (held, notes), cx),
             None => {
                 self.check_waiting_items(queue, &new.key_values, limiter, cx)?;
-                self.add(queue, (id, channel), new, options, held, cx)?
+                self.add(queue, (id, channel), new, options, (held, notes), cx)?
             }
         };
         if let Some(slot) = self.items.slot(&enqueued.item) {
             let channel = self.item_row(slot).channel;
             enqueued.waits_for = has_count.then(|| self.item_row(slot).waits_for().len() as u32);
             enqueued.unknown_after = unknown_after;
-            enqueued.max_weight = self.set_aside_if_oversized(slot, limiter, cx);
+            if let Some(exceeded) = self.set_aside_if_oversized(slot, limiter, cx) {
+                enqueued.max_weight = exceeded.get(WEIGHT_UNIT);
+                enqueued.is_too_costly = exceeded.iter().any(|(unit, _)| unit != WEIGHT_UNIT);
+            }
+            if let Some(membership) = membership {
+                self.member_added(slot, membership, cx);
+            }
             self.update_channel(channel, limiter, cx);
             self.want_back_if_wanted(channel, limiter, cx);
-        }
-        if let Some(key) = key {
-            self.idempotency_keys.forget_old(cx.now_ms);
-            self.idempotency_keys.remember(self.queue_row(queue).created, key, enqueued.clone(), cx);
         }
         Ok(enqueued)
     }
@@ -186,7 +219,7 @@ impl Queues {
         slot: Slot<Item>,
         new: NewItem,
         options: Arc<ItemOptions>,
-        held: Option<Box<Held>>,
+        (held, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>),
         cx: &mut Context,
     ) -> Enqueued {
         let content_type =
@@ -207,7 +240,7 @@ impl Queues {
         };
         let state = held_state(state, held.is_some(), cx);
         let is_due_now = is_due(&state) && !is_due(&item.state);
-        (item.state, item.after) = (state, held);
+        (item.state, item.after, item.notes) = (state, held, notes);
         let priority = item.options.priority;
         item.revision = revision;
         (item.attempts, item.expired_leases) = (0, 0);
@@ -252,7 +285,7 @@ impl Queues {
         (id, channel): (Id, Option<Slot<Channel>>),
         new: NewItem,
         options: Arc<ItemOptions>,
-        held: Option<Box<Held>>,
+        (held, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>),
         cx: &mut Context,
     ) -> Result<Enqueued, Error> {
         let counts = self.state(queue).counts;
@@ -292,6 +325,7 @@ impl Queues {
                 is_oversized: false,
                 expired_leases: 0,
                 payload,
+                notes,
             },
             cx,
         );
@@ -315,7 +349,11 @@ impl Queues {
         new: &NewItem,
         version: LogVersion,
     ) -> Result<Arc<ItemOptions>, Error> {
-        let options = self.queue_row(queue).config.defaults.with(&new.options);
+        let mut options = self.queue_row(queue).config.defaults.with(&new.options);
+        options.costs = new.costs.clone();
+        options.max_runtime_ms.take_if(|ms| *ms == 0);
+        // Each member of a group must run, whatever the default of the queue is.
+        options.updatable &= new.member.is_none();
         validate::options(&options, version)?;
         let state = self.state_mut(queue);
         if *state.last_options != options {

@@ -6,10 +6,7 @@ use crate::{
     Context, Reply,
     ids::Selector,
     limiter::Limiter,
-    queue::{
-        Queues,
-        state::rows::{Item, State},
-    },
+    queue::{Queues, state::rows::Item},
     table::Slot,
     types::queue_outcome::{Delivered, Outcome, Settled},
 };
@@ -40,10 +37,8 @@ impl Queues {
         limiter: &mut Limiter,
         cx: &mut Context,
     ) -> Settled {
-        if let (Item { state: State::InFlight(lease), options, .. }, Some(at_ms)) =
-            (self.item_row(slot), self.started_ms(slot))
-        {
-            limiter.refund_start(&lease.windows, (at_ms, lease.token.revision), options.weight.into(), cx);
+        if let Some(charge) = self.charge_of(slot) {
+            limiter.refund_start(&charge, cx);
         }
         let delivery = self.end_delivery(slot, false, limiter, cx);
         self.return_item(slot, delivery, cx, limiter)

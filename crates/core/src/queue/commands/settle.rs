@@ -1,13 +1,19 @@
 //! Settles deliveries, and takes the next items in the same step. So a worker needs one call for each item.
 
 use serde::{Deserialize, Serialize};
+use willow_model::{
+    Key,
+    bugs::{self, Bug},
+    limits::{CHECKPOINT_BYTES, TRACEBACK_BYTES},
+};
+use willow_query::Filter;
 
 use super::dequeue;
 use crate::{
     Context, LogVersion, Reply,
     context::timer::Timer,
     ids::Selector,
-    limiter::Limiter,
+    limiter::{Costs, Limiter},
     paging::draw::mix,
     queue::{
         Error, Position, Queues, WorkResult,
@@ -47,6 +53,31 @@ pub struct Settlement {
     pub delivered: Delivered,
     /// What to do with it.
     pub how: How,
+    /// What else the worker says.
+    #[serde(rename = "+14 report")]
+    pub report: Option<Box<Report>>,
+}
+
+/// What a worker says about its attempt.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    /// What the attempt has really used. Rate limits count this instead of the item's costs. Only for the end of work that has started.
+    pub used: Costs,
+    /// State for the next attempt: JSON.
+    pub checkpoint: Option<Data>,
+    /// How far the work has come.
+    pub progress: Option<Box<str>>,
+    /// Where it has failed: text.
+    pub traceback: Option<Data>,
+}
+
+/// Pauses the channels that have the same value of a key as a snoozed item, for as long as the snooze.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnoozePause {
+    /// The key.
+    pub key: Key,
+    /// Only channels that match this, too: those that the worker may take.
+    pub within: Filter,
 }
 
 /// What to do with a delivery.
@@ -56,7 +87,7 @@ pub enum How {
     Ack {
         /// The item has to be done again after so many ms. It starts afresh: earlier failures do not count.
         again_in_ms: Option<u64>,
-        /// What the work has returned: JSON of at most [`willow_model::limits::OUTPUT_BYTES`]. The history keeps it.
+        /// What the work has returned: JSON of at most [`willow_model::limits::OUTPUT_BYTES`].
         #[serde(rename = "+5 output")]
         output: Option<Data>,
     },
@@ -87,6 +118,26 @@ pub enum How {
     },
     /// Like `Release`, for work that has not started. Rate limits do not count the delivery either.
     ReleaseUnstarted,
+    /// Like `Release`, but the item is only due after a delay.
+    Snooze {
+        /// The delay, in ms.
+        delay_ms: u64,
+        /// What to pause meanwhile.
+        pause: Option<Box<SnoozePause>>,
+    },
+}
+
+impl Settlement {
+    /// The bytes of its output, its checkpoint and its traceback.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        let output = match &self.how {
+            How::Ack { output, .. } | How::Nack { output, .. } => output.as_ref(),
+            _ => None,
+        };
+        let reported = self.report.iter().flat_map(|report| [&report.checkpoint, &report.traceback]).flatten();
+        output.into_iter().chain(reported).map(|data| data.len()).sum()
+    }
 }
 
 impl Settle {
@@ -101,6 +152,23 @@ impl Settle {
         self.next.iter_mut().for_each(|next| next.is_prefetch = false);
         let unstarted = self.settlements.iter_mut().filter(|settlement| settlement.how == How::ReleaseUnstarted);
         unstarted.for_each(|settlement| settlement.how = How::Release);
+    }
+
+    /// Whether it snoozes an item.
+    pub(crate) fn has_snooze(&self) -> bool {
+        self.settlements.iter().any(|settlement| matches!(settlement.how, How::Snooze { .. }))
+    }
+
+    /// Whether it has a traceback. Workers send these by themselves, so an older log leaves them out.
+    pub(crate) fn has_traceback(&self) -> bool {
+        self.settlements.iter().flat_map(|settlement| &settlement.report).any(|report| report.traceback.is_some())
+    }
+
+    pub(crate) fn forget_tracebacks(&mut self) {
+        for Settlement { report, .. } in &mut self.settlements {
+            report.iter_mut().for_each(|report| report.traceback = None);
+            report.take_if(|report| **report == Report::default());
+        }
     }
 }
 
@@ -123,30 +191,52 @@ impl Queues {
     fn settle_one(
         &mut self,
         queue: Slot<QueueRow>,
-        Settlement { delivered, how }: Settlement,
+        Settlement { delivered, how, report }: Settlement,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) -> Result<Settled, Error> {
         check(&how, cx.version)?;
+        report.as_deref().map_or(Ok(()), check_report)?;
         let slot = self.delivery(queue, &delivered, cx.now_ms)?;
+        let is_paused = match &how {
+            How::Snooze { delay_ms, pause: Some(pause) } => {
+                self.pause_like(slot, (&pause.key, &pause.within), *delay_ms, cx)?
+            }
+            _ => false,
+        };
+        let Report { used, checkpoint, progress, traceback } = report.map_or_else(Report::default, |report| *report);
+        self.note_progress(slot, progress);
+        if let Some(checkpoint) = checkpoint {
+            self.item_mut(slot).notes_mut().past.checkpoint = Some(cx.store_blob(checkpoint));
+        }
+        if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted) {
+            self.correct_usage(slot, &used, limiter, cx);
+        }
         Ok(match how {
             How::Ack { again_in_ms: None, output } => {
                 let is_cancelled = self.extra(slot).is_cancelled;
-                self.finish(slot, output, limiter, cx);
+                self.finish(slot, (output, used), limiter, cx);
                 if is_cancelled { Settled::Cancelled } else { Settled::Done }
             }
             How::Ack { again_in_ms: Some(delay_ms), output } => {
-                let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
+                let delivery = EndedDelivery { output, used, traceback, ..self.end_delivery(slot, false, limiter, cx) };
                 self.repeat_item(slot, delivery, delay_ms, limiter, cx)
             }
             How::Nack { delay_ms, position, reason, gives_up, output } => {
-                let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
+                let delivery = EndedDelivery { output, used, traceback, ..self.end_delivery(slot, false, limiter, cx) };
                 self.item_mut(slot).note_nack(reason);
                 self.fail(slot, delivery, Wishes { delay_ms, position, gives_up }, cx, limiter).into()
             }
             How::Release => {
                 let delivery = self.end_delivery(slot, false, limiter, cx);
                 self.return_item(slot, delivery, cx, limiter)
+            }
+            How::Snooze { delay_ms, .. } => {
+                let delivery = self.end_delivery(slot, false, limiter, cx);
+                match self.return_item_after(slot, delivery, delay_ms, cx, limiter) {
+                    Settled::Released => Settled::Snoozed { is_paused },
+                    ended => ended,
+                }
             }
             How::ReleaseUnstarted => self.release_unstarted(slot, limiter, cx),
             How::Extend { lease_ms, progress } => match self.renew(slot, lease_ms, limiter, cx) {
@@ -164,12 +254,12 @@ impl Queues {
     pub(in crate::queue) fn finish(
         &mut self,
         slot: Slot<Item>,
-        output: Option<Data>,
+        (output, used): (Option<Data>, Costs),
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
         let result = if self.extra(slot).is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
-        let delivery = EndedDelivery { output, ..self.end_delivery(slot, false, limiter, cx) };
+        let delivery = EndedDelivery { output, used, ..self.end_delivery(slot, false, limiter, cx) };
         self.remember_work(slot, delivery, result, cx);
         if let Some(item) = self.remove_ended_item(slot, cx) {
             self.update_channel(item.channel, limiter, cx);
@@ -186,7 +276,7 @@ impl Queues {
     ) -> Result<Renewal, Error> {
         let item = self.item_row(slot).id;
         if self.extra(slot).is_cancelled {
-            self.finish(slot, None, limiter, cx);
+            self.finish(slot, (None, Costs::NONE), limiter, cx);
             return Err(Error::Cancelled { item });
         }
         self.note_start(slot, cx);
@@ -197,7 +287,8 @@ impl Queues {
         };
         cx.timers.clear(lease.expires_ms, Timer::ItemLease(slot.tag()));
         lease.lease_ms = lease_ms.unwrap_or(lease.lease_ms);
-        lease.expires_ms = cx.after(lease.lease_ms).min(give_back_ms.unwrap_or(u64::MAX));
+        let timeout_ms = lease.timeout_ms.filter(|_| !bugs::is_on(Bug::HeartbeatOutlivesTimeout));
+        lease.expires_ms = [give_back_ms, timeout_ms].into_iter().flatten().fold(cx.after(lease.lease_ms), u64::min);
         cx.timers.set(lease.expires_ms, Timer::ItemLease(slot.tag()));
         let expires_in_ms = lease.expires_ms.saturating_sub(cx.after(0));
         Ok(Renewal { expires_in_ms, is_wanted_back: give_back_ms.is_some() })
@@ -234,11 +325,11 @@ impl Queues {
 fn check(how: &How, version: LogVersion) -> Result<(), Error> {
     match how {
         How::Ack { again_in_ms, output } => {
-            validate::output(output.as_ref())?;
+            validate::output(output.as_ref(), version)?;
             validate::delay("again_in_ms", again_in_ms.unwrap_or(0))
         }
         How::Nack { delay_ms, reason, output, .. } => {
-            validate::output(output.as_ref())?;
+            validate::output(output.as_ref(), version)?;
             validate::delay("delay_ms", delay_ms.unwrap_or(0))?;
             validate::label("reason", reason.as_deref())
         }
@@ -246,6 +337,14 @@ fn check(how: &How, version: LogVersion) -> Result<(), Error> {
             validate::label("progress", progress.as_deref())?;
             lease_ms.map_or(Ok(()), |lease_ms| validate::lease(lease_ms, version))
         }
+        How::Snooze { delay_ms, .. } => validate::delay("delay_ms", *delay_ms),
         How::Release | How::ReleaseUnstarted => Ok(()),
     }
+}
+
+fn check_report(Report { used, checkpoint, progress, traceback }: &Report) -> Result<(), Error> {
+    used.check_usage().map_err(|bounds| validate::out_of_bounds("used", bounds))?;
+    validate::length("checkpoint", checkpoint.as_deref().map_or(0, <[u8]>::len), CHECKPOINT_BYTES)?;
+    validate::length("traceback", traceback.as_deref().map_or(0, <[u8]>::len), TRACEBACK_BYTES)?;
+    validate::label("progress", progress.as_deref())
 }

@@ -236,7 +236,10 @@ impl Queues {
         let before = cx.work.left();
         let served = self.serve_consumer(waiter, None, scan, limiter, cx);
         let rows = before.saturating_sub(cx.work.left()).max(1) as u64;
-        // If the consumer got items, the search was handed on.
+        // If the consumer got items, the search was handed on. A batch may have started a new one.
+        if matches!(served, Served::Items) {
+            return;
+        }
         let Some(mut search) = self.remove_search(waiter) else { return };
         search.rows += rows;
         search.scan = match served {

@@ -11,23 +11,23 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_encoding::Layout;
-use willow_model::KeyValues;
 use willow_query::{Compiled, Filter, Index, Op, Query};
 
 use crate::{
     WaiterId,
     context::work::Work,
     limits,
-    queue::state::{channel::metadata_key, query_taints::tolerates, rows::Channel},
+    queue::state::{
+        channel::{Term, term, terms_of},
+        query_taints::tolerates,
+        rows::Channel,
+    },
     table::Slot,
     types::{
         dequeue::{Dequeue, Order, Toleration},
         queue::Taint,
     },
 };
-
-/// A key with a value, encoded so that equal numbers of different types are the same.
-type Term = (Box<str>, Box<[u8]>);
 
 /// A group is listed under at most this many terms, because all of them change with its oldest consumer.
 const TERMS_MAX: usize = 32;
@@ -292,15 +292,4 @@ fn equality_terms(filter: &Filter) -> Vec<Term> {
         }
         Filter::Not(_) | Filter::Term { .. } => vec![],
     }
-}
-
-fn term(key: &str, value: willow_model::ValueRef<'_>) -> Term {
-    (key.into(), value.equal_range().start.into())
-}
-
-/// The terms that a channel has.
-fn terms_of(channel: &Channel) -> impl Iterator<Item = Term> {
-    let own = |pairs: &KeyValues| pairs.iter().map(|(key, value)| term(key, value)).collect::<Vec<Term>>();
-    let metadata = channel.meta.iter().flat_map(|meta| &meta.pairs);
-    own(&channel.key_values).into_iter().chain(metadata.map(|(key, value)| term(&metadata_key(key), value.as_ref())))
 }

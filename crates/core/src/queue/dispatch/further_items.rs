@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::{
     WaiterId,
     context::work::Work,
-    limiter::NextItem,
+    limiter::{Demand, NextItem},
     queue::{
         PauseKind, Queues,
         state::rows::{Channel, Item},
@@ -47,8 +47,8 @@ impl<'a> FurtherItems<'a> {
         Box::new(move |claim, work| self.next(claim, work))
     }
 
-    /// The weight of the next item of a claim, if a consumer is left for it.
-    fn next(&mut self, claim: WaiterId, work: &mut Work) -> Option<u64> {
+    /// What the next item of a claim counts, if a consumer is left for it.
+    fn next(&mut self, claim: WaiterId, work: &mut Work) -> Option<Demand> {
         let channel = self.queues.waiting_claims.channel_of(claim)?;
         if self.looked_at >= ITEMS_MAX || work.is_spent() {
             return None;
@@ -61,7 +61,7 @@ impl<'a> FurtherItems<'a> {
         let has_consumer = |(oldest, consumers): &&(WaiterId, usize)| served.get(oldest).unwrap_or(&0) < consumers;
         let (group, _) = waiting.consumers.iter().find(has_consumer)?;
         *served.entry(*group).or_default() += 1;
-        waiting.items.next().map(|item| item.options.weight.into())
+        waiting.items.next().map(Item::demand)
     }
 }
 

@@ -1,4 +1,4 @@
-//! Items with a weight above 1. Lighter ones do not starve them, and those that exceed a limit do not block their channel.
+//! Items with a weight or a cost above 1. Lighter ones do not starve them, and those that exceed a limit do not block their channel.
 //!
 //! ```text
 //!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     Context, Feature,
-    limiter::Limiter,
+    limiter::{Costs, Limiter},
     queue::{
         PauseKind, Queues, ROW_CHANGED,
         state::{
@@ -80,22 +80,22 @@ impl Queues {
             return Vec::new();
         }
         let Some(light) = self.entry_without_claim(slot, cx) else { return Vec::new() };
-        let mut buckets = limiter.watched_if_admitted(&self.counter_of(slot), light.weight.into(), cx);
-        buckets.retain(|bucket| self.heavy_channels.has_any(*bucket));
-        for bucket in &buckets {
-            let overtaken = self.overtaken_by((slot, light), *bucket, picker, cx);
+        let mut buckets = limiter.watched_if_admitted(&self.counter_of(slot), &self.demand_of(slot), cx);
+        buckets.retain(|(bucket, _)| self.heavy_channels.has_any(*bucket));
+        for (bucket, amount) in &buckets {
+            let overtaken = self.overtaken_by((slot, light), (*bucket, *amount), picker, cx);
             if let Some(heavy) = overtaken.filter(|_| !self.waiting_claims.is_full()) {
                 self.join_wait_queue(heavy, *bucket, limiter, cx);
             }
         }
-        buckets
+        buckets.into_iter().map(|(bucket, _)| bucket).collect()
     }
 
     /// The first of the heavier channels that the bucket blocks, and that are ahead of this one.
     fn overtaken_by(
         &self,
         (slot, light): (Slot<Channel>, PoolEntry),
-        bucket: Id,
+        (bucket, amount): (Id, u64),
         picker: &Picker<'_>,
         cx: &mut Context,
     ) -> Option<Slot<Channel>> {
@@ -114,7 +114,7 @@ impl Queues {
             let row = self.channel_row(*other);
             let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
                 let by_turn = own_turn.and_then(|own| Some(self.turn_after(picker, stop, *other)? < own));
-                heavy.weight > light.weight
+                matches!(row.blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight > amount)
                     && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
             });
             // In an open set, it has capacity, and waits for a consumer.
@@ -131,17 +131,17 @@ impl Queues {
         channel.state.pool_entry.filter(|_| !has_claim && !is_paused && self.pause_of(slot, cx).is_none())
     }
 
-    /// Marks an item as oversized if it is heavier than a limit allows, and returns that limit. The caller then
+    /// Marks an item as oversized if it is heavier than a limit allows, and returns those limits by unit. The caller then
     /// calls [`Queues::update_channel`].
     pub(in crate::queue) fn set_aside_if_oversized(
         &mut self,
         slot: Slot<Item>,
         limiter: &Limiter,
         cx: &mut Context,
-    ) -> Option<u64> {
-        let max_weight = self.exceeded_limit(slot, limiter, cx)?;
+    ) -> Option<Costs> {
+        let exceeded = self.exceeded_limit(slot, limiter, cx)?;
         self.set_oversized(slot, true, cx);
-        Some(max_weight)
+        Some(exceeded)
     }
 
     /// A limit has denied the next item of a channel. Returns whether this item was set aside, so that the channel must be tried again.
@@ -190,12 +190,13 @@ impl Queues {
         true
     }
 
-    fn exceeded_limit(&self, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<u64> {
+    fn exceeded_limit(&self, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<Costs> {
         let item = self.item_row(slot);
-        if item.options.weight == 1 || !cx.has(Feature::HeavyItems) {
+        if (item.options.weight == 1 && item.options.costs.is_empty()) || !cx.has(Feature::HeavyItems) {
             return None;
         }
-        limiter.exceeded_limit(&self.counter_of(item.channel), item.options.weight.into(), cx)
+        Some(limiter.exceeded_limits(&self.counter_of(item.channel), &item.demand(), cx))
+            .filter(|exceeded| !exceeded.is_empty())
     }
 
     fn set_oversized(&mut self, slot: Slot<Item>, is_oversized: bool, cx: &mut Context) {

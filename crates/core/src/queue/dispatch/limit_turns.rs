@@ -63,15 +63,15 @@ impl Queues {
         self.is_contested(queue, bucket) && self.cursors.last(&self.marker(queue)).is_some()
     }
 
-    /// This bucket is about to block the channel.
-    pub(super) fn note_blocked(&mut self, slot: Slot<Channel>, bucket: Id, picker: &Picker<'_>, cx: &mut Context) {
+    /// This bucket is about to block a channel that needs `amount` of it.
+    pub(super) fn note_blocked(&mut self, bucket: Id, amount: u64, picker: &Picker<'_>, cx: &mut Context) {
         let Some(name) = picker.cursor_of_limit(bucket) else { return };
         if self.pools_of_limit(picker.queue, bucket).next().is_some() {
             let marker = self.marker(picker.queue);
             if self.cursors.last(&marker).is_none() {
                 self.cursors.advance(marker, Stop::at(bucket), cx);
             }
-        } else if let Some(stop) = picker.cursor.filter(|_| self.weight_of(slot) > 1) {
+        } else if let Some(stop) = picker.cursor.filter(|_| amount > 1) {
             // Its turn has come, but the cursor of the bucket has not followed the deliveries while nothing waited.
             self.cursors.advance(name, stop, cx);
         }

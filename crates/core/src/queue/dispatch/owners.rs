@@ -66,6 +66,7 @@ fn anything(queue: Selector) -> Dequeue {
         wait_ms: 0,
         consumer: None,
         is_prefetch: false,
+        batch: None,
     }
 }
 
@@ -82,7 +83,7 @@ impl Queues {
         if !limiter.has_shares() {
             return None;
         }
-        let owners = limiter.owners_before(&self.counter_of(channel), self.weight_of(channel), cx);
+        let owners = limiter.owners_before(&self.counter_of(channel), &self.demand_of(channel), cx);
         if owners.is_empty() {
             return None;
         }
@@ -102,12 +103,7 @@ impl Queues {
             Dequeue { query: Query { filter, ..dequeue.query.clone() }, order, max_items: 1, ..dequeue.clone() };
         let mut picker = Picker::new(queue, &dequeue, self.state(queue), &mut cx.work);
         let Pick::Channel(owner) = self.pick(&mut picker, cx) else { return None };
-        limiter.is_guaranteed(&self.counter_of(owner), self.weight_of(owner), cx.now_ms).then_some(owner)
-    }
-
-    /// How much the next item of a channel counts.
-    pub(in crate::queue) fn weight_of(&self, channel: Slot<Channel>) -> u64 {
-        self.channel_row(channel).state.pool_entry.map_or(1, |entry| u64::from(entry.weight))
+        limiter.is_guaranteed(&self.counter_of(owner), &self.demand_of(owner), cx.now_ms).then_some(owner)
     }
 
     /// A channel has a new next item, which no worker has asked for yet. If others use the capacity that is guaranteed to it, the
@@ -123,7 +119,7 @@ impl Queues {
         }
         if limiter.has_shares()
             && self.channels.get(slot).is_some_and(|channel| channel.blocked_by.is_some())
-            && limiter.is_lent_out(&self.counter_of(slot), self.weight_of(slot), cx.now_ms).is_some()
+            && limiter.is_lent_out(&self.counter_of(slot), &self.demand_of(slot), cx.now_ms).is_some()
         {
             self.unblock_channel(slot, limiter);
         }
@@ -148,7 +144,7 @@ impl Queues {
         if cx.has(Feature::PreemptionForWorkers) && self.pause_of(slot, cx).is_some() {
             return;
         }
-        if let Some(bucket) = limiter.is_lent_out(&self.counter_of(slot), self.weight_of(slot), cx.now_ms) {
+        if let Some(bucket) = limiter.is_lent_out(&self.counter_of(slot), &self.demand_of(slot), cx.now_ms) {
             self.join_wait_queue(slot, bucket, limiter, cx);
         }
     }
@@ -170,7 +166,7 @@ impl Queues {
             // The next renewal asks again.
             return None;
         }
-        let (channel, weight) = (self.item_row(slot).channel, u64::from(self.item_row(slot).options.weight));
+        let (channel, demand) = (self.item_row(slot).channel, self.item_row(slot).demand());
         // Work that waits, and that no consumer has tried to take, is in no wait queue yet.
         let queue = self.channel_row(channel).queue;
         let request = match &self.item_row(slot).state {
@@ -182,7 +178,7 @@ impl Queues {
             self.want_back(owner, limiter, cx);
         }
         let further = || FurtherItems::new(self).by_claim();
-        let give_back_ms = limiter.needed_back(&self.counter_of(channel), weight, &further, cx);
+        let give_back_ms = limiter.needed_back(&self.counter_of(channel), &demand, &further, cx);
         self.change_extra(slot, |extra| extra.give_back_ms = give_back_ms);
         give_back_ms
     }

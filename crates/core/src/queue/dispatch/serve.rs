@@ -22,14 +22,13 @@ use crate::{
         state::rows::{BlockedBy, Channel, ChannelScan, Offer, QueueRow},
     },
     table::{Slot, Table},
-    types::queue_outcome::Outcome,
 };
 use std::collections::VecDeque;
 
 /// What a search brought a waiting consumer.
 #[derive(Debug)]
 pub(in crate::queue) enum Served {
-    /// Items, which ended its wait.
+    /// Items, which ended its wait or joined its batch.
     Items,
     /// There is nothing for it.
     Nothing,
@@ -275,7 +274,7 @@ impl Queues {
         let taken = self.take_items(queue, request, limiter, cx);
         let is_taken = !taken.items.is_empty();
         if is_taken {
-            self.end_wait(waiter, Ok(Outcome::Dequeued(taken.items).into()), cx);
+            self.give_items(waiter, taken.items, limiter, cx);
         }
         is_taken
     }
@@ -303,7 +302,7 @@ impl Queues {
         let request = TakeRequest { dequeue: &dequeue, seed, offered, only: None, scan };
         let taken = self.take_items(queue, request, limiter, cx);
         if !taken.items.is_empty() {
-            self.end_wait(waiter, Ok(Outcome::Dequeued(taken.items).into()), cx);
+            self.give_items(waiter, taken.items, limiter, cx);
             return Served::Items;
         }
         if taken.is_done { Served::Nothing } else { Served::Later(taken.scan) }

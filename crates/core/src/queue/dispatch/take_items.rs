@@ -15,11 +15,11 @@ use super::{
 use crate::{
     Context,
     cursor::CursorName,
-    limiter::Limiter,
+    limiter::{Denied, Limiter},
     limits,
     paging::draw::mix,
     queue::{
-        PauseKind, QueueState, Queues,
+        PauseKind, Queues,
         state::rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
     },
     table::Slot,
@@ -31,7 +31,7 @@ use crate::{
 
 /// After this many bytes of data, a dequeue takes no more items. The whole answer is in memory, and 1000 items of 1 MiB
 /// would need a gigabyte.
-const DEQUEUE_BYTES: usize = 16 * 1024 * 1024;
+pub(super) const DEQUEUE_BYTES: usize = 16 * 1024 * 1024;
 /// The cost of delivering an item, in rows: some 5 µs. So one call gets 400 items at most.
 const DELIVERED: usize = 40;
 /// Rows that are read to find the channel of one item, if the first channels match.
@@ -109,7 +109,7 @@ impl Queues {
         picker.scan = scan.map(|scan| *scan);
         let (mut bytes, mut tries) = (0, 0);
         let request = request_for_lease(dequeue, limiter, cx);
-        while taken.items.len() < dequeue.max_items as usize && bytes < DEQUEUE_BYTES {
+        while taken.items.len() < dequeue.items_at_once() && bytes < DEQUEUE_BYTES {
             let pick = match only {
                 Some(_) if tries > 0 => Pick::Nothing,
                 Some(channel) => Pick::Channel(channel),
@@ -149,7 +149,7 @@ impl Queues {
                 picker.forget_found();
             }
             taken.items.extend(self.delivery_view(item, cx));
-            bytes += taken.items.last().map_or(0, |last| crate::payload::length(&last.data, last.payload.as_ref()));
+            bytes += taken.items.last().map_or(0, Delivery::bytes);
         }
         if let Some(last) = picker.cursor.filter(|_| !taken.items.is_empty()) {
             cursors.into_iter().for_each(|name| self.cursors.advance(name, last, cx));
@@ -186,7 +186,7 @@ impl Queues {
             picker.forget_found();
             return Claim::PickAgain;
         }
-        if dequeue.is_prefetch && self.is_on_last_attempt(channel) {
+        if dequeue.is_prefetch && self.must_start_at_once(channel) {
             return Claim::NeedsFreeSlot;
         }
         let contested = self.reserve_for_heavier(channel, picker, limiter, cx);
@@ -198,12 +198,12 @@ impl Queues {
             Err(blocked_by) => blocked_by,
         };
         cx.work.spend(DENIED);
-        if let BlockedBy::Limit { bucket, .. } = blocked_by {
+        if let BlockedBy::Limit { bucket, weight } = blocked_by {
             if self.set_aside_next_item(channel, limiter, cx) {
                 picker.forget_found();
                 return Claim::PickAgain;
             }
-            self.note_blocked(channel, bucket, picker, cx);
+            self.note_blocked(bucket, weight, picker, cx);
             self.wait_if_limits_alternate(channel, bucket, limiter, cx);
             self.want_back(channel, limiter, cx);
         }
@@ -212,15 +212,17 @@ impl Queues {
         Claim::PickAgain
     }
 
-    /// Whether the next item of a channel has only one attempt left.
-    fn is_on_last_attempt(&self, channel: Slot<Channel>) -> bool {
+    /// Whether the next item of a channel has only one attempt left, or a maximum runtime that would pass while it is prefetched.
+    fn must_start_at_once(&self, channel: Slot<Channel>) -> bool {
         let next = self.next_item(self.channel_row(channel)).map(|next| self.item_row(next));
-        next.is_some_and(|item| item.is_last_attempt(item.attempts.saturating_add(1)))
+        next.is_some_and(|item| {
+            item.is_last_attempt(item.attempts.saturating_add(1)) || item.options.max_runtime_ms.is_some()
+        })
     }
 
     /// Claims capacity for the next item of a channel, or returns what blocks it.
     fn claim(
-        &self,
+        &mut self,
         slot: Slot<Channel>,
         limiter: &mut Limiter,
         cx: &mut Context,
@@ -230,21 +232,22 @@ impl Queues {
             return Err(BlockedBy::Pause(pause));
         }
         let counter = channel.state.counter.clone().unwrap_or_else(|| self.counter_of(slot));
-        let weight = self.weight_of(slot);
+
         let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
-        match limiter.claim(&counter, weight, waiter, cx) {
+        match limiter.claim(&counter, &self.demand_of(slot), waiter, cx) {
             Ok(windows) => Ok((counter, windows)),
-            Err(bucket) => Err(BlockedBy::Limit { bucket, weight }),
+            Err(Denied { bucket, amount, unit }) => {
+                self.channel_mut(slot).blocking_unit = unit;
+                Err(BlockedBy::Limit { bucket, weight: amount })
+            }
         }
     }
 
     /// The first pause whose query matches the channel.
     pub(in crate::queue) fn pause_of(&self, slot: Slot<Channel>, cx: &mut Context) -> Option<Revision> {
-        let QueueState { pauses, index, .. } = self.state(self.channel_row(slot).queue);
-        pauses.iter().find_map(|(id, query)| {
-            cx.work.spend(query.rows_per_test());
-            index.matches(slot.doc(), query).then_some(*id)
-        })
+        let channel = self.channel_row(slot);
+        let state = self.state(channel.queue);
+        state.pauses.of(slot, channel, &state.index, |rows| cx.work.spend(rows)).next()
     }
 
     /// The cursors that the order moves. The first one that is known says where to start.
@@ -268,6 +271,8 @@ impl Queues {
         let item @ Item { state: State::InFlight(lease), .. } = self.item_row(slot) else { return None };
         let channel = self.channel_row(item.channel);
         let (content_type, trace) = item.content_type_and_trace();
+        let mut details = self.details_of(item);
+        details.iter_mut().for_each(|details| details.past.failures.clear());
         Some(Delivery {
             item: item.id,
             channel: channel.id,
@@ -282,6 +287,9 @@ impl Queues {
             age_ms: cx.now_ms.saturating_sub(item.enqueued_ms),
             trace,
             payload: item.payload.as_deref().copied(),
+            costs: item.options.costs.clone(),
+            timeout_in_ms: lease.timeout_ms.map(|at_ms| at_ms.saturating_sub(cx.clock_ms)),
+            details,
         })
     }
 }

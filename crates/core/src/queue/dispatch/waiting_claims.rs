@@ -114,7 +114,7 @@ impl Queues {
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
-        let waiter = limiter.wait_to_claim(&self.counter_of(slot), self.weight_of(slot), cx);
+        let waiter = limiter.wait_to_claim(&self.counter_of(slot), &self.demand_of(slot), cx);
         self.change_limit_history(slot, bucket, |history| history.waiter = Some(waiter));
     }
 

@@ -139,9 +139,8 @@ impl CauseSearch {
                 self.looked_at += 1;
                 let channel = queues.channel_row(*slot);
                 let items = channel.state.waiting.len() as u64;
-                if let Some((pause, _)) = state.pauses.iter().find(|(_, query)| state.index.matches(slot.doc(), query))
-                {
-                    *paused.entry(*pause).or_default() += items;
+                if let Some(pause) = queues.pauses_of(*slot).next() {
+                    *paused.entry(pause).or_default() += items;
                 } else if let taints = state.taints_of(*slot, channel)
                     && !taints.is_empty()
                 {

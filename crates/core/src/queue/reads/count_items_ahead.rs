@@ -140,7 +140,7 @@ impl Queues {
     ) -> bool {
         let state @ QueueState { pools, index, pauses, .. } = self.state(queue);
         let is_tainted = !state.taints_of(channel, self.channel_row(channel)).is_empty();
-        let rows_of_pauses: usize = pauses.iter().map(|(_, pause)| pause.rows_per_test()).sum();
+        let rows_of_pauses = pauses.rows_per_test();
         let rows_per_channel = 1 + rows_of_pauses + state.rows_of_query_taints();
         let stop_at = count.looked_at + rows;
         // Paused channels are in the last pools.
@@ -159,7 +159,7 @@ impl Queues {
                 count.looked_at += rows_per_channel;
                 let is_counted = other != channel
                     && query.is_none_or(|query| index.matches(other.doc(), query))
-                    && !pauses.iter().any(|(_, pause)| index.matches(other.doc(), pause))
+                    && self.pauses_of(other).next().is_none()
                     && (is_tainted || state.query_taints_of(other).next().is_none());
                 if is_counted {
                     self.count_before(other, turn, count);

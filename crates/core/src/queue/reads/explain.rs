@@ -12,11 +12,12 @@ use crate::{
     limiter::{Claim, Limiter, Selector},
     limits,
     queue::{
-        Error, ItemView, PauseKind, QueryTaints, QueueState, Queues,
-        state::rows::{Channel, Item, QueueRow, State},
+        Error, ItemView, PauseKind, QueryTaints, Queues,
+        state::rows::{Channel, Item, PauseRow, QueueRow, State},
     },
     table::Slot,
     types::{
+        item_group::ItemGroupView,
         limit::Blocking,
         queue::{ChannelView, Taint},
     },
@@ -47,6 +48,9 @@ pub struct ChannelExplanation {
     pub reasons: Vec<Reason>,
     /// Waiting consumers whose query and tolerations match the channel.
     pub matching_consumers: u64,
+    /// Time until the last of its pauses ends, in ms. `None` unless all of them end by themselves.
+    #[serde(rename = "+14 pause_ends_in_ms")]
+    pub pause_ends_in_ms: Option<u64>,
 }
 
 /// A reason why items of a channel are not delivered.
@@ -86,6 +90,12 @@ pub enum Reason {
     After {
         /// Some of them, without their data.
         items: Vec<ItemView>,
+        /// The name of the queue of each.
+        #[serde(rename = "+14 queues")]
+        queues: Vec<Box<str>>,
+        /// The groups among them.
+        #[serde(rename = "+14 groups")]
+        groups: Vec<ItemGroupView>,
     },
 }
 
@@ -100,7 +110,11 @@ impl Answer for ExplainChannel {
         let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
         let mut reasons = queues.line_reasons(slot, lookup.now_ms);
         let before = reasons.len();
-        reasons.extend(queues.pause_reason(queue, slot));
+        let (queries, ends_ms): (Vec<_>, Vec<_>) =
+            queues.pauses_over(queue, slot).map(|pause| (pause.query.clone(), pause.until_ms)).unzip();
+        reasons.extend((!queries.is_empty()).then_some(Reason::Paused(queries)));
+        let last_end_ms = ends_ms.iter().flatten().max().filter(|_| !ends_ms.contains(&None));
+        let pause_ends_in_ms = last_end_ms.map(|end_ms| end_ms.saturating_sub(lookup.now_ms));
         reasons.extend(queues.limit_reason(slot, space.limiter, lookup.now_ms));
         // The following reasons only exclude some consumers.
         let eligible = before == 0 && reasons.is_empty();
@@ -119,7 +133,14 @@ impl Answer for ExplainChannel {
         }
         let channel = queues.channel_view(slot, lookup.now_ms);
         let revision = lookup.revision;
-        Ok(Step::Done(ChannelExplanation { revision, channel, eligible, reasons, matching_consumers }))
+        Ok(Step::Done(ChannelExplanation {
+            revision,
+            channel,
+            eligible,
+            reasons,
+            matching_consumers,
+            pause_ends_in_ms,
+        }))
     }
 }
 
@@ -135,9 +156,13 @@ impl Queues {
         });
         let not_due = |due_ms: u64| Reason::NotDue { due_in_ms: due_ms.saturating_sub(now_ms) };
         let others: BTreeSet<_> = delayed().flat_map(Item::waits_for).take(NAMED).collect();
-        let others = others.into_iter().filter_map(|other| self.items.slot(other));
-        let items: Vec<_> = others.map(|other| self.item_view(other, now_ms).only_with(false)).collect();
-        let after = (!items.is_empty()).then_some(Reason::After { items });
+        let groups = others.iter().filter_map(|other| self.item_groups.by_id(**other));
+        let groups: Vec<_> = groups.map(|group| self.group_view(group, now_ms)).collect();
+        let describe =
+            |other| (self.item_view(other, now_ms).only_with(false), self.queue_of(self.item_row(other)).name.clone());
+        let (items, queues): (Vec<_>, _) =
+            others.into_iter().filter_map(|other| self.items.slot(other)).map(describe).unzip();
+        let after = (!items.is_empty() || !groups.is_empty()).then_some(Reason::After { items, queues, groups });
         // In a channel that is done in order, the first item holds back the others until it is due.
         if let Some(first) = self.holding_back(channel).filter(|_| self.next_item(channel).is_none()) {
             let due_ms = if let State::Delayed { due_ms } = first.state { due_ms } else { now_ms };
@@ -154,18 +179,16 @@ impl Queues {
         idle.into_iter().chain(after.filter(|_| state.waiting.is_empty())).chain(serial).collect()
     }
 
-    fn pause_reason(&self, queue: Slot<QueueRow>, slot: Slot<Channel>) -> Option<Reason> {
+    /// All pauses that stop the deliveries of a channel.
+    fn pauses_over(&self, queue: Slot<QueueRow>, slot: Slot<Channel>) -> impl Iterator<Item = &PauseRow> {
+        let ids: Vec<_> = self.pauses_of(slot).collect();
         let pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Dequeue);
-        let QueueState { pauses: queries, index, .. } = self.state(queue);
-        let holds = |id| queries.iter().any(|(of, query)| *of == id && index.matches(slot.doc(), query));
-        let standing = pauses.filter(|pause| pause.query.is_none() || holds(pause.id));
-        let queries: Vec<_> = standing.map(|pause| pause.query.clone()).collect();
-        (!queries.is_empty()).then_some(Reason::Paused(queries))
+        pauses.filter(move |pause| pause.query.is_none() || ids.contains(&pause.id))
     }
 
     fn limit_reason(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<Reason> {
-        let Claim { counter, weight, waiter } = self.next_claim(slot)?;
-        let blocking = limiter.explain_claim(&counter, weight, waiter, now_ms);
+        let Claim { counter, demand, waiter } = self.next_claim(slot)?;
+        let blocking = limiter.explain_claim(&counter, &demand, waiter, now_ms);
         (!blocking.is_empty()).then_some(Reason::Limited(blocking))
     }
 }

@@ -86,7 +86,7 @@ impl Answer for FindHolders {
         let users = space.limiter.users_of(&self.bucket, search.next, lookup.rows, HOLDERS_NAMED);
         for user in users.found {
             let held = |amount, kind| Holder { key_values: user.key_values.clone(), amount, kind };
-            search.holders.extend(space.queues.in_flight_under(&user.key_values, lookup.now_ms));
+            search.holders.extend(space.queues.in_flight_under(&user.key_values, user.unit.as_deref(), lookup.now_ms));
             let expires_in_ms = |ends_ms: u64| ends_ms.saturating_sub(lookup.now_ms);
             let hold = |UsersHold { amount, since_ms, expires_ms, owner, .. }| {
                 let held_for_ms = since_ms.map(|since_ms| lookup.now_ms.saturating_sub(since_ms));
@@ -122,7 +122,7 @@ impl Queues {
     }
 
     /// The first items in flight that this counter counts.
-    fn in_flight_under(&self, counter: &KeyValues, now_ms: u64) -> Vec<Holder> {
+    fn in_flight_under(&self, counter: &KeyValues, unit: Option<&str>, now_ms: u64) -> Vec<Holder> {
         let Some(channel) = self.channel_of_counter(counter) else { return Vec::new() };
         let (queue, key_values) = (&*self.queue_row(channel.queue).name, &channel.key_values);
         let holder = |item: &crate::queue::state::rows::Item| {
@@ -135,7 +135,8 @@ impl Queues {
                 held_for_ms: is_last.then(|| now_ms.saturating_sub(channel.delivered_ms)),
                 expires_in_ms: lease.expires_ms.saturating_sub(now_ms),
             };
-            Some(Holder { key_values: key_values.clone(), amount: item.options.weight.into(), kind })
+            let amount = item.demand().of(unit);
+            (amount > 0).then(|| Holder { key_values: key_values.clone(), amount, kind })
         };
         let items = channel.state.in_flight.iter().take(HOLDERS_NAMED);
         items.filter_map(|entry| holder(self.item_row(entry.item))).collect()

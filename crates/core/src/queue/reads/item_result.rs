@@ -2,6 +2,7 @@
 //!
 //! ```text
 //!  waiting, delayed, in flight ──► the read waits for a change
+//!  finished, and kept          ──► its row
 //!  gone                        ──► the last entry of the item in the history
 //!  dead letter                 ──► the same; if the history has forgotten it, only why it is dead
 //! ```
@@ -18,7 +19,7 @@ use crate::{
     queue::{Error, HistoryEntry, ItemState, Queues, WorkResult, state::rows::DeadLetter},
     types::{
         item::Data,
-        payload::{HasPayload, PayloadRef},
+        payload::{Blob, HasPayload, PayloadRef},
     },
 };
 
@@ -100,6 +101,14 @@ impl Answer for GetItemResult {
             }
             let view = queues.item_view(slot, lookup.now_ms);
             return Ok(Step::Done(ItemResult::Unfinished { state: view.state, progress: view.progress }));
+        }
+        if let Some(row) =
+            queues.finished.rows().by_key(&self.item).filter(|row| row.queue == queue && is_visible(&row.key_values))
+        {
+            let (result, blob) = (row.ending.result, row.ending.output.as_ref());
+            let (output, payload) = (blob.and_then(Blob::data).cloned(), blob.and_then(Blob::payload));
+            let reason = row.item.reason.clone().filter(|_| result == WorkResult::Dead);
+            return Ok(Step::Done(ItemResult::Ended { result, output, reason, revision: row.item.revision, payload }));
         }
         let mut dead = None;
         if let Some(slot) = queues.dead_letters.slot(&self.item).filter(|slot| queues.dead_letter(*slot).queue == queue)

@@ -4,7 +4,7 @@ use willow_model::{Id, KeyValues};
 
 use crate::{
     Refusal, WaiterId,
-    limiter::{Claim, LimitNeed, Limiter, Selector},
+    limiter::{Claim, Demand, LimitNeed, Limiter, Selector},
     queue::{
         Error, Queues,
         state::rows::{Channel, Item, State},
@@ -50,19 +50,23 @@ impl Queues {
 
     fn claim_of(&self, item: &Item) -> Claim {
         let waiter = self.channel_row(item.channel).limit_history.as_ref().and_then(|history| history.waiter);
-        Claim { counter: self.counter_of(item.channel), weight: item.options.weight.into(), waiter }
+        Claim { counter: self.counter_of(item.channel), demand: item.demand(), waiter }
     }
 
-    /// The id of the counter of an item in flight, and the weight of the item.
-    pub(crate) fn counted(&self, item: Id) -> Option<(Id, u64)> {
+    /// The id of the counter of an item in flight, and what the item counts.
+    pub(crate) fn counted(&self, item: Id) -> Option<(Id, Demand)> {
         let item = self.items.by_key(&item).filter(|item| matches!(item.state, State::InFlight(_)))?;
-        Some((Limiter::counter_id(&self.counter_of(item.channel)), item.options.weight.into()))
+        Some((Limiter::counter_id(&self.counter_of(item.channel)), item.demand()))
     }
 
-    /// The items in flight that a counter counts.
-    pub(crate) fn items_under(&self, counter: &KeyValues) -> impl Iterator<Item = Id> {
+    /// The items in flight that a counter counts in this unit.
+    pub(crate) fn items_under(&self, counter: &KeyValues, unit: Option<&str>) -> impl Iterator<Item = Id> {
         let in_flight = self.channel_of_counter(counter).into_iter().flat_map(|channel| channel.state.in_flight.iter());
-        in_flight.map(|entry| self.item_row(entry.item).id)
+        in_flight
+            .map(|entry| self.item_row(entry.item))
+            .take(crate::limits::BATCH_ITEMS)
+            .filter(move |item| item.demand().of(unit) > 0)
+            .map(|item| item.id)
     }
 
     /// Who works on an item.

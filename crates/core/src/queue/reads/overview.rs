@@ -177,8 +177,8 @@ impl Queues {
         now_ms: u64,
         rows: &mut usize,
     ) -> ControlFlow<()> {
-        let QueueState { pools, pauses, index, .. } = self.state(queue);
-        let rows_of_pauses: usize = pauses.iter().map(|(_, pause)| pause.rows_per_test()).sum();
+        let QueueState { pools, pauses, .. } = self.state(queue);
+        let rows_of_pauses = pauses.rows_per_test();
         for (key, pool) in pools.from(sum.pool.unwrap_or_default()) {
             if *rows == 0 {
                 sum.pool = Some(key);
@@ -192,7 +192,7 @@ impl Queues {
             for (.., channel) in pool.in_order(ChannelOrder::Oldest).iter().take(CHANNELS_TRIED) {
                 *rows = rows.saturating_sub(CHANNEL_ROWS + rows_of_pauses);
                 // A search that finds a paused channel moves it to another pool. But there may have been none since.
-                if pauses.iter().any(|(_, pause)| index.matches(channel.doc(), pause)) {
+                if self.pauses_of(*channel).next().is_some() {
                     continue;
                 }
                 found += 1;

@@ -13,6 +13,7 @@ use crate::{
     },
     table::Slot,
     types::{
+        attempt::ItemDetails,
         item::{Data, ItemOptions},
         payload::{HasPayload, PayloadRef},
         queue::{ChannelView, Counts, QueueView},
@@ -86,6 +87,9 @@ pub struct ItemView {
     /// Its data, if requested and in the payload store. Then `data` is `None`.
     #[serde(rename = "+13 payload")]
     pub payload: Option<PayloadRef>,
+    /// Its groups and its earlier attempts. Checkpoint and traceback count as data.
+    #[serde(rename = "+14 details")]
+    pub details: Option<Box<ItemDetails>>,
 }
 
 impl HasPayload for ItemView {
@@ -115,7 +119,11 @@ pub enum ItemState {
 
 impl ItemView {
     /// The same item, with its data only if requested.
-    pub(in crate::queue) fn only_with(self, data: bool) -> Self {
+    pub(in crate::queue) fn only_with(mut self, data: bool) -> Self {
+        if let Some(details) = self.details.as_mut().filter(|_| !data) {
+            details.past.checkpoint = None;
+            details.past.drop_tracebacks();
+        }
         Self { data: self.data.filter(|_| data), payload: self.payload.filter(|_| data), ..self }
     }
 }
@@ -141,6 +149,9 @@ impl Queues {
             dead_letters: state.dead_letters_by_age.len() as u64,
             consumers_waiting: state.groups.waiting() as u64,
             data_bytes: state.data_bytes,
+            pause_ends_ms: row.pauses.iter().map(|pause| pause.until_ms).collect(),
+            finished: self.finished_counts(slot),
+            ties: self.ties.of_queue(row.id) + self.finished.members(slot),
         }
     }
 
@@ -172,7 +183,7 @@ impl Queues {
     pub(in crate::queue) fn item_view(&self, slot: Slot<Item>, now_ms: u64) -> ItemView {
         let item = self.item_row(slot);
         let channel @ Channel { id, key_values, .. } = self.channel_row(item.channel);
-        let view = ItemView { turn: item.turn(Some(channel)), ..show(item, now_ms) };
+        let view = ItemView { turn: item.turn(Some(channel)), ..show(self, item, now_ms) };
         let state = if self.extra(slot).is_cancelled { ItemState::Cancelled } else { view.state };
         let started_ms = self.started_ms(slot);
         let is_due = !matches!(item.state, State::Delayed { .. });
@@ -188,7 +199,10 @@ impl Queues {
 
     pub(in crate::queue) fn dead_letter_view(&self, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
         let letter = self.dead_letter(slot);
-        let view = ItemView { after: letter.item.dependencies().to_vec(), ..show(&letter.item, now_ms) };
+        let view = ItemView {
+            after: without_groups(&letter.item, letter.item.dependencies()),
+            ..show(self, &letter.item, now_ms)
+        };
         let (channel, key_values) = (letter.channel, letter.key_values.clone());
         let due_in_ms = letter.item.due_ms_after_redrive(now_ms).map(|due_ms| due_ms - now_ms);
         let (state, death) = (ItemState::Dead, Some(letter.death));
@@ -211,8 +225,13 @@ pub(super) fn due_ms_of(item: &Item, now_ms: u64) -> Option<u64> {
     (item.waits_for().is_empty() || due_ms > now_ms).then_some(due_ms)
 }
 
+fn without_groups(item: &Item, dependencies: &[Id]) -> Vec<Id> {
+    let is_group = |id: &Id| item.notes.iter().flat_map(|notes| &notes.awaited_groups).any(|(group, _)| group == id);
+    dependencies.iter().copied().filter(|id| !is_group(id)).collect()
+}
+
 /// Everything except the data from its channel.
-fn show(item: &Item, now_ms: u64) -> ItemView {
+pub(super) fn show(queues: &Queues, item: &Item, now_ms: u64) -> ItemView {
     let lease = if let State::InFlight(lease) = &item.state { Some(lease) } else { None };
     let left = |at_ms: u64| at_ms.saturating_sub(now_ms);
     let (content_type, trace) = item.content_type_and_trace();
@@ -237,12 +256,13 @@ fn show(item: &Item, now_ms: u64) -> ItemView {
         reason: item.reason.clone(),
         death: None,
         trace,
-        after: item.waits_for().to_vec(),
+        after: without_groups(item, item.waits_for()),
         ignores_failures: item.ignores_failures(),
         waited_ms: None,
         worked_ms: None,
         turn: item.turn(None),
         is_in_front: false,
+        details: queues.details_of(item),
     }
 }
 
@@ -270,6 +290,6 @@ impl Shown for ChannelView {
 impl Shown for ItemView {
     fn bytes(&self) -> usize {
         let data = crate::payload::length(self.data.as_deref().unwrap_or_default(), self.payload.as_ref());
-        self.key_values.as_bytes().len() + data
+        self.key_values.as_bytes().len() + data + self.details.as_ref().map_or(0, |details| details.past.bytes())
     }
 }

@@ -1,4 +1,5 @@
 //! The limits on the bytes of data in a queue and in a space. Dead letters count, so neither a failure nor a redrive can exceed them.
+//! So do the finished members of groups. Other finished items make room: see [`super::finished_items`].
 
 use super::rows::QueueRow;
 use crate::{
@@ -22,8 +23,9 @@ impl Queues {
             }
         }
         let exceeded = |max_bytes: Option<u64>, stored: u64| max_bytes.filter(|max| stored - replaced + bytes > *max);
-        let data_bytes = self.state(queue).data_bytes;
-        match (exceeded(of_queue, data_bytes), exceeded(self.max_bytes, self.data_bytes)) {
+        let (pinned, pinned_in_space) = self.finished.pinned_bytes(queue);
+        let data_bytes = self.state(queue).data_bytes + pinned;
+        match (exceeded(of_queue, data_bytes), exceeded(self.max_bytes, self.data_bytes + pinned_in_space)) {
             (Some(max_bytes), _) => Err(Error::QueueBytesFull { max_bytes, data_bytes }),
             (None, Some(max_bytes)) => Err(Error::SpaceBytesFull { max_bytes }),
             (None, None) => Ok(()),

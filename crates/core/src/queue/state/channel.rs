@@ -22,7 +22,13 @@ use super::{
     positions::is_before_priorities,
     rows::{BlockedBy, Channel, ChannelState, PoolEntry, PoolKey, QueueRow},
 };
-use crate::{Context, limiter::Limiter, queue::Queues, table::Slot, types::queue::Taint};
+use crate::{
+    Context,
+    limiter::{Demand, Limiter},
+    queue::Queues,
+    table::Slot,
+    types::queue::Taint,
+};
 
 impl Queues {
     pub(in crate::queue) fn channel_row(&self, slot: Slot<Channel>) -> &Channel {
@@ -53,6 +59,7 @@ impl Queues {
             delivered_ms: 0,
             is_strict: false,
             front_until: None,
+            blocking_unit: None,
             state: ChannelState::default(),
         });
         self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &[]);
@@ -77,8 +84,12 @@ impl Queues {
         }
         let channel = self.channel_row(slot);
         let blocked_by = match (channel.blocked_by, entry) {
-            // The next item has another weight, so there may be capacity for it.
-            (Some(BlockedBy::Limit { weight, .. }), Some(entry)) if weight != u64::from(entry.weight) => None,
+            // The next item has another weight or cost, so there may be capacity for it.
+            (Some(BlockedBy::Limit { weight, .. }), Some(_))
+                if weight != self.demand_of_next(channel).of(channel.blocking_unit.as_deref()) =>
+            {
+                None
+            }
             (blocked_by, Some(_)) => blocked_by,
             (_, None) => None,
         };
@@ -103,6 +114,19 @@ impl Queues {
             let queue = channel.queue;
             self.state_mut(queue).pools.count_items(pool, before, items);
         }
+    }
+
+    fn demand_of_next(&self, channel: &Channel) -> Demand {
+        self.next_item(channel).map_or_else(|| 1.into(), |next| self.item_row(next).demand())
+    }
+
+    /// What the next item of a channel in a pool counts.
+    pub(in crate::queue) fn demand_of(&self, slot: Slot<Channel>) -> Demand {
+        let channel = self.channel_row(slot);
+        channel
+            .state
+            .pool_entry
+            .map_or_else(|| 1.into(), |entry| Demand { weight: entry.weight.into(), ..self.demand_of_next(channel) })
     }
 
     /// How the channel stands in a pool; `None` if it has no item that may be delivered.
@@ -247,4 +271,18 @@ pub(in crate::queue) fn value_of<'a>(
 /// How queries name a key of metadata.
 pub(in crate::queue) fn metadata_key(key: &str) -> String {
     format!("{}{key}", willow_model::METADATA_PREFIX)
+}
+
+/// A key with a value, encoded so that equal numbers of different types are the same.
+pub(in crate::queue) type Term = (Box<str>, Box<[u8]>);
+
+pub(in crate::queue) fn term(key: &str, value: ValueRef<'_>) -> Term {
+    (key.into(), value.equal_range().start.into())
+}
+
+/// The terms that a channel has.
+pub(in crate::queue) fn terms_of(channel: &Channel) -> impl Iterator<Item = Term> {
+    let own = |pairs: &KeyValues| pairs.iter().map(|(key, value)| term(key, value)).collect::<Vec<Term>>();
+    let metadata = channel.meta.iter().flat_map(|meta| &meta.pairs);
+    own(&channel.key_values).into_iter().chain(metadata.map(|(key, value)| term(&metadata_key(key), value.as_ref())))
 }

@@ -65,6 +65,7 @@ impl Queues {
         state.dead_letters_by_age.insert((letter.died, slot));
         state.dead_letters_by_channel.0.insert(DeadLettersByChannel::key(slot, letter));
         self.dependents.insert_dead_letter(slot, letter.item.dependencies());
+        self.ties.insert(&letter.item, || self.queues.get(letter.queue).expect("a dead letter's queue is stored").id);
         state.dead_letter_capacity.insert(added_by, (letter.died, slot), 1);
     }
 
@@ -87,6 +88,7 @@ impl Queues {
         let added_by = self.extras.get(letter.item.id).added_by;
         self.extras.remove(letter.item.id);
         self.dependents.remove_dead_letter(slot, letter.item.dependencies());
+        self.ties.remove(&letter.item, || self.queues.get(letter.queue).expect("a dead letter's queue is stored").id);
         self.data_bytes -= letter.item.data_bytes();
         let state = self.state_mut(letter.queue);
         state.data_bytes -= letter.item.data_bytes();

@@ -7,13 +7,13 @@
 //! ```
 //! A channel has no trace before its first item, so it must be possible to name one that has none.
 
-use willow_model::{Id, KeyValues, Kind};
+use willow_model::{Id, KeyValues, Kind, words::ItemGroupState};
 use willow_query::Index;
 
-use super::rows::{Channel, DeadLetter, QueueRow};
+use super::rows::{Channel, DeadLetter, Item, QueueRow};
 use crate::{
     Context, Feature, limits,
-    queue::{DependencyProblem, Error, Queues, WorkResult},
+    queue::{DependencyProblem, Error, Queues, WorkResult, validate::out_of_bounds},
     table::Slot,
     types::item::Other,
 };
@@ -32,8 +32,11 @@ impl Queues {
     ) -> Result<(), Error> {
         cx.work.spend(1);
         let problem = match other {
-            Other::Item(id) => self.problem_of_item(queue, *id),
-            Other::Channel(key_values) => self.problem_of_channel(queue, key_values, ignores_failures, cx),
+            Other::Item(id) | Other::ItemIn(_, id) => self.problem_of_item(queue, *id),
+            Other::Group(_) => None,
+            Other::Channel(key_values) | Other::ChannelIn(_, key_values) => {
+                self.problem_of_channel(queue, key_values, ignores_failures, cx)
+            }
         };
         match problem {
             None => Ok(()),
@@ -49,16 +52,33 @@ impl Queues {
         cx: &mut Context,
     ) -> Result<(), Error> {
         let DeadLetter { queue, item, key_values, .. } = self.dead_letter(slot);
+        self.check_dependencies_again(*queue, item, key_values, cx)
+    }
+
+    /// The same for any item that has ended.
+    pub(in crate::queue) fn check_dependencies_again(
+        &self,
+        queue: Slot<QueueRow>,
+        item: &Item,
+        key_values: &KeyValues,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
         if item.ignores_failures() || !cx.has(Feature::VerifiedDependencies) {
             return Ok(());
         }
         cx.work.spend(item.dependencies().len());
-        let unmet = item.dependencies().iter().find_map(|id| Some((id, self.problem_of_item(*queue, *id)?)));
+        let problem_of = |id: Id| match self.item_groups.by_id(id).map(|group| group.state()) {
+            Some(state) => {
+                (state.has_ended() && state != ItemGroupState::Done).then_some(DependencyProblem::Unsuccessful)
+            }
+            None => self.problem_of_item(self.queue_with(id, cx).unwrap_or(queue), id),
+        };
+        let unmet = item.dependencies().iter().find_map(|id| Some((id, problem_of(*id)?)));
         let Some((id, problem)) = unmet else { return Ok(()) };
         // A dead letter is told of each success.
         let problem = if problem == DependencyProblem::Unknown { DependencyProblem::Unsuccessful } else { problem };
         let name = if cx.has(Feature::OrderedRedrives) {
-            format!("item {id} of the dead letter {}", short_name(key_values))
+            format!("{} of the dead letter {}", self.name_of_dependency(*id), short_name(key_values))
         } else {
             format!("item {id}")
         };
@@ -77,7 +97,8 @@ impl Queues {
         }
         cx.work.spend(others.len());
         let is_unknown = |other: &Other| {
-            let Other::Channel(key_values) = other else { return false };
+            let (Other::Channel(key_values) | Other::ChannelIn(_, key_values)) = other else { return false };
+            let Ok(queue) = self.queue_of_dependency(queue, other, cx) else { return false };
             let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
             self.channels.slot(&id).is_none()
                 && self.state(queue).dead_letters_by_channel.decisive(id).is_none()
@@ -88,6 +109,49 @@ impl Queues {
         (!unknown.is_empty()).then_some(unknown)
     }
 
+    /// The queue in which to look for a dependency of an item of the queue `own`.
+    pub(super) fn queue_of_dependency(
+        &self,
+        own: Slot<QueueRow>,
+        other: &Other,
+        cx: &Context,
+    ) -> Result<Slot<QueueRow>, Error> {
+        match other {
+            Other::Item(id) => Ok(self.queue_with(*id, cx).unwrap_or(own)),
+            Other::Channel(_) | Other::Group(_) => Ok(own),
+            Other::ItemIn(name, _) | Other::ChannelIn(name, _) => {
+                let queue = self.directory.find(name).filter(|queue| !self.queue_row(*queue).deleting);
+                queue.ok_or_else(|| {
+                    out_of_bounds(
+                        "after",
+                        format!("the queue {name:?} does not exist, or one of the two queues is isolated"),
+                    )
+                })
+            }
+        }
+    }
+
+    /// The queue that has this item, dead letter or finished item, if dependencies work across queues.
+    pub(super) fn queue_with(&self, id: Id, cx: &Context) -> Option<Slot<QueueRow>> {
+        cx.has(Feature::ItemGroups).then(|| self.find_anywhere(id)).flatten().map(|(queue, ..)| queue)
+    }
+
+    /// An item, a dead letter or a finished item, with its queue and its key values.
+    pub(in crate::queue) fn find_anywhere(&self, id: Id) -> Option<(Slot<QueueRow>, &KeyValues, &Item)> {
+        if let Some(item) = self.items.by_key(&id) {
+            let channel = self.channel_row(item.channel);
+            return Some((channel.queue, &channel.key_values, item));
+        }
+        let dead = self.dead_letters.by_key(&id).map(|letter| (letter.queue, &letter.key_values, &letter.item));
+        dead.or_else(|| self.finished.rows().by_key(&id).map(|row| (row.queue, &row.key_values, &row.item)))
+    }
+
+    pub(super) fn name_of_dependency(&self, id: Id) -> String {
+        self.item_groups
+            .by_id(id)
+            .map_or_else(|| format!("item {id}"), |group| format!("group {}", short_name(&group.key_values)))
+    }
+
     fn problem_of_item(&self, queue: Slot<QueueRow>, id: Id) -> Option<DependencyProblem> {
         if self.item_slot(queue, id).is_some() {
             return None;
@@ -95,8 +159,9 @@ impl Queues {
         if self.dead_letters.by_key(&id).is_some_and(|letter| letter.queue == queue) {
             return Some(DependencyProblem::DeadLetter);
         }
-        match self.histories.last_of_item(queue, id) {
-            Some(last) => (last.result != WorkResult::Done).then_some(DependencyProblem::Unsuccessful),
+        let finished = self.finished.rows().by_key(&id).filter(|row| row.queue == queue).map(|row| row.ending.result);
+        match finished.or_else(|| Some(self.histories.last_of_item(queue, id)?.result)) {
+            Some(result) => (result != WorkResult::Done).then_some(DependencyProblem::Unsuccessful),
             None => Some(DependencyProblem::Unknown),
         }
     }
@@ -144,13 +209,15 @@ fn is_part_of(index: &Index, key_values: &KeyValues, counts: impl Fn(u32) -> boo
 
 fn unmet(other: &Other, problem: DependencyProblem) -> Error {
     let name = match other {
-        Other::Item(id) => format!("item {id}"),
-        Other::Channel(key_values) => short_name(key_values),
+        Other::Item(id) | Other::ItemIn(_, id) => format!("item {id}"),
+        Other::Channel(key_values) | Other::ChannelIn(_, key_values) | Other::Group(key_values) => {
+            short_name(key_values)
+        }
     };
     Error::UnmetDependency { name: name.into(), problem }
 }
 
-fn short_name(key_values: &KeyValues) -> String {
+pub(in crate::queue) fn short_name(key_values: &KeyValues) -> String {
     let mut name = key_values.to_string();
     if name.len() > limits::LABEL_BYTES {
         name.truncate(name.floor_char_boundary(limits::LABEL_BYTES));

@@ -14,15 +14,20 @@ use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision, ValueRef, fields, reserved};
 
-use super::rows::{Item, QueueRow, State};
+use super::{
+    finished_items::Ending,
+    rows::{Item, QueueRow, State},
+};
 use crate::{
-    Context, Feature, limits,
+    Context, Feature,
+    limiter::Costs,
+    limits,
     queue::Queues,
     shared_capacity::Sizes,
     table::{Row, Slot, Table},
     types::{
         item::Data,
-        payload::{self, HasPayload, PayloadRef},
+        payload::{self, Blob, HasPayload, PayloadRef},
     },
 };
 
@@ -30,6 +35,8 @@ pub use willow_model::words::WorkResult;
 
 /// Memory of an entry besides its texts.
 const ENTRY_BYTES: usize = 160;
+/// Memory of a cost besides its unit.
+const COST_BYTES: usize = 64;
 /// A part that has so many bytes gets no more entries. A snapshot copies a part before it changes, so parts are small.
 const PART_BYTES: usize = 8 * 1024;
 
@@ -80,6 +87,12 @@ pub struct HistoryEntry {
     /// What the work has returned, if that is in the payload store. Then `output` is `None`.
     #[serde(rename = "+13 payload")]
     pub payload: Option<Box<PayloadRef>>,
+    /// The costs of the item.
+    #[serde(rename = "+14 costs")]
+    pub costs: Costs,
+    /// What its worker has reported as used.
+    #[serde(rename = "+14 used")]
+    pub used: Costs,
 }
 
 impl HasPayload for HistoryEntry {
@@ -97,7 +110,24 @@ impl HistoryEntry {
     fn bytes(&self) -> usize {
         let texts = [&self.reason, &self.consumer, &self.progress].into_iter().flatten().map(|text| text.len());
         let output = payload::length(self.output.as_deref().unwrap_or_default(), self.payload.as_deref());
-        ENTRY_BYTES + self.key_values.as_bytes().len() + texts.sum::<usize>() + output
+        let costs: usize = self.costs.iter().chain(self.used.iter()).map(|(unit, _)| unit.len() + COST_BYTES).sum();
+        ENTRY_BYTES + costs + self.key_values.as_bytes().len() + texts.sum::<usize>() + output
+    }
+
+    /// Stores the output for the finished item. The entry shares it, unless it would push many others out of the history.
+    fn ending(&mut self, cx: &mut Context) -> Ending {
+        let output = self.output.take().map(|output| cx.store_blob(output));
+        match &output {
+            Some(large) if large.size() > limits::HISTORY_OUTPUT_BYTES => {
+                self.output =
+                    Some(dropped_output("it is too large for the history, and was only kept with its finished item"));
+            }
+            Some(Blob::Inline(data)) => self.output = Some(data.clone()),
+            Some(Blob::Stored(payload)) => self.payload = Some(Box::new(*payload)),
+            None => {}
+        }
+        let Self { result, worked_ms, ended_ms, .. } = *self;
+        Ending { result, output, consumer: self.consumer.clone(), worked_ms, used: self.used.clone(), ended_ms }
     }
 
     /// Its value for a key of a query.
@@ -144,7 +174,7 @@ pub(in crate::queue) fn add(count: &mut u32) {
 }
 
 /// What is known of a delivery that has ended.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(in crate::queue) struct EndedDelivery {
     pub(in crate::queue) consumer: Option<Box<str>>,
     /// Since when the item had waited.
@@ -155,6 +185,10 @@ pub(in crate::queue) struct EndedDelivery {
     pub(in crate::queue) output: Option<Data>,
     /// What the consumer has said last about how far the work is.
     pub(in crate::queue) progress: Option<Box<str>>,
+    pub(in crate::queue) used: Costs,
+    pub(in crate::queue) traceback: Option<Data>,
+    /// It has succeeded, but its item is not finished.
+    pub(in crate::queue) runs_again: bool,
 }
 
 /// What a queue remembers besides the entries of its history. Queues that were never used have no such row.
@@ -443,7 +477,7 @@ impl Queues {
         let item = self.item_row(slot);
         let channel = self.channel_row(item.channel);
         let queue = channel.queue;
-        let EndedDelivery { consumer, due_ms, started_ms, output, progress } = delivery;
+        let EndedDelivery { consumer, due_ms, started_ms, output, progress, used, runs_again, .. } = delivery;
         let has_failed = matches!(result, WorkResult::Failed | WorkResult::Dead);
         let has_options = cx.has(Feature::HistoryDetails);
         let mut entry = HistoryEntry {
@@ -465,6 +499,8 @@ impl Queues {
             runs_alone: has_options && item.runs_alone(),
             enqueued_ms: cx.has(Feature::HistoryEnqueueTimes).then_some(item.enqueued_ms),
             payload: None,
+            costs: item.options.costs.clone(),
+            used,
         };
         let worked_ms = entry.worked_ms;
         self.histories.count(queue, cx, |minute| match result {
@@ -476,10 +512,19 @@ impl Queues {
             WorkResult::Dead => add(&mut minute.dead),
             WorkResult::Cancelled => add(&mut minute.cancelled),
         });
+        let is_finished = !runs_again && result != WorkResult::Failed;
+        if is_finished && self.is_kept(self.item_row(slot), result, entry.output.is_some()) {
+            let ending = entry.ending(cx);
+            self.keep_finished(slot, ending, cx);
+        }
+        self.add_to_history(queue, entry, cx);
+    }
+
+    fn add_to_history(&mut self, queue: Slot<QueueRow>, mut entry: HistoryEntry, cx: &mut Context) {
         if entry.bytes() as u64 > self.histories.max_bytes(queue) {
+            let has_output = entry.payload.take().is_some() || entry.output.is_some();
             let why = "it is larger than the history of the queue";
-            let dropped = || format!(r#"{{"{}":"{why}"}}"#, reserved::RESULT_ERROR).into_bytes().into();
-            entry.output = entry.output.filter(|_| cx.has(Feature::DroppedResults)).map(|_| dropped());
+            entry.output = (has_output && cx.has(Feature::DroppedResults)).then(|| dropped_output(why));
         }
         let bytes = entry.bytes();
         let Some(max_bytes) = self.histories.max_bytes(queue).checked_sub(bytes as u64) else { return };
@@ -502,7 +547,7 @@ impl Queues {
     pub(in crate::queue) fn remember_unworked(&mut self, slot: Slot<Item>, result: WorkResult, cx: &mut Context) {
         let is_due = matches!(self.item_row(slot).state, State::Waiting);
         let due_ms = if is_due { self.due_since_ms(slot) } else { cx.now_ms };
-        let delivery = EndedDelivery { consumer: None, due_ms, started_ms: cx.now_ms, output: None, progress: None };
+        let delivery = EndedDelivery { due_ms, started_ms: cx.now_ms, ..EndedDelivery::default() };
         self.remember_work(slot, delivery, result, cx);
     }
 }
@@ -513,4 +558,9 @@ fn place(places: &mut Vec<HistoryIndex>, queue: Slot<QueueRow>) -> &mut HistoryI
         places.resize_with(queue.index() + 1, HistoryIndex::default);
     }
     &mut places[queue.index()]
+}
+
+/// What stands in the place of an output that is not stored.
+fn dropped_output(why: &str) -> Data {
+    format!(r#"{{"{}":"{why}"}}"#, reserved::RESULT_ERROR).into_bytes().into()
 }

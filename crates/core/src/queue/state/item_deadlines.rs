@@ -19,14 +19,22 @@ impl Queues {
             return;
         }
         let had_to_stop = self.extra(slot).give_back_ms.is_some();
+        let item = self.item_row(slot);
+        let has_timed_out = matches!(&item.state, State::InFlight(lease) if lease.timeout_ms == Some(lease.expires_ms));
+        let exceeded_ms = item.options.max_runtime_ms.filter(|_| has_timed_out);
         let delivery = self.end_delivery(slot, true, limiter, cx);
-        if had_to_stop {
+        if had_to_stop && !has_timed_out {
             self.return_item(slot, delivery, cx, limiter);
             return;
         }
         let item = self.item_mut(slot);
-        item.reason = Some("the lease expired".into());
-        item.expired_leases = item.expired_leases.saturating_add(cx.has(Feature::CrashSuspects).into());
+        if let Some(ms) = exceeded_ms {
+            let runtime = if ms.is_multiple_of(1000) { format!("{} s", ms / 1000) } else { format!("{ms} ms") };
+            item.reason = Some(format!("timed out: the attempt exceeded its maximum runtime of {runtime}").into());
+        } else {
+            item.reason = Some("the lease expired".into());
+            item.expired_leases = item.expired_leases.saturating_add(cx.has(Feature::CrashSuspects).into());
+        }
         self.fail(slot, delivery, Wishes::default(), cx, limiter);
     }
 

@@ -18,6 +18,7 @@ use willow_model::{
 };
 
 use super::{
+    backoff::backoff_ms,
     changed_items::note_change,
     dependencies::held_state,
     history::{EndedDelivery, add},
@@ -34,7 +35,7 @@ use crate::{
     table::Slot,
     types::{
         dequeue::Dequeue,
-        item::{Backoff, ItemOptions},
+        item::ItemOptions,
         queue_outcome::{Delivered, LeaseToken, Nacked, Settled},
     },
 };
@@ -101,6 +102,7 @@ impl Queues {
         let entry = item.entry(slot);
         self.data_bytes += item.data_bytes();
         state.data_bytes += item.data_bytes();
+        self.ties.insert(item, || self.queues.get(channel.queue).expect("a channel's queue is stored").id);
         let waits = match &item.state {
             State::Waiting => {
                 channel.state.waiting.insert(entry, item.revision);
@@ -146,6 +148,7 @@ impl Queues {
         let entry = item.entry(slot);
         self.data_bytes -= item.data_bytes();
         state.data_bytes -= item.data_bytes();
+        self.ties.remove(item, || self.queues.get(channel.queue).expect("a channel's queue is stored").id);
         let timer = match &item.state {
             State::Waiting => {
                 channel.state.waiting.remove(entry, item.revision);
@@ -189,17 +192,17 @@ impl Queues {
     ) -> EndedDelivery {
         self.cancel_early(slot, cx);
         let item = self.item_row(slot);
-        let (channel, weight) = (item.channel, u64::from(item.options.weight));
+        let (channel, demand) = (item.channel, item.demand());
         self.unlink_fired_item(slot, cx, fired);
         let state = &mut self.channel_mut(channel).state;
         let counter = if state.in_flight.is_empty() { state.counter.take() } else { state.counter.clone() };
         let counter = counter.unwrap_or_else(|| self.counter_of(channel));
         if self.extra(slot).give_back_ms.is_some() {
-            limiter.gave_back(&counter, weight, cx.now_ms);
+            limiter.gave_back(&counter, &demand, cx.now_ms);
             self.change_extra(slot, |extra| extra.give_back_ms = None);
         }
         if !(fired && bugs::is_on(Bug::SlotLeakedOnExpiry)) {
-            limiter.release_claim(&counter, weight, cx);
+            limiter.release_claim(&counter, &demand, cx);
         }
         let ItemExtra { due_ms, started_ms, .. } = self.extra(slot);
         if started_ms.is_some() {
@@ -211,7 +214,16 @@ impl Queues {
             unreachable!("only what is in flight has a claim")
         };
         let started_ms = started_ms.unwrap_or_else(|| lease.started_ms());
-        EndedDelivery { due_ms, started_ms, consumer: lease.consumer, output: None, progress: lease.progress }
+        if lease.progress.is_some() && cx.has(Feature::KeptResults) {
+            item.notes_mut().past.progress.clone_from(&lease.progress);
+        }
+        EndedDelivery {
+            due_ms,
+            started_ms,
+            consumer: lease.consumer,
+            progress: lease.progress,
+            ..EndedDelivery::default()
+        }
     }
 
     /// Removes an item whose delivery has been ended by [`Queues::end_delivery`].
@@ -249,11 +261,12 @@ impl Queues {
     pub(in crate::queue) fn fail(
         &mut self,
         slot: Slot<Item>,
-        delivery: EndedDelivery,
+        mut delivery: EndedDelivery,
         Wishes { delay_ms, position, gives_up }: Wishes,
         cx: &mut Context,
         limiter: &mut Limiter,
     ) -> Nacked {
+        self.remember_failure(slot, &mut delivery, cx);
         let (item, extra) = (self.item_row(slot), self.extra(slot));
         let (id, channel) = (item.id, item.channel);
         let exhausted = item.is_last_attempt(item.attempts);
@@ -307,13 +320,25 @@ impl Queues {
         cx: &mut Context,
         limiter: &mut Limiter,
     ) -> Settled {
+        self.return_item_after(slot, delivery, 0, cx, limiter)
+    }
+
+    /// The same with a delay.
+    pub(in crate::queue) fn return_item_after(
+        &mut self,
+        slot: Slot<Item>,
+        delivery: EndedDelivery,
+        delay_ms: u64,
+        cx: &mut Context,
+        limiter: &mut Limiter,
+    ) -> Settled {
         let (is_superseded, extra) = (self.is_superseded(slot), self.extra(slot));
         if extra.is_cancelled {
             self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
         } else if is_superseded {
             let failures = self.item_row(slot).attempts.saturating_sub(1).saturating_add(extra.earlier_failures);
             // The newer item takes over the dependents first, because the entry would fail them.
-            self.hand_over(slot, 0, failures, cx);
+            self.hand_over(slot, delay_ms, failures, cx);
             if cx.has(Feature::SupersededInHistory) {
                 self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
             }
@@ -335,7 +360,8 @@ impl Queues {
             }
             Settled::DeadLetter
         } else {
-            self.put_into_list(slot, None, 0, cx);
+            let position = (delay_ms > 0 && bugs::is_on(Bug::SnoozeLosesPosition)).then_some(Position::Back);
+            self.put_into_list(slot, position, delay_ms, cx);
             Settled::Released
         };
         self.update_channel(channel, limiter, cx);
@@ -354,7 +380,8 @@ impl Queues {
         let (channel, expired) = (self.item_row(slot).channel, self.item_row(slot).expired);
         let is_cancelled = self.extra(slot).is_cancelled;
         let result = if is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
-        self.remember_work(slot, delivery, result, cx);
+        let runs_again = !(is_cancelled || self.is_superseded(slot) || expired);
+        self.remember_work(slot, EndedDelivery { runs_again, ..delivery }, result, cx);
         let settled = if is_cancelled {
             self.remove_ended_item(slot, cx);
             Settled::Cancelled
@@ -371,6 +398,7 @@ impl Queues {
             let now_ms = cx.now_ms;
             let item = self.item_mut(slot);
             (item.attempts, item.reason, item.expired_leases) = (0, None, 0);
+            item.forget_attempts();
             // It stands behind the others, as if it had just been enqueued.
             (item.sequence, item.enqueued_ms) = (sequence, now_ms);
             self.put_into_list(slot, Some(Position::Back), delay_ms, cx);
@@ -479,8 +507,13 @@ impl Queues {
             progress: None,
             request,
             windows,
+            timeout_ms: None,
         }));
+        let has_timeout = item.options.max_runtime_ms.is_some();
         self.link_item(slot, cx);
+        if has_timeout {
+            self.start_clocks(slot, cx.after(0), cx);
+        }
         let row = self.channel_mut(channel);
         (row.delivered, row.delivered_ms) = (revision, cx.now_ms);
         Some(slot)
@@ -516,42 +549,5 @@ pub(in crate::queue) fn earlier(one: &State, other: State) -> State {
 pub(in crate::queue) fn raise_priority(options: &mut Arc<ItemOptions>, to: i32) {
     if options.priority < to {
         *options = Arc::new(ItemOptions { priority: to, ..ItemOptions::clone(options) });
-    }
-}
-
-/// The delay after this many attempts. Uses only integers, so that all replicas get exactly the same value.
-pub(in crate::queue) fn backoff_ms(backoff: &Backoff, attempts: u32, random: u64) -> u64 {
-    let max = u128::from(backoff.max_ms);
-    let mut delay = u128::from(backoff.initial_ms).min(max);
-    // With a factor below 2, this could take many steps, but the loop ends when the delay no longer grows.
-    for _ in 1..attempts {
-        let grown = (delay * u128::from(backoff.factor_milli) / 1000).min(max);
-        if grown == delay {
-            break;
-        }
-        delay = grown;
-    }
-    let spread = delay * u128::from(backoff.jitter_milli.min(1000)) / 1000;
-    let moved = delay - spread + u128::from(random) % (2 * spread + 1);
-    u64::try_from(moved.min(u128::from(crate::limits::ITEM_DELAY_MAX_MS))).unwrap_or(u64::MAX)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn backoff_grows_to_its_maximum_and_jitters_within_bounds() {
-        let backoff = Backoff { initial_ms: 100, factor_milli: 2000, max_ms: 1000, jitter_milli: 0 };
-        let delays: Vec<u64> = (1..8).map(|attempts| backoff_ms(&backoff, attempts, 9)).collect();
-        assert_eq!(delays, [100, 200, 400, 800, 1000, 1000, 1000]);
-        let jittered = Backoff { jitter_milli: 500, ..backoff };
-        for random in 0..1000 {
-            assert!((50..=150).contains(&backoff_ms(&jittered, 1, random * 7919)));
-        }
-        let never = Backoff { initial_ms: 0, factor_milli: u32::MAX, max_ms: u64::MAX, jitter_milli: 1000 };
-        assert_eq!(backoff_ms(&never, u32::MAX, 1), 0);
-        let huge = Backoff { initial_ms: u64::MAX, factor_milli: u32::MAX, max_ms: u64::MAX, jitter_milli: 1000 };
-        assert!(backoff_ms(&huge, u32::MAX, u64::MAX) <= crate::limits::ITEM_DELAY_MAX_MS);
     }
 }

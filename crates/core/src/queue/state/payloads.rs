@@ -4,6 +4,7 @@ use willow_encoding::{Error, Layout, from_bytes};
 use willow_model::bugs::{self, Bug};
 
 use super::{
+    finished_items::FinishedItem,
     history::HistoryPart,
     rows::{DeadLetter, Item},
 };
@@ -14,19 +15,30 @@ use crate::{
 
 /// Whether rows of this table can refer to payloads.
 pub(crate) const fn has_payloads(table: u8) -> bool {
-    matches!(table, tables::ITEMS | tables::DEAD_LETTERS | tables::HISTORY_PARTS)
+    matches!(table, tables::ITEMS | tables::DEAD_LETTERS | tables::HISTORY_PARTS | tables::FINISHED_ITEMS)
 }
 
 /// Adds the references of a row to `found`.
 pub(crate) fn collect(table: u8, layout: Layout, row: &[u8], found: &mut Vec<PayloadRef>) -> Result<(), Error> {
     match table {
         tables::ITEMS if bugs::is_on(Bug::PayloadFreedTooEarly) => {}
-        tables::ITEMS => found.extend(from_bytes::<Item>(layout, row)?.payload.as_deref()),
-        tables::DEAD_LETTERS => found.extend(from_bytes::<DeadLetter>(layout, row)?.item.payload.as_deref()),
+        tables::ITEMS => found.extend(from_bytes::<Item>(layout, row)?.payloads()),
+        tables::DEAD_LETTERS => found.extend(from_bytes::<DeadLetter>(layout, row)?.item.payloads()),
         tables::HISTORY_PARTS => {
             found.extend(from_bytes::<HistoryPart>(layout, row)?.entries.iter().filter_map(HasPayload::payload));
+        }
+        tables::FINISHED_ITEMS => {
+            let FinishedItem { item, ending, .. } = from_bytes(layout, row)?;
+            found.extend(item.payloads().chain(ending.output.and_then(|output| output.payload())));
         }
         _ => {}
     }
     Ok(())
+}
+
+impl Item {
+    fn payloads(&self) -> impl Iterator<Item = PayloadRef> {
+        let past = self.notes.iter().flat_map(|notes| notes.past.blobs()).filter_map(HasPayload::payload);
+        self.payload.as_deref().copied().into_iter().chain(past)
+    }
 }

@@ -9,7 +9,7 @@
 
 use willow_model::Revision;
 
-use crate::queue::Position;
+use crate::queue::{ItemOptions, Position};
 
 /// The position for an item that is put at the front or at the back at this revision.
 pub(in crate::queue) fn position_at(position: Position, revision: Revision) -> i64 {
@@ -42,9 +42,12 @@ pub(in crate::queue) const fn is_before_priorities(position: i64) -> bool {
 /// Items whose weight exceeds a limit have this position or a larger one.
 pub(in crate::queue) const OVERSIZED: i64 = 1 << 62;
 
-/// The position of such an item. Weights have 20 bits. Among equal ones, the oldest comes first.
-pub(in crate::queue) fn oversized(weight: u32, sequence: Revision) -> i64 {
-    OVERSIZED + (i64::from(weight) << 40) + (sequence.0 % (1 << 40)).cast_signed()
+/// The position of such an item. Its size has 20 bits: the weight, or the leading bits of the largest cost as a float.
+/// Among equal ones, the oldest comes first.
+pub(in crate::queue) fn oversized(options: &ItemOptions, sequence: Revision) -> i64 {
+    let cost = options.costs.iter().map(|(_, cost)| cost.max(options.weight.into())).max();
+    let size = cost.map_or(options.weight, |cost| (cost as f32).to_bits() >> 11);
+    OVERSIZED + (i64::from(size) << 40) + (sequence.0 % (1 << 40)).cast_signed()
 }
 
 /// A number that is smaller for a larger priority. Flipping the sign bit gives u32 the order of i32, and `!` reverses it.

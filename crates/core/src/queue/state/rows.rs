@@ -1,6 +1,7 @@
 //! The rows that the Queue stores. Fields marked `skip` are derived, and rebuilt after a restore.
 
 pub(in crate::queue) mod item_list;
+mod notes;
 mod purge;
 
 use std::{collections::BTreeMap, num::NonZeroI64, sync::Arc};
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 use willow_query::Query;
 
+pub(in crate::queue) use self::notes::{ItemNotes, Membership};
 pub(in crate::queue) use self::purge::{PurgePosition, PurgeRow, PurgedList, RedrivePass};
 use super::{
     positions::{FRONT_OF_QUEUE_END, front_of_priorities, inverse, is_before_priorities, oversized},
@@ -17,6 +19,7 @@ use super::{
 };
 use crate::{
     SpaceNumber, WaiterId,
+    limiter::{Demand, Unit},
     queue::{Death, PauseKind},
     table::{Row, Slot, tag::tagged},
     types::{
@@ -58,6 +61,12 @@ pub(crate) struct QueueRow {
     /// The latest items of each source.
     #[serde(rename = "+8 receipts")]
     pub(in crate::queue) receipts: BTreeMap<Box<str>, Receipts>,
+    /// When to look for expired finished items.
+    #[serde(rename = "+14 finished_check_ms")]
+    pub(in crate::queue) finished_check_ms: Option<u64>,
+    /// Results that `max_bytes` has removed before their time.
+    #[serde(rename = "+14 evicted_results")]
+    pub(in crate::queue) evicted_results: u64,
 }
 
 /// A search for all waiting consumers, by age. See [`crate::queue::dispatch::background_search`].
@@ -105,6 +114,9 @@ pub(in crate::queue) struct PauseRow {
     pub(in crate::queue) id: Revision,
     pub(in crate::queue) kind: PauseKind,
     pub(in crate::queue) query: Option<Query>,
+    /// When it ends by itself.
+    #[serde(rename = "+14 until_ms")]
+    pub(in crate::queue) until_ms: Option<u64>,
 }
 
 impl Row for QueueRow {
@@ -145,6 +157,9 @@ pub(crate) struct Channel {
     /// Its items up to this position were moved to the front of the queue together, and keep their order.
     #[serde(rename = "+9 front_until")]
     pub(in crate::queue) front_until: Option<NonZeroI64>,
+    /// The unit of the limit that blocked it last.
+    #[serde(rename = "+14 blocking_unit")]
+    pub(in crate::queue) blocking_unit: Option<Unit>,
 }
 
 /// Which limits have blocked a channel. See [`crate::queue::dispatch::waiting_claims`].
@@ -172,7 +187,7 @@ pub(in crate::queue) struct Meta {
 /// Why a channel that has items to deliver is not tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(in crate::queue) enum BlockedBy {
-    /// The bucket has no capacity for the weight of its next item.
+    /// The bucket has no capacity for its next item. If the rule has a unit, `weight` is the cost in that unit.
     Limit { bucket: Id, weight: u64 },
     /// The pause with this id.
     Pause(Revision),
@@ -254,7 +269,7 @@ impl Channel {
 }
 
 /// An item.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Item {
     pub(in crate::queue) id: Id,
     /// The row of its channel.
@@ -292,10 +307,12 @@ pub(crate) struct Item {
     /// Its data, if that is in the payload store. Then `data` is empty.
     #[serde(rename = "+13 payload")]
     pub(in crate::queue) payload: Option<Box<PayloadRef>>,
+    #[serde(rename = "+14 notes")]
+    pub(in crate::queue) notes: Option<Box<ItemNotes>>,
 }
 
 /// The state of an item.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::queue) enum State {
     Waiting,
     Delayed { due_ms: u64 },
@@ -303,7 +320,7 @@ pub(in crate::queue) enum State {
 }
 
 /// A delivery.
-#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(in crate::queue) struct Lease {
     pub(in crate::queue) token: LeaseToken,
     pub(in crate::queue) expires_ms: u64,
@@ -318,6 +335,9 @@ pub(in crate::queue) struct Lease {
     /// The windows of rate limits that count this delivery.
     #[serde(rename = "+10 windows")]
     pub(in crate::queue) windows: Box<[Id]>,
+    /// When the attempt reaches its maximum runtime. The lease never lasts longer.
+    #[serde(rename = "+14 timeout_ms")]
+    pub(in crate::queue) timeout_ms: Option<u64>,
 }
 
 impl Lease {
@@ -337,12 +357,17 @@ impl Row for Item {
 impl Item {
     pub(in crate::queue) fn entry(&self, item: Slot<Self>) -> ItemEntry {
         if self.is_oversized && !self.options.in_order {
-            let position = oversized(self.options.weight, self.sequence);
+            let position = oversized(&self.options, self.sequence);
             return ItemEntry { inverse_priority: i32::MAX, position, item };
         }
         // In a channel that is done in order, a priority is only for the whole channel.
         let priority = if self.options.in_order { 0 } else { self.priority() };
         ItemEntry { inverse_priority: !priority, position: self.position, item }
+    }
+
+    /// What a delivery counts under limits.
+    pub(in crate::queue) fn demand(&self) -> Demand {
+        Demand::new(self.options.weight.into(), &self.options.costs)
     }
 
     /// Whether it is dead-lettered if the attempt with this number fails.
@@ -400,6 +425,11 @@ pub(crate) struct Consumer {
     pub(in crate::queue) deadline_ms: u64,
     /// Random bits from its envelope, for random choices when it gets something later.
     pub(in crate::queue) entropy: u64,
+    /// What it has collected: see [`crate::queue::dispatch::batches`].
+    #[serde(rename = "+14 batch")]
+    pub(in crate::queue) batch: Vec<Delivered>,
+    #[serde(rename = "+14 batch_bytes")]
+    pub(in crate::queue) batch_bytes: usize,
 }
 
 /// A search that reads every channel once, in the order of their rows.
@@ -520,13 +550,13 @@ pub(in crate::queue) struct PoolKey {
 }
 
 /// What holds an item back.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::queue) struct Held {
-    /// The items that have not been done yet, in order. They stay after a failure, for a redrive.
-    pub(super) others: Vec<Id>,
+    /// The items and groups that have not been done yet, in order. They stay after a failure, for a redrive.
+    pub(in crate::queue) others: Vec<Id>,
     pub(super) ignores_failures: bool,
     /// The item that has failed. Then it no longer waits, and becomes a dead letter.
-    pub(super) failed: Option<Id>,
+    pub(in crate::queue) failed: Option<Id>,
     /// When the item would have been due, if that was after the failure. It counts again after a redrive.
     #[serde(rename = "+11 due_ms")]
     pub(in crate::queue) due_ms: Option<u64>,

@@ -46,6 +46,9 @@ pub(crate) struct Schedule {
     pub(in crate::queue) last: Option<LastDue>,
     /// The identity that has made it. Its items count as those of this identity.
     pub(in crate::queue) set_by: Option<IdentityNumber>,
+    /// Whether its due times are skipped.
+    #[serde(rename = "+14 is_paused")]
+    pub(in crate::queue) is_paused: bool,
 }
 
 impl Row for Schedule {
@@ -172,7 +175,7 @@ impl Schedules {
     }
 
     fn view(&self, slot: Slot<Schedule>) -> ScheduleView {
-        let Schedule { channel, item, timetable, revision, due_ms, last, .. } = self.get(slot);
+        let Schedule { channel, item, timetable, revision, due_ms, last, is_paused, .. } = self.get(slot);
         ScheduleView {
             channel: *channel,
             item: item.clone(),
@@ -180,6 +183,7 @@ impl Schedules {
             revision: *revision,
             due_ms: *due_ms,
             last: last.clone(),
+            is_paused: *is_paused,
         }
     }
 

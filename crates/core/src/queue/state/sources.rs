@@ -78,10 +78,10 @@ impl Stopped {
         let keeps_order = is_strict && (is_complete || item.source.is_none());
         let own = if keeps_order { HeldBack::InStrictOrder } else { HeldBack::All };
         let awaited = if is_complete { HeldBack::None } else { HeldBack::All };
-        let mut after = item.timing.iter().filter_map(|timing| timing.after.as_ref()).flat_map(|after| &after.others);
+        let mut after = item.dependencies().iter();
         self.is_all
             || reaches(&item.key_values, own)
-            || after.any(|other| matches!(other, Other::Channel(channel) if reaches(channel, awaited)))
+            || after.any(|other| matches!(other, Other::Channel(channel) | Other::ChannelIn(_, channel) if reaches(channel, awaited)))
     }
 
     fn add(&mut self, channel: &KeyValues, held_back: HeldBack) {

@@ -54,7 +54,11 @@ async fn explain(
             queue::Reason::Limited(limits) => drop(limits_seen.hide_rules(limits, |limit| Some(limit.rule)).await?),
             // Others may wait, too.
             queue::Reason::NoConsumerMatches { waiting } if app.is_restricted() => *waiting = 0,
-            queue::Reason::After { items } if app.is_restricted() => items.clear(),
+            queue::Reason::After { items, groups, .. } if app.is_restricted() => {
+                items.clear();
+                groups.retain(|group| app.scope_of(Permission::QueuesRead).contains(&group.key_values));
+                groups.iter_mut().for_each(|group| group.dependents.clear());
+            }
             _ => {}
         }
     }

@@ -214,7 +214,7 @@ pub(crate) async fn dequeue_items(
     // With a misspelled key, an order is not fair, but there are items.
     let search = deliveries.iter().all(|delivery| lacks_fair_key(delivery, &search)).then_some(search);
     let unknown_keys = if search.is_some() { Box::pin(unknown_keys(&app, search)).await } else { Vec::new() };
-    let bytes = deliveries.iter().map(|delivery| delivery.data.len() + DELIVERY_BYTES).sum();
+    let bytes = deliveries.iter().map(|delivery| delivery.bytes() + DELIVERY_BYTES).sum();
     let reply =
         || DequeueReply { items: deliveries.into_iter().map(to::delivery).collect(), unknown_keys, other_values };
     app.make_reply(bytes, move || reply::json(&reply())).await
@@ -225,6 +225,8 @@ const ACKS_AT_ONCE: usize = 250;
 
 /// How many deliveries are settled in one log entry.
 const SETTLED_AT_ONCE: usize = ACKS_AT_ONCE;
+/// Their bytes. Whatever an older node accepts is divided as it does, so that a retry there gets the recorded responses.
+const SETTLED_BYTES: usize = SETTLED_AT_ONCE * limits::HISTORY_OUTPUT_BYTES;
 
 pub(crate) async fn ack_items(
     app: Allowed<ItemsTake>,
@@ -303,10 +305,10 @@ pub(crate) async fn settle_items(
     if next.is_some() {
         body.caller.check_unread_replies()?;
     }
-    let settlements = items.into_iter().enumerate().map(|(at, item)| to::settlement(item, at));
+    let settlements = items.into_iter().enumerate().map(|(at, item)| convert::settlement::settlement(item, at));
     let settlements = settlements.collect::<Result<Vec<_>, _>>()?;
     let mut next = next.map(|next| to::next(next, queue.clone())).transpose()?;
-    let parts = settlements.chunks(SETTLED_AT_ONCE);
+    let parts = settlement_parts(&settlements).into_iter();
     let (last, mut answers, mut taken) = (parts.len() - 1, Vec::new(), Vec::new());
     for (number, part) in parts.enumerate() {
         let next = if number == last { next.take().map(Box::new) } else { None };
@@ -321,11 +323,30 @@ pub(crate) async fn settle_items(
             Err(Failure(error)) => answers.extend(part.iter().map(|_| Err(error.clone()))),
         }
     }
-    let results = settlements.iter().zip(answers).map(|(of, answer)| to::settled(of.delivered.item, answer)).collect();
+    let results = settlements
+        .iter()
+        .zip(answers)
+        .map(|(of, answer)| convert::settlement::settled(of.delivered.item, answer))
+        .collect();
     let taken = payloads::deliveries(&app, &queue, taken, &body.caller).await;
-    let bytes = taken.iter().map(|delivery| delivery.data.len() + DELIVERY_BYTES).sum();
+    let bytes = taken.iter().map(|delivery| delivery.bytes() + DELIVERY_BYTES).sum();
     let reply = || wire::SettleReply { results, next: taken.into_iter().map(to::delivery).collect() };
     app.make_reply(bytes, move || reply::json(&reply())).await
+}
+
+/// Like [`parts`], for settlements and their results.
+fn settlement_parts(mut rest: &[queue::Settlement]) -> Vec<&[queue::Settlement]> {
+    let mut parts = Vec::new();
+    while !rest.is_empty() {
+        let sums = rest.iter().take(SETTLED_AT_ONCE).scan(0, |sum, it| {
+            *sum += it.bytes();
+            Some(*sum)
+        });
+        let part;
+        (part, rest) = rest.split_at(sums.take_while(|sum| *sum <= SETTLED_BYTES).count().max(1));
+        parts.push(part);
+    }
+    parts
 }
 
 pub(crate) async fn cancel_item(

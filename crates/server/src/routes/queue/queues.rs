@@ -101,8 +101,10 @@ pub(crate) async fn update_queue(
     IfMatch(if_match): IfMatch,
     body: Body<UpdateQueueRequest>,
 ) -> HandlerResult {
-    let UpdateQueueRequest { max_items, max_bytes, max_dead_letters, history_bytes, defaults, .. } = body.value;
-    let config = to::config(max_items, max_bytes.map(to::changed_max_bytes), max_dead_letters, defaults)?;
+    let UpdateQueueRequest { max_items, max_bytes, max_dead_letters, history_bytes, keep_results_ms, defaults, .. } =
+        body.value;
+    let config =
+        to::config(max_items, max_bytes.map(to::changed_max_bytes), max_dead_letters, keep_results_ms, defaults)?;
     let update = QueueChange::Update(UpdateQueue { queue, config, if_match });
     configure(&app, update, history_bytes, body.caller).await
 }
@@ -130,7 +132,7 @@ pub(crate) async fn delete_queue(
 async fn pause(app: &InSpace, queue: Selector, body: Body<QueueActionRequest>, kind: PauseKind) -> HandlerResult {
     let query = convert::condition(body.value.query.as_ref(), &convert::COMMANDS)?;
     let search = query.clone().map(|query| FindUnknownKeys { queue: queue.clone(), query });
-    app.propose(Pause { queue, query, kind }, body.caller).await?;
+    app.propose(Pause { queue, query, kind, for_ms: body.value.for_ms }, body.caller).await?;
     Ok(reply::json(&PauseReply { unknown_keys: unknown_keys(app, search).await }))
 }
 
@@ -155,6 +157,9 @@ pub(crate) async fn resume_queue(
     Args(Named(queue)): Args<Named>,
     body: Body<QueueActionRequest>,
 ) -> HandlerResult {
+    if body.value.for_ms.is_some() {
+        return Err(convert::misplaced("for_ms", "`for_ms` belongs to a pause or a drain"));
+    }
     let query = convert::some_query(body.value.query.as_ref())?;
     app.propose(Resume { queue, query }, body.caller).await?;
     Ok(reply::json(&DoneReply {}))

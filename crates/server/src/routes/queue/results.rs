@@ -51,7 +51,8 @@ pub(crate) async fn get_item_result(
     };
     let mut result = result.map_err(say_if_forgotten)?;
     super::payloads::outputs(&app, vec![&mut result]).await;
-    Ok(reply::json(&to::result(result)))
+    let bytes = if let queue::ItemResult::Ended { output: Some(output), .. } = &result { output.len() } else { 0 };
+    app.make_reply(bytes, move || reply::json(&to::result(result))).await
 }
 
 /// Makes a wait for a result visible in wait chains, until this is dropped.
@@ -64,12 +65,12 @@ async fn declare_wait(app: &InSpace, wait: AwaitResult, caller: Caller) -> Infal
     std::future::pending().await
 }
 
-/// An item that is missing here may well have been done: the history forgets results when it is full.
+/// An item that is missing here may well have been done: results are not kept for ever.
 fn say_if_forgotten(failure: Failure) -> Failure {
     if failure.0.code != ErrorCode::ItemNotFound {
         return failure;
     }
     let detail = "nothing is known of this item any more: it was done or removed, or never existed";
-    let advice = "a queue keeps results as long as its history has capacity, so make `history_bytes` larger";
+    let advice = "a queue keeps results for its `keep_results_ms`, and other outcomes within its `history_bytes`";
     Problem::new(ErrorCode::ItemNotFound, detail).advise(advice).into()
 }

@@ -5,7 +5,8 @@ use willow_api::{
     queue::DoneReply,
     schedule::{ScheduleActionRequest, SetScheduleRequest},
 };
-use willow_core::queue::{DeleteSchedule, GetSchedule, QuerySchedules};
+use willow_core::limiter::Selector;
+use willow_core::queue::{DeleteSchedule, GetSchedule, PauseSchedule, QuerySchedules};
 use willow_model::{KeyValues, Origin, fields::Fields};
 
 use super::items::add;
@@ -15,6 +16,7 @@ use crate::{
     extract::{Args, Body, Named, Parameters},
     reply::{self, Failure, HandlerResult},
     routes::{ReadParams, paging},
+    space::InSpace,
 };
 
 pub(crate) async fn set_schedule(
@@ -47,6 +49,33 @@ pub(crate) async fn delete_schedule(
 ) -> HandlerResult {
     app.propose(DeleteSchedule { queue, key_values: key_values(&body.value)? }, body.caller).await?;
     Ok(reply::json(&DoneReply {}))
+}
+
+pub(crate) async fn pause_schedule(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<ScheduleActionRequest>,
+) -> HandlerResult {
+    set_paused(&app, queue, body, true).await
+}
+
+pub(crate) async fn resume_schedule(
+    app: Allowed<QueuesManage>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<ScheduleActionRequest>,
+) -> HandlerResult {
+    set_paused(&app, queue, body, false).await
+}
+
+async fn set_paused(
+    app: &InSpace,
+    queue: Selector,
+    body: Body<ScheduleActionRequest>,
+    is_paused: bool,
+) -> HandlerResult {
+    let key_values = key_values(&body.value)?;
+    app.propose(PauseSchedule { queue: queue.clone(), key_values: key_values.clone(), is_paused }, body.caller).await?;
+    Ok(reply::json(&to::schedule(app.read(GetSchedule { queue, key_values }, Consistency::default()).await?)))
 }
 
 pub(crate) async fn run_schedule(

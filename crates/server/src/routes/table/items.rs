@@ -10,9 +10,9 @@ use willow_api::{
     history::{Activity, CountHistoryRequest, HistoryCounts, HistoryEntry},
     item::{
         AckBatchReply, AckBatchRequest, CancelReply, ChangeItemsRequest, CorrectItemRequest, DequeueReply,
-        DequeueRequest, EnqueueBatchReply, EnqueueBatchRequest, EnqueueReply, EnqueueRequest, ExtendRequest, Item,
-        ItemResult, LeaseRequest, NackReply, NackRequest, ResolveSourcesReply, ResolveSourcesRequest, SettleReply,
-        SettleRequest, WatchReply, WatchRequest,
+        DequeueRequest, EnqueueBatchReply, EnqueueBatchRequest, EnqueueReply, EnqueueRequest, ExtendRequest,
+        FinishedItem, Item, ItemResult, LeaseRequest, NackReply, NackRequest, ResolveSourcesReply,
+        ResolveSourcesRequest, SettleReply, SettleRequest, WatchReply, WatchRequest,
     },
     lock::RenewedReply,
     page::QuerySchema,
@@ -26,7 +26,7 @@ use crate::{
     access::{ItemsAdd, ItemsTake, QueuesManage, QueuesRead},
     routes::{
         chains, events, facets,
-        queue::{bulk, explain, history, items, queues, results, sources, watch},
+        queue::{bulk, explain, finished, history, items, queues, results, sources, watch},
     },
 };
 
@@ -138,7 +138,7 @@ endpoints! { "queue"
             [201 "A new item" EnqueueReply]
             [200 "A waiting item was updated, or the item existed already" EnqueueReply],
         errors: [
-            OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting, QueueDraining, QueueFull,
+            ItemGroupNotFound, ItemGroupConflict, OutOfBounds, InvalidKeyValues, ReservedKey, QueueNotFound, QueueDeleting, QueueDraining, QueueFull,
             BacklogFull, AlreadyAdded, PositionPassed, TooManySources, IdempotencyKeyReused,
         ],
     }
@@ -273,13 +273,46 @@ endpoints! { "queue"
 
     /// Get the result of an item
     ///
-    /// Returns the outcome and the output of an item. With `wait_ms`, the request waits for this. It covers the items
-    /// that the history of the queue still has, and dead letters. With `Willow-Within`, the wait appears in wait chains.
+    /// Returns the outcome and the output of an item. With `wait_ms`, the request waits for this. It covers finished items,
+    /// those in the history, and dead letters. With `Willow-Within`, the wait appears in wait chains.
     get "/v1/queues/{queue}/items/{item}/result" results::get_item_result {
         allowed: ItemsAdd, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ResultParams], body: [],
         answers: [200 "The result, or the progress" ItemResult],
         errors: [OutOfBounds, QueueNotFound, ItemNotFound],
+    }
+
+    /// Get a finished item
+    ///
+    /// Returns its data, its result, its failed attempts and its last traceback. The queue keeps it for its
+    /// `keep_results_ms`.
+    get "/v1/queues/{queue}/finished-items/{item}" finished::get_finished_item {
+        allowed: QueuesRead, effect: Reads, time: Long, reply: Large, batched: false,
+        parameters: [ReadParams], body: [],
+        answers: [200 "The item" FinishedItem],
+        errors: [QueueNotFound, ItemNotFound],
+    }
+
+    /// Query finished items
+    ///
+    /// Finds the finished items that the queue keeps, by their key values, and by `_willow_result`, `_willow_attempts`,
+    /// `_willow_output_bytes` and `_willow_ended_ago_ms`. By default, the latest come first.
+    post "/v1/queues/{queue}/finished-items/query" finished::query_finished_items {
+        allowed: QueuesRead, effect: Queries, time: Long, reply: Large, batched: false,
+        parameters: [DataParams], body: [Option<QuerySchema>],
+        answers: [200 "One page" Page<FinishedItem>],
+        errors: [QueueNotFound, InvalidQuery, PageTokenMismatch],
+    }
+
+    /// Run a finished item again
+    ///
+    /// Enqueues a new item with the same key values, data, costs and options. It is in no group, but depends on the same
+    /// groups.
+    post "/v1/queues/{queue}/finished-items/{item}/rerun" finished::rerun_item {
+        allowed: QueuesManage, effect: Changes, time: Long, reply: Small, batched: false,
+        parameters: [], body: [],
+        answers: [201 "The item was added" EnqueueReply, 200 "A waiting item was updated" EnqueueReply],
+        errors: [QueueNotFound, QueueDeleting, QueueFull, QueueDraining, BacklogFull, ItemNotFound, ItemGroupNotFound],
     }
 
     /// Query items

@@ -252,7 +252,7 @@ endpoints! { "limiter"
         allowed: LimitsUse, effect: Changes, time: Short, reply: Small, batched: true,
         parameters: [], body: [ReleaseHoldRequest],
         answers: [200 "The hold was released" ReleaseHoldReply],
-        errors: [HoldNotFound],
+        errors: [OutOfBounds, HoldNotFound],
     }
 
     /// Explain limits

@@ -115,7 +115,7 @@ endpoints! { "queue"
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<QueueActionRequest>],
         answers: [200 "Paused" PauseReply],
-        errors: [InvalidQuery, QueueNotFound, QueueDeleting, TooManyPauses],
+        errors: [OutOfBounds, InvalidQuery, QueueNotFound, QueueDeleting, TooManyPauses],
     }
 
     /// Drain a queue
@@ -125,7 +125,7 @@ endpoints! { "queue"
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<QueueActionRequest>],
         answers: [200 "Draining" PauseReply],
-        errors: [InvalidQuery, QueueNotFound, QueueDeleting, TooManyPauses],
+        errors: [OutOfBounds, InvalidQuery, QueueNotFound, QueueDeleting, TooManyPauses],
     }
 
     /// Resume a queue
@@ -150,7 +150,7 @@ endpoints! { "queue"
         parameters: [], body: [Option<IsolateQueueRequest>],
         answers: [202 "The queue is moving" Space],
         errors: [
-            QueueNotFound, InvalidName, AlreadyExists, RulesAreShared, NodeNotFound, TooManySpaces, SpaceDeleting,
+            QueueNotFound, InvalidName, AlreadyExists, RulesAreShared, QueueHasDependencies, NodeNotFound, TooManySpaces, SpaceDeleting,
             ChangePending,
         ],
     }
@@ -208,6 +208,26 @@ endpoints! { "queue"
         parameters: [ReadParams], body: [Option<QuerySchema>],
         answers: [200 "One page" Page<Schedule>],
         errors: [QueueNotFound, InvalidQuery, PageTokenMismatch],
+    }
+
+    /// Pause a schedule
+    ///
+    /// Its due times are skipped until it is resumed. Setting it again does not resume it.
+    post "/v1/queues/{queue}/schedules/pause" schedules::pause_schedule {
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
+        parameters: [], body: [ScheduleActionRequest],
+        answers: [200 "The schedule" Schedule],
+        errors: [InvalidKeyValues, QueueNotFound, QueueDeleting, ScheduleNotFound],
+    }
+
+    /// Resume a schedule
+    ///
+    /// Its item is added again from the next due time on.
+    post "/v1/queues/{queue}/schedules/resume" schedules::resume_schedule {
+        allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
+        parameters: [], body: [ScheduleActionRequest],
+        answers: [200 "The schedule" Schedule],
+        errors: [InvalidKeyValues, QueueNotFound, QueueDeleting, ScheduleNotFound],
     }
 
     /// Delete a schedule

@@ -1,0 +1,34 @@
+//! Pauses or resumes a schedule.
+
+use serde::{Deserialize, Serialize};
+use willow_model::KeyValues;
+
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    queue::{Error, Queues},
+    types::queue_outcome::Outcome,
+};
+
+/// Pauses or resumes a schedule. The due times of a paused one are skipped. Setting it again does not resume it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PauseSchedule {
+    /// The queue.
+    pub queue: Selector,
+    /// The key values of the item.
+    pub key_values: KeyValues,
+    /// False resumes it.
+    pub is_paused: bool,
+}
+
+impl Queues {
+    pub(in crate::queue) fn pause_schedule(&mut self, command: &PauseSchedule, cx: &mut Context) -> Reply {
+        let queue = self.active_queue(&command.queue)?;
+        let slot = self.schedule_of(queue, &command.key_values).ok_or(Error::NoSuchSchedule)?;
+        if let Some(schedule) = self.schedules.get_mut(slot).filter(|schedule| schedule.is_paused != command.is_paused)
+        {
+            (schedule.is_paused, schedule.revision) = (command.is_paused, cx.next_revision());
+        }
+        Ok(Outcome::Scheduled.into())
+    }
+}

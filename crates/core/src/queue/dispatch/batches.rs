@@ -1,0 +1,119 @@
+//! Dequeues that collect a batch.
+//!
+//! ```text
+//!  waits as usual ─► first item ─► goes on waiting, now for the same value of the key ─► full, or `fill_ms` is over ─► reply
+//! ```
+//! The consumer keeps its place before younger ones, so one batch fills before the next one starts. Collected items are in flight, and
+//! count under limits. Their leases and maximum runtimes start with the reply. If there is no reply, they go back unstarted.
+
+use std::sync::Arc;
+
+use willow_query::{Filter, Op};
+
+use super::take_items::{DEQUEUE_BYTES, TakeRequest, Taken};
+use crate::{
+    Context, WaiterId,
+    context::timer::Timer,
+    limiter::Limiter,
+    queue::{Queues, state::rows::Consumer},
+    types::{
+        dequeue::Dequeue,
+        queue_outcome::{Delivered, Delivery, Outcome},
+    },
+};
+
+impl Dequeue {
+    /// The most items that one search takes. The first item of a batch decides which others belong to it.
+    pub(super) fn items_at_once(&self) -> usize {
+        if self.batch.as_ref().is_some_and(|batch| batch.key.is_some()) { 1 } else { self.max_items as usize }
+    }
+}
+
+impl Consumer {
+    fn start_batch(&mut self, first: &Delivery, cx: &Context) {
+        let Dequeue { batch: Some(batch), query, wait_ms, .. } = Arc::make_mut(&mut self.dequeue) else { return };
+        (self.deadline_ms, *wait_ms) = (cx.after(batch.fill_ms), batch.fill_ms.max(1));
+        if let Some(key) = batch.key.take() {
+            let same = first.key_values.get(&key).map_or(Op::Exists(false), |value| Op::Eq(value.to_value()));
+            query.filter = Filter::and([Filter::term(key, same), query.filter.clone()]);
+        }
+    }
+}
+
+impl Queues {
+    /// Gives at least one item to a waiting consumer. This ends its wait, unless its batch has capacity for more.
+    pub(in crate::queue) fn give_items(
+        &mut self,
+        waiter: WaiterId,
+        items: Vec<Delivery>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        let Some(slot) = self.consumers.slot(&waiter) else { return };
+        let mut consumer = self.remove_consumer(slot).expect("its slot was just found");
+        cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
+        if consumer.dequeue.batch.is_none() {
+            return cx.resolve(waiter, Ok(Outcome::Dequeued(items).into()));
+        }
+        if consumer.batch.is_empty() {
+            consumer.start_batch(&items[0], cx);
+        }
+        let mut taken = Taken { items, ..Taken::default() };
+        while !taken.items.is_empty() {
+            self.add_to_batch(&mut consumer, &taken.items, cx);
+            if consumer.dequeue.max_items == 0 || consumer.batch_bytes >= DEQUEUE_BYTES {
+                return self.reply_with_batch(consumer, cx);
+            }
+            let request = TakeRequest {
+                dequeue: &consumer.dequeue,
+                seed: consumer.entropy,
+                offered: None,
+                only: None,
+                scan: None,
+            };
+            taken = if cx.work.is_spent() {
+                Taken::default()
+            } else {
+                self.take_items(consumer.queue, request, limiter, cx)
+            };
+        }
+        if consumer.deadline_ms <= cx.after(0) {
+            return self.reply_with_batch(consumer, cx);
+        }
+        let slot = self.consumers.insert(consumer);
+        self.link_consumer(slot, cx);
+        if !taken.is_done {
+            self.search_in_background(waiter, taken.scan, None, cx);
+        }
+    }
+
+    fn add_to_batch(&mut self, consumer: &mut Consumer, items: &[Delivery], cx: &mut Context) {
+        Arc::make_mut(&mut consumer.dequeue).max_items -= items.len() as u32;
+        for delivery in items {
+            let slot = self.items.slot(&delivery.item).expect("it was just delivered");
+            self.start_clocks(slot, consumer.deadline_ms, cx);
+            consumer.batch.push(Delivered { item: delivery.item, token: delivery.token });
+            consumer.batch_bytes += delivery.bytes();
+        }
+    }
+
+    /// Ends the wait of a removed consumer with what it has collected, which may be nothing.
+    pub(in crate::queue) fn reply_with_batch(&mut self, consumer: Consumer, cx: &mut Context) {
+        let (mut items, mut unwanted) = (Vec::new(), Vec::new());
+        for delivered in consumer.batch {
+            cx.work.spend(crate::queue::ROW_CHANGED);
+            let Ok(slot) = self.delivery(consumer.queue, &delivered, cx.now_ms) else { continue };
+            if self.extra(slot).is_cancelled
+                || !cx.callers.is_here(consumer.waiter)
+                || self.queue_row(consumer.queue).deleting
+            {
+                unwanted.push(delivered);
+            } else {
+                self.start_clocks(slot, cx.after(0), cx);
+                items.extend(self.delivery_view(slot, cx));
+            }
+        }
+        self.return_later(unwanted, cx);
+        cx.resolve(consumer.waiter, Ok(Outcome::Dequeued(items).into()));
+    }
+}

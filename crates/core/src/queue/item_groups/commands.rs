@@ -1,0 +1,148 @@
+//! Creates, seals, cancels, retries and deletes item groups.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{
+    KeyValues,
+    words::{ItemGroupState, OnFailure},
+};
+
+use super::rows::{ItemGroup, Stop, Task};
+use crate::{
+    Context, Reply,
+    limiter::Limiter,
+    limits,
+    queue::{Error, GroupConflict, Outcome, Queues, validate},
+    table::Slot,
+    types::item_group::MemberCounts,
+};
+
+/// Creates an item group, unless it exists with the same settings.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CreateItemGroup {
+    /// Its key values.
+    pub key_values: KeyValues,
+    /// What a failed member does to it.
+    pub on_failure: OnFailure,
+    /// How long it is kept when it is no longer in use, in ms.
+    pub keep_ms: u64,
+}
+
+/// Does something with a whole item group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangeItemGroup {
+    /// Its key values.
+    pub key_values: KeyValues,
+    /// What to do.
+    pub change: GroupChange,
+}
+
+/// See [`ChangeItemGroup`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum GroupChange {
+    /// It has all its members.
+    Seal {
+        /// If given, it must have exactly so many.
+        total: Option<u32>,
+    },
+    /// Cancels its unfinished members, and those that are still added. Does nothing to a group that has ended.
+    Cancel,
+    /// Runs its failed and cancelled members again, and redrives the items that have failed because of the group.
+    Retry,
+    /// Deletes a group that has no unfinished members.
+    Delete,
+}
+
+impl Queues {
+    pub(in crate::queue) fn create_group(&mut self, command: CreateItemGroup, cx: &mut Context) -> Reply {
+        let CreateItemGroup { key_values, on_failure, keep_ms } = command;
+        validate::key_values(&key_values)?;
+        validate::range("keep_ms", keep_ms, limits::GROUP_KEEP_MIN_MS, limits::ITEM_DELAY_MAX_MS)?;
+        let id = ItemGroup::id_of(&key_values);
+        if let Some(slot) = self.item_groups.rows.slot(&id) {
+            let group = self.item_groups.get_mut(slot);
+            if group.state() == ItemGroupState::Deleting {
+                return Err(group.refuse(GroupConflict::Deleting).into());
+            }
+            if (group.on_failure, group.keep_ms) != (on_failure, keep_ms) {
+                return Err(group.refuse(GroupConflict::OtherSettings).into());
+            }
+            group.used_ms = cx.now_ms;
+            return self.group_reply(slot, cx);
+        }
+        validate::length("item groups of the space", self.item_groups.rows.len() + 1, limits::ITEM_GROUPS)?;
+        cx.next_revision();
+        let slot = self.item_groups.rows.insert(ItemGroup {
+            id,
+            key_values,
+            on_failure,
+            keep_ms,
+            is_sealed: false,
+            counts: MemberCounts::default(),
+            lost: 0,
+            next_index: 0,
+            stop: None,
+            task: None,
+            created_ms: cx.now_ms,
+            ended_ms: None,
+            used_ms: cx.now_ms,
+            check_ms: None,
+        });
+        self.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
+        self.group_reply(slot, cx)
+    }
+
+    pub(in crate::queue) fn change_group(
+        &mut self,
+        command: &ChangeItemGroup,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Reply {
+        let (slot, group) = self.item_groups.find(&command.key_values)?;
+        check(group, command.change)?;
+        cx.next_revision();
+        let group = self.item_groups.get_mut(slot);
+        group.used_ms = cx.now_ms;
+        match command.change {
+            GroupChange::Seal { .. } => group.is_sealed = true,
+            GroupChange::Cancel if group.state().has_ended() => {}
+            GroupChange::Cancel => {
+                group.stop = Some(Stop::Requested);
+                self.item_groups.set_task(slot, Some(Task::Cancel(0)), cx);
+            }
+            GroupChange::Retry => {
+                (group.stop, group.ended_ms) = (None, None);
+                self.item_groups.set_task(slot, Some(Task::RETRY), cx);
+                self.redrive_dependents(self.item_groups.get(slot).id, limiter, cx);
+            }
+            GroupChange::Delete => {
+                self.begin_group_deletion(slot, cx);
+                let reply = self.group_reply(slot, cx);
+                self.continue_group_task(slot, limiter, cx);
+                return reply;
+            }
+        }
+        self.continue_group_task(slot, limiter, cx);
+        self.end_group_if_complete(slot, cx);
+        self.group_reply(slot, cx)
+    }
+
+    fn group_reply(&self, slot: Slot<ItemGroup>, cx: &Context) -> Reply {
+        Ok(Outcome::ItemGroup(self.group_view(self.item_groups.get(slot), cx.now_ms)).into())
+    }
+}
+
+fn check(group: &ItemGroup, change: GroupChange) -> Result<(), Error> {
+    let counts = group.counts;
+    match change {
+        GroupChange::Seal { total: Some(total) } if total != counts.total => Err(validate::out_of_bounds(
+            "total",
+            format!("{}, which is how many items the group has; add those that are missing first", counts.total),
+        )),
+        GroupChange::Retry if group.state() == ItemGroupState::Cancelling => {
+            Err(group.refuse(GroupConflict::Cancelling))
+        }
+        GroupChange::Retry if group.lost > 0 => Err(group.refuse(GroupConflict::MembersLost(group.lost))),
+        GroupChange::Delete if counts.pending() > 0 => Err(group.refuse(GroupConflict::Unfinished(counts.pending()))),
+        _ => Ok(()),
+    }
+}

@@ -1,0 +1,77 @@
+//! Refuses an item that would wait for itself by way of a group.
+//!
+//! A group may have a million members, but few items wait for it. So the search goes from the item to everything that waits for it.
+
+use std::collections::BTreeSet;
+
+use willow_model::Id;
+
+use crate::{
+    Context,
+    queue::{
+        Error, Queues,
+        state::rows::{Channel, Held, Item, Membership},
+        validate::out_of_bounds,
+    },
+    table::Slot,
+};
+
+/// The items and groups that a search finds at most, and at least if the entry has no time left. Longer cycles are not found.
+const SEARCHED: std::ops::RangeInclusive<usize> = 16..=1000;
+
+impl Queues {
+    /// Checks a new or `updated` item. If it is in strict order, it also waits for the strict items of that channel.
+    pub(in crate::queue) fn check_group_cycle(
+        &self,
+        membership: Option<Membership>,
+        updated: Option<Slot<Item>>,
+        held: Option<&Held>,
+        strict_in: Option<Slot<Channel>>,
+        cx: &mut Context,
+    ) -> Result<(), Error> {
+        let (awaited, strict_in) =
+            (held.map_or(&[][..], |held| &held.others), strict_in.filter(|_| membership.is_some()));
+        if self.item_groups.rows.is_empty() || (awaited.is_empty() && strict_in.is_none()) {
+            return Ok(());
+        }
+        let own = updated.map(|slot| self.item_row(slot).id);
+        let mut unread: Vec<Id> = membership.map(|of| of.group).into_iter().chain(own).collect();
+        let mut found: BTreeSet<Id> = unread.iter().copied().collect();
+        let most = cx.work.left().clamp(*SEARCHED.start(), *SEARCHED.end());
+        while let Some(id) = unread.pop() {
+            cx.work.spend(1);
+            let slot = self.items.slot(&id);
+            let item = slot.map(|slot| self.item_row(slot));
+            if awaited.contains(&id) {
+                return Err(out_of_bounds(
+                    "after",
+                    "nothing that waits for this item or for its group, because that would deadlock",
+                ));
+            }
+            if Some(id) != own && item.is_some_and(|item| item.options.in_order && Some(item.channel) == strict_in) {
+                let why = format!(
+                    "item {id} waits for this group, and is ahead in the same strict order; give it other key values"
+                );
+                return Err(out_of_bounds("group", why));
+            }
+            let items = slot.into_iter().flat_map(|slot| self.next_in_strict_order(slot)).chain(self.dependents.of(id));
+            let next = item
+                .and_then(Item::membership)
+                .map(|of| of.group)
+                .into_iter()
+                .chain(items.map(|slot| self.item_row(slot).id));
+            unread.extend(next.take(most.saturating_sub(found.len())).filter(|next| found.insert(*next)));
+        }
+        Ok(())
+    }
+
+    /// The items right behind this one, if they must wait for it.
+    fn next_in_strict_order(&self, slot: Slot<Item>) -> impl Iterator<Item = Slot<Item>> {
+        let item = self.item_row(slot);
+        let state = &self.channel_row(item.channel).state;
+        let next = [&state.waiting, &state.delayed_in_order]
+            .into_iter()
+            .filter_map(move |list| list.after(Some(item.entry(slot))).next());
+        next.map(|entry| entry.item).filter(|next| item.options.in_order && self.item_row(*next).options.in_order)
+    }
+}

@@ -1,0 +1,179 @@
+//! Members join a group, end, and may come back. The group ends with the last one.
+
+use std::collections::BTreeSet;
+
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+    limits::GROUP_ITEMS,
+    words::{ItemGroupState, OnFailure},
+};
+
+use super::rows::{ItemGroup, Stop, Task};
+use crate::{
+    Context,
+    payload::PayloadRef,
+    queue::{
+        Enqueued, Error, GroupConflict, How, NewItem, Other, Queues, WorkResult,
+        state::rows::{Held, Item, ItemNotes, Membership, QueueRow},
+        validate,
+    },
+    table::Slot,
+    types::item_group::{Member, MemberCounts},
+};
+
+impl MemberCounts {
+    const fn of(&mut self, result: WorkResult) -> &mut u32 {
+        match result {
+            WorkResult::Done => &mut self.done,
+            WorkResult::Failed | WorkResult::Dead => &mut self.failed,
+            WorkResult::Cancelled => &mut self.cancelled,
+        }
+    }
+}
+
+impl Queues {
+    /// The reply for an item that its group has at this index already. So a producer can repeat a whole fan-out after a crash.
+    pub(in crate::queue) fn same_member(
+        &self,
+        queue: Slot<QueueRow>,
+        channel: Id,
+        new: &NewItem,
+    ) -> Result<Option<Enqueued>, Error> {
+        let Some(Member { group, index: Some(index) }) = new.member.as_deref() else { return Ok(None) };
+        let (slot, group) = self.item_groups.find(group)?;
+        let known = self.item_groups.members.get(&(slot, *index)).and_then(|item| self.find_anywhere(*item));
+        let Some((its_queue, key_values, item)) = known else { return Ok(None) };
+        let has_data = item
+            .payload
+            .as_deref()
+            .map_or_else(|| item.data == new.data, |payload| *payload == PayloadRef::of(&new.data));
+        if its_queue == queue && *key_values == new.key_values && has_data {
+            return Ok(Some(Enqueued::new(item.id, channel, item.revision, How::Duplicate)));
+        }
+        Err(group.refuse(GroupConflict::IndexTaken(*index)))
+    }
+
+    /// Refuses a member whose idempotency key belongs to an item outside of its place in the group, which would then miss it.
+    pub(in crate::queue) fn check_duplicate_is_member(&self, new: &NewItem, first: Id) -> Result<(), Error> {
+        let Some(Member { group, index }) = new.member.as_deref() else { return Ok(()) };
+        let (_, group) = self.item_groups.find(group)?;
+        let membership = self.find_anywhere(first).and_then(|(.., item)| item.membership());
+        if membership.is_some_and(|of| of.group == group.id && index.is_none_or(|index| index == of.index)) {
+            return Ok(());
+        }
+        Err(validate::out_of_bounds(
+            "idempotency_key",
+            format!("an unused one, because item {first} has it, which is not this member of the group"),
+        ))
+    }
+
+    /// What ties a new item to groups and to other queues.
+    pub(in crate::queue) fn notes_for(
+        &self,
+        queue: Slot<QueueRow>,
+        new: &NewItem,
+        held: Option<&Held>,
+    ) -> Result<Option<Box<ItemNotes>>, Error> {
+        if new.member.is_none() && new.dependencies().is_empty() {
+            return Ok(None);
+        }
+        let group = |other: &Other| {
+            if let Other::Group(group) = other { Some((ItemGroup::id_of(group), group.clone())) } else { None }
+        };
+        let items = held.iter().flat_map(|held| &held.others).filter_map(|id| self.items.by_key(id));
+        let queues: BTreeSet<Id> =
+            items.map(|item| self.queue_of(item).id).filter(|id| *id != self.queue_row(queue).id).collect();
+        let notes = ItemNotes {
+            membership: new.member.as_deref().map(|member| self.place_for(member)).transpose()?,
+            awaited_groups: new.dependencies().iter().filter_map(group).collect(),
+            awaited_queues: queues.into_iter().collect(),
+            ..ItemNotes::default()
+        };
+        Ok((notes != ItemNotes::default()).then(|| notes.into()))
+    }
+
+    fn place_for(&self, member: &Member) -> Result<Membership, Error> {
+        let (_, group) = self.item_groups.find(&member.group)?;
+        if group.is_sealed {
+            return Err(group.refuse(GroupConflict::Sealed));
+        }
+        let index = member.index.unwrap_or(group.next_index);
+        // Indexes may start at 0 or at 1.
+        if index > GROUP_ITEMS || group.counts.total >= GROUP_ITEMS {
+            return Err(validate::out_of_bounds(
+                "group",
+                format!("at most {GROUP_ITEMS} items, with indexes up to that number"),
+            ));
+        }
+        Ok(Membership { group: group.id, index })
+    }
+
+    /// Counts a new member. If the others were cancelled, it is, too. The caller then calls [`Queues::update_channel`].
+    pub(in crate::queue) fn member_added(&mut self, item: Slot<Item>, membership: Membership, cx: &mut Context) {
+        let (slot, id) = (self.item_groups.slot_of(membership), self.item_row(item).id);
+        self.item_groups.members.insert((slot, membership.index), id);
+        let group = self.item_groups.get_mut(slot);
+        group.counts.total += 1;
+        group.next_index = group.next_index.max(membership.index + 1);
+        if group.stop.is_some() {
+            self.note_cancelled(item, cx);
+            self.remove_item(item, cx);
+        }
+    }
+
+    pub(in crate::queue) fn member_ended(&mut self, membership: Membership, result: WorkResult, cx: &mut Context) {
+        let slot = self.item_groups.slot_of(membership);
+        let group = self.item_groups.get_mut(slot);
+        *group.counts.of(result) += 1;
+        group.used_ms = cx.now_ms;
+        if result != WorkResult::Done
+            && group.on_failure == OnFailure::Cancel
+            && group.stop.is_none()
+            && !group.state().has_ended()
+        {
+            group.stop = Some(Stop::MemberFailed);
+            self.item_groups.set_task(slot, Some(Task::Cancel(0)), cx);
+        }
+        self.end_group_if_complete(slot, cx);
+    }
+
+    /// An item that had ended in this way runs again.
+    pub(in crate::queue) fn member_returned(&mut self, membership: Option<Membership>, result: WorkResult) {
+        let Some(membership) = membership else { return };
+        let group = self.item_groups.get_mut(self.item_groups.slot_of(membership));
+        *group.counts.of(result) -= 1;
+        group.ended_ms = None;
+    }
+
+    /// An item is removed with its queue. It counts as cancelled, even if it had `ended` otherwise.
+    pub(in crate::queue) fn member_lost(
+        &mut self,
+        membership: Option<Membership>,
+        ended: Option<WorkResult>,
+        cx: &mut Context,
+    ) {
+        let Some(membership) = membership else { return };
+        let slot = self.item_groups.slot_of(membership);
+        self.item_groups.members.remove(&(slot, membership.index));
+        let group = self.item_groups.get_mut(slot);
+        group.lost += 1;
+        if let Some(result) = ended {
+            *group.counts.of(result) -= 1;
+        }
+        self.member_ended(membership, WorkResult::Cancelled, cx);
+    }
+
+    pub(super) fn end_group_if_complete(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
+        let group = self.item_groups.get_mut(slot);
+        let has_all = group.is_sealed || group.stop == Some(Stop::Requested) || bugs::is_on(Bug::GroupEndsUnsealed);
+        let is_retrying = matches!(group.task, Some(Task::Retry { .. }));
+        if !has_all || is_retrying || group.counts.pending() > 0 || group.state().has_ended() {
+            return;
+        }
+        group.ended_ms = Some(cx.now_ms);
+        let (id, result) =
+            (group.id, if group.state() == ItemGroupState::Done { WorkResult::Done } else { WorkResult::Dead });
+        self.end_dependency(id, result, cx);
+    }
+}

@@ -1,0 +1,182 @@
+//! The stored groups, and the index of their members.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use willow_model::{
+    Id, KeyValues, Kind,
+    words::{ItemGroupState, OnFailure},
+};
+
+use crate::{
+    Context,
+    context::{jobs::Job, timer::Timer},
+    queue::{
+        Error, GroupConflict,
+        state::{
+            ended_dependencies::short_name,
+            rows::{Item, Membership},
+        },
+    },
+    table::{Row, Slot, Table, tag::tagged},
+    types::item_group::MemberCounts,
+};
+
+/// An item group.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ItemGroup {
+    pub(in crate::queue) id: Id,
+    pub(in crate::queue) key_values: KeyValues,
+    pub(super) on_failure: OnFailure,
+    pub(super) keep_ms: u64,
+    pub(super) is_sealed: bool,
+    pub(super) counts: MemberCounts,
+    /// Those of the cancelled members that are gone with their queue.
+    pub(super) lost: u32,
+    /// One more than the highest index.
+    pub(super) next_index: u32,
+    /// Set while no member may run.
+    pub(super) stop: Option<Stop>,
+    pub(super) task: Option<Task>,
+    pub(super) created_ms: u64,
+    pub(super) ended_ms: Option<u64>,
+    /// When it last changed, or was found in use.
+    pub(super) used_ms: u64,
+    /// When to check whether it has expired. `None` while it is being deleted.
+    pub(super) check_ms: Option<u64>,
+}
+
+/// Why the members of a group are cancelled.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Stop {
+    Requested,
+    MemberFailed,
+}
+
+/// Work that goes through all members, in steps. It has the index of the next one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Task {
+    Cancel(u32),
+    /// A member can only return after those that it depends on. So another pass follows one that has both skipped and returned some.
+    Retry {
+        next: u32,
+        has_skipped: bool,
+        has_returned: bool,
+    },
+    Delete,
+}
+
+impl Task {
+    pub(super) const RETRY: Self = Self::Retry { next: 0, has_skipped: false, has_returned: false };
+}
+
+tagged!(ItemGroup: ItemGroup);
+
+impl Row for ItemGroup {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+impl ItemGroup {
+    pub(super) fn id_of(key_values: &KeyValues) -> Id {
+        Id::derive(Kind::ItemGroup, None, key_values.as_bytes())
+    }
+
+    pub(in crate::queue) fn state(&self) -> ItemGroupState {
+        match self.ended_ms {
+            _ if self.task == Some(Task::Delete) => ItemGroupState::Deleting,
+            None if self.stop.is_some() && self.counts.pending() > 0 => ItemGroupState::Cancelling,
+            None if self.is_sealed => ItemGroupState::Running,
+            None => ItemGroupState::Open,
+            Some(_) if self.stop == Some(Stop::Requested) => ItemGroupState::Cancelled,
+            Some(_) if self.counts.done == self.counts.total || self.on_failure == OnFailure::Continue => {
+                ItemGroupState::Done
+            }
+            Some(_) => ItemGroupState::Failed,
+        }
+    }
+
+    pub(super) fn refuse(&self, conflict: GroupConflict) -> Error {
+        Error::ItemGroupConflict { name: short_name(&self.key_values).into(), conflict }
+    }
+}
+
+/// The item groups of a space.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct ItemGroups {
+    pub(super) rows: Table<ItemGroup>,
+    /// Derived: the item with each index of each group.
+    pub(super) members: BTreeMap<(Slot<ItemGroup>, u32), Id>,
+}
+
+impl ItemGroups {
+    pub(in crate::queue) fn by_id(&self, id: Id) -> Option<&ItemGroup> {
+        self.rows.by_key(&id)
+    }
+
+    /// A group that is not being deleted.
+    pub(in crate::queue) fn find(&self, key_values: &KeyValues) -> Result<(Slot<ItemGroup>, &ItemGroup), Error> {
+        let found = self.rows.slot(&ItemGroup::id_of(key_values)).map(|slot| (slot, self.get(slot)));
+        found
+            .filter(|(_, group)| group.task != Some(Task::Delete))
+            .ok_or_else(|| Error::NoSuchItemGroup { name: short_name(key_values).into() })
+    }
+
+    pub(super) fn get(&self, slot: Slot<ItemGroup>) -> &ItemGroup {
+        self.rows.get(slot).expect("the caller's group is stored")
+    }
+
+    pub(super) fn get_mut(&mut self, slot: Slot<ItemGroup>) -> &mut ItemGroup {
+        self.rows.get_mut(slot).expect("the caller's group is stored")
+    }
+
+    pub(super) fn slot_of(&self, membership: Membership) -> Slot<ItemGroup> {
+        self.rows.slot(&membership.group).expect("a group outlives its members")
+    }
+
+    /// The indexes and the items, from this index on.
+    pub(super) fn members_from(&self, slot: Slot<ItemGroup>, from: u32) -> impl Iterator<Item = (u32, Id)> {
+        self.members.range((slot, from)..=(slot, u32::MAX)).map(|((_, index), item)| (*index, *item))
+    }
+
+    /// Replaces the task of a group.
+    pub(super) fn set_task(&mut self, slot: Slot<ItemGroup>, task: Option<Task>, cx: &mut Context) {
+        self.get_mut(slot).task = task;
+        if task.is_some() {
+            cx.jobs.add(Job::ItemGroup(slot.tag()))
+        } else {
+            cx.jobs.remove(Job::ItemGroup(slot.tag()))
+        }
+    }
+
+    pub(super) fn set_check(&mut self, slot: Slot<ItemGroup>, at_ms: Option<u64>, cx: &mut Context) {
+        cx.timers.reset(
+            Timer::ItemGroup(slot.tag()),
+            std::mem::replace(&mut self.get_mut(slot).check_ms, at_ms),
+            at_ms,
+        );
+    }
+
+    /// For snapshots.
+    pub(in crate::queue) fn table(&mut self) -> &mut Table<ItemGroup> {
+        &mut self.rows
+    }
+
+    /// `items` are all items and finished items.
+    pub(in crate::queue) fn rebuild<'a>(&mut self, items: impl Iterator<Item = &'a Item>, cx: &mut Context) {
+        if self.rows.is_empty() {
+            return;
+        }
+        for (slot, group) in self.rows.iter() {
+            cx.timers.reset(Timer::ItemGroup(slot.tag()), None, group.check_ms);
+            if group.task.is_some() {
+                cx.jobs.add(Job::ItemGroup(slot.tag()));
+            }
+        }
+        self.members = items
+            .filter_map(|item| item.membership().map(|member| ((self.slot_of(member), member.index), item.id)))
+            .collect();
+    }
+}

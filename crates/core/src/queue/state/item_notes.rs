@@ -1,0 +1,84 @@
+//! What ties items to groups and to other queues. A tie keeps a group from expiring, and a queue from being isolated.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use willow_model::Id;
+
+use super::rows::{Item, ItemNotes, Membership};
+use crate::{
+    queue::Queues,
+    types::{attempt::ItemDetails, item_group::Member},
+};
+
+impl Item {
+    pub(in crate::queue) fn notes_mut(&mut self) -> &mut ItemNotes {
+        self.notes.get_or_insert_default()
+    }
+
+    pub(in crate::queue) fn membership(&self) -> Option<Membership> {
+        self.notes.as_ref()?.membership
+    }
+
+    /// The work starts afresh.
+    pub(in crate::queue) fn forget_attempts(&mut self) {
+        self.notes.iter_mut().for_each(|notes| notes.past = Default::default());
+        self.notes.take_if(|notes| **notes == ItemNotes::default());
+    }
+}
+
+/// The ties of all items and dead letters. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct Ties {
+    by_queue: BTreeMap<Id, u64>,
+    /// Groups, each with an item that waits for it or has waited for it.
+    readers: BTreeSet<(Id, Id)>,
+}
+
+impl Ties {
+    /// `queue` is only called for an item with ties.
+    pub(in crate::queue) fn insert(&mut self, item: &Item, queue: impl FnOnce() -> Id) {
+        let Some(notes) = &item.notes else { return };
+        tied_queues(notes, queue).for_each(|queue| *self.by_queue.entry(queue).or_default() += 1);
+        self.readers.extend(notes.awaited_groups.iter().map(|(group, _)| (*group, item.id)));
+    }
+
+    pub(in crate::queue) fn remove(&mut self, item: &Item, queue: impl FnOnce() -> Id) {
+        let Some(notes) = &item.notes else { return };
+        for queue in tied_queues(notes, queue) {
+            let count =
+                self.by_queue.get_mut(&queue).expect("the ties of an item do not change while they are counted");
+            *count -= 1;
+            if *count == 0 {
+                self.by_queue.remove(&queue);
+            }
+        }
+        for (group, _) in &notes.awaited_groups {
+            self.readers.remove(&(*group, item.id));
+        }
+    }
+
+    pub(in crate::queue) fn of_queue(&self, queue: Id) -> u64 {
+        self.by_queue.get(&queue).copied().unwrap_or(0)
+    }
+
+    /// The items and dead letters that may still need the results of a group.
+    pub(in crate::queue) fn readers_of(&self, group: Id) -> impl Iterator<Item = Id> {
+        self.readers.range((group, Id::from_u128(0))..=(group, Id::from_u128(u128::MAX))).map(|(_, item)| *item)
+    }
+}
+
+fn tied_queues(notes: &ItemNotes, own: impl FnOnce() -> Id) -> impl Iterator<Item = Id> {
+    let is_tied = notes.membership.is_some() || !notes.awaited_groups.is_empty() || !notes.awaited_queues.is_empty();
+    is_tied.then(own).into_iter().chain(notes.awaited_queues.iter().copied())
+}
+
+impl Queues {
+    pub(in crate::queue) fn details_of(&self, item: &Item) -> Option<Box<ItemDetails>> {
+        let notes = item.notes.as_deref()?;
+        let member = notes.membership.and_then(|Membership { group, index }| {
+            Some(Member { group: self.item_groups.by_id(group)?.key_values.clone(), index: Some(index) })
+        });
+        let after_groups = notes.awaited_groups.iter().map(|(_, key_values)| key_values.clone()).collect();
+        Some(Box::new(ItemDetails { member, after_groups, past: notes.past.clone() }))
+    }
+}

@@ -1,0 +1,24 @@
+//! The part of an item's row that most items do not have.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, KeyValues};
+
+use crate::types::attempt::PastAttempts;
+
+/// See the module. It stays with the item as a dead letter and as a finished item.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(in crate::queue) struct ItemNotes {
+    pub(in crate::queue) membership: Option<Membership>,
+    /// The groups that it waits for or has waited for, with their ids. They are kept while it may read their results.
+    pub(in crate::queue) awaited_groups: Box<[(Id, KeyValues)]>,
+    /// The other queues in which it had dependencies when it was enqueued.
+    pub(in crate::queue) awaited_queues: Box<[Id]>,
+    pub(in crate::queue) past: PastAttempts,
+}
+
+/// The place of an item in a group.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::queue) struct Membership {
+    pub(in crate::queue) group: Id,
+    pub(in crate::queue) index: u32,
+}

@@ -1,0 +1,43 @@
+//! Limits of operations on item groups, and of the dependencies of new items. A group is in a scope if its key values are.
+
+use willow_core::{
+    limiter::Selector,
+    queue::{ChangeItemGroup, GroupChange, NewItem, Other, SetSchedule},
+};
+
+use super::{NOWHERE, Restrict, Visibility, refused};
+use crate::reply::Failure;
+
+impl Visibility<'_> {
+    /// Whether the caller may name the groups and the other queues of a new item.
+    pub(super) fn check_ties(&self, queue: &Selector, item: &NewItem) -> Result<(), Failure> {
+        let check_group = |group| self.in_queue(queue, |visibility| visibility.check(group));
+        item.member.iter().try_for_each(|member| check_group(&member.group))?;
+        item.dependencies().iter().try_for_each(|other| match other {
+            Other::Item(_) | Other::Channel(_) => Ok(()),
+            Other::ItemIn(queue, _) => self.in_queue(&Selector::Name(queue.clone()), |_| Ok(())),
+            Other::ChannelIn(queue, channel) => {
+                self.in_queue(&Selector::Name(queue.clone()), |visibility| visibility.check(channel))
+            }
+            Other::Group(group) => check_group(group),
+        })
+    }
+}
+
+impl Restrict for SetSchedule {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.check_ties(&self.queue, &self.item)?;
+        visibility.in_queue(&self.queue, |visibility| visibility.check(&self.item.key_values))
+    }
+}
+
+impl Restrict for ChangeItemGroup {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.check(&self.key_values)?;
+        let is_for_all_queues = visibility.scope.of_queue(&Selector::Id(NOWHERE)).contains(&self.key_values);
+        if is_for_all_queues || matches!(self.change, GroupChange::Seal { .. }) {
+            return Ok(());
+        }
+        Err(refused("a group can have items in any queue, and your permission is only for some queues"))
+    }
+}
