@@ -122,7 +122,7 @@ async fn with_full_disks(world: &World) -> Result<(), String> {
 /// Sets a counter through a node, and reads there.
 async fn set(world: &World, host: &Host, number: u32) -> Result<(), String> {
     let key_values = KeyValues::user([("number", number.to_string())]).map_err(|error| error.to_string())?;
-    let set = SetCounter { key_values, amount: 1, only_begun: false };
+    let set = SetCounter { key_values, amount: 1, only_begun: false, unit: None };
     propose(world, host, set.into(), &format!("set-{}-{number}", host.place())).await?;
     let (node, life) = host.node().ok_or("it does not run")?;
     let read = SpaceRead { space: world.space, read: GetSpace.into(), seed: 0, is_stale: false };

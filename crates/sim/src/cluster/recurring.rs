@@ -19,7 +19,13 @@ const SLOWEST_MS: u64 = 60_000;
 
 /// Creates the schedule, and returns the first due time. `None` if no node responds.
 pub(super) async fn begin(world: &World) -> Option<u64> {
-    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults: defaults() };
+    let config = QueueConfig {
+        max_bytes: None,
+        keep_results_ms: None,
+        max_items: None,
+        max_dead_letters: 0,
+        defaults: defaults(),
+    };
     let create = CreateQueue { name: QUEUE.into(), key_values: None, config };
     // This makes it due immediately, whichever node leads.
     let first_ms = (now_ms() - SLOWEST_MS) / EVERY_MS * EVERY_MS;

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use willow_core::limiter::{self, CreateOverride, CreateRule, Limit, QueryCounters, RuleMode};
+use willow_core::limiter::{self, Costs, CreateOverride, CreateRule, Limit, QueryCounters, RuleMode};
 use willow_core::locker::GetLock;
 use willow_core::queue::{
     self, Backoff, CreateQueue, ItemOptions, Position, QueryDeadLetters, QueryItems, QueueConfig,
@@ -106,7 +106,13 @@ pub(super) fn name(key_values: &KeyValues) -> String {
 #[must_use]
 pub fn prepare() -> Vec<Command> {
     let queue = |name: &str| {
-        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 100_000, defaults: defaults() };
+        let config = QueueConfig {
+            max_bytes: None,
+            keep_results_ms: None,
+            max_items: None,
+            max_dead_letters: 100_000,
+            defaults: defaults(),
+        };
         Command::from(CreateQueue { name: name.into(), key_values: None, config })
     };
     let rule = |key: &str, limit| {
@@ -118,6 +124,8 @@ pub fn prepare() -> Vec<Command> {
             mode: RuleMode::Enforce,
             beside: false,
             zone: None,
+            unit: None,
+            anchor: None,
         })
     };
     let window = Limit::new(Some(WINDOW_LIMIT), Some(WINDOW_MS));
@@ -127,6 +135,7 @@ pub fn prepare() -> Vec<Command> {
         name: "lent".into(),
         key_values: KeyValues::pattern([("job", "j9")]).expect("a short name is a value"),
         limit: Limit::Unlimited,
+        anchor: None,
         guarantee: Some(1),
     };
     QUEUES.into_iter().map(queue).chain(rules).chain([share.into()]).collect()
@@ -137,6 +146,8 @@ pub fn prepare() -> Vec<Command> {
 pub fn defaults() -> ItemOptions {
     ItemOptions {
         updatable: false,
+        costs: Costs::NONE,
+        max_runtime_ms: None,
         max_attempts: Some(5),
         backoff: Backoff { initial_ms: 50, factor_milli: 2000, max_ms: 400, jitter_milli: 200 },
         retry_position: Position::Back,

@@ -1,6 +1,6 @@
 //! Converts between the types of histories and those of the space.
 
-use willow_core::limiter::{self, Decrement, GetCounter, HeartbeatHold, Increment, ReleaseHold, Selector};
+use willow_core::limiter::{self, Costs, Decrement, GetCounter, HeartbeatHold, Increment, ReleaseHold, Selector};
 use willow_core::locker::{
     self, Acquire, CreateSession, EndSession, ForceRelease, GetLock, HeartbeatLock, HeartbeatSession, LockRequest,
     Release, SessionId,
@@ -88,14 +88,19 @@ fn limit_command(action: &Action) -> Option<limiter::Command> {
             wait_ms: *wait_ms,
             owner: None,
             within: Box::default(),
+            costs: Costs::NONE,
         }),
-        Action::Decrement { counter, amount } => {
-            limiter::Command::Decrement(Decrement { key_values: key_values(counter), amount: *amount })
-        }
+        Action::Decrement { counter, amount } => limiter::Command::Decrement(Decrement {
+            key_values: key_values(counter),
+            amount: *amount,
+            costs: Costs::NONE,
+        }),
         Action::RenewHold { hold } => {
             limiter::Command::HeartbeatHold(HeartbeatHold { hold: hold.parse().ok()?, ttl_ms: None })
         }
-        Action::ReleaseHold { hold } => limiter::Command::ReleaseHold(ReleaseHold { hold: hold.parse().ok()? }),
+        Action::ReleaseHold { hold } => {
+            limiter::Command::ReleaseHold(ReleaseHold { hold: hold.parse().ok()?, used: Costs::NONE })
+        }
         _ => return None,
     })
 }
@@ -124,6 +129,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
             wait_ms: *wait_ms,
             consumer: Some(format!("c{client}").into()),
             is_prefetch: false,
+            batch: None,
         }),
         Action::Ack { queue, item, token } => {
             queue::Command::Ack(Ack { queue: selector(queue), items: vec![delivered(item, token)?] })
@@ -158,7 +164,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
             let queue::Command::Dequeue(next) = queue_command(next, client)? else { return None };
             queue::Command::Settle(Settle {
                 queue: selector(queue),
-                settlements: vec![Settlement { delivered: delivered(item, token)?, how }],
+                settlements: vec![Settlement { delivered: delivered(item, token)?, how, report: None }],
                 next: Some(Box::new(Dequeue { is_prefetch: client.is_multiple_of(2), ..next })),
             })
         }
@@ -275,7 +281,7 @@ fn settlement(settled: Settled) -> Answer {
         Settled::DeadLetter => Answer::Nacked(Nacked::DeadLetter),
         Settled::Superseded => Answer::Nacked(Nacked::Superseded),
         Settled::Cancelled => Answer::Nacked(Nacked::Cancelled),
-        Settled::Released => Answer::Returned,
+        Settled::Released | Settled::Snoozed { .. } => Answer::Returned,
         Settled::Extended { expires_in_ms, .. } => Answer::Renewed { expires_in_ms, is_wanted_back: false },
     }
 }
