@@ -84,6 +84,8 @@ fn create_rule() -> Command {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     Command::from(rule)
 }
@@ -96,6 +98,7 @@ fn counter(number: u64) -> Command {
         wait_ms: 0,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     };
     Command::from(increment)
 }
@@ -110,8 +113,10 @@ fn create_queue() -> Command {
         priority: 0,
         weight: 1,
         in_order: false,
+        costs: Default::default(),
+        max_runtime_ms: None,
     };
-    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults };
+    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults, keep_results_ms: None };
     Command::from(CreateQueue { name: "q".into(), key_values: None, config })
 }
 

@@ -62,11 +62,12 @@ fn increment(key_values: &KeyValues) -> limiter::Command {
         wait_ms: 0,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     })
 }
 
 fn decrement(key_values: &KeyValues) -> limiter::Command {
-    limiter::Command::Decrement(Decrement { key_values: key_values.clone(), amount: 1 })
+    limiter::Command::Decrement(Decrement { key_values: key_values.clone(), amount: 1, costs: Default::default() })
 }
 
 /// Pairs of commands per second.
@@ -95,12 +96,21 @@ fn rule(name: String, key_values: KeyValues) -> limiter::Command {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     })
 }
 
 fn override_(rule: String, name: String, key_values: KeyValues) -> limiter::Command {
     let (rule, limit) = (Selector::Name(rule.into()), Limit::At(1_000_000_000));
-    limiter::Command::CreateOverride(CreateOverride { rule, name: name.into(), key_values, limit, guarantee: None })
+    limiter::Command::CreateOverride(CreateOverride {
+        rule,
+        name: name.into(),
+        key_values,
+        limit,
+        guarantee: None,
+        anchor: None,
+    })
 }
 
 fn job(service: usize, user: usize) -> KeyValues {

@@ -64,8 +64,11 @@ impl Bench {
             priority: 0,
             weight: 1,
             in_order: false,
+            costs: Default::default(),
+            max_runtime_ms: None,
         };
-        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 1000, defaults };
+        let config =
+            QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 1000, defaults, keep_results_ms: None };
         bench.queue(queue::Command::CreateQueue(CreateQueue { name: "q".into(), key_values: None, config }));
         bench
     }
@@ -96,6 +99,8 @@ impl Bench {
             mode: RuleMode::Enforce,
             beside: false,
             zone: None,
+            anchor: None,
+            unit: None,
         };
         self.apply(Command::from(rule));
     }
@@ -178,6 +183,7 @@ fn dequeue(query: &str, order: Order) -> Dequeue {
         wait_ms: 0,
         consumer: None,
         is_prefetch: false,
+        batch: None,
     }
 }
 

@@ -426,6 +426,11 @@ impl Command {
                     | queue::Command::DeleteChannel(_)
                     | queue::Command::DeleteSchedule(_)
                     | queue::Command::DeleteQueue(_)
+                    | queue::Command::PatchQueue(queue::PatchQueue { keep_results_ms: Some(_), .. })
+                    | queue::Command::ConfigureQueue(queue::ConfigureQueue {
+                        change: queue::QueueChange::Patch(queue::PatchQueue { keep_results_ms: Some(_), .. }),
+                        ..
+                    })
                     | queue::Command::ChangeItemGroup(queue::ChangeItemGroup {
                         change: queue::GroupChange::Cancel | queue::GroupChange::Delete,
                         ..

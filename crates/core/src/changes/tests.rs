@@ -49,8 +49,11 @@ impl World {
             priority: 0,
             weight: 1,
             in_order: false,
+            costs: Default::default(),
+            max_runtime_ms: None,
         };
-        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 5, defaults };
+        let config =
+            QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 5, defaults, keep_results_ms: None };
         self.apply(CreateQueue { name: "q".into(), key_values: None, config }).unwrap();
     }
 
@@ -129,6 +132,7 @@ impl World {
             wait_ms: 0,
             consumer: None,
             is_prefetch: false,
+            batch: None,
         };
         let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = self.apply(take) else { panic!("not refused") };
         self.delivered.extend(deliveries.iter().map(|one| Delivered { item: one.item, token: one.token }));

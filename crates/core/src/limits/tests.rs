@@ -98,8 +98,11 @@ impl World {
             priority: 0,
             weight: 1,
             in_order: false,
+            costs: Default::default(),
+            max_runtime_ms: None,
         };
-        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults };
+        let config =
+            QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults, keep_results_ms: None };
         self.apply(queue::Command::CreateQueue(CreateQueue { name: name.into(), key_values: None, config }).into())
     }
 }
@@ -125,6 +128,7 @@ fn increment(key_values: &str, wait_ms: u64) -> Command {
         wait_ms,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     };
     Command::from(increment)
 }
@@ -137,13 +141,15 @@ fn rule(name: &str, key_values: &str, limit: u64) -> Command {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     Command::from(rule)
 }
 
 fn override_(rule: &str, name: &str, key_values: &str) -> Command {
     let (rule, name, key_values) = (named(rule), name.into(), kv(key_values));
-    let create = CreateOverride { rule, name, key_values, limit: Limit::At(1), guarantee: None };
+    let create = CreateOverride { rule, name, key_values, limit: Limit::At(1), guarantee: None, anchor: None };
     Command::from(create)
 }
 
@@ -166,6 +172,7 @@ fn dequeue(order: Order, wait_ms: u64) -> Command {
         wait_ms,
         consumer: None,
         is_prefetch: false,
+        batch: None,
     };
     queue::Command::Dequeue(dequeue).into()
 }
@@ -351,7 +358,7 @@ fn the_number_of_pauses_is_limited() {
     world.queue();
     let pause = |number: usize| {
         let query = Some(format!("n = {number}").parse().unwrap());
-        Command::from(queue::Command::Pause(Pause { queue: named("q"), query, kind: PauseKind::Dequeue }))
+        Command::from(queue::Command::Pause(Pause { queue: named("q"), query, kind: PauseKind::Dequeue, for_ms: None }))
     };
     for number in 0..PAUSES_PER_QUEUE {
         world.apply(pause(number)).unwrap();

@@ -140,7 +140,7 @@ use dispatch::{
 use item_groups::rows::ItemGroups;
 use reads::recent_consumers::RecentRequests;
 use state::dead_letters::DeadLettersByChannel;
-use state::dependents::Dependents;
+use state::dependencies::dependents::Dependents;
 use state::directory::Directory;
 use state::finished_items::FinishedItems;
 use state::history::Histories;
@@ -191,7 +191,6 @@ pub struct Queues {
     query_taints: TaintsByQueue,
     finished: FinishedItems,
     ties: Ties,
-
     item_groups: ItemGroups,
 
     // The parts in `dispatch`.

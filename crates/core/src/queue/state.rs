@@ -1,16 +1,12 @@
 //! The rows that a queue stores, and the state transitions of items and channels.
 
 pub(super) mod activity;
-mod attempts;
-mod backoff;
 mod byte_limit;
 pub(super) mod changed_items;
 pub(super) mod channel;
 pub(super) mod dead_letters;
 pub(super) mod dependencies;
-pub(super) mod dependents;
 pub(super) mod directory;
-pub(super) mod ended_dependencies;
 pub(super) mod finished_items;
 pub(super) mod history;
 pub(super) mod idempotency_keys;

@@ -14,7 +14,10 @@ use crate::{
     locker::{self, Acquire, LockRequest},
     machine,
     paging::facets::FacetsOf,
-    queue::{CreateQueue, Enqueue, IfMissed, ItemState, Position, SetSchedule, TaintChannels, TaintEffect},
+    queue::{
+        ChangeItemGroup, CreateItemGroup, CreateQueue, Enqueue, GroupChange, IfMissed, ItemState, Member, OnFailure,
+        Position, SetSchedule, TaintChannels, TaintEffect,
+    },
     types::{
         item::{Backoff, ItemOptions, NewItem},
         limit::{Increment, Limit},
@@ -41,6 +44,8 @@ fn item_options() -> ItemOptions {
         priority: 0,
         weight: 1,
         in_order: false,
+        costs: Default::default(),
+        max_runtime_ms: None,
     }
 }
 
@@ -53,6 +58,8 @@ fn machine() -> Machine {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     let override_ = CreateOverride {
         rule: named("r"),
@@ -60,6 +67,7 @@ fn machine() -> Machine {
         name: "o".into(),
         limit: Limit::At(3),
         guarantee: None,
+        anchor: None,
     };
     let increment = Increment {
         key_values: kv("job=a"),
@@ -68,6 +76,7 @@ fn machine() -> Machine {
         wait_ms: 0,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     };
     let locks = vec![LockRequest { key_values: kv("a=1"), mode: Mode::Exclusive }];
     let acquire = Acquire {
@@ -78,7 +87,13 @@ fn machine() -> Machine {
         owner: Some("me".into()),
         within: Box::default(),
     };
-    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults: item_options() };
+    let config = QueueConfig {
+        max_bytes: None,
+        max_items: None,
+        max_dead_letters: 0,
+        defaults: item_options(),
+        keep_results_ms: None,
+    };
     let queue = CreateQueue { name: "q".into(), key_values: None, config };
     let item = NewItem::new(kv("job=a"), b"data"[..].into(), "text/plain");
     let timetable = Timetable { cron: vec!["* * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::Skip };
@@ -87,7 +102,12 @@ fn machine() -> Machine {
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
     let taints = TaintChannels { queue: named("q"), filter: Filter::all(), taints: vec![taint] };
     let mut machine = Machine::default();
-    let commands: [Command; 9] = [
+    // A new member of a cancelled group is finished at once.
+    let group = CreateItemGroup { key_values: kv("g=1"), on_failure: OnFailure::Fail, keep_ms: 60_000 };
+    let cancel = ChangeItemGroup { key_values: kv("g=1"), change: GroupChange::Cancel };
+    let member = Some(Member { group: kv("g=1"), index: None }.into());
+    let member = Enqueue { queue: named("q"), items: vec![NewItem { member, ..enqueue.items[0].clone() }] };
+    let commands: [Command; 12] = [
         machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into(),
         rule.into(),
         override_.into(),
@@ -97,6 +117,9 @@ fn machine() -> Machine {
         enqueue.into(),
         schedule.into(),
         taints.into(),
+        group.into(),
+        cancel.into(),
+        member.into(),
     ];
     for (time_ms, command) in (1..).zip(commands) {
         let envelope = Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: time_ms.into(), command };
@@ -133,6 +156,8 @@ fn answer(machine: &Machine, read: Read) -> ReadReply {
 fn every_read_and_its_reply_come_through_unchanged() {
     let machine = machine();
     let lock = locker::id(&kv("a=1"));
+    let members = GetGroupResults { key_values: kv("g=1"), from: 0, limit: 1, result: None };
+    let finished = machine.read(&members).unwrap().members[0].item;
     let (queue, rule) = (named("q"), named("r"));
     let query = || Query { count: true, explain: true, ..Query::default() };
     let queue_id = machine.read(&GetQueue { queue: queue.clone() }).unwrap().id;
@@ -153,7 +178,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         QueryOverrides { rule, query: query() }.into(),
         GetCounter { counter: Id::derive(Kind::Counter, None, kv("job=a").as_bytes()) }.into(),
         QueryCounters { query: query() }.into(),
-        ExplainLimits { key_values: kv("job=a"), amount: 9, rules: vec![] }.into(),
+        ExplainLimits { key_values: kv("job=a"), amount: 9, rules: vec![], costs: Default::default() }.into(),
         GetQueue { queue: queue.clone() }.into(),
         QueryQueues { query: query() }.into(),
         GetChannel { queue: queue.clone(), channel }.into(),
@@ -178,6 +203,11 @@ fn every_read_and_its_reply_come_through_unchanged() {
         part(QueryCounters { query: query() }).into(),
         part(QueryQueues { query: query() }).into(),
         GetPageTokenKey.into(),
+        members.into(),
+        GetItemGroup { key_values: kv("g=1"), wait_ms: 0 }.into(),
+        QueryItemGroups { query: query() }.into(),
+        GetFinishedItem { queue: queue.clone(), item: finished, within: Filter::all() }.into(),
+        QueryFinishedItems { queue: queue.clone(), query: query(), with_data: true }.into(),
         FindUnknownKeys { queue: queue.clone(), query: "jbo = \"a\"".parse().unwrap() }.into(),
         CountItemsAhead { queue: queue.clone(), channel, item: Some(item), query: None }.into(),
         FindHolders { bucket }.into(),

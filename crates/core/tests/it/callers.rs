@@ -32,8 +32,15 @@ fn unlock(acquired: &Acquired) -> Command {
 }
 
 fn increment(wait_ms: u64) -> Command {
-    let increment =
-        Increment { key_values: kv("a=1"), amount: 1, hold_ttl_ms: None, wait_ms, owner: None, within: Box::default() };
+    let increment = Increment {
+        key_values: kv("a=1"),
+        amount: 1,
+        hold_ttl_ms: None,
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+        costs: Default::default(),
+    };
     Command::from(increment)
 }
 
@@ -108,11 +115,13 @@ fn each() -> Vec<Scarce> {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     logged.apply(rule).expect("a new rule");
     logged.apply(increment(0)).expect("there is room");
     let free = Box::new(|logged: &mut Logged| {
-        let decrement = Decrement { key_values: kv("a=1"), amount: 1 };
+        let decrement = Decrement { key_values: kv("a=1"), amount: 1, costs: Default::default() };
         logged.apply(decrement).expect("it counts one");
     });
     let limits = Scarce { logged, wait: || increment(WAIT_MS), free };
@@ -491,7 +500,11 @@ fn a_lost_answer_returns_the_next_items_but_what_was_settled_stays() {
     let delivered = of(&first);
     let settle = Settle {
         queue: q(),
-        settlements: vec![Settlement { delivered, how: Settling::Ack { again_in_ms: None, output: None } }],
+        settlements: vec![Settlement {
+            delivered,
+            how: Settling::Ack { again_in_ms: None, output: None },
+            report: None,
+        }],
         next: Some(Box::new(dequeue("", 1, 0))),
     };
     let (lost, reply) = call(&mut logged, "settle", settle.clone().into());

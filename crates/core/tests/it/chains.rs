@@ -35,7 +35,15 @@ fn lock(name: &str, owner: &str, within: &[Holding]) -> Acquire {
 
 fn hold(key_values: &str, owner: &str, within: &[Holding]) -> Increment {
     let (key_values, owner) = (kv(key_values), Some(owner.into()));
-    Increment { key_values, amount: 1, hold_ttl_ms: Some(60_000), wait_ms: WAIT_MS, owner, within: within.into() }
+    Increment {
+        key_values,
+        amount: 1,
+        hold_ttl_ms: Some(60_000),
+        wait_ms: WAIT_MS,
+        owner,
+        within: within.into(),
+        costs: Default::default(),
+    }
 }
 
 fn granted(reply: Reply) -> Holding {

@@ -100,7 +100,16 @@ impl World {
             Step::Permits(permits) => lock("permits=1".to_owned(), Mode::Semaphore { permits, max_permits: 3 }),
             Step::Hold { team, amount } => {
                 let (key_values, hold_ttl_ms) = (kv(&format!("pool=a team={team}")), Some(LONG_MS));
-                Increment { key_values, amount, hold_ttl_ms, wait_ms: LONG_MS, owner: None, within }.into()
+                Increment {
+                    key_values,
+                    amount,
+                    hold_ttl_ms,
+                    wait_ms: LONG_MS,
+                    owner: None,
+                    within,
+                    costs: Default::default(),
+                }
+                .into()
             }
             Step::Item { team } => {
                 self.bench.enqueue(item(&format!("pool=a team={team}"), "data"));
@@ -142,7 +151,7 @@ impl World {
             }
             Ok(Outcome::Limit(limiter::Outcome::Incremented(got))) => {
                 let hold = got.hold.unwrap().id;
-                program.has.push((Holding::Hold(hold), ReleaseHold { hold }.into()));
+                program.has.push((Holding::Hold(hold), ReleaseHold { hold, used: Default::default() }.into()));
             }
             Ok(Outcome::Queue(queue::Outcome::Dequeued(items))) => {
                 let ack = |delivery| queue::Ack { queue: support::queue::q(), items: vec![of(delivery)] }.into();

@@ -67,7 +67,7 @@ fn a_queue_leaves_a_busy_space() {
         bench.wait(Dequeue { queue: named("large"), ..dequeue("a = 2", 1, 60_000) });
         let increment = |hold_ttl_ms, wait_ms| {
             let (key_values, within) = (support::kv("a=1"), Box::default());
-            Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner: None, within }
+            Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner: None, within, costs: Default::default() }
         };
         for command in [increment(None, 0), increment(Some(60_000), 0), increment(None, 60_000)] {
             bench.apply(command).unwrap();
@@ -130,8 +130,14 @@ fn only_what_belongs_goes_with_it(way: Way) {
     }
     for rule in ["a", "other"] {
         let key_values = pattern(if rule == "a" { "a=1" } else { "_willow_queue_name=other a=1" });
-        let of_rule =
-            CreateOverride { rule: named(rule), name: "one".into(), key_values, limit: Limit::At(1), guarantee: None };
+        let of_rule = CreateOverride {
+            rule: named(rule),
+            name: "one".into(),
+            key_values,
+            limit: Limit::At(1),
+            guarantee: None,
+            anchor: None,
+        };
         bench.apply(of_rule).unwrap();
     }
     bench.enqueue(item("a=1", "first"));

@@ -48,6 +48,8 @@ fn create_rule(name: &str, limit: u64) -> CreateRule {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     }
 }
 
@@ -61,6 +63,8 @@ fn update_rule(name: &str, new_name: Option<&str>, limit: u64) -> UpdateRule {
         mode: RuleMode::Enforce,
         if_match: None,
         zone: None,
+        anchor: None,
+        unit: None,
     }
 }
 
@@ -135,7 +139,7 @@ fn normal_work_and_refused_commands_leave_nothing() {
     bench.enqueue(item("a=1", "x"));
     let taken = bench.take_one("");
     bench.ack(&taken);
-    bench.apply(SetCounter { key_values: kv("a=1"), amount: 1, only_begun: false }).unwrap();
+    bench.apply(SetCounter { key_values: kv("a=1"), amount: 1, only_begun: false, unit: None }).unwrap();
     let increment = Increment {
         key_values: kv("a=1"),
         amount: 1,
@@ -143,6 +147,7 @@ fn normal_work_and_refused_commands_leave_nothing() {
         wait_ms: 0,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     };
     bench.apply(increment).unwrap();
     bench.apply(DeleteRule { rule: named("none"), if_match: None }).unwrap_err();
@@ -156,7 +161,7 @@ fn normal_work_and_refused_commands_leave_nothing() {
     assert_eq!(bench.logged.apply_with(Some("r"), create), created);
     bench.apply(update_rule("a", None, 1)).unwrap();
     assert_eq!(added(&bench.logged, &mut since), [(Kind::Rule, Action::Created)]);
-    let pause = Pause { queue: q(), query: None, kind: PauseKind::Dequeue };
+    let pause = Pause { queue: q(), query: None, kind: PauseKind::Dequeue, for_ms: None };
     bench.apply(pause.clone()).unwrap();
     bench.apply(pause).unwrap();
     bench.apply(Resume { queue: q(), query: None }).unwrap();
@@ -182,6 +187,7 @@ fn settings_of_a_queue_are_there_if_they_are_different() {
         max_dead_letters: None,
         defaults: SomeItemOptions::default(),
         if_match: None,
+        keep_results_ms: None,
     };
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
     let taint_all = |taints| TaintChannels { queue: q(), filter: Filter::all(), taints };
@@ -235,7 +241,7 @@ fn what_people_do_with_many_items_is_there() {
         bench.apply(command).unwrap();
     }
     bench.apply(DeleteChannel { queue: q(), channel }).unwrap();
-    bench.apply(Pause { queue: q(), query: None, kind: PauseKind::Enqueue }).unwrap();
+    bench.apply(Pause { queue: q(), query: None, kind: PauseKind::Enqueue, for_ms: None }).unwrap();
     bench.apply(DeleteQueue { queue: q(), if_match: None }).unwrap();
     let expected = [
         (Kind::Queue, Action::ItemsPurged),
@@ -264,6 +270,7 @@ fn overrides_and_forced_locks_are_there() {
         key_values: pattern("a=1"),
         limit: Limit::At(9),
         guarantee: None,
+        anchor: None,
     };
     logged.apply(create).unwrap();
     logged.apply(DeleteOverride { rule: named("a"), override_: named("big"), if_match: None }).unwrap();
@@ -293,7 +300,7 @@ fn overrides_and_forced_locks_are_there() {
 fn a_queue_takes_its_entries_along() {
     let mut bench = bench();
     bench.apply(create_rule("a", 4)).unwrap();
-    bench.apply(Pause { queue: q(), query: None, kind: PauseKind::Dequeue }).unwrap();
+    bench.apply(Pause { queue: q(), query: None, kind: PauseKind::Dequeue, for_ms: None }).unwrap();
     let old = bench.logged.isolate("q");
     let entries = bench.logged.look(&ALL);
     assert_eq!(

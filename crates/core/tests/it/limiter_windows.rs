@@ -29,12 +29,22 @@ fn per_minute(key_values: &str, limit: u64) -> CreateRule {
         mode: RuleMode::Enforce,
         beside: true,
         zone: None,
+        anchor: None,
+        unit: None,
     }
 }
 
 fn increment(wait_ms: u64) -> Command {
-    Increment { key_values: kv("team=a"), amount: 1, hold_ttl_ms: None, wait_ms, owner: None, within: Box::default() }
-        .into()
+    Increment {
+        key_values: kv("team=a"),
+        amount: 1,
+        hold_ttl_ms: None,
+        wait_ms,
+        owner: None,
+        within: Box::default(),
+        costs: Default::default(),
+    }
+    .into()
 }
 
 /// Callers that want more than the limit allows. Each makes its next call a moment after it got something.
@@ -147,6 +157,8 @@ fn rules_with_a_window_need_version_2_of_the_log() {
         mode: RuleMode::Enforce,
         if_match: None,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     let since = |command: Command| command.since();
     assert_eq!([since(without.into()), since(update(Limit::Unlimited).into())], [LogVersion::FIRST; 2]);
@@ -196,7 +208,7 @@ fn who_gets_a_quota_back_can_go_on_at_once() {
     }
     assert_eq!(denied(&mut logged, increment(0)), Some(MINUTE_MS));
     let Ok(Outcome::Waiting(waiting)) = logged.apply(increment(MINUTE_MS)) else { panic!("it waits") };
-    let set = |amount| SetCounter { key_values: kv("team=a"), amount, only_begun: true };
+    let set = |amount| SetCounter { key_values: kv("team=a"), amount, only_begun: true, unit: None };
     logged.apply(set(0)).expect("it is set");
     assert_eq!(logged.look(&QueryCounters { query: Query::default() }).items[0].amount, 3);
     let resolved = logged.take_resolved();
@@ -245,7 +257,7 @@ fn rules_with_the_same_keys_count_side_by_side() {
         logged.apply(increment(0)).expect("there is room");
     }
     assert_eq!(denied(&mut logged, increment(0)), None, "two at once");
-    let end = || limiter::Decrement { key_values: kv("team=a"), amount: 1 };
+    let end = || limiter::Decrement { key_values: kv("team=a"), amount: 1, costs: Default::default() };
     logged.apply(end()).expect("it was counted");
     logged.apply(increment(0)).expect("the third one");
     logged.apply(end()).expect("it was counted");
@@ -258,6 +270,8 @@ fn rules_with_the_same_keys_count_side_by_side() {
         mode: RuleMode::Enforce,
         if_match: None,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     assert!(matches!(logged.apply(update), Err(Refusal::Limit(Error::AlreadyExists { .. }))));
     check_replay_and_restore(&mut logged, 0);

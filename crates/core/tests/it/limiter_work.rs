@@ -95,6 +95,8 @@ fn rule(name: &str, key_values: KeyValues, limit: u64) -> Command {
         mode,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     })
 }
 
@@ -106,6 +108,7 @@ fn increment(key_values: KeyValues, amount: u64, wait_ms: u64) -> Command {
         wait_ms,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     })
 }
 
@@ -126,8 +129,14 @@ fn rules_over_many_counters_come_and_go_in_steps() {
     assert!(log.within_budget("create a rule with few buckets", rule("b", any(&["b"]), COUNTERS)) > 10);
     assert_eq!(log.within_budget("create a rule for none", rule("none", any(&["c"]), 1)), 1);
     let key_values = KeyValues::pattern([("a", Value::Any), ("b", Value::from(3_u64))]).unwrap();
-    let create =
-        CreateOverride { rule: named("a"), name: "three".into(), key_values, limit: Limit::At(7), guarantee: None };
+    let create = CreateOverride {
+        rule: named("a"),
+        name: "three".into(),
+        key_values,
+        limit: Limit::At(7),
+        guarantee: None,
+        anchor: None,
+    };
     log.within_budget("create an override", Command::CreateOverride(create));
     assert_eq!((u64::from(of(&log, "a").buckets), of(&log, "a").state), (COUNTERS * 9 / 10, State::Active));
     let delete = DeleteOverride { rule: named("a"), override_: named("three"), if_match: None };
@@ -148,14 +157,24 @@ fn many_waiters_are_served_in_steps_and_in_order() {
     log.fill(commands.into_iter());
     log.fill((0..WAITERS).map(|_| increment(job.clone(), 1, 60_000)));
     assert_eq!(log.machine.waiting() as u64, WAITERS);
-    let decrement = Decrement { key_values: job.clone(), amount: WAITERS };
+    let decrement = Decrement { key_values: job.clone(), amount: WAITERS, costs: Default::default() };
     assert!(log.within_budget("make room for many", Command::Decrement(decrement)) > 10);
     assert_eq!((log.answers.len() as u64, log.machine.waiting()), (WAITERS, 0));
     log.fill((0..WAITERS).map(|_| increment(job.clone(), 1, 60_000)));
     for limit in [0, WAITERS + 1, 2 * WAITERS] {
         let (rule, mode) = (named("a"), RuleMode::Enforce);
         let limit = Limit::At(limit);
-        let update = UpdateRule { rule, name: None, key_values: None, limit, mode, if_match: None, zone: None };
+        let update = UpdateRule {
+            rule,
+            name: None,
+            key_values: None,
+            limit,
+            mode,
+            if_match: None,
+            zone: None,
+            anchor: None,
+            unit: None,
+        };
         log.within_budget("another limit", Command::UpdateRule(update));
     }
     assert_eq!(log.machine.waiting() as u64, WAITERS, "b is full");
@@ -167,13 +186,23 @@ fn many_waiters_are_served_in_steps_and_in_order() {
 fn many_windows_that_end_together_are_handled_in_steps() {
     let mut log = Log::default();
     let (limit, mode) = (Limit::new(Some(1), Some(60_000)), RuleMode::Enforce);
-    let per_minute = CreateRule { name: "a".into(), key_values: any(&["a"]), limit, mode, beside: false, zone: None };
+    let per_minute = CreateRule {
+        name: "a".into(),
+        key_values: any(&["a"]),
+        limit,
+        mode,
+        beside: false,
+        zone: None,
+        anchor: None,
+        unit: None,
+    };
     let counter = |number: u64| KeyValues::user([("a", number)]).unwrap();
     log.fill(std::iter::once(Command::CreateRule(per_minute)));
     log.fill((0..2 * WAITERS).map(|number| increment(counter(number), 1, 0)));
     log.fill((0..WAITERS).map(|number| increment(counter(number), 1, 120_000)));
     log.now_ms += 60_000;
-    let nothing = || Command::SetCounter(SetCounter { key_values: counter(0), amount: 0, only_begun: false });
+    let nothing =
+        || Command::SetCounter(SetCounter { key_values: counter(0), amount: 0, only_begun: false, unit: None });
     assert!(log.within_budget("serve those who wait", nothing()) > 10);
     assert_eq!((log.answers.len() as u64, log.machine.waiting()), (WAITERS, 0));
     log.now_ms += 62_000;
@@ -198,11 +227,16 @@ fn a_replica_restored_while_rules_change_goes_on_alike() {
         key_values: any(&["a", "b"]),
         limit: Limit::At(2),
         guarantee: None,
+        anchor: None,
     };
     let delete = DeleteOverride { rule: named("a"), override_: named("o"), if_match: None };
     for step in 0..120 {
         let _denied = apply(increment(counter(step * 37), 1, 60_000 * (step % 2)));
-        let _none = apply(Command::Decrement(Decrement { key_values: counter(step * 91), amount: 1 }));
+        let _none = apply(Command::Decrement(Decrement {
+            key_values: counter(step * 91),
+            amount: 1,
+            costs: Default::default(),
+        }));
         match step {
             30 => drop(apply(Command::CreateOverride(create.clone()))),
             45 | 60 => drop(apply(Command::DeleteOverride(delete.clone()))),
@@ -223,7 +257,7 @@ fn a_rule_with_many_overrides_changes_and_goes_in_steps() {
     let overrides = (0..OVERRIDES).map(|number| {
         let key_values = KeyValues::pattern([("a", Value::from(number))]).unwrap();
         let (rule, name, limit) = (named("a"), number.to_string().into(), Limit::At(1));
-        Command::CreateOverride(CreateOverride { rule, name, key_values, limit, guarantee: None })
+        Command::CreateOverride(CreateOverride { rule, name, key_values, limit, guarantee: None, anchor: None })
     });
     log.fill(overrides);
     let update = UpdateRule {
@@ -234,6 +268,8 @@ fn a_rule_with_many_overrides_changes_and_goes_in_steps() {
         mode: RuleMode::Shadow,
         if_match: None,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     log.within_budget("rename the rule", Command::UpdateRule(update));
     let query = format!("{} = \"b\" limit 1 count", willow_model::reserved::RULE_NAME).parse().unwrap();
@@ -271,9 +307,11 @@ fn an_explanation_does_not_block_the_machine() {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     });
     let key_values = KeyValues::user([("a", 3_u64), ("b", 3_u64)]).unwrap();
-    let explain = ExplainLimits { key_values, amount: 1, rules: rules.collect() };
+    let explain = ExplainLimits { key_values, amount: 1, rules: rules.collect(), costs: Default::default() };
     let mut reading = Reading::new(explain.into(), 0);
     let mut steps = 1;
     let _before = visits::take();

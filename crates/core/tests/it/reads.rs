@@ -36,6 +36,8 @@ fn machine() -> Machine {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     bench.logged.apply(of_each).expect("the first rule");
     let Logged { mut machine, .. } = bench.logged;
@@ -48,6 +50,7 @@ fn machine() -> Machine {
             wait_ms: 0,
             owner: None,
             within: Box::default(),
+            costs: Default::default(),
         };
         let command = Command::from(increment);
         let envelope = willow_core::Envelope {

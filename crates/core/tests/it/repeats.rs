@@ -27,6 +27,7 @@ fn hold(wait_ms: u64) -> Command {
         wait_ms,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     };
     Command::from(increment)
 }
@@ -43,7 +44,7 @@ fn heartbeat(hold: Id) -> Command {
 }
 
 fn release(hold: Id) -> Command {
-    Command::from(ReleaseHold { hold })
+    Command::from(ReleaseHold { hold, used: Default::default() })
 }
 
 fn renewed(expires_in_ms: u64) -> Reply {
@@ -88,6 +89,8 @@ fn a_repeated_answer_about_a_hold_after_a_wait_shows_the_remaining_time() {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     logged.apply(rule).expect("a new rule");
     let before = held(&logged.apply(hold(0)));
@@ -142,10 +145,12 @@ fn key_values_are_not_remembered_with_answers() {
             wait_ms: 0,
             owner: None,
             within: Box::default(),
+            costs: Default::default(),
         };
         Command::from(increment)
     };
-    let decrement = |number| Command::from(limiter::Decrement { key_values: large(number), amount: 1 });
+    let decrement =
+        |number| Command::from(limiter::Decrement { key_values: large(number), amount: 1, costs: Default::default() });
     let mut answers = Vec::new();
     for number in 0..50 {
         answers.push(logged.apply_with(Some(&format!("+{number}")), increment(number)));

@@ -27,7 +27,15 @@ fn lock(key_values: &str) -> Acquire {
 /// Takes a slot of the queue `q` from outside of the queue.
 fn outside(hold_ttl_ms: Option<u64>) -> Increment {
     let key_values = KeyValues::parse(Origin::Counter, "_willow_queue_name=q").expect("a counter can have it");
-    Increment { key_values, amount: 1, hold_ttl_ms, wait_ms: 0, owner: None, within: Box::default() }
+    Increment {
+        key_values,
+        amount: 1,
+        hold_ttl_ms,
+        wait_ms: 0,
+        owner: None,
+        within: Box::default(),
+        costs: Default::default(),
+    }
 }
 
 fn raise(logged: &mut Logged) {
@@ -57,6 +65,8 @@ fn commands_with_them_need_version_2() {
         mode: limiter::RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     let enqueue = |key_values: &str| Enqueue { queue: q(), items: vec![item("a=1", ""), item(key_values, "")] };
     let create = |labels: &str| CreateQueue { name: "a".into(), key_values: Some(kv(labels)), config: config() };
@@ -117,10 +127,10 @@ fn somebody_outside_of_a_queue_uses_its_limit() {
     let refused = bench.apply(outside(None));
     assert!(matches!(refused, Err(Refusal::Limit(limiter::Error::LimitReached { .. }))), "{refused:?}");
     let Increment { key_values, amount, .. } = outside(None);
-    bench.logged.call(Decrement { key_values, amount });
+    bench.logged.call(Decrement { key_values, amount, costs: Default::default() });
     assert_eq!(data(&bench.take_one("")), "second");
     let key_values = kv("a=1").with_reserved("_willow_queue_name", "q").expect("it is a counter of the queue");
-    let refused = bench.apply(Decrement { key_values, amount });
+    let refused = bench.apply(Decrement { key_values, amount, costs: Default::default() });
     assert_eq!(refused, Err(limiter::Error::Underflow { available: 0 }.into()), "items keep their slots");
 }
 
@@ -144,6 +154,6 @@ fn slots_taken_from_outside_stay_when_the_queue_gets_a_space() {
     let mut old = Logged::of(bench.logged.isolate("q"));
     assert_eq!(counted(&bench.logged), [1], "the item in flight");
     assert_eq!(counted(&old).iter().sum::<u64>(), 3);
-    old.call(ReleaseHold { hold: hold.id });
+    old.call(ReleaseHold { hold: hold.id, used: Default::default() });
     assert_eq!(counted(&old).iter().sum::<u64>(), 2);
 }

@@ -49,6 +49,7 @@ impl Op {
                     wait_ms,
                     owner: None,
                     within: Box::default(),
+                    costs: Default::default(),
                 }
                 .into()
             }
@@ -59,7 +60,17 @@ impl Op {
 
 fn rule() -> Command {
     let (key_values, limit) = (pattern("counter=*"), Limit::At(2));
-    CreateRule { key_values, name: "r".into(), limit, mode: RuleMode::Enforce, beside: false, zone: None }.into()
+    CreateRule {
+        key_values,
+        name: "r".into(),
+        limit,
+        mode: RuleMode::Enforce,
+        beside: false,
+        zone: None,
+        anchor: None,
+        unit: None,
+    }
+    .into()
 }
 
 fn envelope(space: usize, entropy: usize, command: Command) -> Envelope {

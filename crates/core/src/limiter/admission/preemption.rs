@@ -98,7 +98,6 @@ impl Limiter {
         &self,
         target: &Target,
         applied: AppliedLimit,
-
         items: &dyn Fn() -> NextItem<'a>,
         work: &mut Work,
     ) -> bool {

@@ -48,8 +48,8 @@ fn a_hold_is_given_back_exactly_once_however_it_ends() {
     assert_eq!(world.release(next), Err(Error::NoSuchHold.into()));
     world.advance(10_000);
     assert_eq!((world.amount(&key), world.limiter.counters.rows.len()), (0, 0));
-    world.limiter.claim(&key, 1, None, &mut world.cx).unwrap();
-    world.limiter.release_claim(&key, 1, &mut world.cx);
+    world.limiter.claim(&key, &Demand::from(1), None, &mut world.cx).unwrap();
+    world.limiter.release_claim(&key, &Demand::from(1), &mut world.cx);
     assert_eq!(world.limiter.buckets.iter().count(), 0, "nothing is counted, so nothing is kept");
 }
 
@@ -101,6 +101,8 @@ fn failure_10_a_denial_names_everything_in_the_way_and_when_leases_make_room() {
         mode: RuleMode::Shadow,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     world.run(Command::CreateRule(shadow)).unwrap();
     let ann = counter(&[("site", "s"), ("user", "ann")]);
@@ -135,6 +137,7 @@ fn failure_13_a_star_is_an_ordinary_string_and_a_type_is_part_of_a_value() {
         key_values: pattern(&[("a", "*")]),
         limit: Limit::Unlimited,
         guarantee: None,
+        anchor: None,
     };
     assert_eq!(world.run(Command::CreateOverride(command)), Err(Error::NotNarrower { key: "a".into() }.into()));
 }
@@ -176,6 +179,8 @@ fn explain_covers_every_rule_and_unsaved_ones() {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     };
     let what_if = [unsaved("matched", pattern(&[("a", "x")]), 9), unsaved("new", pattern(&[("a", "*")]), 1)];
     let explained = world.explain(&key, 1, &what_if).unwrap();
@@ -198,6 +203,8 @@ fn edits_are_guarded() {
             mode: RuleMode::Enforce,
             if_match: if_match.map(willow_model::Revision),
             zone: None,
+            anchor: None,
+            unit: None,
         })
     };
     let current = rule.revision;
@@ -224,6 +231,7 @@ fn the_overrides_of_a_rule_are_limited() {
         key_values: pattern(&[("user", "more")]),
         limit: Limit::At(1),
         guarantee: None,
+        anchor: None,
     };
     assert_eq!(world.run(Command::CreateOverride(one_more)), Err(Refusal::Limit(Error::TooMany)));
     world.rule("other", pattern(&[("site", "*")]), 5);

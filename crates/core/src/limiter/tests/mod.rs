@@ -94,8 +94,16 @@ impl World {
 
     fn rule(&mut self, name: &str, key_values: KeyValues, limit: u64) -> RuleView {
         let mode = RuleMode::Enforce;
-        let command =
-            CreateRule { name: name.into(), key_values, limit: Limit::At(limit), mode, beside: false, zone: None };
+        let command = CreateRule {
+            name: name.into(),
+            key_values,
+            limit: Limit::At(limit),
+            mode,
+            beside: false,
+            zone: None,
+            anchor: None,
+            unit: None,
+        };
         match self.run(Command::CreateRule(command)) {
             Ok(Answer::Limit(Outcome::Rule(view))) => view,
             other => panic!("{other:?}"),
@@ -109,6 +117,7 @@ impl World {
             key_values,
             limit: Limit::At(limit),
             guarantee: None,
+            anchor: None,
         };
         match self.run(Command::CreateOverride(command)) {
             Ok(Answer::Limit(Outcome::Override(view))) => view,
@@ -125,6 +134,8 @@ impl World {
             mode,
             if_match: None,
             zone: None,
+            anchor: None,
+            unit: None,
         };
         self.run(Command::UpdateRule(command)).unwrap();
     }
@@ -164,15 +175,16 @@ impl World {
             wait_ms,
             owner: None,
             within: Box::default(),
+            costs: Default::default(),
         }))
     }
 
     fn decrement(&mut self, key_values: &KeyValues, amount: u64) -> Reply {
-        self.run(Command::Decrement(Decrement { key_values: key_values.clone(), amount }))
+        self.run(Command::Decrement(Decrement { key_values: key_values.clone(), amount, costs: Default::default() }))
     }
 
     fn release(&mut self, hold: Id) -> Reply {
-        self.run(Command::ReleaseHold(ReleaseHold { hold }))
+        self.run(Command::ReleaseHold(ReleaseHold { hold, used: Default::default() }))
     }
 
     fn amount(&self, key_values: &KeyValues) -> u64 {
@@ -193,7 +205,12 @@ impl World {
         let machine = crate::Machine::default();
         let lookup =
             crate::read::Lookup { now_ms: self.cx.now_ms, revision: self.cx.revision(), ..machine.default.lookup(0) };
-        let read = ExplainLimits { key_values: key_values.clone(), amount, rules: what_if.to_vec() };
+        let read = ExplainLimits {
+            key_values: key_values.clone(),
+            amount,
+            rules: what_if.to_vec(),
+            costs: Default::default(),
+        };
         let mut gathered = reads::gather::Gathered::default();
         while !self.limiter.gather(&read, &mut gathered, lookup.rows) {}
         self.limiter.explain(&read, &gathered, lookup)

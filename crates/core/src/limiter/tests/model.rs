@@ -116,6 +116,8 @@ impl Run {
             mode,
             beside: true,
             zone: None,
+            anchor: None,
+            unit: None,
         };
         let reply = self.both(&Command::CreateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -146,7 +148,17 @@ impl Run {
         };
         let taken = self.naive.rules.iter().any(counts_the_same) || !rule.can_guarantee(updated, "", 0);
         let rule = by_name(&name);
-        let command = UpdateRule { rule, name: None, key_values: None, limit, mode, if_match: None, zone: None };
+        let command = UpdateRule {
+            rule,
+            name: None,
+            key_values: None,
+            limit,
+            mode,
+            if_match: None,
+            zone: None,
+            anchor: None,
+            unit: None,
+        };
         let reply = self.both(&Command::UpdateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
         if !taken {
@@ -174,6 +186,7 @@ impl Run {
             key_values: key_values.clone(),
             limit,
             guarantee: None,
+            anchor: None,
         };
         let reply = self.both(&Command::CreateOverride(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -204,8 +217,16 @@ impl Run {
         let rule = &mut self.naive.rules[at];
         rule.overrides[child].2 = limit;
         let (rule, override_) = (by_name(&rule.name), by_name(&rule.overrides[child].0));
-        let command =
-            UpdateOverride { rule, override_, name: None, key_values: None, limit, if_match: None, guarantee: None };
+        let command = UpdateOverride {
+            rule,
+            override_,
+            name: None,
+            key_values: None,
+            limit,
+            if_match: None,
+            guarantee: None,
+            anchor: None,
+        };
         self.both(&Command::UpdateOverride(command), context).unwrap();
     }
 
@@ -231,6 +252,7 @@ impl Run {
             wait_ms,
             owner: None,
             within: Box::default(),
+            costs: Default::default(),
         };
         match self.both(&Command::Increment(command), context) {
             Ok(Answer::Limit(Outcome::Incremented(done))) => {
@@ -282,7 +304,10 @@ impl Run {
         let Some(key_values) = self.random.pick(&all).cloned() else { return };
         let amount = 1 + self.random.below(3);
         let (free, _) = self.naive.counters[&key_values];
-        match self.both(&Command::Decrement(Decrement { key_values: key_values.clone(), amount }), context) {
+        match self.both(
+            &Command::Decrement(Decrement { key_values: key_values.clone(), amount, costs: Default::default() }),
+            context,
+        ) {
             Ok(_) => self.naive.take(&key_values, amount, 0),
             Err(Refusal::Limit(Error::Underflow { available })) => {
                 assert!(available == free && free < amount, "{context}");
@@ -293,7 +318,7 @@ impl Run {
 
     fn set(&mut self, context: &str) {
         let (key_values, amount, only_begun) = (self.random.counter(), self.random.below(4), self.random.below(3) == 0);
-        let command = SetCounter { key_values: key_values.clone(), amount, only_begun };
+        let command = SetCounter { key_values: key_values.clone(), amount, only_begun, unit: None };
         self.both(&Command::SetCounter(command), context).unwrap();
         if only_begun {
             self.naive.set_begun(&key_values, amount);
@@ -314,7 +339,7 @@ impl Run {
             self.both(&Command::HeartbeatHold(command), context).unwrap();
             self.naive.holds.get_mut(&hold).unwrap().2 = self.world.cx.now_ms + ttl_ms;
         } else {
-            self.both(&Command::ReleaseHold(ReleaseHold { hold }), context).unwrap();
+            self.both(&Command::ReleaseHold(ReleaseHold { hold, used: Default::default() }), context).unwrap();
             let (key_values, amount, _) = self.naive.holds.remove(&hold).unwrap();
             self.naive.take(&key_values, 0, amount);
         }
@@ -356,8 +381,8 @@ impl Run {
     fn wait_to_claim(&mut self) {
         let key_values = self.random.counter().with_reserved(willow_model::reserved::QUEUE_NAME, "q").unwrap();
         let weight = 1 + self.random.below(3);
-        let waiter = self.world.limiter.wait_to_claim(&key_values, weight, &mut self.world.cx);
-        assert_eq!(self.twin.limiter.wait_to_claim(&key_values, weight, &mut self.twin.cx), waiter);
+        let waiter = self.world.limiter.wait_to_claim(&key_values, &Demand::from(weight), &mut self.world.cx);
+        assert_eq!(self.twin.limiter.wait_to_claim(&key_values, &Demand::from(weight), &mut self.twin.cx), waiter);
         self.channels.waiting.insert(waiter, (key_values, weight));
     }
 
@@ -383,8 +408,9 @@ impl Run {
                 continue;
             }
             let standing = self.naive.standing(&key_values);
-            let claimed = self.world.limiter.claim(&key_values, weight, Some(*waiter), &mut self.world.cx);
-            let again = self.twin.limiter.claim(&key_values, weight, Some(*waiter), &mut self.twin.cx);
+            let claimed =
+                self.world.limiter.claim(&key_values, &Demand::from(weight), Some(*waiter), &mut self.world.cx);
+            let again = self.twin.limiter.claim(&key_values, &Demand::from(weight), Some(*waiter), &mut self.twin.cx);
             assert_eq!(again, claimed, "{context}");
             if claimed.is_ok() {
                 let fits = standing.iter().all(|of| of.mode == RuleMode::Shadow || of.fits(weight));
@@ -401,9 +427,13 @@ impl Run {
 
     fn claim_of(&mut self, key_values: KeyValues, weight: u64, context: &str) -> Result<(), BucketId> {
         let standing = self.naive.standing(&key_values);
-        let claimed = self.world.limiter.claim(&key_values, weight, None, &mut self.world.cx);
-        assert_eq!(self.twin.limiter.claim(&key_values, weight, None, &mut self.twin.cx), claimed, "{context}");
-        let claimed = claimed.map(drop);
+        let claimed = self.world.limiter.claim(&key_values, &Demand::from(weight), None, &mut self.world.cx);
+        assert_eq!(
+            self.twin.limiter.claim(&key_values, &Demand::from(weight), None, &mut self.twin.cx),
+            claimed,
+            "{context}"
+        );
+        let claimed = claimed.map(drop).map_err(|denied| denied.bucket);
         match claimed {
             Ok(()) => {
                 let fits = standing.iter().all(|of| of.mode == RuleMode::Shadow || of.fits(weight));
@@ -427,8 +457,8 @@ impl Run {
         }
         let at = self.random.below(self.channels.claimed.len() as u64) as usize;
         let (key_values, weight) = self.channels.claimed.swap_remove(at);
-        self.world.limiter.release_claim(&key_values, weight, &mut self.world.cx);
-        self.twin.limiter.release_claim(&key_values, weight, &mut self.twin.cx);
+        self.world.limiter.release_claim(&key_values, &Demand::from(weight), &mut self.world.cx);
+        self.twin.limiter.release_claim(&key_values, &Demand::from(weight), &mut self.twin.cx);
         self.naive.take(&key_values, 0, weight);
     }
 
@@ -496,7 +526,8 @@ impl Run {
         self.check_lines(context);
         for ((bucket, weight), channels) in &self.channels.blocked {
             for key_values in channels {
-                let blocks = self.world.limiter.explain_claim(key_values, *weight, None, self.naive.now_ms);
+                let blocks =
+                    self.world.limiter.explain_claim(key_values, &Demand::from(*weight), None, self.naive.now_ms);
                 assert!(!blocks.is_empty(), "{context}: a channel that could run was left blocked");
             }
             assert!(

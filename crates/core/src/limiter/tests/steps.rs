@@ -144,6 +144,8 @@ impl Run {
             mode,
             beside: false,
             zone: None,
+            anchor: None,
+            unit: None,
         };
         let reply = self.run(Command::CreateRule(create));
         if self.changed(&reply) {
@@ -163,7 +165,17 @@ impl Run {
         // Renaming causes work, even if the name stays the same.
         let name = (limit == Limit::Unlimited).then(|| rule.name.as_str().into());
         let rule = by_name(&rule.name.clone());
-        let command = UpdateRule { rule, name, key_values: None, limit, mode, if_match: None, zone: None };
+        let command = UpdateRule {
+            rule,
+            name,
+            key_values: None,
+            limit,
+            mode,
+            if_match: None,
+            zone: None,
+            anchor: None,
+            unit: None,
+        };
         // Another rule may count in the same way, or its shares may guarantee more.
         if self.run(Command::UpdateRule(command)).is_ok() {
             let rule = &mut self.naive.rules[at];
@@ -189,6 +201,7 @@ impl Run {
             key_values: key_values.clone(),
             limit,
             guarantee: None,
+            anchor: None,
         };
         let reply = self.run(Command::CreateOverride(create));
         if self.changed(&reply) {
@@ -208,6 +221,7 @@ impl Run {
             key_values: own.clone(),
             limit: Limit::Unlimited,
             guarantee: Some(guarantee),
+            anchor: None,
         };
         let reply = self.run(Command::CreateOverride(create));
         if self.changed(&reply) {
@@ -243,6 +257,7 @@ impl Run {
             wait_ms,
             owner: None,
             within: Box::default(),
+            costs: Default::default(),
         };
         match self.run(Command::Increment(increment)) {
             Ok(Answer::Limit(Outcome::Incremented(_))) => self.naive.add(&key_values, amount, 0),
@@ -258,7 +273,12 @@ impl Run {
         let free: Vec<KeyValues> =
             self.naive.counters.iter().filter(|(_, (free, _))| *free > 0).map(|(key, _)| key.clone()).collect();
         let Some(key_values) = self.random.pick(&free).cloned() else { return };
-        self.run(Command::Decrement(Decrement { key_values: key_values.clone(), amount: 1 })).unwrap();
+        self.run(Command::Decrement(Decrement {
+            key_values: key_values.clone(),
+            amount: 1,
+            costs: Default::default(),
+        }))
+        .unwrap();
         self.naive.take(&key_values, 1, 0);
     }
 
@@ -269,9 +289,9 @@ impl Run {
     }
 
     fn claim(&mut self, key_values: KeyValues, weight: u64) {
-        match self.both(50, |world| world.limiter.claim(&key_values, weight, None, &mut world.cx)) {
+        match self.both(50, |world| world.limiter.claim(&key_values, &Demand::from(weight), None, &mut world.cx)) {
             Ok(_) => self.naive.add(&key_values, 0, weight),
-            Err(bucket) => {
+            Err(Denied { bucket, .. }) => {
                 self.both(0, |world| world.limiter.watch(bucket, weight));
                 self.blocked.entry((bucket, weight)).or_default().push(key_values);
             }
@@ -350,14 +370,13 @@ impl Run {
         }
         assert_eq!(found, self.naive.buckets(), "{context}");
         for (_, row) in limiter.waiters.iter() {
-            let blocked_by =
-                limiter.where_to_wait(&limiter.target(&row.key_values, self.world.cx.now_ms), row.amount, row.id);
+            let blocked_by = limiter.where_to_wait(&limiter.target_of_waiter(row, self.world.cx.now_ms), row.id);
             assert!(blocked_by.is_some(), "{context}: {:?} waits for nothing", row.id);
         }
         for ((_, weight), channels) in &self.blocked {
             for key_values in channels {
                 assert!(
-                    !limiter.explain_claim(key_values, *weight, None, self.world.cx.now_ms).is_empty(),
+                    !limiter.explain_claim(key_values, &Demand::from(*weight), None, self.world.cx.now_ms).is_empty(),
                     "{context}: {key_values} was not woken"
                 );
             }

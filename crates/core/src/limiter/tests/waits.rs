@@ -32,9 +32,9 @@ fn a_claim_in_line_knows_how_many_are_before_it() {
     let (mut world, job) = one_bucket(2);
     world.try_increment(&job, 2).unwrap();
     world.wait(&job, 1);
-    let claim = world.limiter.wait_to_claim(&job, 1, &mut world.cx);
+    let claim = world.limiter.wait_to_claim(&job, &Demand::from(1), &mut world.cx);
     world.wait(&job, 1);
-    let blocking = |waiter| names(&world.limiter.explain_claim(&job, 1, waiter, 1_000));
+    let blocking = |waiter| names(&world.limiter.explain_claim(&job, &Demand::from(1), waiter, 1_000));
     assert_eq!(blocking(Some(claim)), ["all [job=build] 2+1/2 waiting 1"]);
     assert_eq!(blocking(None), ["all [job=build] 2+1/2 waiting 3"]);
 }
@@ -146,7 +146,7 @@ fn capacity_is_kept_for_requests_that_were_overtaken_too_often() {
     let (a, b) = (counter(&[("a", "1")]), counter(&[("b", "1")]));
     world.try_increment(&a, 1).unwrap();
     let waiter = world.wait(&counter(&[("a", "1"), ("b", "1")]), 2);
-    let place = world.limiter.wait_to_claim(&counter(&[("a", "1"), ("b", "1")]), 1, &mut world.cx);
+    let place = world.limiter.wait_to_claim(&counter(&[("a", "1"), ("b", "1")]), &Demand::from(1), &mut world.cx);
     assert_eq!(world.resolved(), [], "it wants more than a allows");
     world.limit("a", 2, RuleMode::Enforce);
     for _ in 0..crate::limits::OVERTAKING_MAX {
@@ -179,7 +179,8 @@ fn every_change_of_a_rule_wakes_the_waiters_that_it_blocked() {
             world.override_("all", "more", pattern(&[("job", "build")]), 2);
         }),
         ("set", |world| {
-            let command = SetCounter { key_values: counter(&[("job", "build")]), amount: 0, only_begun: false };
+            let command =
+                SetCounter { key_values: counter(&[("job", "build")]), amount: 0, only_begun: false, unit: None };
             world.run(Command::SetCounter(command)).unwrap();
         }),
         ("decremented", |world| {
@@ -195,13 +196,13 @@ fn every_change_of_a_rule_wakes_the_waiters_that_it_blocked() {
 
         let (mut world, job) = one_bucket(1);
         world.try_increment(&job, 1).unwrap();
-        let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
+        let bucket = world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
         world.limiter.watch(bucket, 1);
         assert_eq!(world.take_buckets_with_capacity(), []);
         change(&mut world);
         assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)], "{what}");
         world.limiter.unwatch(bucket, 1);
-        assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx).map(drop), Ok(()), "{what}");
+        assert_eq!(world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).map(drop), Ok(()), "{what}");
     }
 }
 
@@ -210,28 +211,28 @@ fn deleting_an_override_wakes_the_waiters_that_it_blocked() {
     let (mut world, job) = one_bucket(2);
     world.override_("all", "none", pattern(&[("job", "build")]), 0);
     let waiter = world.wait(&job, 1);
-    let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
+    let bucket = world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
     world.limiter.watch(bucket, 1);
     let command = DeleteOverride { rule: by_name("all"), override_: by_name("none"), if_match: None };
     world.run(Command::DeleteOverride(command)).unwrap();
     assert_eq!(world.resolved(), [(waiter, true)]);
     assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
     assert!(world.limiter.has_capacity(bucket, 1, 0), "it is not there any more");
-    assert_eq!(world.limiter.claim(&job, 1, None, &mut world.cx).map(drop), Ok(()));
+    assert_eq!(world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).map(drop), Ok(()));
 }
 
 #[test]
 fn waiters_come_before_the_queue_and_larger_weights_before_smaller() {
     let (mut world, job) = one_bucket(4);
-    world.limiter.claim(&job, 4, None, &mut world.cx).unwrap();
+    world.limiter.claim(&job, &Demand::from(4), None, &mut world.cx).unwrap();
     let waiter = world.wait(&job, 2);
     for weight in [1, 2] {
-        let bucket = world.limiter.claim(&job, weight, None, &mut world.cx).unwrap_err();
+        let bucket = world.limiter.claim(&job, &Demand::from(weight), None, &mut world.cx).unwrap_err().bucket;
         world.limiter.watch(bucket, weight);
     }
-    world.limiter.release_claim(&job, 1, &mut world.cx);
+    world.limiter.release_claim(&job, &Demand::from(1), &mut world.cx);
     assert_eq!(world.take_buckets_with_capacity(), [], "somebody stands in line");
-    world.limiter.release_claim(&job, 3, &mut world.cx);
+    world.limiter.release_claim(&job, &Demand::from(3), &mut world.cx);
     assert_eq!(world.resolved(), [(waiter, true)]);
     let weights: Vec<u64> = world.take_buckets_with_capacity().into_iter().map(|(_, weight)| weight).collect();
     assert_eq!(weights, [2, 1]);
@@ -243,7 +244,7 @@ fn the_end_of_a_line_wakes_the_queue() {
     let (mut world, job) = one_bucket(4);
     world.try_increment(&job, 2).unwrap();
     let waiter = world.wait(&job, 3);
-    let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
+    let bucket = world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
     world.limiter.watch(bucket, 1);
     assert_eq!(world.take_buckets_with_capacity(), []);
     world.limiter.cancel_wait(waiter, &mut world.cx);
@@ -255,7 +256,7 @@ fn the_end_of_a_line_wakes_the_queue() {
 fn a_bucket_that_opened_before_it_was_watched_is_reported() {
     let (mut world, job) = one_bucket(1);
     world.try_increment(&job, 1).unwrap();
-    let bucket = world.limiter.claim(&job, 1, None, &mut world.cx).unwrap_err();
+    let bucket = world.limiter.claim(&job, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
     world.decrement(&job, 1).unwrap();
     world.limiter.watch(bucket, 1);
     assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
@@ -272,7 +273,7 @@ fn a_grant_whose_answer_was_lost_is_undone() {
         let next = world.wait(&job, 1);
         let granted = Increment::reply(reply.unwrap()).unwrap();
         let hold = granted.hold.map(|hold| hold.id);
-        world.limiter.undo_lost_answer(granted.counter.id, granted.amount, hold, &mut world.cx);
+        world.limiter.undo_lost_answer(granted.counter.id, &granted.amount.into(), hold, &mut world.cx);
         assert_eq!(world.resolved(), [(next, true)]);
         assert_eq!(world.amount(&job), 1);
     }
@@ -283,23 +284,26 @@ fn an_override_also_wakes_channels_behind_one_that_stays_blocked() {
     let mut world = World::at(1_000);
     world.rule("none", pattern(&[("job", "*")]), 0);
     let (stays, runs) = (counter(&[("job", "a")]), counter(&[("job", "a"), ("fast", "yes")]));
-    let bucket = world.limiter.claim(&stays, 1, None, &mut world.cx).unwrap_err();
-    assert_eq!(world.limiter.claim(&runs, 1, None, &mut world.cx), Err(bucket));
+    let bucket = world.limiter.claim(&stays, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
+    assert_eq!(
+        world.limiter.claim(&runs, &Demand::from(1), None, &mut world.cx).map_err(|denied| denied.bucket),
+        Err(bucket)
+    );
     world.limiter.watch(bucket, 1);
     assert_eq!(world.take_buckets_with_capacity(), []);
     world.override_("none", "fast", pattern(&[("job", "*"), ("fast", "yes")]), 1);
     assert_eq!(world.take_buckets_with_capacity(), [(bucket, 1)]);
     // The queue tries one channel after the other until one is blocked by this very bucket. The bucket has a new id
     // now, so the second channel is tried, too.
-    let new_id = world.limiter.claim(&stays, 1, None, &mut world.cx).unwrap_err();
+    let new_id = world.limiter.claim(&stays, &Demand::from(1), None, &mut world.cx).unwrap_err().bucket;
     assert_ne!(new_id, bucket);
-    assert_eq!(world.limiter.claim(&runs, 1, None, &mut world.cx).map(drop), Ok(()));
+    assert_eq!(world.limiter.claim(&runs, &Demand::from(1), None, &mut world.cx).map(drop), Ok(()));
 }
 
 #[test]
 fn watches_outlive_a_restore() {
     let (mut world, job) = one_bucket(0);
-    let bucket = world.limiter.claim(&job, 2, None, &mut world.cx).unwrap_err();
+    let bucket = world.limiter.claim(&job, &Demand::from(2), None, &mut world.cx).unwrap_err().bucket;
     world.limiter.watch(bucket, 2);
     assert_eq!(world.take_buckets_with_capacity(), []);
     let mut restored = world.restored();

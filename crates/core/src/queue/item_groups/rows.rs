@@ -14,7 +14,7 @@ use crate::{
     queue::{
         Error, GroupConflict,
         state::{
-            ended_dependencies::short_name,
+            dependencies::ended::short_name,
             rows::{Item, Membership},
         },
     },

@@ -9,8 +9,11 @@
 //! Timers do the rest, so that the end of an item takes little time, however many others depend on it by way of others.
 //!
 //! A new item can only wait for items that are there already. So items could wait for each other only if an updatable one
-//! gets newer data that waits for others. This is checked. [`super::ended_dependencies`] checks those that are gone, and
+//! gets newer data that waits for others. This is checked. [`ended`] checks those that are gone, and
 //! [`crate::queue::item_groups`] the cycles through groups.
+
+pub(in crate::queue) mod dependents;
+pub(in crate::queue) mod ended;
 
 use std::collections::BTreeSet;
 

@@ -10,6 +10,9 @@
 //! ```
 //! Every way out of `in flight` goes through [`Queues::end_delivery`], which releases the claim.
 
+mod attempts;
+mod backoff;
+
 use std::sync::Arc;
 
 use willow_model::{
@@ -17,8 +20,8 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
+use self::backoff::backoff_ms;
 use super::{
-    backoff::backoff_ms,
     changed_items::note_change,
     dependencies::held_state,
     history::{EndedDelivery, add},

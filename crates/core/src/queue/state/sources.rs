@@ -81,7 +81,10 @@ impl Stopped {
         let mut after = item.dependencies().iter();
         self.is_all
             || reaches(&item.key_values, own)
-            || after.any(|other| matches!(other, Other::Channel(channel) | Other::ChannelIn(_, channel) if reaches(channel, awaited)))
+            || after.any(|other| match other {
+                Other::Channel(channel) | Other::ChannelIn(_, channel) => reaches(channel, awaited),
+                _ => false,
+            })
     }
 
     fn add(&mut self, channel: &KeyValues, held_back: HeldBack) {

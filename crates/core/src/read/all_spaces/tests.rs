@@ -74,13 +74,21 @@ impl World {
         let key_values = key_values.clone();
         self.throughout.remove(&(space, id));
         if self.counters.get_mut(&space).unwrap().remove(&id).is_some() {
-            return self.apply(space, Decrement { key_values, amount: 1 }.into());
+            return self.apply(space, Decrement { key_values, amount: 1, costs: Default::default() }.into());
         }
         self.counters.get_mut(&space).unwrap().insert(id, key_values.clone());
         self.apply(
             space,
-            Increment { key_values, amount: 1, hold_ttl_ms: None, wait_ms: 0, owner: None, within: Box::default() }
-                .into(),
+            Increment {
+                key_values,
+                amount: 1,
+                hold_ttl_ms: None,
+                wait_ms: 0,
+                owner: None,
+                within: Box::default(),
+                costs: Default::default(),
+            }
+            .into(),
         );
     }
 

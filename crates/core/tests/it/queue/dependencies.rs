@@ -135,7 +135,7 @@ impl Run {
                 if matches!(how, Settling::Ack { .. }) {
                     self.ended.insert(delivered.item);
                 }
-                let settlements = vec![Settlement { delivered, how }];
+                let settlements = vec![Settlement { delivered, how, report: None }];
                 drop(self.bench.logged.call(Settle { queue, settlements, next: None }));
             }
             Op::Cancel(at) => {

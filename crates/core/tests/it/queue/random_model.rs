@@ -188,9 +188,16 @@ impl Run {
             priority: 0,
             weight: 1,
             in_order: false,
+            costs: Default::default(),
+            max_runtime_ms: None,
         };
-        let config =
-            QueueConfig { max_bytes: None, max_items: None, max_dead_letters: DEAD_LETTERS as u64, defaults: options };
+        let config = QueueConfig {
+            max_bytes: None,
+            max_items: None,
+            max_dead_letters: DEAD_LETTERS as u64,
+            defaults: options,
+            keep_results_ms: None,
+        };
         let create = CreateQueue { name: "q".into(), key_values: None, config };
         logged.apply(create).expect("a new queue");
         for (name, key_values) in RULES {
@@ -201,6 +208,8 @@ impl Run {
                 mode: RuleMode::Enforce,
                 beside: false,
                 zone: None,
+                anchor: None,
+                unit: None,
             };
             logged.apply(rule).expect("a new rule");
         }
@@ -375,7 +384,7 @@ impl Run {
                 // The empty query stands for a pause of the whole queue.
                 let query = (index > 0).then(|| query(index));
                 if on {
-                    let pause = Pause { queue: name(), query, kind: PauseKind::Dequeue };
+                    let pause = Pause { queue: name(), query, kind: PauseKind::Dequeue, for_ms: None };
                     self.apply(pause).expect("few pauses");
                     self.pauses.retain(|pause| *pause != index);
                     self.pauses.push(index);
@@ -397,6 +406,8 @@ impl Run {
                     mode: RuleMode::Enforce,
                     if_match: None,
                     zone: None,
+                    anchor: None,
+                    unit: None,
                 };
                 self.logged.apply(update).expect("a rule");
                 self.limits[rule] = limit;

@@ -81,6 +81,7 @@ impl Run {
             key_values: support::pattern("team=own"),
             limit: Limit::Unlimited,
             guarantee: Some(guarantee as u64),
+            anchor: None,
         };
         bench.apply(share).expect("a new share");
         Self { bench, guarantee, held: vec![], asked: BTreeSet::new(), waiting: BTreeSet::new() }

@@ -257,7 +257,7 @@ fn a_dequeue_beside_pauses_with_long_queries() {
     let taken = take(&mut bench, "as many as it may", dequeue("", 1000, 0));
     assert!((1..300).contains(&taken), "{taken}");
     let query = Some(none_of(1000, 30).parse().expect("a query"));
-    let one_more = queue::Pause { queue: q(), query, kind: PauseKind::Enqueue };
+    let one_more = queue::Pause { queue: q(), query, kind: PauseKind::Enqueue, for_ms: None };
     assert_eq!(Bench::error(bench.apply(queue::Command::Pause(one_more))), queue::Error::TooManyPauses);
 }
 

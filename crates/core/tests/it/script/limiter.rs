@@ -101,16 +101,26 @@ impl Vocabulary {
                 wait_ms: words.number("wait")?.unwrap_or(0),
                 owner: None,
                 within: Box::default(),
+                costs: Default::default(),
             }),
-            "dec" => limiter::Command::Decrement(Decrement { key_values: kv(words.text()), amount }),
-            "set" => {
-                limiter::Command::SetCounter(SetCounter { key_values: kv(words.text()), amount, only_begun: false })
-            }
+            "dec" => limiter::Command::Decrement(Decrement {
+                key_values: kv(words.text()),
+                amount,
+                costs: Default::default(),
+            }),
+            "set" => limiter::Command::SetCounter(SetCounter {
+                key_values: kv(words.text()),
+                amount,
+                only_begun: false,
+                unit: None,
+            }),
             "heartbeat" => {
                 let hold = self.hold(words.text())?;
                 limiter::Command::HeartbeatHold(HeartbeatHold { hold, ttl_ms: words.number("ttl")? })
             }
-            "release" => limiter::Command::ReleaseHold(ReleaseHold { hold: self.hold(words.text())? }),
+            "release" => {
+                limiter::Command::ReleaseHold(ReleaseHold { hold: self.hold(words.text())?, used: Default::default() })
+            }
             other => return Err(format!("{other} is not a word of the Limiter")),
         };
         Ok(Command::Limit(command))
@@ -186,6 +196,8 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             mode,
             beside: false,
             zone: None,
+            anchor: None,
+            unit: None,
         }),
         ("override", Some(child)) => limiter::Command::CreateOverride(CreateOverride {
             rule: named,
@@ -193,6 +205,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             key_values: pattern(rest),
             limit: if guarantee.is_some() { Limit::Unlimited } else { limit()? },
             guarantee,
+            anchor: None,
         }),
         ("edit", None) => limiter::Command::UpdateRule(UpdateRule {
             rule: named,
@@ -202,6 +215,8 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             mode,
             if_match,
             zone: None,
+            anchor: None,
+            unit: None,
         }),
         ("edit", Some(child)) => limiter::Command::UpdateOverride(UpdateOverride {
             rule: named,
@@ -211,6 +226,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             limit: if guarantee.is_some() { Limit::Unlimited } else { limit()? },
             if_match,
             guarantee,
+            anchor: None,
         }),
         ("delete", None) => limiter::Command::DeleteRule(DeleteRule { rule: named, if_match }),
         ("delete", Some(child)) => {
@@ -230,10 +246,12 @@ pub(crate) fn explain(words: &Words, logged: &Logged) -> Result<Vec<String>, Str
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     });
     let amount = words.number("amount")?.unwrap_or(1);
     let key_values = probe(words.text());
-    let explain = ExplainLimits { key_values, amount, rules: what_if.into_iter().collect() };
+    let explain = ExplainLimits { key_values, amount, rules: what_if.into_iter().collect(), costs: Default::default() };
     let explained = match logged.machine.read(&explain) {
         Ok(explained) => explained,
         Err(refusal) => return Ok(vec![format!("refused: {refusal}")]),

@@ -37,7 +37,7 @@
 //! override | edit | delete | room …       as `override`, `edit`, `delete` and `explain` of the Limiter
 //! begun KEY=VALUE… [--amount N]           sets what has started in the windows of this counter
 //! explain KEY=VALUE…
-//! remember BYTES                          sets the size of the history
+//! remember BYTES                          sets the size of the history; with 0, no finished items are kept either
 //! history [QUERY]                         also with `order by`, `limit` and `count`
 //! tally KEY,… [in QUERY]                  counts the entries of the history by these keys
 //! activity                                the minutes in which something happened
@@ -198,8 +198,12 @@ impl Vocabulary {
                 queue::Command::SetSchedule(SetSchedule { queue, item, timetable, due_ms })
             }
             "repeat-no-more" => queue::Command::DeleteSchedule(DeleteSchedule { queue, key_values: kv(words.text()) }),
-            "pause" => queue::Command::Pause(Pause { queue, query: query(words)?, kind: PauseKind::Dequeue }),
-            "drain" => queue::Command::Pause(Pause { queue, query: query(words)?, kind: PauseKind::Enqueue }),
+            "pause" => {
+                queue::Command::Pause(Pause { queue, query: query(words)?, kind: PauseKind::Dequeue, for_ms: None })
+            }
+            "drain" => {
+                queue::Command::Pause(Pause { queue, query: query(words)?, kind: PauseKind::Enqueue, for_ms: None })
+            }
             "resume" => queue::Command::Resume(Resume { queue, query: query(words)? }),
             "purge" => queue::Command::Purge(Purge { queue, query: query(words)? }),
             "redrive" => {
@@ -213,10 +217,9 @@ impl Vocabulary {
             }
             "remember" => {
                 let history_bytes = words.text().parse().map_err(|_| "remember BYTES")?;
-                let change = queue::QueueChange::Patch(change(&Words {
-                    verb: "change".to_owned(),
-                    groups: vec![Group::default()],
-                })?);
+                let mut patch = change(&Words { verb: "change".to_owned(), groups: vec![Group::default()] })?;
+                patch.keep_results_ms = (history_bytes == 0).then_some(0);
+                let change = queue::QueueChange::Patch(patch);
                 queue::Command::ConfigureQueue(ConfigureQueue { change, history_bytes })
             }
             "remove" => queue::Command::DeleteChannel(DeleteChannel { queue, channel: channel(words.text()) }),
@@ -242,7 +245,7 @@ impl Vocabulary {
                 "extend" => Settling::Extend { lease_ms: ms, progress: text("progress").map(Into::into) },
                 other => return Err(format!("{other}: ack, again, nack, give-up, release or extend")),
             };
-            Ok(Settlement { delivered: self.delivered(name)?, how })
+            Ok(Settlement { delivered: self.delivered(name)?, how, report: None })
         };
         let next = words.number("next")?.map(|items| {
             let next = dequeue(&Words { verb: "take".to_owned(), groups: vec![Group::default()] })?;
@@ -295,6 +298,8 @@ impl Vocabulary {
                     mode,
                     beside: false,
                     zone: None,
+                    anchor: None,
+                    unit: None,
                 };
                 Some(limiter::Command::CreateRule(rule))
             }
@@ -306,10 +311,12 @@ impl Vocabulary {
                 mode,
                 if_match: None,
                 zone: None,
+                anchor: None,
+                unit: None,
             })),
             "begun" => {
                 let (key_values, amount) = (kv(words.text()), words.number("amount")?.unwrap_or(0));
-                Some(limiter::Command::SetCounter(SetCounter { key_values, amount, only_begun: true }))
+                Some(limiter::Command::SetCounter(SetCounter { key_values, amount, only_begun: true, unit: None }))
             }
             "override" | "edit" | "delete" => Some(super::limiter::edit(words)?),
             _ => None,

@@ -137,7 +137,7 @@ fn reason(reason: &Reason) -> String {
     match reason {
         Reason::Empty => "empty".to_owned(),
         Reason::NotDue { due_in_ms } => format!("not due for {due_in_ms}"),
-        Reason::After { items } => {
+        Reason::After { items, .. } => {
             let items: Vec<String> = items.iter().map(|item| format!("{{{}}}", item.key_values)).collect();
             format!("to begin after {}", items.join(", "))
         }

@@ -49,6 +49,7 @@ pub(super) fn settings(words: &Words) -> Result<UpdateQueue, String> {
         max_items: max_items.flatten(),
         max_dead_letters: max_dead_letters.unwrap_or_else(|| config().max_dead_letters),
         defaults: config().defaults.with(&defaults),
+        keep_results_ms: None,
     };
     Ok(UpdateQueue { queue: q(), config, if_match: None })
 }
@@ -75,6 +76,7 @@ pub(super) fn change(words: &Words) -> Result<PatchQueue, String> {
         max_dead_letters: words.number("dead")?,
         defaults: SomeItemOptions { max_attempts, backoff, lease_ms, ..SomeItemOptions::default() },
         if_match: None,
+        keep_results_ms: None,
     })
 }
 
@@ -93,6 +95,7 @@ pub(super) fn new_item(group: &Group) -> Result<NewItem, String> {
         priority: option("priority").map(str::parse).transpose().map_err(|_| "--priority: a number")?,
         weight: option("weight").map(str::parse).transpose().map_err(|_| "--weight: a number")?,
         in_order: option("in-order").map(|_| true),
+        max_runtime_ms: None,
     };
     let period = option("period").map(|period| {
         let (start, end) = period.split_once(':').ok_or("--period START:END")?;
@@ -137,6 +140,7 @@ pub(super) fn dequeue(words: &Words) -> Result<Dequeue, String> {
         wait_ms: words.number("wait")?.unwrap_or(0),
         consumer: words.option("consumer").map(Into::into),
         is_prefetch: words.option("prefetch").is_some(),
+        batch: None,
     })
 }
 

@@ -64,7 +64,7 @@ impl Logged {
         // Other waits stay in the old space, and may get the capacity that the queue has freed.
         let id = Id::derive(Kind::Queue, None, queue.as_bytes());
         let is_of_queue =
-            |envelope: &Envelope| matches!(envelope.command.itself(), Command::Queue(of) if of.queue() == id);
+            |envelope: &Envelope| matches!(envelope.command.itself(), Command::Queue(of) if of.queue() == Some(id));
         sent_on.retain(|(waiter, _)| self.waiting.get(waiter).is_some_and(is_of_queue));
         let mut machine = *detached.into_machine();
         let chunks = prepared.unwrap_or_else(|| snapshot_of(&mut machine));

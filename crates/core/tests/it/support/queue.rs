@@ -36,11 +36,13 @@ pub(crate) fn options() -> ItemOptions {
         priority: 0,
         weight: 1,
         in_order: false,
+        costs: Default::default(),
+        max_runtime_ms: None,
     }
 }
 
 pub(crate) fn config() -> QueueConfig {
-    QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 100, defaults: options() }
+    QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 100, defaults: options(), keep_results_ms: None }
 }
 
 pub(crate) fn item(key_values: &str, data: &str) -> NewItem {
@@ -68,6 +70,7 @@ pub(crate) fn dequeue(query: &str, max_items: u32, wait_ms: u64) -> Dequeue {
         wait_ms,
         consumer: None,
         is_prefetch: false,
+        batch: None,
     }
 }
 
@@ -159,6 +162,8 @@ impl Bench {
             mode: RuleMode::Enforce,
             beside: false,
             zone: None,
+            anchor: None,
+            unit: None,
         };
         self.logged.apply(rule).expect("a new rule");
     }
@@ -172,6 +177,8 @@ impl Bench {
             mode: RuleMode::Enforce,
             if_match: None,
             zone: None,
+            anchor: None,
+            unit: None,
         };
         self.logged.apply(update).expect("the rule is there");
     }
@@ -183,7 +190,7 @@ impl Bench {
 
     pub(crate) fn pause(&mut self, query: Option<&str>, kind: PauseKind) {
         let query = query.map(|query| query.parse().expect("a well-formed query"));
-        self.logged.call(Pause { queue: q(), query, kind });
+        self.logged.call(Pause { queue: q(), query, kind, for_ms: None });
     }
 
     pub(crate) fn resume(&mut self, query: Option<&str>) {
@@ -205,7 +212,7 @@ impl Bench {
     }
 
     pub(crate) fn view(&self) -> QueueView {
-        self.logged.machine.read(&GetQueue { queue: q() }).expect("the queue is there")
+        self.logged.look(&GetQueue { queue: q() })
     }
 
     pub(crate) fn explain(&self, key_values: &str) -> Option<ChannelExplanation> {
@@ -215,8 +222,7 @@ impl Bench {
 
     /// The total amount that the Limiter counts as held.
     pub(crate) fn held(&self) -> u64 {
-        let machine = &self.logged.machine;
-        let page = machine.read(&QueryCounters { query: Query::default() }).expect("no page token");
+        let page = self.logged.look(&QueryCounters { query: Query::default() });
         page.items.iter().map(|counter| counter.held).sum()
     }
 

@@ -34,13 +34,24 @@ fn rule(name: &str, key_values: &str, most: u64) -> Command {
         mode: RuleMode::Enforce,
         beside: false,
         zone: None,
+        anchor: None,
+        unit: None,
     }))
 }
 
 fn set_limit(name: &str, most: u64) -> Command {
     let (rule, mode) = (named(name), RuleMode::Enforce);
-    let update =
-        UpdateRule { rule, name: None, key_values: None, limit: Limit::At(most), mode, if_match: None, zone: None };
+    let update = UpdateRule {
+        rule,
+        name: None,
+        key_values: None,
+        limit: Limit::At(most),
+        mode,
+        if_match: None,
+        zone: None,
+        anchor: None,
+        unit: None,
+    };
     limit(limiter::Command::UpdateRule(update))
 }
 
@@ -56,6 +67,7 @@ fn increment(key_values: &str, hold_ttl_ms: Option<u64>, wait_ms: u64) -> Comman
         wait_ms,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     }))
 }
 
@@ -68,14 +80,27 @@ fn rules_over_many_counters() {
     world.call("raise the limit of 60,000 buckets", vec![set_limit("each", 20)]);
     let name: Box<str> = "o".into();
     let key_values = pattern("n=* team=1");
-    let create =
-        CreateOverride { rule: named("each"), name: name.clone(), key_values, limit: Limit::At(5), guarantee: None };
+    let create = CreateOverride {
+        rule: named("each"),
+        name: name.clone(),
+        key_values,
+        limit: Limit::At(5),
+        guarantee: None,
+        anchor: None,
+    };
     world.call("create an override over 6,000 counters", vec![limit(limiter::Command::CreateOverride(create))]);
     let gone = DeleteOverride { rule: named("each"), override_: Selector::Name(name), if_match: None };
     world.call("delete an override over 6,000 counters", vec![limit(limiter::Command::DeleteOverride(gone))]);
     let overrides = |number: usize| {
         let (name, key_values) = (number.to_string().into(), pattern(&format!("n={number}")));
-        let create = CreateOverride { rule: named("each"), name, key_values, limit: Limit::At(5), guarantee: None };
+        let create = CreateOverride {
+            rule: named("each"),
+            name,
+            key_values,
+            limit: Limit::At(5),
+            guarantee: None,
+            anchor: None,
+        };
         limit(limiter::Command::CreateOverride(create))
     };
     world.fill((0..5_000).map(overrides));
@@ -100,7 +125,7 @@ fn crowds_that_wait_for_room() {
             .map(|number| increment(&format!("pool=1 job={number}"), None, limits::wait_max_ms(LogVersion::FIRST))),
     );
     world.call("refuse 200 under a limit that 20,000 wait for", vec![increment("pool=1", None, 0); 200]);
-    let room = Decrement { key_values: kv("pool=1"), amount: 1 };
+    let room = Decrement { key_values: kv("pool=1"), amount: 1, costs: Default::default() };
     world.call("make room for one of 20,000", vec![limit(limiter::Command::Decrement(room))]);
     world.call("make room for 5,000 of 20,000", vec![set_limit("r", 5_000)]);
     world.call("let all others in", vec![delete("r")]);
@@ -114,10 +139,11 @@ fn crowds_that_wait_for_room() {
         wait_ms: 120_000,
         owner: None,
         within: Box::default(),
+        costs: Default::default(),
     };
     world.fill([limit(limiter::Command::Increment(big))]);
     world.pass("20,000 holds end", 60_000);
-    let clear = SetCounter { key_values: kv("slot=1"), amount: 0, only_begun: false };
+    let clear = SetCounter { key_values: kv("slot=1"), amount: 0, only_begun: false, unit: None };
     world.call("set a counter to nothing", vec![limit(limiter::Command::SetCounter(clear))]);
     world.check();
 }

@@ -118,7 +118,7 @@ fn taints_and_pauses_of_many_channels() {
     let replies = world.call("dequeue 100 at random, 2,000 taints", vec![to_queue(queue::Command::Dequeue(random))]);
     assert_eq!(delivered(&replies).len(), 100);
 
-    let pause = Pause { queue: q(), query: query("m >= 0"), kind: PauseKind::Dequeue };
+    let pause = Pause { queue: q(), query: query("m >= 0"), kind: PauseKind::Dequeue, for_ms: None };
     world.fill([to_queue(queue::Command::Pause(pause))]);
     world.fill(enqueue((0..5_000).map(|number| item(&format!("m={number}")))));
     world.call("dequeue from 5,000 paused channels", vec![take("m >= 0", Order::Oldest, 1)]);

@@ -37,8 +37,8 @@ impl Run {
         for (_, row) in limiter.waiters.iter() {
             assert!(waiting.contains(&row.id), "{context}: {:?} is in no line", row.id);
             elsewhere -= row.lines.as_ref().unwrap().also_needs.len();
-            let target = limiter.target(&row.key_values, self.naive.now_ms);
-            let blocked_by = limiter.where_to_wait(&target, row.amount, row.id);
+            let target = limiter.target_of_waiter(row, self.naive.now_ms);
+            let blocked_by = limiter.where_to_wait(&target, row.id);
             assert!(blocked_by.is_some(), "{context}: {:?} waits for nothing", row.id);
         }
         assert_eq!(elsewhere, 0, "{context}: a waiter in a line is stored");

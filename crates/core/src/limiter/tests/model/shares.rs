@@ -24,6 +24,7 @@ impl Run {
             key_values: own,
             limit: Limit::Unlimited,
             guarantee: Some(guarantee),
+            anchor: None,
         };
         let reply = self.both(&Command::CreateOverride(command), context);
         assert_eq!(reply.is_err(), refused, "{context}: {reply:?}");
@@ -54,6 +55,7 @@ impl Run {
             limit: Limit::Unlimited,
             if_match: None,
             guarantee: Some(guarantee),
+            anchor: None,
         };
         let reply = self.both(&Command::UpdateOverride(command), context);
         assert_eq!(reply.is_ok(), is_kept, "{context}: {reply:?}");

@@ -37,8 +37,10 @@ fn config() -> QueueConfig {
         priority: 0,
         weight: 1,
         in_order: false,
+        costs: Default::default(),
+        max_runtime_ms: None,
     };
-    QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults }
+    QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 0, defaults, keep_results_ms: None }
 }
 
 /// Channels `n=0`… with two items each. Every second one also has `even=1`.

@@ -24,7 +24,7 @@ fn named(name: &str) -> Selector {
 
 fn update_override(name: &str, limit: Limit, guarantee: Option<u64>) -> UpdateOverride {
     let (rule, override_) = (named("pool"), named(name));
-    UpdateOverride { rule, override_, name: None, key_values: None, limit, if_match: None, guarantee }
+    UpdateOverride { rule, override_, name: None, key_values: None, limit, if_match: None, guarantee, anchor: None }
 }
 
 impl Model {
@@ -46,6 +46,7 @@ impl Model {
                     key_values: kv(&format!("c={channel}")),
                     amount,
                     only_begun: true,
+                    unit: None,
                 });
                 let start = Start { delivery: None, channel, at_ms: self.now_ms(), amount };
                 self.limits.rate_starts.retain(|start| start.channel != channel);
@@ -54,24 +55,42 @@ impl Model {
             LimitOp::Increment { channel, is_hold, waits } => {
                 let (hold_ttl_ms, wait_ms) = (is_hold.then_some(LEASE_MS), if waits { 600 } else { 0 });
                 let (key_values, within) = (counter(channel), Box::default());
-                let reply =
-                    self.bench.apply(Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner: None, within });
+                let reply = self.bench.apply(Increment {
+                    key_values,
+                    amount: 1,
+                    hold_ttl_ms,
+                    wait_ms,
+                    owner: None,
+                    within,
+                    costs: Default::default(),
+                });
                 self.receive_increment(channel, reply);
             }
             LimitOp::Decrement { channel } => {
                 if self.limits.counters[channel] > 0 {
                     self.limits.counters[channel] -= 1;
-                    self.bench.logged.call(Decrement { key_values: counter(channel), amount: 1 });
+                    self.bench.logged.call(Decrement {
+                        key_values: counter(channel),
+                        amount: 1,
+                        costs: Default::default(),
+                    });
                 }
             }
             LimitOp::SetCounter { channel, amount } => {
                 self.limits.counters[channel] = amount;
-                self.bench.logged.call(SetCounter { key_values: counter(channel), amount, only_begun: false });
+                self.bench.logged.call(SetCounter {
+                    key_values: counter(channel),
+                    amount,
+                    only_begun: false,
+                    unit: None,
+                });
             }
             LimitOp::Heartbeat { at } => return self.heartbeat(at),
             LimitOp::ReleaseHold { at } => {
                 if let Some(at) = pick(0..self.limits.holds.len(), at) {
-                    self.bench.logged.call(ReleaseHold { hold: self.limits.holds.remove(at).0 });
+                    self.bench
+                        .logged
+                        .call(ReleaseHold { hold: self.limits.holds.remove(at).0, used: Default::default() });
                 }
             }
         }
@@ -82,7 +101,17 @@ impl Model {
     fn set_concurrency(&mut self, most: u64, is_shadow: bool) {
         let (rule, limit) = (named("pool"), Limit::At(most));
         let mode = if is_shadow { RuleMode::Shadow } else { RuleMode::Enforce };
-        let update = UpdateRule { rule, name: None, key_values: None, limit, mode, if_match: None, zone: None };
+        let update = UpdateRule {
+            rule,
+            name: None,
+            key_values: None,
+            limit,
+            mode,
+            if_match: None,
+            zone: None,
+            anchor: None,
+            unit: None,
+        };
         if self.bench.apply(update).is_ok() {
             (self.limits.concurrency, self.limits.is_shadow) = (most, is_shadow);
         }
@@ -106,7 +135,14 @@ impl Model {
             (None, None) => return,
             (None, Some(limit)) => {
                 let key_values = pattern(&format!("pool=p c={}", CHANNELS - 1));
-                self.bench.apply(CreateOverride { rule, name: "own".into(), key_values, limit, guarantee: None })
+                self.bench.apply(CreateOverride {
+                    rule,
+                    name: "own".into(),
+                    key_values,
+                    limit,
+                    guarantee: None,
+                    anchor: None,
+                })
             }
             (Some(_), Some(limit)) => self.bench.apply(update_override("own", limit, None)),
             (Some(_), None) => self.bench.apply(DeleteOverride { rule, override_: named("own"), if_match: None }),

@@ -110,7 +110,7 @@ impl Model {
         let QueueModel { paused, draining, .. } = &mut self.queues[channel.queue];
         if on {
             if kind == PauseKind::Dequeue { paused } else { draining }.insert(channel.number);
-            self.bench.logged.call(Pause { queue, query, kind });
+            self.bench.logged.call(Pause { queue, query, kind, for_ms: None });
         } else {
             paused.remove(&channel.number);
             draining.remove(&channel.number);
@@ -153,6 +153,7 @@ impl Model {
             max_dead_letters: Some(max_dead_letters),
             defaults: SomeItemOptions::default(),
             if_match: None,
+            keep_results_ms: None,
         };
         self.bench.logged.call(ConfigureQueue { change: QueueChange::Patch(patch), history_bytes });
         self.queues[queue].max_items = max_items;

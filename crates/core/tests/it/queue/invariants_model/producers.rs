@@ -231,7 +231,7 @@ impl Model {
         let named = item.timing.iter().filter_map(|timing| timing.after.as_ref()).flat_map(|after| &after.others);
         let items = named.flat_map(|other| match other {
             Other::Item(other) => vec![*other],
-            Other::Channel(_) => self.ids(|_, of| of.queue == new.channel.queue && Some(of.number) == new.behind),
+            _ => self.ids(|_, of| of.queue == new.channel.queue && Some(of.number) == new.behind),
         });
         items.filter(|other| *other != id && !new.ignores_failures).collect()
     }

@@ -54,12 +54,26 @@ impl Limits {
         bench.rule("pool", "pool=p", concurrency);
         bench.rule("backlog", "c=* _willow_queue_waiting=true", backlog);
         let (limit, mode) = (Limit::new(Some(1_000_000), Some(86_400_000)), RuleMode::Enforce);
-        let quota =
-            CreateRule { name: "quota".into(), key_values: pattern("pool=p"), limit, mode, beside: true, zone: None };
+        let quota = CreateRule {
+            name: "quota".into(),
+            key_values: pattern("pool=p"),
+            limit,
+            mode,
+            beside: true,
+            zone: None,
+            anchor: None,
+            unit: None,
+        };
         bench.apply(quota).expect("a new rule");
         let (rule, key_values) = (Selector::Name("pool".into()), pattern("c=0"));
-        let share =
-            CreateOverride { rule, name: "share".into(), key_values, limit: Limit::Unlimited, guarantee: Some(1) };
+        let share = CreateOverride {
+            rule,
+            name: "share".into(),
+            key_values,
+            limit: Limit::Unlimited,
+            guarantee: Some(1),
+            anchor: None,
+        };
         bench.apply(share).expect("a new share");
         bench.logged.finish_jobs();
         Self {

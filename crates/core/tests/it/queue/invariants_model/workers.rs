@@ -38,6 +38,7 @@ impl Take {
             wait_ms: if self.mode == TakeMode::Wait { 600 } else { 0 },
             consumer: Some(format!("worker {}", self.worker).into()),
             is_prefetch: self.mode == TakeMode::Prefetch,
+            batch: None,
         }
     }
 
@@ -87,7 +88,7 @@ impl Model {
         let (id, now_ms) = (running.delivery.item, self.now_ms());
         let queue = self.known[&id].channel.queue;
         let next = next.map(|next| Take { queue, ..next });
-        let settlements = vec![Settlement { delivered: of(&running.delivery), how: how.clone() }];
+        let settlements = vec![Settlement { delivered: of(&running.delivery), how: how.clone(), report: None }];
         let settle = Settle { queue: selector(queue), settlements, next: next.map(|next| next.request().into()) };
         let mut reply = self.bench.logged.call(settle);
         self.delivered.extend(reply.next.into_iter().zip(next.into_iter().cycle()));

@@ -217,5 +217,6 @@ pub(crate) fn request_of(by: &Waiting, wait_ms: u64) -> Dequeue {
         wait_ms,
         consumer: None,
         is_prefetch: false,
+        batch: None,
     }
 }

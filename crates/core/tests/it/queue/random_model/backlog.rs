@@ -42,6 +42,8 @@ impl Run {
                 mode: RuleMode::Enforce,
                 beside: false,
                 zone: None,
+                anchor: None,
+                unit: None,
             }),
             (Some(_), Some(limit)) => self.change_rules(UpdateRule {
                 rule: rule(),
@@ -51,6 +53,8 @@ impl Run {
                 mode: RuleMode::Enforce,
                 if_match: None,
                 zone: None,
+                anchor: None,
+                unit: None,
             }),
             (Some(_), None) => {
                 self.change_rules(DeleteRule { rule: rule(), if_match: None });
@@ -70,7 +74,7 @@ impl Run {
         if on {
             let key_values = pattern(&format!("branch={} os={}", BRANCHES[branch], SYSTEMS[os]));
             let (name, limit) = (name.into(), Limit::At(limit));
-            self.change_rules(CreateOverride { rule: rule(), name, key_values, limit, guarantee: None });
+            self.change_rules(CreateOverride { rule: rule(), name, key_values, limit, guarantee: None, anchor: None });
         } else {
             self.change_rules(DeleteOverride { rule: rule(), override_: Selector::Name(name.into()), if_match: None });
         }
@@ -128,7 +132,7 @@ impl Run {
             let counted = counters.iter().find(|counter| counter.key_values == key_values);
             let waiting = if self.backlog.limit.is_some() { self.waiting_in(|other| other == channel) } else { 0 };
             assert_eq!(counted.map_or(0, |counter| counter.held), waiting, "{channel:?}");
-            let explain = ExplainLimits { key_values, amount: 1, rules: vec![] };
+            let explain = ExplainLimits { key_values, amount: 1, rules: vec![], costs: Default::default() };
             assert_eq!(self.logged.look(&explain).allowed, self.may_wait(channel), "{channel:?}");
         }
     }

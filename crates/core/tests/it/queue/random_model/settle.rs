@@ -119,7 +119,7 @@ impl Run {
                 deadline_ms,
             });
             let next = by.as_ref().map(|by| Box::new(request_of(by, 0)));
-            let settlements = vec![queue::Settlement { delivered, how: how.clone() }];
+            let settlements = vec![queue::Settlement { delivered, how: how.clone(), report: None }];
             let before = run.logged.revision();
             let reply = run.apply(Settle { queue: name(), settlements, next });
             let Ok(Outcome::Queue(queue::Outcome::Settled(SettleReply { results, next }))) = reply else {
@@ -139,6 +139,7 @@ impl Run {
     fn settled(&mut self, at: usize, how: &Settling, before: Revision) -> Settled {
         let is_cancelled = self.items[at].cancelled;
         match how {
+            Settling::Snooze { .. } => unreachable!("only the model of invariants snoozes"),
             Settling::Ack { again_in_ms: None, .. } => {
                 self.items.remove(at);
                 if is_cancelled { Settled::Cancelled } else { Settled::Done }

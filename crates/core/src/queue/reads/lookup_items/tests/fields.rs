@@ -73,6 +73,7 @@ impl World {
             lease_ms: Some(50_000),
             wait_ms: 0,
             consumer: self.one(&[None, Some("ann"), Some("bob")]).map(Into::into),
+            batch: None,
         };
         let Outcome::Queue(queue::Outcome::Dequeued(deliveries)) = self.apply(queue::Command::Dequeue(dequeue)) else {
             panic!("a dequeue that does not wait");

@@ -10,7 +10,7 @@
 use willow_model::{Id, KeyValues, Kind, words::ItemGroupState};
 use willow_query::Index;
 
-use super::rows::{Channel, DeadLetter, Item, QueueRow};
+use crate::queue::state::rows::{Channel, DeadLetter, Item, QueueRow};
 use crate::{
     Context, Feature, limits,
     queue::{DependencyProblem, Error, Queues, WorkResult, validate::out_of_bounds},

@@ -1,6 +1,6 @@
 //! The clock of an attempt, and what it leaves for the next one.
 
-use super::{
+use crate::queue::state::{
     history::EndedDelivery,
     rows::{Item, State},
 };

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 
-use super::rows::{DeadLetter, Held, Item, State};
+use crate::queue::state::rows::{DeadLetter, Held, Item, State};
 use crate::{
     Context, Feature,
     context::{jobs::Job, timer::Timer},
