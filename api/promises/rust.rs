@@ -499,3 +499,56 @@ fn _source(it: &api::item::ItemSource, result: &api::item::SourceResult) { let _
 fn _source_literal(name: String) { let _ = api::item::ItemSource { name, position: 1 }; }
 fn _source_id(it: &api::item::NewItem, sent: &api::item::SentItem) { let _ = (&it.source_id, &it.source_created_at, &sent.name, &sent.position, &sent.id); }
 fn _list_pages(a0: &Client, spaces: &api::space::Spaces, changes: &api::changes::Changes, request: &api::changes::QueryChangesRequest) { let _ = (Client::page_of_spaces(a0, Some(1), spaces.next_page_token.as_deref()), &changes.next_page_token, &request.page_token); }
+fn _item_group(client: &Client, keys: api::KeyValues, items: Vec<api::item::NewItem>, time: std::time::Duration) { let it: ItemGroupHandle = client.item_group(keys); let _ = (it.create(), it.create_with(Some(api::item_group::OnFailure::Cancel), Some(time)), it.add("q", 0, items), it.seal(Some(1)), it.get(), it.wait(time), it.cancel(), it.retry(), it.delete()); let mut results: GroupResults = it.results(None); let _ = results.next(); let _ = results.collect(); }
+fn _item_groups(client: &Client, query: api::page::Query) { let it: ItemGroups = client.item_groups(); let _ = it.query(&query); let _ = it.query_all(query); }
+fn _finished_items(queue: &QueueHandle, item: api::Id, query: api::page::Query) { let it: FinishedItems = queue.finished_items().with_data(); let _ = (it.get(item), it.rerun(item), it.query(&query)); let _ = it.query_all(query); }
+fn _attempt(it: DeliveryGuard, delay: std::time::Duration) { it.report_usage("tokens", 1); it.set_traceback(""); let _ = (it.save_checkpoint(&1), it.checkpoint::<u32>(), it.last_progress(), it.timeout_at(), it.is_timed_out()); let _ = (it.snooze(delay, None), WorkEnd::Snooze { delay, pause_key: None }); }
+fn _batches(worker: Worker, wait: std::time::Duration, ends: Vec<(Item, WorkEnd)>) { let mut it: BatchWorker = worker.batches(BatchOptions { size: 1, wait, key: None }); let _ = it.take(); let _ = it.finish(ends); let _ = it.run(1, async {}, |_| async { Ok::<_, String>(vec![WorkEnd::Done]) }); }
+fn _usage(holds: &Holds, hold: HoldGuard, options: HoldOptions, used: api::Costs) { let _ = (holds.release_with_usage(hold.id(), used), hold.release_with_usage(options.costs)); }
+fn _settle_one(it: &Items, settlement: api::item::Settlement) { let _ = (it.settle_one(settlement), api::item::SettleAction::Snooze, api::item::SettleStatus::Snoozed); }
+fn _pause_schedule(it: &Schedules, request: &api::schedule::ScheduleActionRequest) { let _ = (it.pause(request), it.resume(request)); }
+fn _fields_of_channel_explanation(it: &api::channel::ChannelExplanation) { let _ = (&it.pause_ends_in_ms, &it.after_groups,); }
+fn _fields_of_enqueue_reply(it: &api::item::EnqueueReply) { let _ = (&it.cost_exceeds_limit,); }
+fn _fields_of_dequeue_request(it: &api::item::DequeueRequest) { let _ = (&it.batch_wait_ms, &it.batch_key,); }
+fn _fields_of_delivery(it: &api::item::Delivery) { let _ = (&it.costs, &it.group, &it.group_index, &it.after_groups, &it.timeout_in_ms, &it.checkpoint, &it.last_progress,); }
+fn _fields_of_item(it: &api::item::Item) { let _ = (&it.costs, &it.group, &it.group_index, &it.after_groups, &it.max_runtime_ms, &it.checkpoint, &it.last_progress, &it.failed_attempts, &it.queue,); }
+fn _fields_of_settlement(it: &api::item::Settlement) { let _ = (&it.used, &it.checkpoint, &it.traceback, &it.pause_key,); }
+fn _fields_of_settle_result(it: &api::item::SettleResult) { let _ = (&it.paused,); }
+fn _fields_of_failed_attempt(it: &api::item::FailedAttempt) { let _ = (&it.attempt, &it.consumer, &it.ended_at, &it.worked_ms, &it.reason, &it.traceback,); }
+fn _fields_of_finished_item(it: &api::item::FinishedItem) { let _ = (&it.id, &it.key_values, &it.result, &it.data, &it.data_base64, &it.data_error, &it.content_type, &it.data_bytes, &it.output, &it.output_error, &it.output_bytes, &it.attempts, &it.failed_attempts, &it.reason, &it.consumer, &it.progress, &it.costs, &it.group, &it.group_index, &it.after_groups, &it.used, &it.age_ms, &it.worked_ms, &it.ended_ago_ms,); }
+fn _fields_of_earlier(it: &api::item::Earlier) { let _ = (&it.queue, &it.group,); }
+fn _fields_of_create_item_group_request(it: &api::item_group::CreateItemGroupRequest) { let _ = (&it.key_values, &it.on_failure, &it.keep_ms, &it.request_id,); }
+fn _fields_of_seal_item_group_request(it: &api::item_group::SealItemGroupRequest) { let _ = (&it.key_values, &it.total, &it.request_id,); }
+fn _fields_of_item_group_request(it: &api::item_group::ItemGroupRequest) { let _ = (&it.key_values, &it.request_id,); }
+fn _fields_of_get_item_group_request(it: &api::item_group::GetItemGroupRequest) { let _ = (&it.key_values, &it.wait_ms,); }
+fn _fields_of_item_group_results_request(it: &api::item_group::ItemGroupResultsRequest) { let _ = (&it.key_values, &it.result, &it.limit, &it.page_token,); }
+fn _fields_of_item_group(it: &api::item_group::ItemGroup) { let _ = (&it.id, &it.key_values, &it.state, &it.sealed, &it.on_failure, &it.keep_ms, &it.total, &it.pending, &it.done, &it.failed, &it.cancelled, &it.age_ms, &it.ended_ago_ms, &it.dependents,); }
+fn _fields_of_group_dependent(it: &api::item_group::GroupDependent) { let _ = (&it.queue, &it.item,); }
+fn _fields_of_item_group_results(it: &api::item_group::ItemGroupResults) { let _ = (&it.items, &it.next_page_token,); }
+fn _fields_of_group_member(it: &api::item_group::GroupMember) { let _ = (&it.index, &it.queue, &it.item, &it.key_values, &it.result, &it.state, &it.output, &it.output_error, &it.reason,); }
+fn _fields_of_create_rule_request(it: &api::limiter::CreateRuleRequest) { let _ = (&it.unit, &it.anchor_date,); }
+fn _fields_of_update_rule_request(it: &api::limiter::UpdateRuleRequest) { let _ = (&it.unit, &it.anchor_date,); }
+fn _fields_of_rule(it: &api::limiter::Rule) { let _ = (&it.unit, &it.anchor_date,); }
+fn _fields_of_increment_request(it: &api::limiter::IncrementRequest) { let _ = (&it.costs,); }
+fn _fields_of_counter(it: &api::limiter::Counter) { let _ = (&it.costs,); }
+fn _fields_of_decrement_request(it: &api::limiter::DecrementRequest) { let _ = (&it.costs,); }
+fn _fields_of_set_counter_request(it: &api::limiter::SetCounterRequest) { let _ = (&it.unit,); }
+fn _fields_of_blocking(it: &api::limiter::Blocking) { let _ = (&it.rule, &it.rule_name, &it.override_, &it.override_name, &it.bucket, &it.used, &it.requested, &it.limit, &it.per_ms, &it.each, &it.waiting, &it.retry_after_ms, &it.share, &it.lent, &it.holders, &it.unit,); }
+fn _fields_of_bucket(it: &api::limiter::Bucket) { let _ = (&it.unit,); }
+fn _fields_of_explain_request(it: &api::limiter::ExplainRequest) { let _ = (&it.costs,); }
+fn _fields_of_unsaved_rule(it: &api::limiter::UnsavedRule) { let _ = (&it.unit,); }
+fn _fields_of_limit_explanation(it: &api::limiter::LimitExplanation) { let _ = (&it.unit,); }
+fn _fields_of_listed_hold(it: &api::limiter::ListedHold) { let _ = (&it.costs,); }
+fn _fields_of_release_hold_request(it: &api::limiter::ReleaseHoldRequest) { let _ = (&it.used,); }
+fn _fields_of_create_override_request(it: &api::limiter::CreateOverrideRequest) { let _ = (&it.anchor_date,); }
+fn _fields_of_update_override_request(it: &api::limiter::UpdateOverrideRequest) { let _ = (&it.anchor_date,); }
+fn _fields_of_override(it: &api::limiter::Override) { let _ = (&it.anchor_date,); }
+fn _fields_of_create_queue_request(it: &api::queue::CreateQueueRequest) { let _ = (&it.keep_results_ms,); }
+fn _fields_of_update_queue_request(it: &api::queue::UpdateQueueRequest) { let _ = (&it.keep_results_ms,); }
+fn _fields_of_patch_queue_request(it: &api::queue::PatchQueueRequest) { let _ = (&it.keep_results_ms,); }
+fn _fields_of_queue(it: &api::queue::Queue) { let _ = (&it.keep_results_ms, &it.finished_items, &it.finished_bytes, &it.evicted_results,); }
+fn _fields_of_standing_pause(it: &api::queue::StandingPause) { let _ = (&it.ends_at,); }
+fn _fields_of_queue_action_request(it: &api::queue::QueueActionRequest) { let _ = (&it.for_ms,); }
+fn _fields_of_history_entry(it: &api::history::HistoryEntry) { let _ = (&it.costs, &it.used,); }
+fn _fields_of_schedule(it: &api::schedule::Schedule) { let _ = (&it.paused,); }
+fn _fields_of_new_item(it: &api::item::NewItem) { let _ = (&it.costs, &it.group, &it.group_index, &it.max_runtime_ms); }

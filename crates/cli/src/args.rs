@@ -1,5 +1,6 @@
 //! What arguments mean.
 
+pub(crate) mod costs;
 pub(crate) mod groups;
 pub(crate) mod lock_mode;
 pub(crate) mod time;
@@ -55,15 +56,16 @@ impl Window {
 
 /// `1m`, `30days`, or `month`.
 pub(crate) fn window(text: &str) -> Result<Window, String> {
-    use CalendarPeriod::{Day, Hour, Month, Week};
-    if let Some(period) = [Hour, Day, Week, Month].into_iter().find(|period| text.eq_ignore_ascii_case(period.as_str()))
+    use CalendarPeriod::{Day, Hour, Month, Week, Year};
+    if let Some(period) =
+        [Hour, Day, Week, Month, Year].into_iter().find(|period| text.eq_ignore_ascii_case(period.as_str()))
     {
         return Ok(Window::Each(period));
     }
     if text.trim_start_matches(|letter: char| letter.is_ascii_digit() || letter == ' ').starts_with("month") {
         return Err("months differ in length; write month for a calendar month, or 30days".to_owned());
     }
-    let wrong = |error| format!("{error}; or write hour, day, week or month for a calendar period");
+    let wrong = |error| format!("{error}; or write hour, day, week, month or year for a calendar period");
     duration(text).map(Window::Sliding).map_err(wrong)
 }
 
@@ -118,6 +120,9 @@ pub(crate) struct ItemOptions {
     /// Strict FIFO per channel: one item at a time, and a failed item blocks the items behind it
     #[arg(long)]
     in_order: Option<bool>,
+    /// Timeout of one attempt, regardless of heartbeats; 0s means none
+    #[arg(long, value_parser = duration)]
+    max_runtime: Option<Duration>,
 }
 
 impl ItemOptions {
@@ -133,6 +138,7 @@ impl ItemOptions {
             priority: own.priority.or(given.priority),
             weight: own.weight.or(given.weight),
             in_order: own.in_order.or(given.in_order),
+            max_runtime_ms: own.max_runtime_ms.or(given.max_runtime_ms),
         }
     }
 
@@ -148,6 +154,7 @@ impl ItemOptions {
             priority: self.priority,
             weight: self.weight,
             in_order: self.in_order,
+            max_runtime_ms: self.max_runtime.map(ms),
         }
     }
 }

@@ -220,9 +220,17 @@ impl Worker {
             wait_ms: None,
             request_id: None,
             owner: None,
+            costs: willow_api::Costs::new(),
         };
         counters.increment(&request).await?;
-        counters.decrement(&DecrementRequest { key_values: key_values(), amount: None, request_id: None }).await?;
+        counters
+            .decrement(&DecrementRequest {
+                key_values: key_values(),
+                amount: None,
+                request_id: None,
+                costs: willow_api::Costs::new(),
+            })
+            .await?;
         Ok(())
     }
 

@@ -114,6 +114,9 @@ enum Command {
     /// Items (jobs, tasks) of a queue
     #[command(subcommand, visible_alias = "job", aliases = ["jobs", "task"])]
     Item(queues::item::Verb),
+    /// Item groups: fan-out and fan-in
+    #[command(subcommand)]
+    Group(queues::group::Verb),
     /// Channels of a queue
     #[command(subcommand)]
     Channel(queues::channel::Verb),
@@ -234,6 +237,8 @@ fn hint_for(command: &str, word: &str) -> Option<&'static str> {
         ("schedule", "add" | "create") => "`willow schedule set` creates or replaces a schedule",
         ("lock", "unlock") => "`willow lock release` releases a lock",
         ("enqueue", "--retries" | "--max-retries") => "`--max-attempts` counts the first attempt and all retries",
+        ("willow", "work" | "worker") => "`willow item work` runs a worker",
+        ("enqueue", "--max-duration" | "--time-limit") => "`--max-runtime` bounds one attempt",
         _ => return None,
     })
 }
@@ -321,6 +326,7 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
         Command::Hold(verb) => limits::counter::run_hold(client, verb, output).await?,
         Command::Queue(verb) => queues::queue::run(client, verb, output).await?,
         Command::Item(verb) => queues::item::run(client, verb, output).await?,
+        Command::Group(verb) => queues::group::run(client, verb, output).await?,
         Command::Channel(verb) => queues::channel::run(client, verb, output).await?,
         Command::DeadLetter(verb) => queues::dead_letter::run(client, verb, output).await?,
         Command::Schedule(verb) => queues::schedule::run(client, verb, output).await?,

@@ -1,6 +1,7 @@
 //! Prints responses: as tables for people, or as JSON or CSV for programs.
 
 pub(crate) mod cells;
+mod columns;
 pub(crate) mod export;
 pub(crate) mod failure;
 mod rows;
@@ -11,17 +12,20 @@ use std::io::Write as _;
 
 use clap::ValueEnum;
 use comfy_table::{Table, presets};
-use indicatif::HumanBytes;
+use indicatif::{HumanBytes, HumanCount};
 use serde::Serialize;
 use serde_json::Value;
 use willow_api::{
     Page, QueryInput,
     channel::{QueryTaints, Taint},
+    item::FailedAttempt,
+    item_group::ItemGroup,
     queue::{PauseKind, StandingPause},
 };
 use willow_model::KeyValues;
 
 use crate::output::failure::Failure;
+pub(crate) use columns::*;
 pub(crate) use rows::csv;
 use rows::with_exact_data;
 pub(crate) use rows::{DATA_TEXT, as_line, on_one_line};
@@ -53,130 +57,10 @@ pub(crate) enum Format {
     Csv,
 }
 
-/// The columns of a table, as paths into the JSON of a response. The headings leave out `_ms` at the end.
-pub(crate) type Columns = &'static [&'static str];
-
-pub(crate) const BACKUP: Columns = &["name", "number", "revision", "time_ms"];
-pub(crate) const HOLDERS: Columns =
-    &["owner", "mode", "permits", "max_permits", "token", "depth", "held_for_ms", "expires_in_ms"];
-pub(crate) const BLOCKING: Columns =
-    &["rule_name", "override_name", "bucket", "used", "requested", "limit", "each|per_ms", "waiting", "retry_after_ms"];
-pub(crate) const LOCKS: Columns =
-    &["space", "id", "key_values", "holders.0.mode", "holders.0.owner", "holders.0.token", "holding", "waiting"];
-pub(crate) const RULES: Columns = &[
-    "space",
-    "name",
-    "key_values",
-    "limit",
-    "each|per_ms",
-    "time_zone",
-    "mode",
-    "state",
-    "overrides",
-    "buckets",
-    "shadow_denials",
-    "revision",
-];
-pub(crate) const OVERRIDES: Columns = &["name", "key_values", "limit", "guarantee", "each|per_ms", "state", "revision"];
-pub(crate) const SHARES: Columns = &["name", "key_values", "guarantee", "used", "borrowed", "state"];
-pub(crate) const COUNTERS: Columns = &["space", "id", "key_values", "amount", "held"];
-pub(crate) const BUCKETS: Columns = &[
-    "fullness",
-    "used",
-    "limit",
-    "each|per_ms",
-    "waiting",
-    "held_back",
-    "key_values",
-    "rule_name",
-    "override_name",
-    "isolated_queue",
-    "mode",
-];
-pub(crate) const FULLEST: Columns =
-    &["fullness", "used", "limit", "each|per_ms", "held_back", "key_values", "rule_name"];
-pub(crate) const HOLDS: Columns = &["key_values", "amount", "owner", "expires_in_ms", "ttl_ms"];
-pub(crate) const SESSIONS: Columns = &["owner", "locks", "waiting", "expires_in_ms"];
-pub(crate) const CONSUMERS: Columns = &["consumer", "query", "max_items", "waits_ms", "ends_in_ms"];
-pub(crate) const OLDEST: Columns = &["waits_ms", "queue", "key_values"];
-pub(crate) const QUEUES: Columns = &[
-    "space",
-    "name",
-    "state",
-    "pauses",
-    "counts.waiting",
-    "counts.delayed",
-    "counts.in_flight",
-    "channels",
-    "dead_letters",
-    "consumers_waiting",
-    "data_bytes",
-    "max_bytes",
-];
-pub(crate) const CHANNELS: Columns = &[
-    "id",
-    "key_values",
-    "metadata",
-    "counts.waiting",
-    "counts.delayed",
-    "counts.in_flight",
-    "oldest_waiting_ms",
-    "idle_ms",
-];
-pub(crate) const ITEMS: Columns = &[
-    "id",
-    "key_values",
-    "state",
-    "due_in_ms",
-    "consumer",
-    "cancelled",
-    "attempts",
-    "priority",
-    "age_ms",
-    "begins",
-    "reason",
-    "data",
-];
-pub(crate) const DEAD_LETTERS: Columns =
-    &["id", "key_values", "death", "attempts", "priority", "age_ms", "reason", "data"];
-pub(crate) const BORROWED: Columns = &["key_values", "consumer", "lease_expires_in_ms"];
-pub(crate) const EXPLAINED_ITEM: Columns = &[
-    "id",
-    "key_values",
-    "state",
-    "attempts",
-    "priority",
-    "age_ms",
-    "due_in_ms",
-    "consumer",
-    "cancelled",
-    "lease_expires_in_ms",
-    "reason",
-];
-pub(crate) const HISTORY: Columns =
-    &["ended_ago_ms", "key_values", "result", "attempt", "waited_ms", "worked_ms", "consumer", "reason", "item"];
-pub(crate) const DELIVERIES: Columns = &["item", "lease_token", "key_values", "attempt", "expires_in_ms", "data"];
-pub(crate) const SCHEDULES: Columns =
-    &["key_values", "cron", "time_zone", "next_at", "last.was_due_at", "last.not_added"];
-pub(crate) const GRANTS: Columns = &["lock", "token", "mode", "depth"];
-pub(crate) const RULE_REASONS: Columns = &[
-    "name",
-    "key_values",
-    "mode",
-    "verdict",
-    "key",
-    "limits.0.override_name",
-    "limits.0.bucket",
-    "limits.0.used",
-    "limits.0.limit",
-    "limits.0.each|per_ms",
-    "limits.0.allowed",
-];
-
 /// Fields with key values.
-const PAIRS: &[&str] = &["key_values", "bucket", "metadata"];
+const PAIRS: &[&str] = &["key_values", "bucket", "metadata", "group", "costs", "used"];
 /// Fields that are shown as a whole, even if they are objects.
-const WHOLE: &[&str] = &["key_values", "bucket", "metadata", "data"];
+const WHOLE: &[&str] = &["key_values", "bucket", "metadata", "data", "group", "costs", "used", "checkpoint"];
 
 /// This signal has the same number on every Unix.
 const SIGPIPE: i32 = 13;
@@ -302,6 +186,7 @@ pub(crate) fn table_of(items: &[impl Serialize], columns: Columns) -> String {
 
 fn erased_table(items: &[&Response<'_>], columns: Columns) -> String {
     let rows: Vec<Value> = items.iter().filter_map(|item| with_exact_data(*item).ok()).collect();
+    let columns = present(columns, &rows);
     let cells = |row: &Value| columns.iter().map(|path| cell(path, at(row, path))).collect::<Vec<String>>();
     let cells: Vec<Vec<String>> = rows.iter().map(cells).collect();
     let has_cells = |column: &usize| cells.iter().any(|row| row[*column] != "-");
@@ -397,6 +282,8 @@ fn cell(path: &str, value: Option<&Value>) -> String {
         Some(Value::Array(items)) => {
             let line = match name {
                 "pauses" => pause,
+                "after_groups" => pairs,
+                "failed_attempts" => failed_attempt,
                 "query_taints" => query_taints,
                 _ => compact,
             };
@@ -424,12 +311,29 @@ fn pairs(value: &Value) -> String {
 
 /// What a pause of a queue stops.
 fn pause(value: &Value) -> String {
-    let Ok(StandingPause { kind, query }) = serde_json::from_value(value.clone()) else { return compact(value) };
+    let Ok(StandingPause { kind, query, ends_at }) = serde_json::from_value(value.clone()) else {
+        return compact(value);
+    };
     let what = match kind {
         PauseKind::Dequeue => "paused",
         PauseKind::Enqueue => "draining",
     };
-    format!("{what}: {}", channels(query.as_ref()))
+    let until = ends_at.map(|time| format!(" until {time}")).unwrap_or_default();
+    format!("{what}{until}: {}", channels(query.as_ref()))
+}
+
+/// A failed attempt on one line, and its traceback below it.
+fn failed_attempt(value: &Value) -> String {
+    let Ok(FailedAttempt { attempt, consumer, ended_at, worked_ms, reason, traceback }) =
+        serde_json::from_value(value.clone())
+    else {
+        return compact(value);
+    };
+    let consumer = consumer.map(|name| format!(" at {name}")).unwrap_or_default();
+    let reason = reason.map(|reason| format!(": {reason}")).unwrap_or_default();
+    let first = format!("attempt {attempt}{consumer}, {ended_at}, after {}{reason}", human_ms(worked_ms));
+    let lines = traceback.iter().flat_map(|text| text.lines()).map(|line| format!("  {}", line.replace('\t', "    ")));
+    std::iter::once(first).chain(lines).map(|line| printable(&line)).collect::<Vec<_>>().join("\n")
 }
 
 /// The taints of a queue for a query.
@@ -480,11 +384,32 @@ fn moment(ms: u64) -> String {
 
 /// `1m 30s`, `28.8s`, `250ms`.
 pub(crate) fn human_ms(ms: u64) -> String {
+    const DAY_MS: u64 = 86_400_000;
+    // Months and years have no fixed length.
+    if ms >= 30 * DAY_MS {
+        let (days, rest_ms) = (ms / DAY_MS, ms % DAY_MS / 1000 * 1000);
+        return if rest_ms == 0 { format!("{days}days") } else { format!("{days}days {}", human_ms(rest_ms)) };
+    }
     if (1000..60_000).contains(&ms) && !ms.is_multiple_of(1000) {
         return format!("{:.1}s", ms as f64 / 1000.0);
     }
     let rounded = if ms >= 60_000 { ms / 1000 * 1000 } else { ms };
     humantime::format_duration(std::time::Duration::from_millis(rounded)).to_string()
+}
+
+/// `1,500`.
+pub(crate) fn human_count(count: impl Into<u64>) -> String {
+    HumanCount(count.into()).to_string()
+}
+
+/// `7,210 of 10,000 done, 3 failed`.
+pub(crate) fn group_progress(group: &ItemGroup) -> String {
+    let mut parts = vec![format!("{} of {} done", human_count(group.done), human_count(group.total))];
+    for (count, what) in [(group.failed, "failed"), (group.cancelled, "cancelled")] {
+        parts.extend((count > 0).then(|| format!("{} {what}", human_count(count))));
+    }
+    parts.extend((!group.sealed && !group.state.has_ended()).then(|| "not sealed yet".to_owned()));
+    parts.join(", ")
 }
 
 #[cfg(test)]

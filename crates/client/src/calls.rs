@@ -3,8 +3,8 @@
 use http::Method;
 use serde::{Serialize, de::DeserializeOwned};
 use willow_api::{
-    Id, Page, Revision, changes, channel, item, keys::SessionId, limiter, lock, page::Query, path::segment, queue,
-    space,
+    Costs, Id, Page, Revision, changes, channel, item, keys::SessionId, limiter, lock, page::Query, path::segment,
+    queue, space,
 };
 
 use crate::{Client, Error, Events, Pages, transport::Call};
@@ -178,15 +178,19 @@ mod cluster;
 mod ended;
 mod ensure;
 mod facets;
+mod finished;
 mod forecast;
 mod in_use;
+mod item_groups;
 mod items;
 mod login;
 mod result;
 mod spaces;
 pub use chains::LockHistory;
 pub use ended::History;
+pub use finished::FinishedItems;
 pub use in_use::{Buckets, Consumers};
+pub use item_groups::{GroupResults, ItemGroupHandle, ItemGroups};
 
 impl Locks {
     /// Acquires one lock, or several at once.
@@ -417,7 +421,15 @@ impl Holds {
     /// # Errors
     /// See [`Error`].
     pub async fn release(&self, hold: Id) -> Result<limiter::ReleaseHoldReply, Error> {
-        let request = limiter::ReleaseHoldRequest { hold, request_id: None };
+        self.release_with_usage(hold, Costs::new()).await
+    }
+
+    /// Releases a hold, and corrects its rate limits by what the work has really used.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn release_with_usage(&self, hold: Id, used: Costs) -> Result<limiter::ReleaseHoldReply, Error> {
+        let request = limiter::ReleaseHoldRequest { hold, used, request_id: None };
         self.client.change(Call::new(Method::POST, "/v1/limiter/holds/release".into()).json(&request)?, None).await
     }
 }

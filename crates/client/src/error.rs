@@ -48,7 +48,8 @@ fn blockers(problem: &Problem) -> String {
     let holders = problem.facts.holders.iter().flatten();
     let holders = holders.map(|holder| format!("held by {}", holder.owner.as_deref().unwrap_or("an unnamed owner")));
     let limits = problem.facts.denied_by.iter().flatten();
-    let limits = limits.map(|limit| format!("{}: {} of {} used", limit.rule_name, limit.used, limit.limit));
+    let limits =
+        limits.map(|limit| format!("{}: {} of {} used", limit.rule_name, limit.used, limit.with_unit(limit.limit)));
     let named: Vec<String> = holders.chain(limits).take(NAMED).collect();
     if named.is_empty() { String::new() } else { format!(" ({})", named.join(", ")) }
 }

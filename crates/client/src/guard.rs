@@ -1,9 +1,11 @@
 //! Guards keep a lock, a hold or an item: they renew its [`Lease`], and give it back when they are dropped.
 
+mod report;
+
 use std::{
     future::Future,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex,
         atomic::{AtomicBool, Ordering},
     },
     time::Duration,
@@ -12,12 +14,9 @@ use std::{
 use futures_util::{TryStreamExt, stream::FuturesUnordered};
 use tokio::time::Instant;
 use willow_api::{
-    ErrorCode, Id, KeyValues, Revision,
+    Costs, ErrorCode, Id, KeyValues, Revision,
     chain::Holding,
-    item::{
-        Delivered, Delivery, ExtendRequest, LeaseRequest, NackReply, NackRequest, RawJson, SettleAction, SettleRequest,
-        Settlement,
-    },
+    item::{Delivered, Delivery, ExtendRequest, LeaseRequest, NackReply, NackRequest, SettleAction, Settlement},
     keys::SessionId,
     limiter::{HeartbeatHoldRequest, HoldSpec, IncrementRequest, ReleaseHoldReply},
     lock::{AcquireRequest, Grant, HeldLockRequest, LockMode, LockSpec},
@@ -26,13 +25,15 @@ use willow_api::{
 use crate::{
     Client, Error, Items,
     cancel::ReleaseOnDrop,
-    clock::{Moment, sleep_until},
+    clock::{Moment, sleep_until, timeout_at},
     lease::{Lease, Renewed, may_succeed_later, pause},
 };
 
 /// A heartbeat may spend at most 1/6 of the lease on one server. The first heartbeat is sent after a third of the
 /// lease. So if two servers hang, there is still time to ask a third one.
 const TRIES_PER_LEASE: u32 = 6;
+/// The server starts counting the runtime before the delivery arrives, so it can end an attempt a little earlier.
+const TIMEOUT_SKEW: Duration = Duration::from_secs(1);
 
 /// How to acquire a lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -75,11 +76,13 @@ pub struct HoldOptions {
     pub wait: Duration,
     /// A name that others see.
     pub owner: Option<String>,
+    /// What it counts under rules with a unit.
+    pub costs: Costs,
 }
 
 impl Default for HoldOptions {
     fn default() -> Self {
-        Self { amount: 1, ttl: Duration::from_secs(30), wait: Duration::ZERO, owner: None }
+        Self { amount: 1, costs: Costs::new(), ttl: Duration::from_secs(30), wait: Duration::ZERO, owner: None }
     }
 }
 
@@ -164,7 +167,7 @@ impl Client {
         ttl: Duration,
         wait: Duration,
     ) -> Result<HoldGuard, Error> {
-        self.hold_with(key_values, HoldOptions { amount, ttl, wait, owner: None }).await
+        self.hold_with(key_values, HoldOptions { amount, ttl, wait, ..HoldOptions::default() }).await
     }
 
     /// The same with more options.
@@ -185,10 +188,11 @@ impl Client {
     }
 
     async fn hold_once(&self, key_values: &KeyValues, options: HoldOptions) -> Result<HoldGuard, Error> {
-        let HoldOptions { amount, ttl, wait, owner } = options;
+        let HoldOptions { amount, ttl, wait, owner, costs } = options;
         let mut request = IncrementRequest {
             key_values: key_values.clone().into(),
             amount: Some(amount),
+            costs,
             hold: Some(HoldSpec { ttl_ms: millis(ttl) }),
             wait_ms: Some(millis(wait)),
             request_id: None,
@@ -322,8 +326,16 @@ impl HoldGuard {
     /// # Errors
     /// `HOLD_NOT_FOUND` if the hold was lost before. For others, see [`Error`].
     pub async fn release(self) -> Result<ReleaseHoldReply, Error> {
+        self.release_with_usage(Costs::new()).await
+    }
+
+    /// Releases the hold, and corrects its rate limits by what the work has really used.
+    ///
+    /// # Errors
+    /// As [`HoldGuard::release`].
+    pub async fn release_with_usage(self, used: Costs) -> Result<ReleaseHoldReply, Error> {
         self.end.disarm();
-        self.client.holds().release(self.id).await
+        self.client.holds().release_with_usage(self.id, used).await
     }
 
     /// Its hold, for [`within`](crate::within()).
@@ -342,8 +354,9 @@ pub struct DeliveryGuard {
     lease: Lease,
     /// Whether this program ends the delivery itself.
     is_ending: Arc<AtomicBool>,
-    /// What the work returns if it fails.
-    output: Mutex<Option<RawJson>>,
+    report: Mutex<report::Report>,
+    /// When the attempt exceeds its maximum runtime.
+    timeout: Option<Moment>,
 }
 
 impl Items {
@@ -411,7 +424,9 @@ impl DeliveryGuard {
             std::future::pending().await
         };
         let lease = Lease::start_watched(items.client.rounds(), sent, left, heartbeat, hint);
-        Self { items, delivery, lease, is_ending, output: Mutex::default() }
+        // Not from `sent`, because a long poll would then shorten the attempt.
+        let timeout = delivery.timeout_in_ms.map(|left_ms| Moment::now() + Duration::from_millis(left_ms));
+        Self { items, delivery, lease, is_ending, report: Mutex::default(), timeout }
     }
 
     /// From now on, the end of the delivery is expected. A heartbeat would make it look as if the lease were lost.
@@ -433,41 +448,28 @@ impl DeliveryGuard {
         serde_json::from_str(self.delivery.data.as_ref().map_or("null", |data| data.get()))
     }
 
-    /// Says how far the work is, such as `40%`, or where its log is. The producer of the item sees this. At most 256 bytes.
-    ///
-    /// # Errors
-    /// See [`Error`]. The work can go on.
-    pub async fn report(&self, progress: &str) -> Result<(), Error> {
-        if self.is_cancelled() {
-            // A report would end the delivery, and free its capacity while the work still cleans up.
-            return Ok(());
-        }
-        let Delivery { item, lease_token, .. } = self.delivery;
-        let settlement = Settlement {
-            progress: Some(progress.to_owned()),
-            ..Settlement::new(item, lease_token, SettleAction::Extend)
-        };
-        let request = SettleRequest { items: vec![settlement], ..SettleRequest::default() };
-        match self.items.settle(&request).await?.results.into_iter().find_map(|result| result.error) {
-            Some(problem) => Err(Error::Refused(problem)),
-            None => Ok(()),
-        }
-    }
-
-    /// Sets what the work returns if it fails, as JSON of at most 16 KiB. The producer of the item can get it. This is for items
-    /// of a [`Worker`](crate::Worker).
-    pub fn set_output(&self, output: RawJson) {
-        *self.output.lock().unwrap_or_else(PoisonError::into_inner) = Some(output);
-    }
-
-    pub(crate) fn take_output(&self) -> Option<RawJson> {
-        self.output.lock().unwrap_or_else(PoisonError::into_inner).take()
-    }
-
     /// Resolves when the lease is lost. Another worker may then be working on the item, or the work was cancelled.
-    /// The guard notices a cancellation within about 100 ms.
+    /// The guard notices a cancellation within about 100 ms. It also resolves at the maximum runtime of the item.
     pub async fn lost(&self) {
-        self.lease.lost().await;
+        match self.timeout {
+            Some(timeout) => timeout_at(timeout, self.lease.lost()).await.unwrap_or_default(),
+            None => self.lease.lost().await,
+        }
+    }
+
+    /// When the attempt exceeds its maximum runtime, if it has one. The server fails it then.
+    #[must_use]
+    pub fn timeout_at(&self) -> Option<Instant> {
+        self.timeout.map(Moment::instant)
+    }
+
+    /// Whether the attempt has exceeded its maximum runtime.
+    #[must_use]
+    pub fn is_timed_out(&self) -> bool {
+        self.timeout.is_some_and(|timeout| {
+            let is_revoked = self.lease.valid_until().is_none() && !self.is_cancelled();
+            timeout.is_over() || is_revoked && timeout.time_left() < TIMEOUT_SKEW
+        })
     }
 
     /// Whether the work was cancelled. Then the item does not come back. Its limits are free when you end or drop this, at the
@@ -488,6 +490,9 @@ impl DeliveryGuard {
     /// # Errors
     /// `STALE_LEASE` if the lease was lost before. For others, see [`Error`].
     pub async fn ack(self) -> Result<(), Error> {
+        if self.has_report() {
+            return self.settle(self.settlement(SettleAction::Ack)).await.map(drop);
+        }
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
         self.start_settling();
         self.items.ack(self.delivery.item, &request).await.map(drop)
@@ -498,6 +503,12 @@ impl DeliveryGuard {
     /// # Errors
     /// As [`DeliveryGuard::ack`].
     pub async fn nack(self, reason: Option<String>) -> Result<NackReply, Error> {
+        if self.has_report() {
+            return self
+                .settle(Settlement { reason, ..self.settlement(SettleAction::Nack) })
+                .await
+                .map(|result| report::nack_reply(&result));
+        }
         let lease_token = self.delivery.lease_token;
         let request = NackRequest { lease_token, delay_ms: None, position: None, reason, request_id: None };
         self.start_settling();
@@ -509,6 +520,9 @@ impl DeliveryGuard {
     /// # Errors
     /// As [`DeliveryGuard::ack`].
     pub async fn release(self) -> Result<(), Error> {
+        if self.has_report() {
+            return self.settle(self.settlement(SettleAction::Release)).await.map(drop);
+        }
         let request = LeaseRequest { lease_token: self.delivery.lease_token, request_id: None };
         self.start_settling();
         self.items.release(self.delivery.item, &request).await.map(drop)
@@ -525,9 +539,14 @@ impl DeliveryGuard {
 impl Drop for DeliveryGuard {
     fn drop(&mut self) {
         if self.is_cancelled() && !self.is_ending.load(Ordering::Relaxed) {
-            let (items, Delivery { item, lease_token, .. }) = (Arc::clone(&self.items), &self.delivery);
-            let (item, request) = (*item, LeaseRequest { lease_token: *lease_token, request_id: None });
-            self.items.client.in_background(async move { items.release(item, &request).await.map(drop) });
+            let (items, release) = (Arc::clone(&self.items), self.settlement(SettleAction::Release));
+            self.items.client.in_background(async move {
+                if !release.used.is_empty() {
+                    return items.settle_one(release).await.map(drop);
+                }
+                let request = LeaseRequest { lease_token: release.lease_token, request_id: None };
+                items.release(release.item, &request).await.map(drop)
+            });
         }
     }
 }

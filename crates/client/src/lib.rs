@@ -66,8 +66,8 @@ use tokio::time::Instant;
 
 pub use backup::{Backup, BackupSpace};
 pub use calls::{
-    Buckets, Channels, Consumers, Counters, DeadLetters, History, Holds, Items, LockHistory, Locks, Overrides,
-    QueueHandle, Queues, Rules, Schedules, Sessions,
+    Buckets, Channels, Consumers, Counters, DeadLetters, FinishedItems, GroupResults, History, Holds, ItemGroupHandle,
+    ItemGroups, Items, LockHistory, Locks, Overrides, QueueHandle, Queues, Rules, Schedules, Sessions,
 };
 pub use error::{BackupError, Error};
 pub use events::Events;
@@ -85,7 +85,7 @@ pub use tls::{config_with as tls_config, verifier as tls_verifier};
 pub use token::Token;
 pub use willow_api as api;
 pub use within::{holdings, within};
-pub use worker::{Item, WorkEnd, Worker};
+pub use worker::{BatchOptions, BatchWorker, Item, WorkEnd, Worker};
 
 use cancel::{Background, CancelOnDrop};
 use retry::RetryState;

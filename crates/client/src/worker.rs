@@ -2,6 +2,7 @@
 //!
 //! `run` does all of it for a program that gives it a function. With `take` and `finish`, a program does it itself.
 
+mod batch;
 mod prefetch;
 mod run;
 mod settling;
@@ -21,6 +22,7 @@ use willow_api::{
     ErrorCode,
     item::{Delivery, DequeueReply, DequeueRequest, RawJson, SettleAction, SettleResult, Settlement},
 };
+use willow_model::limits::TRACEBACK_BYTES;
 
 use crate::{
     DeliveryGuard, Error, Items, Token,
@@ -29,6 +31,8 @@ use crate::{
     guard::millis,
     transport::{Call, decode},
 };
+
+pub use batch::{BatchOptions, BatchWorker};
 
 /// The first pause between two attempts to reach a server.
 const PAUSE: Duration = Duration::from_millis(500);
@@ -43,7 +47,7 @@ pub enum WorkEnd {
     /// It is done.
     #[default]
     Done,
-    /// It is done, and has returned this JSON of at most 16 KiB. The producer of the item can get it by
+    /// It is done, and has returned this JSON of at most 1 MiB. The producer of the item can get it by
     /// [`Items::result`](crate::Items::result).
     DoneWith(RawJson),
     /// It is done, and has to be done again after this time, which is at most 366 days. Earlier failures no longer count.
@@ -59,6 +63,13 @@ pub enum WorkEnd {
     GivenUp(String),
     /// It was not done. This does not count as an attempt.
     Returned,
+    /// It cannot be done now, for example after a 429. This does not count as an attempt.
+    Snooze {
+        /// The time until it is delivered again.
+        delay: Duration,
+        /// A key of the item, such as `tenant`. All items of the queue with the same value are paused that long, too.
+        pause_key: Option<String>,
+    },
 }
 
 /// An item that a worker works on. Its lease is renewed until the function ends to which [`Worker::run`] gives it.
@@ -166,10 +177,13 @@ impl Worker {
     }
 
     fn first_of(&self, deliveries: Vec<Delivery>, sent: Moment) -> Option<Next> {
-        let delivery = deliveries.into_iter().next()?;
+        deliveries.into_iter().next().map(|delivery| self.unstarted(delivery, sent))
+    }
+
+    fn unstarted(&self, delivery: Delivery, sent: Moment) -> Next {
         let (items, unstarted) = (self.items.clone(), Settlement::unstarted(delivery.item, delivery.lease_token));
         let release = move |_| settling::release(items, unstarted);
-        Some(Next { delivery, sent, release: ReleaseOnDrop::new(&self.items.client, release) })
+        Next { delivery, sent, release: ReleaseOnDrop::new(&self.items.client, release) }
     }
 
     /// Renews the lease of the item that has come, from now on.
@@ -260,25 +274,24 @@ fn known_start(delivery: &Delivery, sent: Moment) -> Option<Moment> {
 /// What to tell the server, now that the work has ended.
 fn settlement(work: &DeliveryGuard, end: WorkEnd) -> Settlement {
     work.start_settling();
-    let Delivery { item, lease_token, .. } = *work.delivery();
-    let with = |action| Settlement::new(item, lease_token, action);
+    let with = |action| work.settlement(action);
+    let nack = |reason: Option<String>| {
+        let mut nack = with(SettleAction::Nack);
+        if let Some(long) = reason.as_ref().filter(|reason| reason.len() > MAX_REASON) {
+            nack.traceback.get_or_insert_with(|| long[..long.floor_char_boundary(TRACEBACK_BYTES)].to_owned());
+        }
+        Settlement { reason: reason.map(shortened), ..nack }
+    };
     match end {
         WorkEnd::Done => with(SettleAction::Ack),
         WorkEnd::DoneWith(output) => Settlement { output: Some(output), ..with(SettleAction::Ack) },
-        WorkEnd::GivenUp(reason) => Settlement {
-            give_up: true,
-            reason: Some(shortened(reason)),
-            output: work.take_output(),
-            ..with(SettleAction::Nack)
-        },
+        WorkEnd::GivenUp(reason) => Settlement { give_up: true, ..nack(Some(reason)) },
         WorkEnd::Again(after) => Settlement { again_in_ms: Some(millis(after)), ..with(SettleAction::Ack) },
-        WorkEnd::Failed { delay, reason } => Settlement {
-            delay_ms: delay.map(millis),
-            reason: reason.map(shortened),
-            output: work.take_output(),
-            ..with(SettleAction::Nack)
-        },
+        WorkEnd::Failed { delay, reason } => Settlement { delay_ms: delay.map(millis), ..nack(reason) },
         WorkEnd::Returned => with(SettleAction::Release),
+        WorkEnd::Snooze { delay, pause_key } => {
+            Settlement { delay_ms: Some(millis(delay)), pause_key, ..with(SettleAction::Snooze) }
+        }
     }
 }
 

@@ -48,6 +48,21 @@ groups! {
     "Dependency: deliver after the current items of this channel, or the item with this id, finish; can be repeated"
 }
 
+groups! {
+    /// The item groups that a new item waits for.
+    AfterGroup, "after-group", "KEY=VALUE",
+    "Dependency: deliver after the item group with these key values has finished; can be repeated"
+}
+
+impl AfterGroup {
+    pub(crate) fn earlier(&self) -> Result<Vec<Earlier>, Failure> {
+        self.0
+            .iter()
+            .map(|pairs| Ok(Earlier { group: Some(key_values(pairs)?.into()), ..Earlier::default() }))
+            .collect()
+    }
+}
+
 impl Also {
     /// All locks, with the first one.
     pub(crate) fn with(&self, first: KeyValues) -> Result<Vec<KeyValues>, Failure> {
@@ -58,8 +73,8 @@ impl Also {
 impl After {
     pub(crate) fn earlier(&self) -> Result<Vec<Earlier>, Failure> {
         let earlier = |group: &Vec<String>| match group.as_slice() {
-            [id] if let Ok(item) = id.parse::<Id>() => Ok(Earlier { item: Some(item), key_values: None }),
-            pairs => Ok(Earlier { item: None, key_values: Some(key_values(pairs)?.into()) }),
+            [id] if let Ok(item) = id.parse::<Id>() => Ok(Earlier { item: Some(item), ..Earlier::default() }),
+            pairs => Ok(Earlier { key_values: Some(key_values(pairs)?.into()), ..Earlier::default() }),
         };
         self.0.iter().map(earlier).collect()
     }

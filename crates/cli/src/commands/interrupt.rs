@@ -4,7 +4,7 @@
 use std::{cell::Cell, future::Future, time::Duration};
 
 use tokio::time::{Instant, sleep, timeout};
-use willow_api::{KeyValues, limiter::ExplainRequest, lock::Holder};
+use willow_api::{Costs, KeyValues, limiter::ExplainRequest, lock::Holder};
 use willow_client::{Client, Error};
 
 use super::diagnose::explain::holders_of;
@@ -133,8 +133,13 @@ pub(crate) async fn holders(client: &Client, wanted: &[KeyValues]) -> Result<Str
 }
 
 /// The limits under which a call waits for capacity.
-pub(crate) async fn limits(client: &Client, key_values: KeyValues, amount: u64) -> Result<String, Failure> {
-    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), rules: Vec::new() };
+pub(crate) async fn limits(
+    client: &Client,
+    key_values: KeyValues,
+    amount: u64,
+    costs: Costs,
+) -> Result<String, Failure> {
+    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), costs, rules: Vec::new() };
     let denied_by = client.rules().explain(&request).await?.denied_by;
     let never_fits = denied_by.iter().find_map(|limit| limit.never_fits()).map(|hint| format!("\n{hint}"));
     Ok(if denied_by.is_empty() {

@@ -3,6 +3,7 @@
 pub(crate) mod admin;
 pub(crate) mod diagnose;
 pub(crate) mod interrupt;
+pub(crate) mod leases;
 pub(crate) mod limits;
 pub(crate) mod locks;
 pub(crate) mod outer;

@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use willow_api::{
-    Id, KeyValues, Revision,
+    Costs, Id, KeyValues, Revision,
     chain::{Holding, WITHIN_VARIABLE},
     keys::SessionId,
     limiter::{Blocking, ExplainRequest, HeartbeatHoldRequest},
@@ -36,6 +36,8 @@ struct OuterHold {
     hold: Id,
     key_values: KeyValues,
     amount: u64,
+    #[serde(default, skip_serializing_if = "Costs::is_empty")]
+    costs: Costs,
 }
 
 impl Outer {
@@ -50,8 +52,8 @@ impl Outer {
         self.locks.extend(locks.map(|(lock, token)| OuterLock { session: guard.session(), lock, token }));
     }
 
-    pub(crate) fn add_hold(&mut self, guard: &HoldGuard, key_values: KeyValues, amount: u64) {
-        self.holds.push(OuterHold { hold: guard.id(), key_values, amount });
+    pub(crate) fn add_hold(&mut self, guard: &HoldGuard, key_values: KeyValues, amount: u64, costs: Costs) {
+        self.holds.push(OuterHold { hold: guard.id(), key_values, amount, costs });
     }
 
     /// The variable for our own command.
@@ -80,7 +82,13 @@ impl Outer {
     }
 
     /// The name of a limit under which there cannot be capacity before the commands around this one have ended.
-    pub(crate) async fn fills_limit(&self, client: &Client, key_values: &KeyValues, amount: u64) -> Option<String> {
+    pub(crate) async fn fills_limit(
+        &self,
+        client: &Client,
+        key_values: &KeyValues,
+        amount: u64,
+        costs: Costs,
+    ) -> Option<String> {
         let item = variable(ITEM).and_then(|id| id.parse::<Id>().ok());
         if self.holds.is_empty() && item.is_none() {
             return None;
@@ -93,7 +101,8 @@ impl Outer {
                 holds.push(outer);
             }
         }
-        let request = ExplainRequest { key_values: key_values.clone().into(), amount: Some(amount), rules: Vec::new() };
+        let request =
+            ExplainRequest { key_values: key_values.clone().into(), amount: Some(amount), costs, rules: Vec::new() };
         let denied_by = client.rules().explain(&request).await.ok()?.denied_by;
         let full =
             denied_by.into_iter().find(|limit| used_by(limit, &holds, item).is_some_and(|used| is_full(limit, used)));
@@ -129,7 +138,10 @@ fn used_by(limit: &Blocking, holds: &[&OuterHold], item: Option<Id>) -> Option<u
     // What has started within a window leaves it by itself.
     let bucket = limit.bucket.as_ref().filter(|_| !limit.has_window())?;
     let counts = |hold: &&&OuterHold| bucket.iter().all(|(key, value)| hold.key_values.get(key) == Some(value));
-    let by_holds = holds.iter().filter(counts).map(|hold| hold.amount);
+    let by_holds = holds
+        .iter()
+        .filter(counts)
+        .filter_map(|hold| limit.unit.as_ref().map_or(Some(hold.amount), |unit| hold.costs.get(unit).copied()));
     let by_item =
         limit.holders.iter().filter(|holder| item.is_some() && holder.item == item).map(|holder| holder.amount);
     Some(by_holds.chain(by_item).sum()).filter(|used| *used > 0)
@@ -164,7 +176,12 @@ mod tests {
     #[test]
     fn a_limit_is_full_for_ever_if_the_callers_fill_it() {
         let id: Id = "0190163d-8694-739b-aea5-966c26f8ad91".parse().expect("an id");
-        let hold = |amount| OuterHold { hold: id, key_values: "repo=w branch=main".parse().expect("pairs"), amount };
+        let hold = |amount| OuterHold {
+            hold: id,
+            key_values: "repo=w branch=main".parse().expect("pairs"),
+            amount,
+            costs: Costs::new(),
+        };
         let limit = |bucket: &str, per_ms: Option<u64>| {
             let holders = [json!({"kind": "item", "key_values": {"a": 1}, "amount": 1, "queue": "q", "item": id})];
             let bucket: KeyValues = bucket.parse().expect("pairs");

@@ -19,9 +19,10 @@ use std::{
 };
 
 use rustix::process::{Signal, kill_current_process_group};
+use tempfile::NamedTempFile;
 use tokio::time::{Instant, sleep};
 use willow_api::{
-    ErrorCode, Id, KeyValues,
+    Costs, ErrorCode, Id, KeyValues,
     item::{Delivery, SettleAction, SettleRequest, Settlement},
     keys::{LeaseToken, SessionId},
     lock::Grant,
@@ -32,27 +33,31 @@ use willow_model::{Holding, ValueRef};
 use super::{
     diagnose::lookalikes,
     interrupt,
+    leases::Leases,
     outer::{Outer, within},
 };
 use crate::{
-    args::{self, duration, groups::Also, lock_mode::Mode, owner},
+    args::{
+        self,
+        costs::{self, Cost},
+        duration,
+        groups::Also,
+        lock_mode::Mode,
+        owner,
+    },
     connection::TRACEPARENT,
     exec::{
-        job::{Change, End, Job},
+        job::{End, Job},
         signals::{PASSED_ON, Signals},
-        supervisor::{self, Deadline},
+        supervisor,
     },
     output::failure::Failure,
 };
 
 /// The shortest lease. There must be time for a heartbeat, a SIGTERM and a SIGKILL.
 const SHORTEST: Duration = Duration::from_secs(1);
-/// The longest time that a command gets to end, if its lease is long.
-const LONGEST_MARGIN: Duration = Duration::from_secs(60);
 /// How long a server that restarts gets to come back, if something has to be released.
 const RESTART: Duration = Duration::from_secs(15);
-/// The time of a cluster can run a little faster than ours. Half of the margin has to be enough for that, too.
-const DRIFT: u32 = 50;
 
 /// Arguments of `lock run`.
 #[derive(clap::Args)]
@@ -72,10 +77,13 @@ pub(crate) struct LockArguments {
 /// Arguments of `hold run`.
 #[derive(clap::Args)]
 #[command(override_usage = "willow hold run [OPTIONS] <KEY=VALUE>... -- <COMMAND>...")]
+#[command(after_help = "With --cost, the command can report its usage: echo tokens=212 > $WILLOW_HOLD_USED")]
 pub(crate) struct HoldArguments {
     /// How much the command counts against the limits
     #[arg(long, default_value_t = 1)]
     amount: u64,
+    #[command(flatten)]
+    cost: Cost,
     /// Owner name, visible to other clients [default: user@host:pid]
     #[arg(long)]
     owner: Option<String>,
@@ -139,10 +147,22 @@ fn is_conflict(error: &Error) -> bool {
     matches!(error.code(), Some(ErrorCode::LockHeld | ErrorCode::LimitReached))
 }
 
+/// The amounts that the command of a hold has written, such as `tokens=212`.
+fn usage(file: &NamedTempFile) -> Costs {
+    let read = |word| {
+        costs::amount(word)
+            .inspect_err(|error| eprintln!("note: {word:?} in $WILLOW_HOLD_USED is ignored: {error}"))
+            .ok()
+    };
+    let text = std::fs::read_to_string(file.path()).unwrap_or_default();
+    text.split_whitespace().filter_map(read).collect()
+}
+
 /// What we keep while the command runs.
 pub(crate) enum Guard {
     Lock(LockGuard),
-    Hold(HoldGuard),
+    /// With costs, it has a file in which the command reports its usage.
+    Hold(HoldGuard, Option<NamedTempFile>),
     /// An item of this queue, which goes back to it.
     Item(Box<DeliveryGuard>, String),
 }
@@ -151,7 +171,7 @@ impl Guard {
     fn lease(&self) -> &Lease {
         match self {
             Self::Lock(lock) => lock.lease(),
-            Self::Hold(hold) => hold.lease(),
+            Self::Hold(hold, _) => hold.lease(),
             Self::Item(item, _) => item.lease(),
         }
     }
@@ -159,7 +179,7 @@ impl Guard {
     fn noun(&self) -> &'static str {
         match self {
             Self::Lock(_) => "lock",
-            Self::Hold(_) => "hold",
+            Self::Hold(..) => "hold",
             Self::Item(..) => "item",
         }
     }
@@ -168,14 +188,15 @@ impl Guard {
     async fn release(self, client: &Client) -> Result<(), Error> {
         let latest = Instant::now() + RESTART;
         let give_up = self.lease().valid_until().map_or(latest, |lease_end| lease_end.min(latest));
+        let used = if let Self::Hold(_, Some(file)) = &self { usage(file) } else { Costs::new() };
         let held = match &self {
             Self::Lock(lock) => Held::Session(lock.session()),
-            Self::Hold(hold) => Held::Hold(hold.id()),
+            Self::Hold(hold, _) => Held::Hold(hold.id(), used.clone()),
             Self::Item(item, queue) => Held::Item(queue.clone(), item.delivery().item, item.delivery().lease_token),
         };
         let mut released = match self {
             Self::Lock(lock) => lock.release().await,
-            Self::Hold(hold) => hold.release().await.map(drop),
+            Self::Hold(hold, _) => hold.release_with_usage(used).await.map(drop),
             Self::Item(..) => held.give_back(client).await,
         };
         while matches!(released, Err(Error::Connection(_) | Error::TimedOut)) && Instant::now() < give_up {
@@ -195,8 +216,11 @@ impl Guard {
     fn environment(&self) -> Vec<(String, String)> {
         let lock = match self {
             Self::Lock(lock) => lock,
-            Self::Hold(hold) => {
-                return vec![("WILLOW_HOLD_ID".to_owned(), hold.id().to_string()), within(&hold.holdings())];
+            Self::Hold(hold, usage) => {
+                let usage = usage.iter().map(|file| ("WILLOW_HOLD_USED".to_owned(), file.path().display().to_string()));
+                return usage
+                    .chain([("WILLOW_HOLD_ID".to_owned(), hold.id().to_string()), within(&hold.holdings())])
+                    .collect();
             }
             Self::Item(item, queue) => return item_env(queue, item.delivery()),
         };
@@ -237,7 +261,7 @@ pub(crate) fn item_env(queue: &str, delivery: &Delivery) -> Vec<(String, String)
 /// The ids by which something can be given back.
 enum Held {
     Session(SessionId),
-    Hold(Id),
+    Hold(Id, Costs),
     Item(String, Id, LeaseToken),
 }
 
@@ -245,7 +269,7 @@ impl Held {
     async fn give_back(&self, client: &Client) -> Result<(), Error> {
         let (queue, item, token) = match self {
             Self::Session(session) => return client.sessions().end(*session).await.map(drop),
-            Self::Hold(hold) => return client.holds().release(*hold).await.map(drop),
+            Self::Hold(hold, used) => return client.holds().release_with_usage(*hold, used.clone()).await.map(drop),
             Self::Item(queue, item, token) => (queue, *item, *token),
         };
         // Not `release`: this one also forgets earlier borrowers that have crashed, and lets the others have their turn.
@@ -289,24 +313,28 @@ pub(crate) async fn with_lock(client: &Client, arguments: LockArguments) -> Resu
 
 /// `willow hold run`
 pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Result<ExitCode, Failure> {
-    let HoldArguments { amount, owner: named, run: arguments } = arguments;
+    let HoldArguments { amount, cost, owner: named, run: arguments } = arguments;
     let key_values = arguments.key_values(args::counter)?;
     let (mut signals, mut outer) = (before_command()?, Outer::read());
-    if let Some(rule) = outer.fills_limit(client, &key_values, amount).await {
+    if let Some(rule) = outer.fills_limit(client, &key_values, amount, cost.amounts()).await {
         return Err(Failure::HeldByCaller(format!("the capacity under {rule:?}"), arguments.conflict_exit_code));
     }
     let owner = named.unwrap_or_else(|| owner(std::process::id()));
-    let options = HoldOptions { amount, ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
+    let options =
+        HoldOptions { amount, costs: cost.amounts(), ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
+    let usage = (!options.costs.is_empty()).then(NamedTempFile::new).transpose().map_err(anyhow::Error::from)?;
     let hold = async |wait| client.hold_with(key_values.clone(), HoldOptions { wait, ..options.clone() }).await;
     let limits = async || match arguments.quiet {
         true => Ok(String::new()),
-        false => interrupt::limits(client, key_values.clone(), amount).await,
+        false => interrupt::limits(client, key_values.clone(), amount, cost.amounts()).await,
     };
     let hold = interrupt::wait_with(&mut signals, client, arguments.wait, hold, limits).await;
     let hold = hold.map_err(|failure| arguments.conflict(failure))?;
-    lookalikes::note_unlimited(client, &key_values).await;
-    outer.add_hold(&hold, key_values, amount);
-    run(client, Guard::Hold(hold), (arguments.ttl, &arguments.command), signals, &outer).await
+    if options.costs.is_empty() {
+        lookalikes::note_unlimited(client, &key_values).await;
+    }
+    outer.add_hold(&hold, key_values, amount, cost.amounts());
+    run(client, Guard::Hold(hold, usage), (arguments.ttl, &arguments.command), signals, &outer).await
 }
 
 /// The signals for a command that does not run yet. Until then, Ctrl-Z has its usual effect, and the others that do not end a
@@ -325,14 +353,15 @@ pub(crate) async fn run(
     outer: &Outer,
 ) -> Result<ExitCode, Failure> {
     signals.also(Signal::TSTP)?;
-    let margin = margin(lease);
+    let timeout = if let Guard::Item(item, _) = &held { item.timeout_at() } else { None };
+    let leases = Leases { all: vec![held.lease()], noun: held.noun(), ttl: lease, timeout };
     // The machine may have slept since the response came.
-    let Some(lease_end) = with_time_left(held.lease(), margin).await else {
+    let Some(deadline) = leases.first_deadline().await else {
         return Err(Failure::Lost(held.noun()));
     };
     let mut command = supervisor::of(command).map_err(anyhow::Error::from)?;
     command.envs(held.environment()).envs([outer.variable()]);
-    let mut job = match Job::start(command, Deadline::before(lease_end, margin)).await {
+    let mut job = match Job::start(command, deadline).await {
         Ok(job) => job,
         Err(error) => {
             // Nothing runs, so the next waiter should not have to wait until the lease ends.
@@ -340,7 +369,7 @@ pub(crate) async fn run(
             return Err(anyhow::Error::from(error).into());
         }
     };
-    let is_held = watch(&mut job, async || signals.next().await, held.lease(), held.noun(), lease).await;
+    let is_held = leases.watch(&mut job, async || signals.next().await).await;
     let End { status, had_terminal, .. } = job.reap().await.map_err(anyhow::Error::from)?;
     if !is_held {
         return Err(Failure::Lost(held.noun()));
@@ -362,78 +391,6 @@ async fn give_back(client: &Client, held: Guard, signals: &mut Signals) {
     if let Some(why) = why {
         eprintln!("note: the {noun} was not released ({why}); it is free when its lease expires");
     }
-}
-
-/// Waits until the command ends, and passes signals on to it. Returns false if it was ended because the lease of the lock, hold or
-/// item was lost.
-pub(crate) async fn watch(
-    job: &mut Job,
-    mut next_signal: impl AsyncFnMut() -> Signal,
-    lease: &Lease,
-    noun: &str,
-    ttl: Duration,
-) -> bool {
-    let margin = margin(ttl);
-    let (mut is_held, mut lease_end) = (true, lease.valid_until().unwrap_or_else(Instant::now));
-    let mut is_wanted_back = false;
-    loop {
-        tokio::select! {
-            change = job.change() => match change {
-                Change::Ended => return is_held,
-                Change::Ending => {
-                    if std::mem::take(&mut is_held) {
-                        eprintln!("the {noun} cannot be renewed: stopping the command before its lease expires");
-                    }
-                }
-                Change::Stopped(signal) => {
-                    // We may have been stopped, too, and the lease may have ended. Then the command must not continue.
-                    if job.stopped(signal).await && with_time_left(lease, margin).await.is_some() {
-                        job.resume();
-                    }
-                }
-            },
-            signal = next_signal() => {
-                if signal != Signal::CONT || with_time_left(lease, margin).await.is_some() {
-                    job.signal(signal);
-                }
-            }
-            () = lease.wanted_back(), if is_held && !is_wanted_back => {
-                is_wanted_back = true;
-                eprintln!("others need the capacity that this {noun} has borrowed: stopping the command, which has time to save its work");
-                if let Some(end) = lease.valid_until() {
-                    lease_end = end;
-                    job.end(Deadline::before(end, margin));
-                }
-                job.signal(Signal::TERM);
-            }
-            renewed = lease.renewed(lease_end), if is_held => match renewed {
-                Some(end) => {
-                    lease_end = end;
-                    job.end(Deadline::before(end, margin));
-                }
-                None => {
-                    is_held = false;
-                    eprintln!("the {noun} was revoked, or its lease has expired: stopping the command");
-                    // Another client may hold it already. So the command does not get more time than at the end of a lease.
-                    job.end_now(margin / 2);
-                }
-            }
-        }
-    }
-}
-
-/// How long before the end of a lease the command is told to end. It is killed after half of this time.
-pub(crate) fn margin(ttl: Duration) -> Duration {
-    (ttl / 4).min(LONGEST_MARGIN + ttl / DRIFT)
-}
-
-/// Waits until the lease has more time left than `margin`, and returns its end. `None` if the lease has ended.
-pub(crate) async fn with_time_left(lease: &Lease, margin: Duration) -> Option<Instant> {
-    let mut end = lease.valid_until()?;
-    while end - margin <= Instant::now() {
-        end = lease.renewed(end).await?;
-    }
-    Some(end)
 }
 
 /// Ctrl-C has ended the command, and should also end a script that has called us. The script gets the signal itself,

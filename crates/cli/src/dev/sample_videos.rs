@@ -30,7 +30,9 @@ pub(crate) async fn fill(client: &Client) -> anyhow::Result<()> {
     there(client.queues().create(&CreateQueueRequest::new(QUEUE)).await)?;
     there(client.queues().create(&CreateQueueRequest::new("transcripts")).await)?;
     let queue = client.queue("transcripts");
-    queue.pause(&QueueActionRequest { query: Some(r#"language = "fr""#.parse()?), request_id: None }).await?;
+    queue
+        .pause(&QueueActionRequest { query: Some(r#"language = "fr""#.parse()?), request_id: None, for_ms: None })
+        .await?;
     let taints = vec![Taint { key: "needs-gpu".into(), value: String::new(), effect: TaintEffect::NoSchedule }];
     queue.taint(&TaintChannelsRequest { query: Some(r#"model = "large""#.parse()?), taints, request_id: None }).await?;
     for (kind, (key_values, count)) in TRANSCRIPTS.into_iter().enumerate() {

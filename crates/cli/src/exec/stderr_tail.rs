@@ -13,9 +13,10 @@ use tokio::{
     task::{JoinHandle, spawn_blocking},
     time::timeout,
 };
+use willow_model::limits::TRACEBACK_BYTES;
 
-/// Bytes that are kept. Colours and control characters do not count in the end, so this is more than a reason can have.
-const KEPT: usize = 4096;
+/// Bytes that are read at once.
+const BUFFER: usize = 4096;
 /// How long to wait for the rest after the command has ended. A process that it has left running may keep stderr open.
 const PATIENCE: Duration = Duration::from_secs(1);
 
@@ -32,20 +33,20 @@ impl StderrTail {
         Self { bytes, copying }
     }
 
-    /// The last lines, as text of at most `max_bytes`. The command must have ended.
-    pub(crate) async fn text(self, max_bytes: usize) -> String {
+    /// The last lines, without colours. The command must have ended.
+    pub(crate) async fn text(self) -> String {
         // If a process still has stderr, copying goes on.
         let _in_time = timeout(PATIENCE, self.copying).await;
-        self.bytes.lock().map(|bytes| last_lines(&bytes, max_bytes)).unwrap_or_default()
+        self.bytes.lock().map(|bytes| strip_str(&String::from_utf8_lossy(&bytes)).to_string()).unwrap_or_default()
     }
 }
 
 async fn copy(mut stderr: ChildStderr, kept: Arc<Mutex<Vec<u8>>>) {
-    let mut buffer = [0; KEPT];
+    let mut buffer = [0; BUFFER];
     while let Ok(read @ 1..) = stderr.read(&mut buffer).await {
         if let Ok(mut kept) = kept.lock() {
             kept.extend_from_slice(&buffer[..read]);
-            let old = kept.len().saturating_sub(KEPT);
+            let old = kept.len().saturating_sub(TRACEBACK_BYTES);
             kept.drain(..old);
         }
         // A terminal can make us wait. Heartbeats must go on in this time. And if our stderr has no reader any more, the
@@ -56,7 +57,7 @@ async fn copy(mut stderr: ChildStderr, kept: Arc<Mutex<Vec<u8>>>) {
 }
 
 /// The end of the text on one line, without colours and control characters.
-fn last_lines(bytes: &[u8], max_bytes: usize) -> String {
+pub(crate) fn last_lines(bytes: &[u8], max_bytes: usize) -> String {
     let text = String::from_utf8_lossy(bytes);
     let text = strip_str(&text).to_string();
     let lines = text.split(['\n', '\r']).map(|line| line.replace(char::is_control, " "));

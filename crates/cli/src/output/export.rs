@@ -7,6 +7,8 @@ pub(crate) const OPTIONS: &str = "options.";
 
 /// A new item has no such option, so an import moves it to the front afterwards.
 pub(crate) const FRONT: &str = "options.front";
+/// A new item has these among its dependencies.
+pub(crate) const AFTER_GROUPS: &str = "options.after_groups";
 
 /// The columns before the semicolon, those of all options, and the columns after it.
 macro_rules! with_options {
@@ -26,6 +28,11 @@ macro_rules! with_options {
             "options.weight",
             "options.in_order",
             "options.expires_in_ms",
+            "?options.max_runtime_ms",
+            "?options.costs",
+            "?options.group",
+            "?options.group_index",
+            "?options.after_groups",
             $($after,)*
         ]
     };
@@ -72,5 +79,5 @@ pub(crate) const DEAD_LETTERS: Columns = with_options![
 
 /// The columns that an import does not read as keys. It does not know which of the two lists it has.
 pub(crate) fn fields() -> impl Iterator<Item = &'static str> {
-    ITEMS.iter().chain(DEAD_LETTERS).copied()
+    ITEMS.iter().chain(DEAD_LETTERS).map(|column| column.trim_start_matches('?'))
 }

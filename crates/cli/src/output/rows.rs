@@ -6,7 +6,7 @@ use serde_json::{Value, value::RawValue};
 
 use willow_model::KeyValues;
 
-use super::{Columns, PAIRS, Response, WHOLE, at, pairs};
+use super::{Columns, PAIRS, Response, WHOLE, at, columns::present, pairs};
 use super::{cells, export, failure::Failure};
 
 /// JSON without white space between its parts. All else stays, digit for digit.
@@ -57,7 +57,10 @@ fn exact_data(response: &Response<'_>) -> Result<Option<String>, serde_json::Err
 /// A header and a line for each response. Each key has a column of its own.
 pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Result<String, Failure> {
     let (mut header, mut rows) = (Vec::<(usize, String)>::new(), Vec::new());
-    let mut fields: Vec<&str> = columns.unwrap_or_default().iter().map(|path| column_of(path)).collect();
+    let values: Result<Vec<Value>, _> = responses.iter().map(|response| with_exact_data(*response)).collect();
+    let values = values.map_err(anyhow::Error::from)?;
+    let paths = columns.map(|columns| present(columns, &values));
+    let mut fields: Vec<&str> = paths.iter().flatten().map(|path| column_of(path)).collect();
     if responses.is_empty() {
         let always = fields.iter().filter(|name| !IF_PRESENT.contains(name) && **name != "key_values");
         header.extend(always.map(|name| (0, (*name).to_owned())));
@@ -65,11 +68,10 @@ pub(crate) fn csv(responses: &[&Response<'_>], columns: Option<Columns>) -> Resu
     if columns.is_some_and(|columns| [export::ITEMS, export::DEAD_LETTERS].contains(&columns)) {
         fields = export::fields().collect();
     }
-    for &response in responses {
-        let row = with_exact_data(response).map_err(anyhow::Error::from)?;
+    for (&response, row) in responses.iter().zip(values) {
         let data = if row.get("data").is_some() { exact_data(response).map_err(anyhow::Error::from)? } else { None };
         let mut cells = Vec::new();
-        for (position, path) in columns.unwrap_or(&[""]).iter().enumerate() {
+        for (position, path) in paths.as_deref().unwrap_or(&[""]).iter().enumerate() {
             let mut found = Vec::new();
             match &data {
                 Some(data) if *path == "data" => found.push(Cell::new(path, cells::write_data(data))),
@@ -166,7 +168,9 @@ fn flatten(path: &str, value: Option<&Value>, fields: &[&str], cells: &mut Vec<C
         Some(Value::Array(ids)) if name == "after" => {
             cells.push(Cell::new(path, ids.iter().filter_map(Value::as_str).collect::<Vec<_>>().join(" ")));
         }
-        Some(value) if PAIRS.contains(&name) => cells.push(Cell::new(path, cells::as_text(&pairs(value)))),
+        Some(value @ Value::Object(_)) if PAIRS.contains(&name) => {
+            cells.push(Cell::new(path, cells::as_text(&pairs(value))))
+        }
         Some(value) => cells.push(Cell::new(path, text_of(value))),
     }
 }

@@ -8,6 +8,7 @@ use crate::output::human_ms;
 const COMMANDS: &[(&str, &str)] = &[
     ("GET /v1/queues/{queue}/taints", "willow queue taints"),
     ("GET /v1/spaces", "willow space list"),
+    ("POST /v1/item-groups", "willow group create"),
     ("POST /v1/queues", "willow queue create"),
     ("POST /v1/queues/{queue}/channels/query", "willow channel list"),
     ("POST /v1/queues/{queue}/dead-letters/query", "willow dead-letter list"),
@@ -59,9 +60,15 @@ pub(crate) fn option(field: &str) -> String {
         field @ ("wait_ms" | "lifetime_ms" | "per_ms" | "delay_ms" | "expires_in_ms" | "amount" | "limit"
         | "permits" | "max_permits" | "max_items" | "max_bytes" | "max_attempts" | "max_dead_letters"
         | "history_bytes" | "priority" | "weight" | "idempotency_key" | "once_per" | "time_zone" | "owner"
-        | "consumer" | "reason" | "by" | "request_id" | "guarantee" | "if_failed") => {
+        | "consumer" | "reason" | "by" | "request_id" | "guarantee" | "if_failed" | "max_runtime_ms"
+        | "keep_results_ms" | "keep_ms" | "for_ms" | "batch_wait_ms" | "batch_key" | "pause_key" | "unit"
+        | "anchor_date" | "group_index" | "on_failure" | "total" | "used") => {
             format!("--{}", field.strip_suffix("_ms").unwrap_or(field).replace('_', "-"))
         }
+        "costs" => "--cost".to_owned(),
+        "items[0].used" => "--used".to_owned(),
+        "items[0].pause_key" => "--pause-key".to_owned(),
+        "items[0].checkpoint" => "the checkpoint".to_owned(),
         "each" => "--per".to_owned(),
         "keys_url" => "--keys-url".to_owned(),
         "Authorization: Bearer" => "`willow login` or --token-file".to_owned(),

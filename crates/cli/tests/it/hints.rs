@@ -279,7 +279,7 @@ fn a_rate_limit_says_when_it_has_capacity_again() {
     shows(&["override", "create", "mail", "a", "team=a", "--limit", "2"], &["per", "1h"]);
     shows(&["counter", "increment", "team=a", "--hold", "1s"], &["team=a"]);
     shows(&["rule", "update", "mail", "--per", "2h"], &["limit ", "per", "2h"]);
-    willow.says(&["rule", "update", "mail", "--per", "1ms"], false, "--per is out of bounds: 100ms to 1year 18h");
+    willow.says(&["rule", "update", "mail", "--per", "1ms"], false, "--per is out of bounds: 100ms to 366days");
     willow.says(&["counter", "increment", "team=a"], false, "there is capacity again in 1h 59m");
 }
 

@@ -166,7 +166,7 @@ fn the_result_is_that_of_the_same_key_values() {
 #[test]
 fn a_result_that_is_not_kept_is_not_a_missing_item() {
     let willow = Willow::start();
-    willow.ok(&["queue", "update", "q", "--history-bytes", "0"]);
+    willow.ok(&["queue", "update", "q", "--history-bytes", "0", "--keep-results", "0s"]);
     let producer = willow.start_command(&["item", "enqueue", "q", "a=b", "--wait", "1m"]);
     let mut worker = willow.start_command(&["item", "work", "q", "--", "true"]);
     let (code, _, stderr) = said(producer.wait_with_output().expect("it ends"));
@@ -178,7 +178,7 @@ fn a_result_that_is_not_kept_is_not_a_missing_item() {
 fn a_result_that_is_too_large_is_an_error_for_the_producer() {
     let willow = Willow::start();
     willow.ok(&["item", "enqueue", "q", "a=1"]);
-    willow.work("seq 9999 > $WILLOW_OUTPUT");
+    willow.work("seq 200000 > $WILLOW_OUTPUT");
     let (code, stdout, stderr) = willow.run(&["item", "result", "q", "a=1"]);
     assert!(code != 0 && stdout.is_empty() && stderr.contains("its result was not stored: it has"), "{stderr}");
 }

@@ -15,9 +15,10 @@ fn exists(error: &Error) -> bool {
 /// Whether all that is given is so already.
 fn has(present: &Value, given: &Value) -> bool {
     match (present, given) {
-        (Value::Object(present), Value::Object(given)) => {
-            given.iter().all(|(key, given)| has(present.get(key).unwrap_or(&Value::Null), given))
-        }
+        (Value::Object(present), Value::Object(given)) => given.iter().all(|(key, given)| match present.get(key) {
+            None if key == "max_runtime_ms" => given == 0,
+            present => has(present.unwrap_or(&Value::Null), given),
+        }),
         // A queue without this limit does not show it.
         (Value::Null, Value::String(given)) => given == "unlimited",
         (present, given) => present == given,
@@ -49,6 +50,7 @@ impl Queues {
             max_bytes: request.max_bytes,
             max_dead_letters: request.max_dead_letters,
             history_bytes: request.history_bytes,
+            keep_results_ms: request.keep_results_ms,
             defaults: request.defaults,
             request_id: None,
         };
@@ -61,7 +63,7 @@ impl Rules {
     /// and mode, and a warning is logged if this renames it. A shadow rule is added beside an enforced rule of another name.
     ///
     /// # Errors
-    /// See [`Error`]. `ALREADY_EXISTS` if the rule with this name has other key values.
+    /// See [`Error`]. `ALREADY_EXISTS` if the rule with this name has other key values, another unit or another anchor date.
     pub async fn ensure(&self, request: &limiter::CreateRuleRequest) -> Result<limiter::Rule, Error> {
         let refused = match self.create(request).await {
             Err(error) if exists(&error) => error,
@@ -72,6 +74,15 @@ impl Rules {
         let existing = self.get(&existing.to_string()).await?;
         if request.key_values.check(Origin::Pattern).ok().as_ref() != Some(&existing.key_values) {
             return Err(refused);
+        }
+        // Neither can change.
+        if (&request.unit, &request.anchor_date) != (&existing.unit, &existing.anchor_date) {
+            let mut problem = problem.clone();
+            problem.detail = format!(
+                "the rule {:?} has another unit or anchor date, and these cannot change; delete it first",
+                existing.name
+            );
+            return Err(Error::Refused(problem));
         }
         let mode = request.mode.unwrap_or(existing.mode);
         let is_same_window =
@@ -95,6 +106,8 @@ impl Rules {
             per_ms: request.per_ms,
             each: request.each,
             time_zone: request.time_zone.clone(),
+            unit: None,
+            anchor_date: None,
             mode,
             request_id: None,
         };

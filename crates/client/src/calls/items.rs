@@ -36,6 +36,18 @@ impl Items {
         self.client.change(self.settle_call(request)?, request.request_id.as_deref()).await
     }
 
+    /// Settles one delivery.
+    ///
+    /// # Errors
+    /// See [`Error`]. `STALE_LEASE` if the lease has ended.
+    pub async fn settle_one(&self, settlement: item::Settlement) -> Result<item::SettleResult, Error> {
+        let request = item::SettleRequest { items: vec![settlement], next: None, request_id: None };
+        match self.settle(&request).await?.results.pop() {
+            Some(item::SettleResult { error: Some(problem), .. }) => Err(Error::Refused(problem)),
+            result => result.ok_or_else(|| Error::Protocol("the reply has no result".into())),
+        }
+    }
+
     pub(crate) fn settle_call(&self, request: &item::SettleRequest) -> Result<Call, Error> {
         let call = Call::new(Method::POST, format!("/v1/queues/{}/settle", self.queue)).json(request)?;
         Ok(Call { is_grant: request.next.is_some(), ..call })
@@ -51,7 +63,8 @@ impl Items {
 
     pub(crate) fn dequeue_call(&self, request: &item::DequeueRequest) -> Result<Call, Error> {
         let path = format!("/v1/queues/{}/dequeue", self.queue);
-        Ok(Call::new(Method::POST, path).json(request)?.waits_ms(request.wait_ms))
+        let wait_ms = request.wait_ms.unwrap_or(0).saturating_add(request.batch_wait_ms.unwrap_or(0));
+        Ok(Call::new(Method::POST, path).json(request)?.waits_ms(Some(wait_ms)))
     }
 
     /// Waits until one of these deliveries is cancelled, or no longer valid. Guards and workers do this themselves.
@@ -165,6 +178,12 @@ impl Schedules {
         set PUT (self) format!("/v1/queues/{}/schedules", self.queue), schedule::SetScheduleRequest => schedule::Schedule;
         /// Ends this.
         delete POST (self) format!("/v1/queues/{}/schedules/delete", self.queue), schedule::ScheduleActionRequest => queue::DoneReply;
+        /// Skips the due times of a schedule until it is resumed.
+        pause POST (self) format!("/v1/queues/{}/schedules/pause", self.queue),
+            schedule::ScheduleActionRequest => schedule::Schedule;
+        /// Resumes a schedule from its next due time on.
+        resume POST (self) format!("/v1/queues/{}/schedules/resume", self.queue),
+            schedule::ScheduleActionRequest => schedule::Schedule;
         /// Adds the item of a schedule at once.
         run POST (self) format!("/v1/queues/{}/schedules/run", self.queue), schedule::ScheduleActionRequest => item::EnqueueReply;
     }

@@ -29,7 +29,7 @@ use super::{
 use crate::{
     DeliveryGuard, Error, Items,
     clock::Moment,
-    policy::{PREFETCH_HOLD, PREFETCH_MAX_ITEMS, PREFETCH_WINDOW, SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS},
+    policy::{PREFETCH_HOLD, PREFETCH_MAX_ITEMS, PREFETCH_WINDOW, SETTLE_MAX_ITEMS},
 };
 
 /// The longest pause between two attempts to reach a server.
@@ -209,6 +209,10 @@ impl Slots {
             // The item tells the server when it is dropped. Until then, a task of the work may still run.
             return;
         }
+        if end == WorkEnd::Returned && item.is_timed_out() {
+            tracing::warn!(item = %id, "the work exceeded its maximum runtime, so it was interrupted");
+            return item.lease().end();
+        }
         if end == WorkEnd::Returned && item.lease().valid_until().is_none() {
             tracing::warn!(item = %id, "the lease expired, so the work was interrupted");
             return item.lease().end();
@@ -243,12 +247,7 @@ impl Slots {
 
     fn settle_finished(&mut self, now: Instant, is_stopped: bool) {
         while !self.finished.is_empty() && !self.delays_settling(now) {
-            let mut bytes = 0;
-            let fitting = self.finished.iter().take(SETTLE_MAX_ITEMS).take_while(|ended| {
-                bytes += ended.bytes();
-                bytes <= SETTLE_MAX_BYTES
-            });
-            let count = fitting.count().max(1);
+            let count = Finished::in_one_request(&self.finished);
             let ended: Vec<Finished> = self.finished.drain(..count).collect();
             let free = self.slots.saturating_add(self.prefetch_credits).saturating_sub(self.used_credits());
             let wanted = if is_stopped { 0 } else { free.min(PREFETCH_MAX_ITEMS) };
@@ -312,7 +311,7 @@ impl Slots {
 
 impl Worker {
     /// Waits until there is an item, however long no server can be reached.
-    async fn wait_for_item(&self) -> Result<Fetched, Error> {
+    pub(super) async fn wait_for_item(&self) -> Result<Fetched, Error> {
         loop {
             let (call, sent) = (self.items.dequeue_call(&self.request)?, Moment::now());
             let go_on = |error: &Error| {

@@ -14,7 +14,7 @@ use crate::{Client, Error};
 
 /// How long a worker waits for an item in one call. It is less than a lease, so that a frozen worker costs an item only one
 /// attempt.
-const WAIT_MS: u64 = 20_000;
+pub(super) const WAIT_MS: u64 = 20_000;
 /// How long the work may still run after the worker was stopped. Kubernetes kills a program after 30 s.
 const GRACE: Duration = Duration::from_secs(20);
 
@@ -32,7 +32,7 @@ impl Worker {
     /// takes more than 20 s longer is interrupted, and goes back to the queue.
     ///
     /// - If `work` fails or panics, the item is tried again, or becomes a dead letter.
-    /// - If the lease is lost, for example because the work was cancelled, the future of `work` is dropped.
+    /// - If the lease is lost, for example because the work was cancelled or has timed out, the future of `work` is dropped.
     /// - Items that end at the same moment are settled by one call, which also takes the next ones. See [`Worker::prefetch`].
     /// - If no server can be reached, the worker goes on trying.
     /// - If you drop the future of `run`, the running work is interrupted, and goes back to the queue. Wait for
@@ -52,19 +52,29 @@ impl Worker {
         let request = DequeueRequest { wait_ms: Some(WAIT_MS), ..self.request };
         let (worker, signals) = (self.items.worker(request).prefetch(self.prefetch), Signals::default());
         let task = tokio::spawn(Slots::new(worker, concurrency.max(1), signals.clone(), spawner(work)).run());
-        let mut running = Running { task: Some(task), signals: signals.clone(), client: self.items.client.clone() };
-        tokio::select! {
-            _ = stop => signals.stop.cancel(),
-            // The server has refused the worker.
-            () = signals.stop.cancelled() => {}
-            result = running.join() => return result,
-        }
-        if let Ok(result) = timeout(GRACE, running.join()).await {
-            return result;
-        }
-        signals.interrupt.cancel();
-        running.join().await
+        supervise(task, signals, self.items.client.clone(), stop).await
     }
+}
+
+/// Waits for the task of a worker. After `stop`, its work has a grace period, and is then interrupted.
+pub(super) async fn supervise(
+    task: JoinHandle<Result<(), Error>>,
+    signals: Signals,
+    client: Client,
+    stop: impl Future,
+) -> Result<(), Error> {
+    let mut running = Running { task: Some(task), signals: signals.clone(), client };
+    tokio::select! {
+        _ = stop => signals.stop.cancel(),
+        // The server has refused the worker.
+        () = signals.stop.cancelled() => {}
+        result = running.join() => return result,
+    }
+    if let Ok(result) = timeout(GRACE, running.join()).await {
+        return result;
+    }
+    signals.interrupt.cancel();
+    running.join().await
 }
 
 impl Running {

@@ -4,12 +4,16 @@ use std::{mem, sync::Arc};
 
 use futures_util::future::join_all;
 use willow_api::{
-    ErrorCode,
+    ErrorCode, Problem,
     item::{Delivery, DequeueRequest, SettleReply, SettleRequest, Settlement},
 };
 
 use super::{Item, PAUSE, Worker};
-use crate::{Error, Items, clock::Moment, policy::SETTLE_ITEM_BYTES};
+use crate::{
+    Error, Items,
+    clock::Moment,
+    policy::{SETTLE_ITEM_BYTES, SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS},
+};
 
 /// A finished item that is not settled yet.
 pub(super) struct Finished {
@@ -20,10 +24,23 @@ pub(super) struct Finished {
 
 impl Finished {
     /// About how long its JSON is, at most.
-    pub(super) fn bytes(&self) -> usize {
-        let output = self.settlement.output.as_ref().map_or(0, |output| output.get().len());
-        // JSON may need six bytes to escape one.
-        SETTLE_ITEM_BYTES + output + 6 * self.settlement.reason.as_ref().map_or(0, String::len)
+    fn bytes(&self) -> usize {
+        let Settlement { output, reason, traceback, pause_key, used, .. } = &self.settlement;
+        let output = output.as_ref().map_or(0, |output| output.get().len());
+        let text: usize =
+            [reason, traceback, pause_key].into_iter().flatten().chain(used.keys()).map(String::len).sum();
+        // JSON may need six bytes to escape one, and an amount has up to 20 digits.
+        SETTLE_ITEM_BYTES + output + 6 * text + 24 * used.len()
+    }
+
+    /// How many of the first items fit into one request. At least 1.
+    pub(super) fn in_one_request<'a>(all: impl IntoIterator<Item = &'a Self>) -> usize {
+        let mut bytes = 0;
+        let fitting = all.into_iter().take(SETTLE_MAX_ITEMS).take_while(|ended| {
+            bytes += ended.bytes();
+            bytes <= SETTLE_MAX_BYTES
+        });
+        fitting.count().max(1)
     }
 }
 
@@ -75,6 +92,10 @@ impl Worker {
             let reply = self.send_until_response(call, PAUSE, |_| is_valid(), plain).await;
             match (reply, &mut request.items[..]) {
                 // The work is done all the same.
+                (Err(Error::Refused(problem)), [only]) if !only.used.is_empty() && is_about_usage(&problem) => {
+                    tracing::warn!(item = %only.item, reason = problem.detail, "the item is settled without its usage");
+                    only.used.clear();
+                }
                 (Err(Error::Refused(problem)), [only]) if only.output.is_some() && !problem.retryable => {
                     let (item, reason) = (only.item, problem.detail);
                     // A server that refuses the reason, too, is too old for outputs.
@@ -98,8 +119,8 @@ pub(super) async fn release(items: Items, unstarted: Settlement) -> Result<(), E
     }
 }
 
-/// Clears `unstarted` and `next.prefetch`, if an older server, or a cluster during an upgrade, may have rejected the request for
-/// them. Returns whether the request has changed.
+/// Clears `unstarted`, `traceback` and `next.prefetch`, if an older server, or a cluster during an upgrade, may have rejected
+/// the request for them. Returns whether the request has changed.
 fn remove_hints(request: &mut SettleRequest, error: &Error) -> bool {
     if !matches!(error.code(), Some(ErrorCode::InvalidField | ErrorCode::ChangePending)) {
         return false;
@@ -107,11 +128,12 @@ fn remove_hints(request: &mut SettleRequest, error: &Error) -> bool {
     let mut had_hints = request.next.as_mut().is_some_and(|next| mem::take(&mut next.prefetch));
     for settlement in &mut request.items {
         had_hints |= mem::take(&mut settlement.unstarted);
+        had_hints |= settlement.traceback.take().is_some();
     }
     had_hints
 }
 
-fn is_valid(finished: &Finished) -> bool {
+pub(super) fn is_valid(finished: &Finished) -> bool {
     finished.item.as_ref().is_some_and(|item| item.lease().valid_until().is_some())
 }
 
@@ -128,4 +150,8 @@ fn next_of(reply: Result<SettleReply, Error>) -> Vec<Delivery> {
 
 pub(super) fn log_redelivery(error: &Error) {
     tracing::warn!(%error, "an item will be redelivered, because its lease expired or its result did not arrive");
+}
+
+fn is_about_usage(problem: &Problem) -> bool {
+    problem.code == ErrorCode::ChangePending || problem.facts.field.as_ref().is_some_and(|field| field.contains("used"))
 }

@@ -49,12 +49,13 @@ fn list(texts: &[String]) -> Option<String> {
     (!texts.is_empty()).then(|| texts.join(", "))
 }
 
-fn full(Bucket { rule_name, key_values, used, limit, .. }: &Bucket) -> String {
+fn full(Bucket { rule_name, key_values, used, limit, unit, .. }: &Bucket) -> String {
+    let unit = unit.as_ref().map(|unit| format!(" {unit}")).unwrap_or_default();
     let values = if *key_values == KeyValues::none() { String::new() } else { format!(" {key_values}") };
     match limit {
         Limit::At(0) => format!("{rule_name}{values} allows nothing"),
-        Limit::At(limit) if used < limit => format!("{rule_name}{values} lacks capacity, {used}/{limit}"),
-        Limit::At(limit) => format!("{rule_name}{values} is full, {used}/{limit}"),
+        Limit::At(limit) if used < limit => format!("{rule_name}{values} lacks capacity, {used}/{limit}{unit}"),
+        Limit::At(limit) => format!("{rule_name}{values} is full, {used}/{limit}{unit}"),
         Limit::Unlimited => format!("{rule_name}{values}"),
     }
 }

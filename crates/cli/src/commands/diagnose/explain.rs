@@ -5,12 +5,16 @@ use willow_api::{
     Id, QueryInput,
     channel::{ChannelExplanation, ItemExplanation, ItemsAhead, PauseScope, QueryTaints, Reason, Taint},
     item::{Item, ItemState, TaintEffect},
+    item_group::ItemGroup,
     limiter::{Blocking, LimitHolder, LimitHolderKind},
 };
 use willow_client::Client;
 
 use crate::{
-    output::{self, Columns, EXPLAINED_ITEM, Format, Output, channels, failure::Failure, human_ms},
+    output::{
+        self, Columns, EXPLAINED_ITEM, Format, Output, channels, failure::Failure, group_progress, human_count,
+        human_ms,
+    },
     quote::{quoted, word},
 };
 
@@ -26,15 +30,21 @@ struct Row {
 /// All reasons. If a consumer would get an item, the lack of a waiting one is not a reason. `queue` is for commands that help.
 fn rows(explanation: &ChannelExplanation, queue: &str) -> Vec<Row> {
     let explains = |reason: &&Reason| !explanation.eligible || **reason != Reason::NoConsumerMatches { waiting: 0 };
-    explanation.reasons.iter().filter(explains).map(|reason| row(reason, queue)).collect()
+    explanation.reasons.iter().filter(explains).map(|reason| row(reason, explanation, queue)).collect()
 }
 
-fn row(reason: &Reason, queue: &str) -> Row {
+fn row(reason: &Reason, explanation: &ChannelExplanation, queue: &str) -> Row {
     let (reason, details) = match reason {
         Reason::Empty => ("empty", vec!["no item waits".to_owned()]),
         Reason::NotDue { due_in_ms } => ("not due", vec![format!("the next item is due in {}", human_ms(*due_in_ms))]),
         Reason::Paused { pauses } => {
-            ("paused", pauses.iter().map(|PauseScope { query }| paused(query.as_ref(), queue)).collect())
+            let end = explanation.pause_ends_in_ms.map(|ms| format!("resumes by itself in {}", human_ms(ms)));
+            (
+                "paused",
+                end.into_iter()
+                    .chain(pauses.iter().map(|PauseScope { query }| paused(query.as_ref(), queue)))
+                    .collect(),
+            )
         }
         Reason::Tainted { taints, by_query } => {
             let by_query = by_query.iter().map(|of| query_taints(of, queue));
@@ -53,22 +63,38 @@ fn row(reason: &Reason, queue: &str) -> Row {
         Reason::InFlight { .. } => {
             ("in flight", vec!["an item is in flight, and the next one waits until it is done".to_owned()])
         }
-        Reason::After { items } if items.is_empty() => ("after", vec!["it depends on other items".to_owned()]),
-        Reason::After { items } => ("after", items.iter().map(other).collect()),
+        Reason::After { items } if items.is_empty() && explanation.after_groups.is_empty() => {
+            ("after", vec!["it depends on other items".to_owned()])
+        }
+        Reason::After { items } => (
+            "after",
+            explanation.after_groups.iter().map(group).chain(items.iter().map(|item| other(item, queue))).collect(),
+        ),
     };
     Row { reason, details }
 }
 
+/// An item group that must end first.
+fn group(group: &ItemGroup) -> String {
+    format!("the group {} must finish first; {}", group.key_values, group_progress(group))
+}
+
 /// An item that must end first.
-fn other(item: &Item) -> String {
+fn other(item: &Item, queue: &str) -> String {
     let state = match item.state {
         ItemState::InFlight => "in flight",
-        ItemState::Delayed if !item.after.is_empty() => "waiting for its own dependencies",
+        ItemState::Delayed if !item.after.is_empty() || !item.after_groups.is_empty() => {
+            "waiting for its own dependencies"
+        }
         ItemState::Delayed => "delayed",
         _ => "waiting",
     };
     let consumer = item.consumer.as_ref().map_or_else(String::new, |consumer| format!(" at {consumer}"));
-    format!("{} must finish first; it is {state}{consumer}", item.key_values)
+    let elsewhere = item.queue.as_deref().filter(|other| *other != queue).map(word);
+    let elsewhere = elsewhere
+        .map(|other| format!(" in the queue {other}; see `willow why {other} {}`", item.id))
+        .unwrap_or_default();
+    format!("{} must finish first; it is {state}{consumer}{elsewhere}", item.key_values)
 }
 
 /// Prints the reasons, and whether a consumer can get an item.
@@ -108,10 +134,11 @@ async fn print_reasons(
 /// Prints reasons below another response, if there are any.
 pub(in crate::commands) fn print_more<'a>(
     reasons: impl Iterator<Item = &'a Reason>,
+    explanation: &ChannelExplanation,
     queue: &str,
     output: &Output,
 ) -> Result<(), Failure> {
-    let rows: Vec<_> = reasons.map(|reason| row(reason, queue)).collect();
+    let rows: Vec<_> = reasons.map(|reason| row(reason, explanation, queue)).collect();
     if rows.is_empty() {
         return Ok(());
     }
@@ -255,6 +282,15 @@ fn shortage(blocking: &Blocking) -> String {
     let free_in = free_in.unwrap_or_default();
     let lent = blocking.share.as_ref().zip(blocking.lent);
     let lent = lent.map(|(share, lent)| format!(", {lent} of them lent by its share {share}")).unwrap_or_default();
+    if let Some(unit) = &blocking.unit {
+        let [requested, left, limit] = [*requested, limit.saturating_sub(*used), *limit].map(human_count);
+        let enough = retry_after_ms
+            .filter(|_| blocking.has_window())
+            .map(|ms| format!("; enough in {}", human_ms(ms)))
+            .unwrap_or_default();
+        let need = format!("waits for {requested} {unit}; {left} are left{enough}");
+        return format!("{name}{bucket}: {need} (limit {limit}{window}{lent}){line}{hint}");
+    }
     format!("{name}{bucket}: {used} used{lent}, {requested} more needed, limit {limit}{window}{free_in}{line}{hint}")
 }
 

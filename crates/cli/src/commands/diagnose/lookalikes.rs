@@ -13,7 +13,7 @@ use serde::Serialize;
 use tokio::time::timeout;
 use unicode_normalization::UnicodeNormalization as _;
 use willow_api::{
-    KeyValues,
+    Costs, KeyValues,
     limiter::{ExplainRequest, Explanation, Verdict},
     page::Query,
 };
@@ -152,7 +152,8 @@ pub(crate) async fn note_other_locks(client: &Client, locks: &[KeyValues]) {
 
 /// Says if no rule limits these key values: a key may be misspelt, or a value may be a lookalike. Also says if a lookalike has a counter.
 pub(crate) async fn note_unlimited(client: &Client, counted: &KeyValues) {
-    let request = ExplainRequest { key_values: counted.clone().into(), amount: None, rules: vec![] };
+    let request =
+        ExplainRequest { key_values: counted.clone().into(), amount: None, costs: Costs::new(), rules: vec![] };
     let look = async {
         let Ok(explanation) = client.rules().explain(&request).await else { return };
         if is_limited(&explanation) {

@@ -103,13 +103,14 @@ async fn print(
     // The chain has one limit. If it has no holder, only the explanation says why it has no capacity.
     let has_holder = chain.links.first().is_some_and(|link| link.party.is_some());
     let is_news = |reason: &&Reason| match reason {
-        Reason::Limited { denied_by } => denied_by.len() > 1 || !has_holder,
+        Reason::Limited { denied_by } => {
+            denied_by.len() > 1 || !has_holder || denied_by.iter().any(|limit| limit.unit.is_some())
+        }
         Reason::NoConsumerMatches { .. } => false,
         _ => true,
     };
-    let channel = explanation.and_then(|explanation| explanation.channel);
-    let reasons = channel.iter().flat_map(|channel| &channel.reasons);
-    explain::print_more(reasons.filter(is_news), queue, output)
+    let Some(channel) = explanation.and_then(|explanation| explanation.channel) else { return Ok(()) };
+    explain::print_more(channel.reasons.iter().filter(is_news), &channel, queue, output)
 }
 
 /// `willow lock why`

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Subcommand;
 use willow_api::{
-    ErrorCode, Id, KeyValues,
+    Costs, ErrorCode, Id, KeyValues,
     limiter::{DecrementRequest, ExplainRequest, HeartbeatHoldRequest, HoldSpec, IncrementRequest, SetCounterRequest},
 };
 use willow_client::Client;
@@ -15,7 +15,11 @@ use crate::commands::{
     id_of, print_query,
 };
 use crate::{
-    args::{self, QueryArguments, duration, ms},
+    args::{
+        self, QueryArguments,
+        costs::{Cost, Used},
+        duration, ms,
+    },
     commands::{interrupt, run_command},
     output::{COUNTERS, HOLDS, Output, failure::Failure},
 };
@@ -30,6 +34,8 @@ pub(crate) enum Verb {
         /// Amount to add
         #[arg(long, default_value_t = 1)]
         amount: u64,
+        #[command(flatten)]
+        cost: Cost,
         /// Create a hold: the amount is released when this lease expires
         #[arg(long, value_parser = duration)]
         hold: Option<Duration>,
@@ -48,6 +54,8 @@ pub(crate) enum Verb {
         /// Amount to subtract
         #[arg(long, default_value_t = 1)]
         amount: u64,
+        #[command(flatten)]
+        cost: Cost,
     },
     /// Set a counter without checking limits, to repair it or reset a quota
     Set {
@@ -60,6 +68,9 @@ pub(crate) enum Verb {
         /// Set only the usage in its rate limit windows; 0 resets the whole quota
         #[arg(long, value_name = "AMOUNT", conflicts_with = "amount")]
         begun: Option<u64>,
+        /// With --begun: set the windows that count this unit
+        #[arg(long, conflicts_with = "amount")]
+        unit: Option<String>,
     },
     /// Show one counter
     Get {
@@ -93,36 +104,41 @@ pub(crate) enum HoldVerb {
     Release {
         /// Hold id
         hold: Id,
+        #[command(flatten)]
+        used: Used,
     },
 }
 
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     let counters = client.counters();
     match verb {
-        Verb::Increment { key_values: pairs, amount, hold, wait, request_id } => {
+        Verb::Increment { key_values: pairs, amount, cost, hold, wait, request_id } => {
             let key_values = args::counter(&pairs)?;
             let request = IncrementRequest {
                 key_values: key_values.clone().into(),
                 amount: Some(amount),
+                costs: cost.amounts(),
                 hold: hold.map(|ttl| HoldSpec { ttl_ms: ms(ttl) }),
                 wait_ms: Some(ms(wait)),
                 request_id,
                 owner: hold.map(|_| args::owner(std::process::id())),
             };
-            let limits = async || interrupt::limits(client, key_values.clone(), amount).await;
+            let limits = async || interrupt::limits(client, key_values.clone(), amount, cost.amounts()).await;
             increment(client, request, wait, limits, output).await?;
             lookalikes::note_other_counter(client, &key_values).await;
             Ok(())
         }
-        Verb::Decrement { key_values: pairs, amount } => {
+        Verb::Decrement { key_values: pairs, amount, cost } => {
             let key_values = args::counter(&pairs)?.into();
-            let request = DecrementRequest { key_values, amount: Some(amount), request_id: None };
+            let request =
+                DecrementRequest { key_values, amount: Some(amount), costs: cost.amounts(), request_id: None };
             output.one(&counters.decrement(&request).await?)
         }
-        Verb::Set { key_values: pairs, amount, begun } => {
+        Verb::Set { key_values: pairs, amount, begun, unit } => {
             let request = SetCounterRequest {
                 key_values: args::counter(&pairs)?.into(),
                 amount: begun.or(amount).unwrap_or(0),
+                unit: unit.clone(),
                 only_begun: begun.map(|_| true),
                 request_id: None,
             };
@@ -130,9 +146,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 return output.one(&counters.set(&request).await?);
             }
             let key_values = args::counter(&pairs)?;
-            let before = windows(client, &key_values).await;
+            let before = windows(client, &key_values, unit.clone()).await;
             output.one(&counters.set(&request).await?)?;
-            if let (Ok(before), Ok(after)) = (before, windows(client, &key_values).await) {
+            if let (Ok(before), Ok(after)) = (before, windows(client, &key_values, unit.clone()).await) {
                 note_change(&key_values, &before, &after);
             }
             super::isolated::note_isolated_queues(client).await;
@@ -153,8 +169,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
 }
 
 /// What has started in the windows that apply to a counter, by the name of the rule or override.
-async fn windows(client: &Client, key_values: &KeyValues) -> Result<Vec<(String, u64)>, Failure> {
-    let request = ExplainRequest { key_values: key_values.clone().into(), amount: None, rules: Vec::new() };
+async fn windows(client: &Client, key_values: &KeyValues, unit: Option<String>) -> Result<Vec<(String, u64)>, Failure> {
+    let costs: Costs = unit.into_iter().map(|unit| (unit, 1)).collect();
+    let request = ExplainRequest { key_values: key_values.clone().into(), amount: None, costs, rules: Vec::new() };
     let rules = client.rules().explain(&request).await?.rules;
     let windows = rules.into_iter().flat_map(|rule| {
         let limits = rule.limits.into_iter().filter(|limit| limit.per_ms.is_some() || limit.each.is_some());
@@ -202,7 +219,10 @@ async fn increment(
             return client.holds().release(hold.id).await.map(drop);
         }
         let (key_values, amount) = (request.key_values.clone(), request.amount);
-        counters.decrement(&DecrementRequest { key_values, amount, request_id: None }).await.map(drop)
+        counters
+            .decrement(&DecrementRequest { key_values, amount, costs: request.costs.clone(), request_id: None })
+            .await
+            .map(drop)
     };
     Err(interrupt::give_back(failure, give_back).await)
 }
@@ -218,6 +238,6 @@ pub(crate) async fn run_hold(client: &Client, verb: HoldVerb, output: &Output) -
             let request = HeartbeatHoldRequest { hold, ttl_ms: ttl.map(ms), request_id: None };
             output.one(&client.holds().heartbeat(&request).await?)
         }
-        HoldVerb::Release { hold } => output.one(&client.holds().release(hold).await?),
+        HoldVerb::Release { hold, used } => output.one(&client.holds().release_with_usage(hold, used.amounts()).await?),
     }
 }

@@ -20,7 +20,7 @@ use crate::commands::{
     print_query,
 };
 use crate::{
-    args::{QueryArguments, Window, limit, pattern, probe, query_of, window},
+    args::{QueryArguments, Window, costs::Cost, limit, pattern, probe, query_of, window},
     output::{BLOCKING, Format, OVERRIDES, Output, RULE_REASONS, RULES, failure::Failure},
 };
 
@@ -46,6 +46,8 @@ To limit a whole queue:
   willow rule create ten-tests _willow_queue_name=tests --limit 10
 To set a rate limit:
   willow rule create mail 'team=*' --limit 100 --per 1m
+To limit what items declare with --cost tokens=1500:
+  willow rule create tokens 'tenant=*' --unit tokens --limit 90000 --per 1m
 To give each customer a monthly quota:
   willow rule create quota 'customer=*' --limit 10000 --per month
 To limit how many items wait, and reject further ones (backpressure):
@@ -149,10 +151,16 @@ pub(crate) enum Verb {
         /// Limit the number of waiting items instead of concurrency (backpressure); further enqueues are rejected
         #[arg(long, value_name = "ITEMS", value_parser = limit, conflicts_with_all = ["limit", "per"])]
         waiting: Option<Limit>,
-        /// Make it a rate limit: count starts in a sliding window, such as 1m, or per calendar hour, day, week or
-        /// month, instead of concurrent use
-        #[arg(long, value_name = "WINDOW", value_parser = window)]
+        /// Make it a rate limit: count starts in a sliding window, such as 1m, or per calendar hour, day, week,
+        /// month or year, instead of concurrent use
+        #[arg(long, visible_alias = "each", value_name = "WINDOW", value_parser = window)]
         per: Option<Window>,
+        /// Count costs in this unit, such as tokens, instead of weights and amounts
+        #[arg(long, conflicts_with = "waiting")]
+        unit: Option<String>,
+        /// Date on which the week, month or year of a quota starts, such as the billing day 2026-01-17
+        #[arg(long, value_name = "DATE", requires = "per")]
+        anchor_date: Option<String>,
         /// Time zone in which a calendar day, week or month starts, such as Europe/Berlin [default: UTC]
         #[arg(long, requires = "per")]
         time_zone: Option<String>,
@@ -180,7 +188,7 @@ pub(crate) enum Verb {
         #[arg(long, value_parser = limit, required_unless_present_any = ["per", "time_zone", "mode", "name"])]
         limit: Option<Limit>,
         /// New rate limit window, such as 1m or month; 0s removes the window
-        #[arg(long, value_name = "WINDOW", value_parser = window)]
+        #[arg(long, visible_alias = "each", value_name = "WINDOW", value_parser = window)]
         per: Option<Window>,
         /// New time zone of the day, week or month, such as Europe/Berlin
         #[arg(long)]
@@ -224,6 +232,9 @@ pub(crate) enum OverrideVerb {
         /// Limit per combination of values: a number, or "unlimited"
         #[arg(long, value_parser = limit)]
         limit: Limit,
+        /// Date on which the week, month or year of a quota starts, such as the billing day 2026-01-17
+        #[arg(long, value_name = "DATE")]
+        anchor_date: Option<String>,
     },
     /// Show one override
     Get {
@@ -275,11 +286,13 @@ pub(crate) enum LimitVerb {
         /// Amount to check
         #[arg(long, default_value_t = 1)]
         amount: u64,
+        #[command(flatten)]
+        cost: Cost,
         /// Check whether this many items can be enqueued, instead of whether they can run
         #[arg(long)]
         waiting: bool,
-        /// Hypothetical rule, as NAME:LIMIT:KEY=VALUE,KEY=VALUE; for a rate limit, write LIMIT like 100/1m; can be
-        /// repeated
+        /// Hypothetical rule, as NAME:LIMIT:KEY=VALUE,KEY=VALUE; for a rate limit, write LIMIT like 100/1m, or with a
+        /// unit like 9000tokens/1m; can be repeated
         #[arg(long)]
         what_if: Vec<String>,
     },
@@ -288,7 +301,19 @@ pub(crate) enum LimitVerb {
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     let rules = client.rules();
     match verb {
-        Verb::Create { name, key_values, limit, waiting, per, time_zone, mode, if_missing, beside } => {
+        Verb::Create {
+            name,
+            key_values,
+            limit,
+            waiting,
+            per,
+            unit,
+            anchor_date,
+            time_zone,
+            mode,
+            if_missing,
+            beside,
+        } => {
             let key_values = pattern(&key_values)?;
             let request = match (limit, waiting) {
                 (_, Some(most)) => {
@@ -298,7 +323,16 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             };
             let (per_ms, each) = per.map(Window::parts).unwrap_or_default();
             let beside = beside.then_some(true);
-            let request = CreateRuleRequest { per_ms, each, time_zone, beside, mode: Some(mode.into()), ..request };
+            let request = CreateRuleRequest {
+                per_ms,
+                each,
+                time_zone,
+                unit,
+                anchor_date,
+                beside,
+                mode: Some(mode.into()),
+                ..request
+            };
             if if_missing {
                 let is_new_name = rules.get(&request.name).await.is_err();
                 let before = if is_new_name { with_key_values(client, &request).await } else { Vec::new() };
@@ -325,8 +359,18 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let now = rules.get(&rule).await?;
             let (limit, mode) = (limit.unwrap_or(now.limit), mode.map_or(now.mode, Into::into));
             let (per_ms, each) = per.map_or_else(|| (None, now.each.filter(|_| time_zone.is_some())), Window::parts);
-            let request =
-                UpdateRuleRequest { name, key_values: None, limit, per_ms, each, time_zone, mode, request_id: None };
+            let request = UpdateRuleRequest {
+                name,
+                key_values: None,
+                limit,
+                per_ms,
+                each,
+                time_zone,
+                mode,
+                unit: None,
+                anchor_date: None,
+                request_id: None,
+            };
             let revision = if_match.map_or(now.revision, Revision);
             show_changed(&rules.update(&rule, &request, Some(revision)).await?, output)
         }
@@ -354,8 +398,9 @@ async fn with_key_values(client: &Client, request: &CreateRuleRequest) -> Vec<wi
 
 pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &Output) -> Result<(), Failure> {
     match verb {
-        OverrideVerb::Create { rule, name, key_values, limit } => {
-            let request = CreateOverrideRequest::new(name, pattern(&key_values)?, limit);
+        OverrideVerb::Create { rule, name, key_values, limit, anchor_date } => {
+            let request =
+                CreateOverrideRequest { anchor_date, ..CreateOverrideRequest::new(name, pattern(&key_values)?, limit) };
             let made = client.overrides(&rule).create(&request).await?;
             if !made.overlaps.is_empty() {
                 eprintln!("note: it overlaps {}; where both apply, both are enforced", made.overlaps.join(", "));
@@ -367,8 +412,14 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
         }
         OverrideVerb::Update { rule, which, limit, if_match } => {
             let name = which.override_(client, &rule).await?;
-            let request =
-                UpdateOverrideRequest { name: None, key_values: None, limit, guarantee: None, request_id: None };
+            let request = UpdateOverrideRequest {
+                name: None,
+                key_values: None,
+                limit,
+                guarantee: None,
+                anchor_date: None,
+                request_id: None,
+            };
             let changed = client.overrides(&rule).update(&name, &request, if_match.map(Revision)).await?;
             show_changed_override(&changed, output)
         }
@@ -387,7 +438,7 @@ pub(crate) async fn run_override(client: &Client, verb: OverrideVerb, output: &O
 }
 
 pub(crate) async fn run_limit(client: &Client, verb: LimitVerb, output: &Output) -> Result<(), Failure> {
-    let LimitVerb::Explain { key_values: counter, amount, waiting, what_if } = verb;
+    let LimitVerb::Explain { key_values: counter, amount, cost, waiting, what_if } = verb;
     let mut key_values = probe(&counter)?;
     if waiting {
         key_values = key_values.with_reserved(QUEUE_WAITING, true).map_err(Failure::usage)?;
@@ -395,7 +446,7 @@ pub(crate) async fn run_limit(client: &Client, verb: LimitVerb, output: &Output)
     let what = if waiting { "an enqueue of" } else { "an increment by" };
     let counted = key_values.clone();
     let rules = what_if.iter().map(|text| unsaved(text)).collect::<Result<_, _>>()?;
-    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), rules };
+    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), costs: cost.amounts(), rules };
     let explanation = client.rules().explain(&request).await?;
     if output.format() != Format::Table {
         return output.one(&explanation);
@@ -427,7 +478,17 @@ fn unsaved(text: &str) -> Result<UnsavedRule, Failure> {
     let (Some(name), Some(at), Some(pairs)) = (parts.next(), parts.next(), parts.next()) else { return Err(wrong()) };
     let pairs: Vec<String> = pairs.split(',').map(str::to_owned).collect();
     let (at, per) = at.split_once('/').map_or((at, None), |(at, per)| (at, Some(per)));
+    let digits = at.find(|letter: char| letter.is_ascii_alphabetic()).filter(|digits| *digits > 0);
+    let (at, unit) = digits.map_or((at, None), |digits| (at[..digits].trim_end(), Some(at[digits..].to_owned())));
     let limit = limit(at).map_err(Failure::usage)?;
     let (per_ms, each) = per.map(window).transpose().map_err(Failure::usage)?.map(Window::parts).unwrap_or_default();
-    Ok(UnsavedRule { name: name.to_owned(), key_values: pattern(&pairs)?.into(), limit, per_ms, each, mode: None })
+    Ok(UnsavedRule {
+        name: name.to_owned(),
+        key_values: pattern(&pairs)?.into(),
+        limit,
+        per_ms,
+        each,
+        unit,
+        mode: None,
+    })
 }

@@ -75,7 +75,14 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Update { rule, which, guarantee, if_match } => {
             let share = which.share(client, &rule).await?;
             let (limit, guarantee) = (Limit::Unlimited, Some(guarantee));
-            let request = UpdateOverrideRequest { name: None, key_values: None, limit, guarantee, request_id: None };
+            let request = UpdateOverrideRequest {
+                name: None,
+                key_values: None,
+                limit,
+                guarantee,
+                request_id: None,
+                anchor_date: None,
+            };
             let changed = client.overrides(&rule).update(&share, &request, if_match.map(Revision)).await?;
             show_changed_override(&changed, output)
         }

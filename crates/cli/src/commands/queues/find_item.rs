@@ -108,7 +108,30 @@ impl WhichItem {
                 }
             }
         }
-        self.find(client).await
+        match self.find(client).await {
+            Err(failure) if failure.code() == code::NOT_FOUND => self.find_finished(client).await.or(Err(failure)),
+            found => found,
+        }
+    }
+
+    /// The id of the item with these key values that has finished last.
+    pub(in crate::commands) async fn find_finished(&self, client: &Client) -> Result<Id, Failure> {
+        if let [only] = &*self.item
+            && let Ok(id) = only.parse()
+        {
+            return Ok(id);
+        }
+        let key_values = key_values(&self.item)?;
+        let mut finished =
+            client.queue(&self.queue).finished_items().query_all(query_of(&key_values).unwrap_or_default());
+        while let Some(item) = finished.next().await? {
+            if item.key_values == key_values {
+                return Ok(item.id);
+            }
+        }
+        let list = format!("willow item list {} --finished", word(&self.queue));
+        let detail = format!("there is no finished item {key_values}; give all its key values, as `{list}` shows them");
+        Err(Error::Refused(Box::new(Problem::new(ErrorCode::ItemNotFound, detail))).into())
     }
 
     /// The id of the first item with these key values, in this order. None if this is the id of an item.

@@ -29,7 +29,8 @@ use willow_input::table::Hints;
 use willow_model::Origin;
 
 use crate::{
-    args::ItemOptions,
+    args::{ItemOptions, costs::Cost},
+    commands::queues::group::Membership,
     exec::signals::Signals,
     output::{
         Columns, Format, Output,
@@ -90,10 +91,15 @@ pub(crate) struct Import {
     encoding: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
+    #[command(flatten)]
+    cost: Cost,
+    #[command(flatten)]
+    membership: Membership,
 }
 
 pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) -> Result<(), Failure> {
-    let Import { queue, file, keys, data, text, dry_run, again, header, sheet, encoding, options } = arguments;
+    let Import { queue, file, keys, data, text, dry_run, again, header, sheet, encoding, options, cost, membership } =
+        arguments;
     let name = if file.as_os_str() == "-" { "standard input".to_owned() } else { file.display().to_string() };
     let wrong = |reason: String| Failure::usage(format!("{name}: {reason}"));
     let bytes = read_bytes(&file).map_err(|error| wrong(error.to_string()))?;
@@ -101,9 +107,13 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
     let Read { mut items, read_as, notes, source } =
         read::items(&bytes, &Choice { keys, data, text }, &Hints { header, sheet, encoding }).map_err(wrong)?;
     notes.iter().for_each(|note| eprintln!("note: {note}"));
+    membership.apply(items.iter_mut().map(|found| &mut found.item))?;
     let named = if again { HashSet::new() } else { name_repeats(&mut items)? };
     for found in &mut items {
         found.item.set_options(options.complete(found.item.options()));
+        for (unit, amount) in cost.amounts() {
+            found.item.costs.entry(unit).or_insert(amount);
+        }
     }
     eprintln!("{name}: {read_as}; {} items{source}", items.len());
     if dry_run {
@@ -182,7 +192,7 @@ fn name_repeats(items: &mut [Found]) -> Result<HashSet<String>, Failure> {
 }
 
 fn is_named(item: &NewItem) -> bool {
-    item.idempotency_key.is_some() || item.once_per.is_some()
+    item.idempotency_key.is_some() || item.once_per.is_some() || item.group_index.is_some()
 }
 
 /// What became of a line.
@@ -285,7 +295,7 @@ async fn add(
         for (((line, id), result), item) in lines.iter().copied().zip(ids).zip(results).zip(request.items) {
             let result = match result {
                 EnqueueResult::Added(reply) => {
-                    too_heavy.extend(reply.max_weight.map(|_| line));
+                    too_heavy.extend((reply.max_weight.is_some() || reply.cost_exceeds_limit).then_some(line));
                     unknown.extend((!reply.unknown_after.is_empty()).then_some(line));
                     let says_content = item.idempotency_key.as_ref().is_some_and(|key| named.contains(key));
                     if reply.status == EnqueueStatus::Duplicate && says_content {

@@ -4,20 +4,18 @@ use std::{cell::Cell, time::Duration};
 
 use clap::{Subcommand, ValueEnum};
 use willow_api::{
-    Id,
-    item::{
-        CalendarPeriod, DequeueRequest, Earlier, ExtendRequest, IfFailed, ItemState, LeaseRequest, NackRequest,
-        NewItem, RawJson, SettleAction, SettleRequest, Settlement, WatchRequest,
-    },
-    keys::LeaseToken,
-    queue::{Position, RescheduleTo},
+    item::{CalendarPeriod, DequeueRequest, Earlier, IfFailed, ItemState, LeaseRequest, NewItem, RawJson},
+    queue::RescheduleTo,
 };
-use willow_client::{Client, Error, Items, QueueHandle};
+use willow_client::{Client, QueueHandle};
 use willow_model::{Origin, fields};
 
 use super::{
     bulk::{Change, SomeItems},
-    find_item::{WhichItem, find_live},
+    delivery,
+    find_item::WhichItem,
+    finished,
+    group::Membership,
     import::{self, Import},
     queue::note_pauses,
     result, when,
@@ -29,9 +27,18 @@ use crate::commands::{
     note_unknown_keys, print_items, print_query_as,
 };
 use crate::{
-    args::{ItemOptions, QueryArguments, duration, groups::After, key_values, ms, read_query, stdin_or, time},
+    args::{
+        ItemOptions, QueryArguments,
+        costs::Cost,
+        duration,
+        groups::{After, AfterGroup},
+        key_values, ms, read_query, stdin_or, time,
+    },
     commands::interrupt,
-    output::{DELIVERIES, Format, ITEMS, Output, export, failure::Failure},
+    output::{
+        DELIVERIES, Format, ITEMS, Output, export,
+        failure::{Failure, code},
+    },
     quote::word,
 };
 
@@ -68,39 +75,18 @@ pub(crate) enum Verb {
         #[arg(long, value_parser = duration, default_value = "0s")]
         wait: Duration,
     },
-    /// Report progress, such as 40%, from a command run by `willow item work`
-    Progress {
-        /// Human-readable text, or a link to the log
-        text: String,
-    },
-    /// Acknowledge an item as completed
-    Ack(Delivered),
-    /// Report an item as failed; it is retried or dead-lettered
-    Nack {
-        #[command(flatten)]
-        delivered: Delivered,
-        /// Retry after this delay instead of the backoff
-        #[arg(long, value_parser = duration)]
-        delay: Option<Duration>,
-        /// Put it at the front of its channel
-        #[arg(long)]
-        front: bool,
-        /// Failure reason; stored with the item
-        #[arg(long)]
-        reason: Option<String>,
-    },
-    /// Return an item to the queue without counting an attempt
-    Release(Delivered),
-    /// Renew an item's lease
-    Extend {
-        #[command(flatten)]
-        delivered: Delivered,
-        /// New lease duration, counted from now
-        #[arg(long, value_parser = duration)]
-        lease: Option<Duration>,
-    },
+    #[command(flatten)]
+    Delivery(delivery::Verb),
     /// Show one item or dead letter
-    Get(WhichItem),
+    Get {
+        #[command(flatten)]
+        which: WhichItem,
+        /// Show a finished item instead, with its data, result, failed attempts and traceback
+        #[arg(long)]
+        finished: bool,
+    },
+    /// Enqueue a copy of a finished item
+    Rerun(WhichItem),
     /// Explain why an item is not being delivered, how many are ahead of it, and what uses its limits
     Explain(WhichItem),
     /// Estimate when an item will start
@@ -118,6 +104,9 @@ pub(crate) enum Verb {
         /// Include item data
         #[arg(long)]
         data: bool,
+        /// List finished items instead, latest first; with --data, also their results
+        #[arg(long, conflicts_with = "states")]
+        finished: bool,
     },
     /// Show the keys of items, and the most frequent values of each key
     Keys {
@@ -170,6 +159,10 @@ pub(crate) struct Enqueue {
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
+    #[command(flatten)]
+    cost: Cost,
+    #[command(flatten)]
+    membership: Membership,
     /// Delay delivery by this duration
     #[arg(long, value_parser = duration)]
     delay: Option<Duration>,
@@ -184,6 +177,11 @@ pub(crate) struct Enqueue {
     at_the_latest: Option<Duration>,
     #[command(flatten)]
     after: After,
+    /// Queue of the dependencies in --after [default: the same queue; an id is found in any queue]
+    #[arg(long, value_name = "QUEUE", requires = "after")]
+    after_queue: Option<String>,
+    #[command(flatten)]
+    after_group: AfterGroup,
     /// What happens if a dependency (--after) fails [default: give-up]
     #[arg(long, value_enum)]
     if_failed: Option<AfterFailure>,
@@ -258,29 +256,12 @@ pub(crate) struct Dequeue {
     /// Worker name, visible to other clients
     #[arg(long)]
     consumer: Option<String>,
-}
-
-#[derive(clap::Args)]
-pub(crate) struct Delivered {
-    /// Queue name
-    queue: String,
-    /// The item's key values, such as repo=willow branch=main, or its id
-    #[arg(required = true, value_name = "KEY=VALUE")]
-    item: Vec<String>,
-    /// Lease token of the delivery
-    lease_token: LeaseToken,
-}
-
-impl Delivered {
-    /// The item. Only one in flight can be meant.
-    async fn find(&self, client: &Client) -> Result<(Items, Id), Failure> {
-        let id = find_live(client, &self.queue, &self.item, &[ItemState::InFlight]).await?;
-        Ok((client.queue(&self.queue).items(), id))
-    }
-
-    fn request(&self) -> LeaseRequest {
-        LeaseRequest { lease_token: self.lease_token, request_id: None }
-    }
+    /// After the first item, wait up to this long for a full batch
+    #[arg(long, value_parser = duration)]
+    batch_wait: Option<Duration>,
+    /// All items of a batch have the same value for this key
+    #[arg(long, value_name = "KEY")]
+    batch_key: Option<String>,
 }
 
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
@@ -292,7 +273,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             result::show(client, (&which.queue, &items(&which.queue)), item, wait, output).await
         }
         Verb::Change(change) => change.run(client, output).await,
-        Verb::Progress { text } => progress(client, text).await,
+        Verb::Delivery(verb) => delivery::run(client, verb, output).await,
         Verb::EnqueueBatch { queue } => import::enqueue_batch(client, &queue, output).await,
         Verb::Import(arguments) => import::import(client, *arguments, output).await,
         Verb::Dequeue(dequeue) => take(client, *dequeue, output).await,
@@ -301,40 +282,28 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Cancel(some) => some.cancel(client, output).await,
         Verb::Front(some) => some.reschedule(RescheduleTo::Front, client, output).await,
         Verb::RunNow(some) => some.reschedule(RescheduleTo::Now, client, output).await,
-        Verb::Ack(delivered) => {
-            let (items, id) = delivered.find(client).await?;
-            Ok(items.ack(id, &delivered.request()).await.map(drop)?)
-        }
-        Verb::Nack { delivered, delay, front, reason } => {
-            let request = NackRequest {
-                lease_token: delivered.lease_token,
-                delay_ms: delay.map(ms),
-                position: front.then_some(Position::Front),
-                reason,
-                request_id: None,
-            };
-            let (items, id) = delivered.find(client).await?;
-            output.one(&items.nack(id, &request).await?)
-        }
-        Verb::Release(delivered) => {
-            let (items, id) = delivered.find(client).await?;
-            Ok(items.release(id, &delivered.request()).await.map(drop)?)
-        }
-        Verb::Extend { delivered, lease } => {
-            let lease_token = delivered.lease_token;
-            let request = ExtendRequest { lease_token, lease_ms: lease.map(ms), request_id: None };
-            let (items, id) = delivered.find(client).await?;
-            output.one(&items.extend(id, &request).await?)
-        }
-        Verb::Get(which) => output.one(&items(&which.queue).get(which.find(client).await?).await?),
+        Verb::Get { which, finished: true } => finished::get(client, &which, output).await,
+        Verb::Get { which, finished: false } => get(client, &which, output).await,
+        Verb::Rerun(which) => finished::rerun(client, &which, output).await,
         Verb::When(which) => when::show(client, &which, output).await,
         Verb::Explain(which) => explain::item(client, &which.queue, which.find_next(client).await?, output).await,
         Verb::Keys { queue, keys } => {
             keys.show(async |request| client.queue(&queue).items().facets(request).await, output).await
         }
-        Verb::Query { queue, query, states, data } => list(client, &queue, &query, states, data, output).await,
+        Verb::Query { queue, query, data, finished: true, .. } => {
+            finished::list(client, &queue, &query, data, output).await
+        }
+        Verb::Query { queue, query, states, data, .. } => list(client, &queue, &query, states, data, output).await,
         Verb::Watch { queue, query } => watch(items(&queue).follow(&read_query(&query)?), output).await,
     }
+}
+
+async fn get(client: &Client, which: &WhichItem, output: &Output) -> Result<(), Failure> {
+    let shown = async { output.one(&client.queue(&which.queue).items().get(which.find(client).await?).await?) }.await;
+    if shown.as_ref().is_err_and(|failure| failure.code() == code::NOT_FOUND) {
+        finished::note_if_kept(client, which).await;
+    }
+    shown
 }
 
 async fn list(
@@ -370,19 +339,23 @@ async fn list(
 
 async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), Failure> {
     let (name, wait) = (enqueue.queue.clone(), enqueue.wait);
-    let queue = client.queue(&name);
-    let items = queue.items();
+    let items = client.queue(&name).items();
+    let queue = client.queue(enqueue.after_queue.as_ref().unwrap_or(&name));
     let item = new_item(enqueue)?;
     let others = item.after.clone();
     let added = items.enqueue(&item.into_request(None)).await?;
     for unknown in added.unknown_after.iter().filter_map(|at| others.get(at)) {
         note_unknown_channel(&queue, unknown).await;
     }
-    if added.waits_for == Some(0) && added.unknown_after.is_empty() {
+    if added.waits_for == Some(0) && added.unknown_after.is_empty() && others.iter().any(|other| other.group.is_none())
+    {
         note_missing_others(&queue, &others).await;
     }
     if let Some(limit) = added.max_weight {
         eprintln!("note: the weight of this item exceeds a limit of {limit}, so it cannot start until that is raised");
+    }
+    if added.cost_exceeds_limit {
+        eprintln!("note: a cost of this item exceeds a limit, so it cannot start until that is raised");
     }
     match wait {
         Some(wait) => result::wait(client, (&name, &items), &added, wait, output).await,
@@ -406,37 +379,6 @@ async fn note_missing_others(queue: &QueueHandle, others: &[Earlier]) {
     eprintln!("note: this item has no dependency; what --after names has finished or never existed{hint}");
 }
 
-/// Reports how far the work is, for the command that a worker runs.
-async fn progress(client: &Client, text: String) -> Result<(), Failure> {
-    let variable = |name: &str| {
-        let hint = || Failure::usage("this works only inside a command that `willow item work` runs for an item");
-        std::env::var(name).map_err(|_missing| hint())
-    };
-    let (queue, item) = (variable("WILLOW_QUEUE")?, variable("WILLOW_ITEM")?);
-    let lease_token = variable("WILLOW_LEASE_TOKEN")?.parse::<LeaseToken>().map_err(Failure::usage)?;
-    let item = item.parse::<Id>().map_err(Failure::usage)?;
-    let items = client.queue(&queue).items();
-    // A report would end a cancelled delivery, and free its capacity while the command still cleans up.
-    let watch = WatchRequest { items: vec![willow_api::item::Delivered { item, lease_token }], wait_ms: None };
-    if items.watch(&watch).await.is_ok_and(|reply| reply.cancelled.contains(&item)) {
-        return Ok(());
-    }
-    let settlement = Settlement { progress: Some(text), ..Settlement::new(item, lease_token, SettleAction::Extend) };
-    let request = SettleRequest { items: vec![settlement], ..SettleRequest::default() };
-    let reply = match items.settle(&request).await {
-        // This must not end the work, which may go on without a server for a while.
-        Err(error) if error.retryable() => {
-            eprintln!("note: the progress was not reported: {error}");
-            return Ok(());
-        }
-        reply => reply?,
-    };
-    match reply.results.into_iter().next().and_then(|result| result.error) {
-        Some(problem) => Err(Error::Refused(problem).into()),
-        None => Ok(()),
-    }
-}
-
 /// The default of `--at-the-latest`.
 const DEBOUNCE_MAX: Duration = Duration::from_secs(60 * 60);
 
@@ -454,6 +396,12 @@ fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
         (item.updatable, item.postpone_max_ms) = (Some(true), Some(ms(enqueue.at_the_latest.unwrap_or(DEBOUNCE_MAX))));
     }
     (item.after, item.if_failed) = (enqueue.after.earlier()?, enqueue.if_failed.map(Into::into));
+    for other in &mut item.after {
+        other.queue.clone_from(&enqueue.after_queue);
+    }
+    item.after.extend(enqueue.after_group.earlier()?);
+    item.costs = enqueue.cost.amounts();
+    enqueue.membership.apply([&mut item])?;
     item.expires_in_ms = enqueue.expires_in.map(ms);
     item.idempotency_key = enqueue.idempotency_key;
     item.once_per = enqueue.once_per.map(Into::into);
@@ -481,6 +429,8 @@ async fn take(client: &Client, dequeue: Dequeue, output: &Output) -> Result<(), 
         lease_ms: dequeue.lease.map(ms),
         wait_ms: Some(ms(dequeue.wait)),
         consumer: dequeue.consumer,
+        batch_wait_ms: dequeue.batch_wait.map(ms),
+        batch_key: dequeue.batch_key,
         ..dequeue.which.request()?
     };
     let items = client.queue(&dequeue.queue).items();

@@ -1,6 +1,6 @@
 //! `willow queue`.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, time::Duration};
 
 use clap::Subcommand;
 use willow_api::{
@@ -23,7 +23,7 @@ use crate::commands::{
     note_other_value, note_unknown_keys, print_query,
 };
 use crate::{
-    args::{ItemOptions, QueryArguments, bytes, key_values, limit, read_query, size_limit, some_query},
+    args::{ItemOptions, QueryArguments, bytes, duration, key_values, limit, ms, read_query, size_limit, some_query},
     output::{CONSUMERS, Output, QUEUES, failure::Failure},
     quote::word,
 };
@@ -43,6 +43,9 @@ pub(crate) struct Settings {
     /// Memory for the queue's history, such as 1MiB; 0 disables the history
     #[arg(long, value_parser = bytes)]
     history_bytes: Option<u64>,
+    /// Retention of finished items with their data and results, such as 7d; new queues have 1d
+    #[arg(long, value_parser = duration)]
+    keep_results: Option<Duration>,
     #[command(flatten)]
     items: ItemOptions,
 }
@@ -103,9 +106,9 @@ pub(crate) enum Verb {
     /// Show the labels of queues, and the most frequent values of each
     Keys(KeysArguments),
     /// Pause deliveries from the whole queue or from matching channels
-    Pause(Part),
+    Pause(Timed),
     /// Reject new items, so that the queue drains
-    Drain(Part),
+    Drain(Timed),
     /// Resume after a pause or drain; use the same query
     Resume(Part),
     /// Taint all current and future matching channels; only workers that tolerate the taint receive their items
@@ -160,6 +163,15 @@ pub(crate) struct Removed {
     dry_run: bool,
 }
 
+#[derive(clap::Args)]
+pub(crate) struct Timed {
+    #[command(flatten)]
+    some: Part,
+    /// Resume automatically after this time, such as 60s
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
+    length: Option<Duration>,
+}
+
 impl Removed {
     async fn remove(&self, with_running: bool, client: &Client, output: &Output) -> Result<(), Failure> {
         let Self { queue, query, dry_run } = self;
@@ -168,15 +180,15 @@ impl Removed {
 }
 
 impl Part {
-    fn request(&self) -> Result<QueueActionRequest, Failure> {
-        Ok(QueueActionRequest { query: some_query(self.query.as_deref())?, request_id: None })
+    fn request(&self, length: Option<Duration>) -> Result<QueueActionRequest, Failure> {
+        Ok(QueueActionRequest { query: some_query(self.query.as_deref())?, for_ms: length.map(ms), request_id: None })
     }
 }
 
 /// Ends a pause, and says which others there are.
 async fn resume(client: &Client, some: &Part) -> Result<(), Failure> {
     let queue = client.queue(&some.queue);
-    let resumed = queue.resume(&some.request()?).await;
+    let resumed = queue.resume(&some.request(None)?).await;
     let is_missing = |error: &Error| error.code() == Some(ErrorCode::PauseNotFound);
     if resumed.as_ref().err().is_none_or(is_missing) {
         let command = |pause: StandingPause| {
@@ -196,8 +208,9 @@ async fn resume(client: &Client, some: &Part) -> Result<(), Failure> {
 pub(crate) async fn note_pauses(client: &Client, queue: &str) {
     // Who may ask for items need not have the right to see the queue.
     if let Ok(found) = client.queue(queue).get().await {
-        for StandingPause { query, .. } in found.pauses {
-            eprintln!("note: paused: {}", explain::paused(query.as_ref(), queue));
+        for StandingPause { query, ends_at, .. } in found.pauses {
+            let until = ends_at.map(|time| format!(" until {time}")).unwrap_or_default();
+            eprintln!("note: paused{until}: {}", explain::paused(query.as_ref(), queue));
         }
     }
 }
@@ -226,6 +239,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 max_bytes: settings.max_bytes,
                 max_dead_letters: settings.max_dead_letters,
                 history_bytes: settings.history_bytes,
+                keep_results_ms: settings.keep_results.map(ms),
                 defaults: Some(settings.items.request()),
                 ..CreateQueueRequest::new(name)
             };
@@ -244,6 +258,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 max_bytes: settings.max_bytes,
                 max_dead_letters: settings.max_dead_letters,
                 history_bytes: settings.history_bytes,
+                keep_results_ms: settings.keep_results.map(ms),
                 defaults: Some(settings.items.request()),
                 request_id: None,
             };
@@ -260,19 +275,19 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             print_query(&query, |query| queues.query_all(query), output, ("queue", &fields::QUEUES), QUEUES).await
         }
         Verb::Keys(keys) => keys.show(async |request| client.queues().facets(request).await, output).await,
-        Verb::Pause(some) => {
-            let paused = client.queue(&some.queue).pause(&some.request()?).await?;
+        Verb::Pause(Timed { some, length }) => {
+            let paused = client.queue(&some.queue).pause(&some.request(length)?).await?;
             note_unknown_keys("channel", &NO_FIELDS, &paused.unknown_keys);
             note_nothing_there(client, &some).await
         }
-        Verb::Drain(some) => {
-            let drained = client.queue(&some.queue).drain(&some.request()?).await?;
+        Verb::Drain(Timed { some, length }) => {
+            let drained = client.queue(&some.queue).drain(&some.request(length)?).await?;
             note_unknown_keys("channel", &NO_FIELDS, &drained.unknown_keys);
             note_nothing_there(client, &some).await
         }
         Verb::Resume(some) => resume(client, &some).await,
         Verb::Taint { some, taints } => {
-            let QueueActionRequest { query, request_id } = some.request()?;
+            let QueueActionRequest { query, request_id, .. } = some.request(None)?;
             let request = TaintChannelsRequest { query, taints: taints.list()?, request_id };
             let tainted = client.queue(&some.queue).taint(&request).await?;
             note_unknown_keys("channel", &NO_FIELDS, &tainted.unknown_keys);

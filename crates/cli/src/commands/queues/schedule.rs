@@ -13,7 +13,7 @@ use willow_client::{Client, Error};
 use super::item;
 use crate::commands::{NO_FIELDS, diagnose::lookalikes, find, print_query};
 use crate::{
-    args::{ItemOptions, QueryArguments, duration, key_values, ms},
+    args::{ItemOptions, QueryArguments, costs::Cost, duration, key_values, ms},
     output::{Output, SCHEDULES, failure::Failure},
     quote::word,
 };
@@ -34,6 +34,10 @@ pub(crate) enum Verb {
     },
     /// Enqueue the item now; the next scheduled time is unchanged
     Run(Which),
+    /// Skip the runs of a schedule until it is resumed
+    Pause(Which),
+    /// Resume a paused schedule from its next scheduled time
+    Resume(Which),
     /// Delete a schedule; items that it already enqueued remain
     Delete(Which),
 }
@@ -71,6 +75,8 @@ pub(crate) struct Set {
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
+    #[command(flatten)]
+    cost: Cost,
     /// Time to live: dead-letter an item if it is not completed within this time. A running attempt is not interrupted
     #[arg(long, value_parser = duration)]
     expires_in: Option<Duration>,
@@ -122,6 +128,14 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             Ok(item) => output.one(&item),
             Err(error) => Err(missing(error, &which, client).await),
         },
+        Verb::Pause(which) => match schedules(&which.queue).pause(&which.request()?).await {
+            Ok(schedule) => output.one(&schedule),
+            Err(error) => Err(missing(error, &which, client).await),
+        },
+        Verb::Resume(which) => match schedules(&which.queue).resume(&which.request()?).await {
+            Ok(schedule) => output.one(&schedule),
+            Err(error) => Err(missing(error, &which, client).await),
+        },
         Verb::Delete(which) => match schedules(&which.queue).delete(&which.request()?).await {
             Ok(_) => Ok(()),
             Err(error) => Err(missing(error, &which, client).await),
@@ -147,6 +161,7 @@ fn request(set: Set) -> Result<SetScheduleRequest, Failure> {
     let mut new = NewItem::new(key_values(&set.which.key_values)?);
     new.data = set.data.as_deref().map(item::json).transpose()?;
     new.set_options(set.options.request());
+    new.costs = set.cost.amounts();
     new.expires_in_ms = set.expires_in.map(ms);
     let (cron, time_zone, if_missed) = (set.cron, set.time_zone, Some(set.if_missed.into()));
     Ok(SetScheduleRequest { item: new, cron, time_zone, if_missed, request_id: None })

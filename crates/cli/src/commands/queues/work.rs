@@ -11,44 +11,36 @@
 //! Ctrl-C and SIGTERM let running commands finish, and take no new items. The second one, or the end of `--grace`,
 //! stops the commands, and returns their items. Other signals reach the commands.
 
+mod attempt;
+pub(super) mod report;
+
 use std::{
     ffi::OsString,
-    io::{ErrorKind, PipeWriter},
     ops::RangeInclusive,
-    os::unix::process::ExitStatusExt as _,
-    path::Path,
-    process::{ExitStatus, Stdio},
     sync::Arc,
     time::{Duration, Instant},
 };
 
-use base64::{Engine as _, engine::general_purpose::STANDARD as BASE64};
 use rustix::process::Signal;
-use tempfile::NamedTempFile;
 use tokio::{
-    io::AsyncWriteExt as _,
-    net::unix::pipe,
     sync::{broadcast, watch},
     task::{JoinSet, LocalSet},
     time::{sleep, timeout},
 };
-use willow_api::item::{Delivery, DequeueRequest, RawJson, SettleStatus};
-use willow_client::{Client, DeliveryGuard, Error, WorkEnd, Worker};
-use willow_model::limits::OUTPUT_BYTES;
+use willow_api::item::{Delivery, DequeueRequest, SettleResult, SettleStatus};
+use willow_client::{BatchOptions, BatchWorker, Client, Error, Item, WorkEnd, Worker};
 
 use super::which::{Which, note_misspelt_query};
 use crate::{
-    args::{WORKER, duration, ms, owner, read_query},
-    commands::run_command::{self, item_env},
-    connection::TRACEPARENT,
+    args::{duration, ms, owner, read_query},
     exec::{
-        exit_code::{ExitCode, codes},
-        job::{End, Job},
+        exit_code::codes,
         signals::{PASSED_ON, Signals},
-        stderr_tail::StderrTail,
-        supervisor::{self, Deadline},
     },
-    output::failure::{Failure, code},
+    output::{
+        failure::{Failure, code},
+        human_ms,
+    },
 };
 
 /// How long one call waits for an item. If this is less than a lease, a frozen worker costs an item only one attempt.
@@ -61,12 +53,21 @@ const KILL_DELAY: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 /// How many signals may wait until the commands have got them.
 const SIGNALS: usize = 16;
-/// Most bytes of a command's stderr in the reason for a failure, which can have 256 bytes in all.
-const STDERR_BYTES: usize = 230;
+
+const MORE: &str = "\
+The command can call:
+  willow item report --used tokens=212              report its actual usage
+  willow item snooze --for 30s --pause-key tenant   back off without counting an attempt
+  willow item checkpoint 17                         save $WILLOW_CHECKPOINT for the next attempt
+  willow group results --output jsonl               read the group that its item has waited for
+With --batch, standard input has one delivery per line, as JSON. The exit code decides the outcome of
+the items for which the command reports none:
+  willow item report --item ID --result JSON
+  willow item report --item ID --error REASON";
 
 /// Arguments of `item work`.
 #[derive(clap::Args)]
-#[command(override_usage = "willow item work [OPTIONS] <QUEUE> -- <COMMAND>...")]
+#[command(override_usage = "willow item work [OPTIONS] <QUEUE> -- <COMMAND>...", after_help = MORE)]
 pub(crate) struct Arguments {
     /// Queue name
     queue: String,
@@ -75,6 +76,15 @@ pub(crate) struct Arguments {
     /// Number of slots: how many commands run concurrently
     #[arg(long, short = 'c', default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
     concurrency: u16,
+    /// Run the command once for up to this many items
+    #[arg(long, value_name = "ITEMS", value_parser = clap::value_parser!(u32).range(1..=1000))]
+    batch: Option<u32>,
+    /// After the first item, wait up to this long for a full batch
+    #[arg(long, value_parser = duration, requires = "batch")]
+    batch_wait: Option<Duration>,
+    /// All items of a batch have the same value for this key
+    #[arg(long, value_name = "KEY", requires = "batch")]
+    batch_key: Option<String>,
     /// Lease of each item. If renewal fails, the command is stopped before the lease expires
     #[arg(long, value_parser = duration)]
     lease: Option<Duration>,
@@ -117,6 +127,7 @@ struct Work {
     consumer: Option<String>,
     command: Vec<OsString>,
     request: DequeueRequest,
+    batch: Option<BatchOptions>,
     /// Exit codes of work that can never succeed.
     give_up_on: Vec<RangeInclusive<u8>>,
     until_empty: bool,
@@ -141,7 +152,10 @@ pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<(), Fai
 }
 
 async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
-    let Arguments { queue, which, concurrency, lease, give_up_on, grace, until_empty, consumer, command } = arguments;
+    let Arguments { queue, which, concurrency, lease, give_up_on, grace, until_empty, consumer, command, .. } =
+        arguments;
+    let (wait, key) = (arguments.batch_wait.unwrap_or_default(), arguments.batch_key);
+    let batch = arguments.batch.map(|size| BatchOptions { size, wait, key });
     let query = read_query(&which.query)?;
     let request = DequeueRequest {
         lease_ms: lease.map(ms),
@@ -165,6 +179,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         consumer,
         command,
         request,
+        batch,
         give_up_on,
         until_empty,
         phase: phases,
@@ -252,10 +267,10 @@ impl Work {
                 _ = phase.wait_for(|phase| *phase > Phase::Working) => return Ok(()),
             };
             is_connected |= taken.is_ok();
-            let delivery = match taken {
-                Ok(Some(delivery)) => delivery,
-                Ok(None) if self.until_empty => return Ok(()),
-                Ok(None) => continue,
+            let items = match taken {
+                Ok(items) if !items.is_empty() => items,
+                Ok(_) if self.until_empty => return Ok(()),
+                Ok(_) => continue,
                 // Without a server from the beginning, something is wrong.
                 Err(error) if self.until_empty && !is_connected => return Err(error.into()),
                 Err(error) => {
@@ -264,40 +279,35 @@ impl Work {
                 }
             };
             outage = Outage::default();
-            let (item, key_values) = (delivery.delivery().item, delivery.delivery().key_values.to_string());
-            let end = match self.run(&delivery).await {
-                Ok(Some(end)) => end,
-                Ok(None) => continue,
+            let outcomes = match self.run(&items).await {
+                Ok(outcomes) => outcomes,
                 Err(failure) => {
-                    // If this fails, too, the item is free when its lease ends.
-                    let _returned = worker.finish_last(delivery, WorkEnd::Returned).await;
+                    // If this fails, too, the items are free when their leases end.
+                    let _returned =
+                        worker.finish(items.into_iter().map(|item| (item, WorkEnd::Returned)).collect(), true).await;
                     return Err(failure);
                 }
             };
-            match end {
-                WorkEnd::Done | WorkEnd::DoneWith(_) | WorkEnd::Again(_) => count.done += 1,
-                WorkEnd::Returned => {}
-                WorkEnd::Failed { reason: Some(ref reason), .. } | WorkEnd::GivenUp(ref reason) => {
-                    count.failed += 1;
-                    // The command has written the rest of the reason to stderr itself.
-                    let how = reason.split(": ").next().unwrap_or_default();
-                    let (queue, attempt) = (&self.queue, delivery.delivery().attempt);
-                    eprintln!("item {item} ({key_values}) has failed: {how} (queue {queue}, attempt {attempt})");
+            let mut ends = Vec::new();
+            for (item, outcome) in items.into_iter().zip(outcomes) {
+                self.record(item.delivery(), &outcome, count);
+                if let Outcome::Ended(end) = outcome {
+                    ends.push((item, end));
                 }
-                WorkEnd::Failed { reason: None, .. } => count.failed += 1,
             }
-            let is_last = *self.phase.borrow() > Phase::Working;
-            let settled =
-                if is_last { worker.finish_last(delivery, end).await } else { worker.finish(delivery, end).await };
-            match settled {
-                Ok(result) => match (result.status, result.error) {
-                    (Some(SettleStatus::DeadLetter), _) => {
-                        eprintln!("item {item} is dead-lettered and will not be retried")
+            let (is_last, mut unsettled) = (*self.phase.borrow() > Phase::Working, None);
+            for settled in worker.finish(ends, is_last).await {
+                match settled {
+                    Ok(SettleResult { item, status: Some(SettleStatus::DeadLetter), .. }) => {
+                        eprintln!("item {item} is dead-lettered and will not be retried");
                     }
-                    (_, Some(error)) => eprintln!("note: item {item}: {error}"),
-                    _ => {}
-                },
-                Err(error) => outage.pause(error).await?,
+                    Ok(SettleResult { item, error: Some(error), .. }) => eprintln!("note: item {item}: {error}"),
+                    Ok(_) => {}
+                    Err(error) => unsettled = Some(error),
+                }
+            }
+            if let Some(error) = unsettled {
+                outage.pause(error).await?;
             }
             if is_last {
                 return Ok(());
@@ -305,154 +315,97 @@ impl Work {
         }
     }
 
-    fn worker(&self, wait: Duration) -> Worker {
-        let request = DequeueRequest { wait_ms: Some(ms(wait)), ..self.request.clone() };
-        self.client.queue(&self.queue).items().worker(request)
+    /// Counts an outcome, and prints it unless it is a success.
+    fn record(&self, Delivery { item, key_values, attempt, .. }: &Delivery, outcome: &Outcome, count: &mut Count) {
+        let reason = match outcome {
+            Outcome::Lost | Outcome::Ended(WorkEnd::Returned) => return,
+            Outcome::Ended(WorkEnd::Done | WorkEnd::DoneWith(_) | WorkEnd::Again(_)) => {
+                count.done += 1;
+                return;
+            }
+            Outcome::Ended(WorkEnd::Snooze { delay, .. }) => {
+                return eprintln!("item {item} ({key_values}) is snoozed for {}", human_ms(ms(*delay)));
+            }
+            Outcome::TimedOut => "timed out",
+            Outcome::Ended(WorkEnd::Failed { reason, .. }) => reason.as_deref().unwrap_or_default(),
+            Outcome::Ended(WorkEnd::GivenUp(reason)) => reason,
+        };
+        count.failed += 1;
+        // The command has written the rest of the reason to stderr itself.
+        let (how, queue) = (reason.split(": ").next().unwrap_or_default(), &self.queue);
+        eprintln!("item {item} ({key_values}) has failed: {how} (queue {queue}, attempt {attempt})");
     }
 
-    /// The next item. `None` if there was none for some time. With `--until-empty`, this means that there will be none,
+    fn worker(&self, wait: Duration) -> Source {
+        let request = DequeueRequest { wait_ms: Some(ms(wait)), ..self.request.clone() };
+        let worker = self.client.queue(&self.queue).items().worker(request);
+        match self.batch.clone() {
+            Some(options) => Source::Batches(worker.batches(options)),
+            None => Source::Single(worker),
+        }
+    }
+
+    /// The next item or batch. Empty if there was none for some time. With `--until-empty`, this means that there will be none,
     /// because no command runs any more.
-    async fn take(&self, worker: &mut Worker) -> Result<Option<DeliveryGuard>, Error> {
+    async fn take(&self, worker: &mut Source) -> Result<Vec<Item>, Error> {
         loop {
             let taken = worker.take().await?;
-            if taken.is_some() || !self.until_empty {
+            if !taken.is_empty() || !self.until_empty {
                 return Ok(taken);
             }
             self.active.send_modify(|active| *active -= 1);
             let mut active = self.active.subscribe();
             if *active.borrow() == 0 {
-                return Ok(None);
+                return Ok(Vec::new());
             }
             let mut patient = self.worker(WAIT);
             let taken = tokio::select! {
                 taken = patient.take() => taken,
-                _ = active.wait_for(|active| *active == 0) => Ok(None),
+                _ = active.wait_for(|active| *active == 0) => Ok(Vec::new()),
             };
             self.active.send_modify(|active| *active += 1);
-            if let Some(delivery) = taken? {
-                return Ok(Some(delivery));
+            if !taken.as_ref().is_ok_and(Vec::is_empty) {
+                return taken;
             }
             // An item may have been in flight to the wait that has just ended. Then it is back now, and we look once more.
             self.client.settled().await;
         }
     }
-
-    /// Runs the command for one item. `None` if the item is no longer ours.
-    async fn run(&self, work: &DeliveryGuard) -> Result<Option<WorkEnd>, Failure> {
-        let delivery = work.delivery();
-        let mut command = supervisor::of(&self.command).map_err(anyhow::Error::from)?;
-        // Otherwise, the command would continue the trace in which the worker was started.
-        command.env_remove(TRACEPARENT).envs(self.consumer.iter().map(|name| (WORKER, name)));
-        let returned = NamedTempFile::new().map_err(anyhow::Error::from)?;
-        command.envs(item_env(&self.queue, delivery)).env("WILLOW_OUTPUT", returned.path()).stderr(Stdio::piped());
-        let (stdin, data_end) = std::io::pipe().map_err(anyhow::Error::from)?;
-        let lease = Duration::from_millis(delivery.expires_in_ms);
-        let Some(lease_end) = run_command::with_time_left(work.lease(), run_command::margin(lease)).await else {
-            return Ok(None);
-        };
-        let deadline = Deadline::before(lease_end, run_command::margin(lease));
-        let mut job = match Job::start_in_background(command, stdin, deadline).await {
-            Ok(job) => job,
-            // The key values are too long for the system, or have a character that it refuses.
-            Err(error) if matches!(error.kind(), ErrorKind::InvalidInput | ErrorKind::ArgumentListTooLong) => {
-                let reason = format!("the command cannot get these key values: {error}");
-                return Ok(Some(WorkEnd::Failed { delay: None, reason: Some(reason) }));
-            }
-            Err(error) => return Err(anyhow::Error::from(error).into()),
-        };
-        let stderr = job.stderr().map(StderrTail::of);
-        let feeding = tokio::spawn(feed(data_end, data(delivery)));
-        let (mut phase, mut signals, mut heeded) = (self.phase.clone(), self.signals.subscribe(), Phase::Finishing);
-        let next_signal = async || {
-            heeded = tokio::select! {
-                Ok(phase) = phase.wait_for(|phase| *phase > heeded) => *phase,
-                Ok(signal) = signals.recv() => return signal,
-                else => std::future::pending().await,
-            };
-            if heeded == Phase::Killing { Signal::KILL } else { Signal::TERM }
-        };
-        let is_ours = run_command::watch(&mut job, next_signal, work.lease(), "item", lease).await;
-        let end = job.reap().await.map_err(anyhow::Error::from)?;
-        feeding.abort();
-        let stderr = match stderr {
-            Some(stderr) => stderr.text(STDERR_BYTES).await,
-            None => String::new(),
-        };
-        if !is_ours {
-            if work.is_cancelled() {
-                eprintln!("the work on item {} was cancelled", delivery.item);
-            }
-            return Ok(None);
-        }
-        if end.status.success() {
-            return Ok(Some(output(returned.path())?.map_or(WorkEnd::Done, WorkEnd::DoneWith)));
-        }
-        if !end.has_started {
-            // No item can succeed, so none should lose its attempts.
-            return Err(Failure::usage(format!("the command {:?} cannot be started", self.command[0])));
-        }
-        if work.lease().is_wanted_back() || self.is_interrupted(&end).await {
-            return Ok(Some(WorkEnd::Returned));
-        }
-        if let Some(output) = output(returned.path())? {
-            work.set_output(output);
-        }
-        let exit_code = end.status.code().and_then(|code| u8::try_from(code).ok());
-        let how = exit_code.map_or_else(|| by_signal(end.status), |code| ExitCode(code).to_string());
-        Ok(Some(match exit_code {
-            Some(code) if self.give_up_on.iter().any(|codes| codes.contains(&code)) => {
-                WorkEnd::GivenUp(reason(&how, &stderr))
-            }
-            _ => WorkEnd::Failed { delay: None, reason: Some(reason(&how, &stderr)) },
-        }))
-    }
-
-    /// Whether a command has failed only because this worker is shutting down. A service manager may signal the commands
-    /// itself, and may do so a moment before it signals the worker.
-    async fn is_interrupted(&self, end: &End) -> bool {
-        // Shells report a signal as 128 + its number.
-        let signal = end.status.signal().or_else(|| end.status.code().map(|code| code - 128));
-        let mut phase = self.phase.clone();
-        if end.are_all_terminated || signal == Some(Signal::TERM.as_raw()) {
-            return timeout(SAME_SIGNAL, phase.wait_for(|phase| *phase > Phase::Working)).await.is_ok();
-        }
-        *phase.borrow() >= Phase::Stopping
-    }
 }
 
-/// Names the signal that has ended a command.
-fn by_signal(status: ExitStatus) -> String {
-    let number = status.signal().unwrap_or_default();
-    match signal_hook::low_level::signal_name(number) {
-        Some(name) => format!("terminated by {name}"),
-        None => format!("terminated by signal {number}"),
-    }
+/// What a run of the command means for one item.
+#[derive(Clone)]
+enum Outcome {
+    Ended(WorkEnd),
+    /// The server fails the attempt.
+    TimedOut,
+    /// The item is no longer ours.
+    Lost,
 }
 
-/// Says what the command wrote last.
-fn reason(how: &str, stderr: &str) -> String {
-    if stderr.is_empty() { how.to_owned() } else { format!("{how}: {stderr}") }
+/// Where a slot gets the items for one run.
+enum Source {
+    Single(Worker),
+    Batches(BatchWorker),
 }
 
-/// What the command has returned: JSON as it is, and everything else as a text. `None` if it has written nothing. If it has written
-/// more than Willow keeps, the producer is told so.
-fn output(file: &Path) -> Result<Option<RawJson>, Failure> {
-    // The command may have put another file in its place, or removed it.
-    let text = String::from_utf8_lossy(&std::fs::read(file).unwrap_or_default()).into_owned();
-    if text.trim().is_empty() {
-        return Ok(None);
+impl Source {
+    async fn take(&mut self) -> Result<Vec<Item>, Error> {
+        match self {
+            Self::Single(worker) => Ok(worker.take().await?.into_iter().map(Arc::new).collect()),
+            Self::Batches(worker) => worker.take().await,
+        }
     }
-    let json = serde_json::from_str(&text).map(RawJson).or_else(|_| RawJson::of(&text.trim_end()));
-    let json = json.map_err(anyhow::Error::from)?;
-    let bytes = json.0.get().len();
-    if bytes > OUTPUT_BYTES {
-        let reason = format!(
-            "it has {bytes} bytes, and the maximum is {OUTPUT_BYTES}; store it elsewhere, and return its location"
-        );
-        eprintln!("note: the result is not stored: {reason}");
-        return Ok(Some(RawJson::output_error(&reason)));
+
+    async fn finish(&mut self, mut ends: Vec<(Item, WorkEnd)>, is_last: bool) -> Vec<Result<SettleResult, Error>> {
+        let worker = match self {
+            Self::Single(worker) => worker,
+            Self::Batches(worker) => return worker.finish(ends).await,
+        };
+        let Some((item, end)) = ends.pop() else { return Vec::new() };
+        let item = Arc::into_inner(item).expect("a slot shares its item with nobody");
+        vec![if is_last { worker.finish_last(item, end).await } else { worker.finish(item, end).await }]
     }
-    Ok(Some(json))
 }
 
 /// A server that does not respond.
@@ -474,19 +427,5 @@ impl Outage {
         }
         sleep(PAUSE).await;
         Ok(())
-    }
-}
-
-/// The data of an item, as it was enqueued.
-fn data(delivery: &Delivery) -> Vec<u8> {
-    let json = delivery.data.as_ref().map(|json| json.0.get().as_bytes().to_vec());
-    let bytes = || delivery.data_base64.as_ref().and_then(|text| BASE64.decode(text).ok());
-    json.or_else(bytes).unwrap_or_default()
-}
-
-async fn feed(stdin: PipeWriter, data: Vec<u8>) {
-    // A command need not read its input.
-    if let Ok(mut stdin) = pipe::Sender::from_owned_fd(stdin.into()) {
-        let _read = stdin.write_all(&data).await;
     }
 }

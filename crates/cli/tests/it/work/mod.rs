@@ -1,6 +1,8 @@
 //! `willow item work`, with real processes, and `Worker::run` of the client.
 
+mod pipeline;
 mod run;
+mod scripts;
 
 use std::{
     io::{BufRead as _, BufReader},

@@ -263,7 +263,7 @@ async fn items_that_end_together_share_a_call_and_a_refused_result_spoils_no_oth
         noted.lock().expect("no panic").push(number);
         async move {
             all.wait().await;
-            let output = if number == 100 { RawJson::of(&"x".repeat(20_000)) } else { RawJson::of(&number) };
+            let output = if number == 100 { RawJson::of(&"x".repeat(1 << 20)) } else { RawJson::of(&number) };
             output.map(WorkEnd::DoneWith)
         }
     });
@@ -271,7 +271,7 @@ async fn items_that_end_together_share_a_call_and_a_refused_result_spoils_no_oth
     for (number, id) in ids.into_iter().enumerate().skip(90).take(20) {
         let result = items.result(id, Duration::from_secs(60)).await.expect("it has ended");
         assert_eq!(result.output.map(|output| output.get().to_owned()), (number != 100).then(|| number.to_string()));
-        assert_eq!(result.output_error.is_some_and(|reason| reason.contains("16384 bytes")), number == 100);
+        assert_eq!(result.output_error.is_some_and(|reason| reason.contains("1048576 bytes")), number == 100);
     }
     jobs.until("all are done", <[_]>::is_empty).await;
     running.stop().await;

@@ -88,8 +88,9 @@ pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), S
             "data_base64" => item.data_base64 = Some(text.clone()),
             "after" => {
                 let ids = text.split_whitespace().map(str::parse::<Id>).collect::<Result<Vec<_>, _>>();
-                item.after = earlier(ids.map_err(|error| wrong(error.to_string()))?);
+                item.after.extend(earlier(ids.map_err(|error| wrong(error.to_string()))?));
             }
+            export::AFTER_GROUPS => item.after.extend(earlier_groups(text).map_err(wrong)?),
             "if_failed" => {
                 let known = serde_json::from_value(text.as_str().into());
                 item.if_failed = Some(known.map_err(|error| wrong(error.to_string()))?);
@@ -109,7 +110,7 @@ fn with_options(key_values: &KeyValues, fields: &[(&str, &Cell)]) -> Result<NewI
         *path.split('.').fold(item, |parent, name| &mut parent[name]) = value;
     };
     let read = |item: &Value| serde_json::from_str::<NewItem>(&item.to_string());
-    let of_new_item = || fields.iter().filter(|(column, _)| *column != export::FRONT);
+    let of_new_item = || fields.iter().filter(|(column, _)| ![export::FRONT, export::AFTER_GROUPS].contains(column));
     let options = || of_new_item().filter_map(|(column, cell)| Some((column.strip_prefix(export::OPTIONS)?, *cell)));
     let value = |cell: &Cell| serde_json::from_str(&cells::read_data(cell)).unwrap_or(Value::String(String::new()));
     let mut item = json!({ "key_values": {} });
@@ -129,5 +130,11 @@ fn with_options(key_values: &KeyValues, fields: &[(&str, &Cell)]) -> Result<NewI
 
 /// What an item waits for, as lists show it.
 pub(super) fn earlier(ids: Vec<Id>) -> Vec<Earlier> {
-    ids.into_iter().map(|id| Earlier { item: Some(id), key_values: None }).collect()
+    ids.into_iter().map(|id| Earlier { item: Some(id), ..Earlier::default() }).collect()
+}
+
+/// The same for item groups, from the JSON of `after_groups`.
+pub(super) fn earlier_groups(json: &str) -> Result<Vec<Earlier>, String> {
+    let groups: Vec<KeyValues> = serde_json::from_str(json).map_err(|error| super::json_error::reason(&error))?;
+    Ok(groups.into_iter().map(|group| Earlier { group: Some(group.into()), ..Earlier::default() }).collect())
 }

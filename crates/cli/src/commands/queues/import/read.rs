@@ -67,7 +67,7 @@ enum Field<'a> {
 }
 
 /// Fields of a listed item that a new one can have, too.
-const KEPT: [&str; 15] = [
+const KEPT: [&str; 19] = [
     "key_values",
     "data",
     "data_base64",
@@ -83,6 +83,10 @@ const KEPT: [&str; 15] = [
     "in_order",
     "expires_in_ms",
     "if_failed",
+    "max_runtime_ms",
+    "costs",
+    "group",
+    "group_index",
 ];
 
 /// Reads a file.
@@ -179,7 +183,11 @@ fn of_json(text: &str, choice: Option<&Choice>) -> Result<(Vec<Found>, Vec<Strin
         }
         _ => {}
     }
-    Ok((found, null_keys.iter().filter_map(|(name, lines)| lacks_key(name, "null", lines)).collect()))
+    let mut notes: Vec<_> = null_keys.iter().filter_map(|(name, lines)| lacks_key(name, "null", lines)).collect();
+    if columns.contains("key_values") && columns.contains("checkpoint") {
+        notes.push("checkpoints are not imported; these items start from the beginning".to_owned());
+    }
+    Ok((found, notes))
 }
 
 /// The objects in JSON lines, in an array, or one after the other, each with its line.
@@ -238,7 +246,10 @@ fn item_of(
         is_in_front: fields.get("front").is_some_and(|front| front.get() == "true"),
     };
     let after = fields.get("after").map(|ids| serde_json::from_str(ids.get())).transpose();
-    let after = exported::earlier(after.map_err(|error| reason(&error))?.unwrap_or_default());
+    let mut after = exported::earlier(after.map_err(|error| reason(&error))?.unwrap_or_default());
+    if let Some(groups) = fields.get("after_groups") {
+        after.extend(exported::earlier_groups(groups.get())?);
+    }
     let exact_data = exported::exact_data(&fields);
     fields.retain(|name, _| KEPT.contains(&name.as_str()));
     let kept = serde_json::to_string(&fields).map_err(|error| error.to_string())?;

@@ -1,0 +1,128 @@
+//! What the work on an item reports: progress, checkpoints, usage, and the details of a failure.
+
+use std::{
+    sync::{MutexGuard, PoisonError},
+    time::Duration,
+};
+
+use serde::{Deserialize, Serialize};
+use willow_api::{
+    Costs,
+    item::{NackReply, NackStatus, RawJson, SettleAction, SettleResult, SettleStatus, Settlement},
+};
+use willow_model::limits::TRACEBACK_BYTES;
+
+use super::{DeliveryGuard, millis};
+use crate::Error;
+
+/// What is sent when the delivery is settled.
+#[derive(Debug, Default)]
+pub(super) struct Report {
+    used: Costs,
+    /// What the work returns if it fails.
+    output: Option<RawJson>,
+    traceback: Option<String>,
+}
+
+impl DeliveryGuard {
+    /// Says how far the work is, such as `40%`, or where its log is. The producer of the item sees this. At most 256 bytes.
+    ///
+    /// # Errors
+    /// See [`Error`]. The work can go on.
+    pub async fn report(&self, progress: &str) -> Result<(), Error> {
+        self.extend_with(Some(progress.to_owned()), None).await
+    }
+
+    /// The last progress that an earlier attempt has reported.
+    #[must_use]
+    pub fn last_progress(&self) -> Option<&str> {
+        self.delivery.last_progress.as_deref()
+    }
+
+    /// Stores state for the next attempt, as JSON of at most 64 KiB.
+    ///
+    /// # Errors
+    /// See [`Error`]. The work can go on.
+    pub async fn save_checkpoint(&self, state: &(impl Serialize + Sync)) -> Result<(), Error> {
+        let state =
+            RawJson::of(state).map_err(|error| Error::BadOption(format!("the checkpoint is not JSON: {error}")))?;
+        self.extend_with(None, Some(state)).await
+    }
+
+    /// The last state that an earlier attempt has saved.
+    ///
+    /// # Errors
+    /// If it has another form than `T`.
+    pub fn checkpoint<'a, T: Deserialize<'a>>(&'a self) -> serde_json::Result<Option<T>> {
+        self.delivery.checkpoint.as_ref().map(|state| serde_json::from_str(state.get())).transpose()
+    }
+
+    /// Sets how much of a unit this attempt has used in total. When the item is settled, its rate limits are corrected by the
+    /// difference to its cost.
+    pub fn report_usage(&self, unit: impl Into<String>, amount: u64) {
+        self.pending().used.insert(unit.into(), amount);
+    }
+
+    /// Sets what the work returns if it fails, as JSON of at most 1 MiB. The producer of the item can get it. This is for items
+    /// of a [`Worker`](crate::Worker).
+    pub fn set_output(&self, output: RawJson) {
+        self.pending().output = Some(output);
+    }
+
+    /// Sets the stack trace or log that is stored if the work fails. The last 16 KiB are kept.
+    pub fn set_traceback(&self, traceback: &str) {
+        let start = traceback.ceil_char_boundary(traceback.len().saturating_sub(TRACEBACK_BYTES));
+        self.pending().traceback = Some(traceback[start..].to_owned());
+    }
+
+    /// Returns the item to the queue for `delay`, without counting an attempt. With `pause_key`, all items of the queue that
+    /// have the same value for this key are paused that long, too.
+    ///
+    /// # Errors
+    /// As [`DeliveryGuard::ack`].
+    pub async fn snooze(self, delay: Duration, pause_key: Option<String>) -> Result<SettleResult, Error> {
+        self.settle(Settlement { delay_ms: Some(millis(delay)), pause_key, ..self.settlement(SettleAction::Snooze) })
+            .await
+    }
+
+    /// A settlement that ends the delivery, with all that the work has reported.
+    pub(crate) fn settlement(&self, action: SettleAction) -> Settlement {
+        let Report { used, output, traceback } = std::mem::take(&mut *self.pending());
+        let plain = Settlement { used, ..Settlement::new(self.delivery.item, self.delivery.lease_token, action) };
+        if action == SettleAction::Nack { Settlement { output, traceback, ..plain } } else { plain }
+    }
+
+    /// Whether there is something to report that only the call `settle` accepts.
+    pub(super) fn has_report(&self) -> bool {
+        let report = self.pending();
+        !report.used.is_empty() || report.traceback.is_some()
+    }
+
+    pub(super) async fn settle(&self, settlement: Settlement) -> Result<SettleResult, Error> {
+        self.start_settling();
+        self.items.settle_one(settlement).await
+    }
+
+    async fn extend_with(&self, progress: Option<String>, checkpoint: Option<RawJson>) -> Result<(), Error> {
+        if self.is_cancelled() {
+            // A report would end the delivery, and free its capacity while the work still cleans up.
+            return Ok(());
+        }
+        let extend = Settlement::new(self.delivery.item, self.delivery.lease_token, SettleAction::Extend);
+        self.items.settle_one(Settlement { progress, checkpoint, ..extend }).await.map(drop)
+    }
+
+    fn pending(&self) -> MutexGuard<'_, Report> {
+        self.report.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+pub(super) fn nack_reply(result: &SettleResult) -> NackReply {
+    let status = match result.status {
+        Some(SettleStatus::DeadLetter) => NackStatus::DeadLetter,
+        Some(SettleStatus::Superseded) => NackStatus::Superseded,
+        Some(SettleStatus::Cancelled) => NackStatus::Cancelled,
+        _ => NackStatus::Retry,
+    };
+    NackReply { status, delay_ms: result.delay_ms }
+}
