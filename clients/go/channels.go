@@ -81,6 +81,18 @@ func (s Schedules) Run(ctx context.Context, request ScheduleActionRequest) (*Enq
 	return change[EnqueueReply](ctx, s.queue.client, call, request.RequestID)
 }
 
+// Pause skips the due times of a schedule until it is resumed.
+func (s Schedules) Pause(ctx context.Context, request ScheduleActionRequest) (*Schedule, error) {
+	call := s.queue.call("POST /v1/queues/{queue}/schedules/pause").json(request)
+	return change[Schedule](ctx, s.queue.client, call, request.RequestID)
+}
+
+// Resume lets a paused schedule add its item again, from the next due time on.
+func (s Schedules) Resume(ctx context.Context, request ScheduleActionRequest) (*Schedule, error) {
+	call := s.queue.call("POST /v1/queues/{queue}/schedules/resume").json(request)
+	return change[Schedule](ctx, s.queue.client, call, request.RequestID)
+}
+
 // Query returns one page of the schedules that match.
 func (s Schedules) Query(ctx context.Context, search *Search) (*Page[Schedule], error) {
 	return page[Schedule](ctx, s.finder(), search)

@@ -32,7 +32,7 @@ func (q *Queue) Ensure(ctx context.Context, request CreateQueueRequest) (*QueueI
 		settings := PatchQueueRequest{
 			MaxItems: request.MaxItems, MaxBytes: request.MaxBytes,
 			MaxDeadLetters: request.MaxDeadLetters, HistoryBytes: request.HistoryBytes,
-			Defaults: request.Defaults,
+			Defaults: request.Defaults, KeepResults: request.KeepResults,
 		}
 		if settings == (PatchQueueRequest{}) {
 			return found, nil
@@ -44,11 +44,12 @@ func (q *Queue) Ensure(ctx context.Context, request CreateQueueRequest) (*QueueI
 // Ensure creates the rule if it is missing. If it exists, this changes the settings in the request, and keeps the others.
 // So a program can call it whenever it starts. A concurrency limit and a rate limit for the same key values are two rules.
 //
-// Ensure finds the rule by its name, otherwise by its key values and window. In the second case it renames the rule, and
+// Ensure finds the rule by its name, otherwise by its key values, unit and window. In the second case it renames the rule, and
 // logs a warning (see [WithLogger]). Without a Mode, a shadow rule stays one and enforces nothing. With [RuleModeShadow]
 // and a new name, a shadow rule is added beside an enforced one.
 //
-// If the name belongs to a rule with other key values, the error is [ErrAlreadyExists].
+// If the name belongs to a rule with other key values, another unit or another anchor date, the error is
+// [ErrAlreadyExists], because these never change.
 func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, error) {
 	rules := r.client.fresh().Rules()
 	create := func() (*Rule, error) { return rules.Create(ctx, request) }
@@ -56,6 +57,9 @@ func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, er
 		found, err := rules.Get(ctx, string(asRefusal(taken).Existing))
 		if err != nil {
 			return nil, err
+		}
+		if request.Unit != found.Unit || request.AnchorDate != "" && request.AnchorDate != found.AnchorDate {
+			return nil, taken
 		}
 		change := UpdateRuleRequest{
 			Name: request.Name, KeyValues: request.KeyValues, Limit: request.Limit, Mode: request.Mode,

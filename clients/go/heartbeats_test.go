@@ -114,7 +114,7 @@ func TestAQueueThatNeverAnswersHoldsUpNothingElse(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(longestGathering) })
 		keep := func(queue string) *lease {
 			delivery := Delivery{Item: lockID, ExpiresIn: MillisOf(testLease)}
-			item, err := client.Worker(queue, nil).keep(t.Context(), taken{delivery, now()})
+			item, err := client.Worker(queue, nil).keep(t.Context(), taken{delivery: delivery, sent: now()})
 			if err != nil {
 				t.Fatal(err)
 			}

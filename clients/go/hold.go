@@ -15,6 +15,7 @@ type Hold struct {
 	id        ID
 	keyValues KV
 	lease     *lease
+	usage     usage
 	// Whether others need it.
 	wantedBack atomic.Bool
 }
@@ -91,6 +92,6 @@ func (h *Hold) Release(ctx context.Context) error {
 }
 
 func (h *Hold) end(ctx context.Context) error {
-	_, err := h.client.Holds().Release(ctx, h.id)
+	_, err := h.client.Holds().ReleaseWithUsage(ctx, h.id, h.usage.total())
 	return err
 }

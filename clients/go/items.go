@@ -20,6 +20,8 @@ type EnqueueResult struct {
 	Status EnqueueStatus `json:"status,omitzero"`
 	// Why it was not added.
 	Error *Error `json:"error,omitzero"`
+	// Whether one of its costs is more than a limit allows at all. It then waits until that limit is raised.
+	CostExceedsLimit bool `json:"cost_exceeds_limit,omitzero"`
 }
 
 // Enqueue adds an item, or updates a waiting one.
@@ -53,6 +55,9 @@ func (q *Queue) Dequeue(ctx context.Context, request DequeueRequest) (*DequeueRe
 		return nil, err
 	}
 	call := q.call("POST /v1/queues/{queue}/dequeue").json(request).waits(request.Wait)
+	if request.BatchWait != nil {
+		call.wait = add(call.wait, request.BatchWait.Duration())
+	}
 	return change[DequeueReply](ctx, q.client, call, request.RequestID)
 }
 

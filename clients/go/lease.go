@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -25,6 +26,16 @@ func (c *cancellation) Error() string { return "it was cancelled, so stop: " + c
 
 func (c *cancellation) Unwrap() []error { return []error{ErrLeaseLost, c.why} }
 
+// ErrMaxRuntime is the cause of the context of work that has exceeded the MaxRuntime of its item. The attempt has failed. It
+// is also an [ErrLeaseLost].
+var ErrMaxRuntime error = maxRuntimeError{}
+
+type maxRuntimeError struct{}
+
+func (maxRuntimeError) Error() string { return "timed out: the attempt exceeded its maximum runtime" }
+
+func (maxRuntimeError) Unwrap() error { return ErrLeaseLost }
+
 // errStoodStill is why a lease is lost if the program could not renew it.
 var errStoodStill = errors.New("this program could not renew it in time, because it was suspended: " +
 	"perhaps its machine slept, or was overloaded")
@@ -34,6 +45,10 @@ const (
 	lookEvery = time.Second
 	// doubtTimeout is how long a heartbeat may take that finds out whether the lease has ended, or the clock was set.
 	doubtTimeout = time.Second
+	// timeoutMargin: the server ends a lease at the maximum runtime. A lease that is lost at most so long before it has timed out.
+	timeoutMargin = time.Second
+	// minGain: within that margin, a heartbeat that can gain less than this is not sent.
+	minGain = 50 * time.Millisecond
 )
 
 // A lease is renewed in the background until it is stopped or lost.
@@ -60,6 +75,8 @@ type lease struct {
 	invited chan *round
 	// Says that the next heartbeat is due now. It has a capacity of one.
 	hurried chan struct{}
+	// When the maximum runtime ends at the latest, or nil.
+	timeout atomic.Pointer[time.Time]
 
 	mutex sync.Mutex
 	// When the last successful request was sent.
@@ -183,6 +200,9 @@ func (l *lease) keep(running context.Context, next time.Duration) {
 		case err == nil:
 			l.extend(sent, renewed)
 			next = renewed / 3
+			if renewed <= timeoutMargin && l.timesOutWithin(renewed-sent.age()+minGain) {
+				next = renewed
+			}
 		case mayRenewLater(err) && age < left:
 			l.note(err)
 			// This allows several tries in the rest of the lease, but does not overload a server in trouble.
@@ -223,6 +243,8 @@ func (l *lease) check() error {
 func (l *lease) end(why error) {
 	if errors.Is(why, ErrItemCancelled) {
 		l.lose(&cancellation{why})
+	} else if l.timesOutWithin(timeoutMargin) {
+		l.lose(ErrMaxRuntime)
 	} else {
 		l.lose(fmt.Errorf("%w: %w", ErrLeaseLost, why))
 	}
@@ -237,6 +259,14 @@ func (l *lease) noteCancelled() {
 
 // isCancelled reports whether the lease was lost because the work was cancelled.
 func (l *lease) isCancelled() bool { return errors.Is(context.Cause(l.lost), ErrItemCancelled) }
+
+func (l *lease) timesOutWithin(duration time.Duration) bool {
+	timeout := l.timeout.Load()
+	return timeout != nil && time.Until(*timeout) <= duration
+}
+
+// hasTimedOut reports whether the lease was lost because the work has exceeded its maximum runtime.
+func (l *lease) hasTimedOut() bool { return errors.Is(context.Cause(l.lost), ErrMaxRuntime) }
 
 // times returns the time since the last successful request, and how long the lease lasts from then on.
 func (l *lease) times() (age, left time.Duration) {

@@ -157,6 +157,11 @@ func (h Holds) Heartbeat(ctx context.Context, request HeartbeatHoldRequest) (*Re
 
 // Release releases a hold.
 func (h Holds) Release(ctx context.Context, hold ID) (*ReleaseHoldReply, error) {
-	call := newCall("POST /v1/limiter/holds/release").json(ReleaseHoldRequest{Hold: hold})
+	return h.ReleaseWithUsage(ctx, hold, nil)
+}
+
+// ReleaseWithUsage releases a hold, and corrects rate limits and quotas by what the work has really used.
+func (h Holds) ReleaseWithUsage(ctx context.Context, hold ID, used Costs) (*ReleaseHoldReply, error) {
+	call := newCall("POST /v1/limiter/holds/release").json(ReleaseHoldRequest{Hold: hold, Used: used})
 	return change[ReleaseHoldReply](ctx, h.client, call, "")
 }

@@ -10,6 +10,11 @@ import (
 var otherNames = map[string]string{
 	"GET /v1/queues/{queue}/taints":              "Queue.Taints",
 	"GET /v1/spaces":                             "Spaces.List",
+	"POST /v1/item-groups":                       "ItemGroupHandle.Create",
+	"POST /v1/item-groups/cancel":                "ItemGroupHandle.Cancel",
+	"POST /v1/item-groups/delete":                "ItemGroupHandle.Delete",
+	"POST /v1/item-groups/query":                 "ItemGroups.All",
+	"POST /v1/item-groups/retry":                 "ItemGroupHandle.Retry",
 	"POST /v1/limiter/rules":                     "Rules.Create",
 	"POST /v1/queues":                            "Queue.Create",
 	"POST /v1/queues/{queue}/channels/query":     "Channels.All",

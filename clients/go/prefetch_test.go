@@ -199,7 +199,7 @@ func TestSlotsShareACallAndHoldNoMoreThanTheyWorkOn(t *testing.T) {
 }
 
 func TestSharedResultsHaveBounds(t *testing.T) {
-	for size, items := range map[int]int{1: 600, maxOutput - 2: 80} {
+	for size, items := range map[int]int{1: 600, 16 << 10: 80} {
 		synctest.Test(t, func(t *testing.T) {
 			queue := newModelQueue(items)
 			servers := queue.servers()

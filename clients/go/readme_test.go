@@ -99,8 +99,8 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 		example, _, _ := strings.Cut(part, "```")
 		examples = append(examples, example)
 	}
-	if len(examples) != 7 {
-		t.Fatalf("the README has %d examples, and this test knows seven", len(examples))
+	if len(examples) != 10 {
+		t.Fatalf("the README has %d examples, and this test knows ten", len(examples))
 	}
 	here, err := filepath.Abs(".")
 	if err != nil {
@@ -108,7 +108,7 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 	}
 	module := "module readme\n\ngo 1.26\n\nrequire github.com/willow-project/willow/clients/go v0.0.0\n\n" +
 		"replace github.com/willow-project/willow/clients/go => " + here + "\n"
-	test := strings.ReplaceAll(examples[6], "…", "_ = client")
+	test := strings.ReplaceAll(examples[9], "…", "_ = client")
 	files := map[string]string{
 		"go.mod":       module,
 		"main.go":      examples[0],
@@ -116,7 +116,10 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 		"kinds.go":     strings.ReplaceAll(aroundKinds, "EXAMPLE", examples[2]),
 		"result.go":    strings.ReplaceAll(aroundResult, "EXAMPLE", examples[3]),
 		"order.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", examples[4]),
-		"chain.go":     strings.ReplaceAll(aroundChain, "EXAMPLE", examples[5]),
+		"costs.go":     strings.ReplaceAll(aroundResult, "EXAMPLE", examples[5]+"func askModel(context.Context, int) (uint64, bool) { return 0, false }"),
+		"group.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", "import \"slices\"\n"+examples[6]),
+		"batch.go":     strings.ReplaceAll(aroundResult, "EXAMPLE", examples[7]),
+		"chain.go":     strings.ReplaceAll(aroundChain, "EXAMPLE", examples[8]),
 		"main_test.go": strings.ReplaceAll(aroundTest, "EXAMPLE", test),
 	}
 	folder := t.TempDir()

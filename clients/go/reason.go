@@ -68,6 +68,9 @@ func (r Reason) String() string {
 		limits := make([]string, len(r.DeniedBy))
 		for i, limit := range r.DeniedBy {
 			limits[i] = fmt.Sprintf("%s (%d of %d in use)", limit.RuleName, limit.Used, limit.Limit)
+			if limit.Unit != "" {
+				limits[i] = fmt.Sprintf("%s (needs %d %s, %d of %d in use)", limit.RuleName, limit.Requested, limit.Unit, limit.Used, limit.Limit)
+			}
 		}
 		return "limited by " + strings.Join(limits, ", ")
 	case ReasonNoConsumerMatches:

@@ -19,11 +19,13 @@ const (
 	// reportPatience is how long a lost item waits for the response to a report.
 	reportPatience = 100 * time.Millisecond
 	// maxOutput is how many bytes of JSON the work on an item can return.
-	maxOutput = 16 << 10
+	maxOutput = 1 << 20
 	// maxOutputError is how many bytes are kept of the reason for a missing output.
 	maxOutputError = 256
 	// maxStack is how many bytes of JSON a stack trace can have. It takes space from the results in the history.
 	maxStack = 4 << 10
+	// maxTraceback is the same for the traceback that stays with the item.
+	maxTraceback = 16 << 10
 )
 
 // Report shows people how far the work is, such as 40%, or a link to its log. Call it as often as you like: it never waits,
@@ -31,8 +33,35 @@ const (
 func (i *Item) Report(progress string) {
 	// Tests make items that no worker has taken.
 	if i.reporter != nil {
+		i.progress.Store(&progress)
 		i.reporter.report(progress)
 	}
+}
+
+// SaveCheckpoint saves a state for the next attempt: anything that becomes JSON of at most 64 KiB. It returns when the state is
+// stored. To save it after [ErrStopping], pass [context.WithoutCancel].
+func (i *Item) SaveCheckpoint(ctx context.Context, state any) error {
+	text, err := encode(state)
+	// Tests make items that no worker has taken.
+	if err != nil || i.queue == nil {
+		return err
+	}
+	return i.extend(ctx, Settlement{Checkpoint: json.RawMessage(text), Progress: i.newestProgress()})
+}
+
+// DecodeCheckpoint decodes the last state that an earlier attempt has saved. If there is none, the value stays as it is.
+func (d *Delivery) DecodeCheckpoint(into any) error {
+	if d.Checkpoint == nil {
+		return nil
+	}
+	return json.Unmarshal(d.Checkpoint, into)
+}
+
+func (i *Item) newestProgress() string {
+	if progress := i.progress.Load(); progress != nil {
+		return shortened(*progress)
+	}
+	return ""
 }
 
 // A reporter tells the server how far the work on an item is, one text after the other.
@@ -80,27 +109,36 @@ func (r *reporter) next() *string {
 
 // tell tells the server how far the work on an item is. If this fails, the work goes on.
 func (w *Worker) tell(ctx context.Context, item *Item, progress string) {
-	if item.lease.isCancelled() {
+	if err := item.extend(ctx, Settlement{Progress: shortened(progress)}); err != nil {
+		w.log.Debug("willow: could not report progress", "item", item.Item, "error", err)
+	}
+}
+
+// extend sends the progress or the checkpoint of running work.
+func (i *Item) extend(ctx context.Context, news Settlement) error {
+	if i.lease.isCancelled() {
 		// A report would end the delivery, like a heartbeat.
-		return
+		return context.Cause(i.lease.lost)
 	}
-	news := Settlement{
-		Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionExtend, Progress: shortened(progress),
-	}
+	news.Item, news.LeaseToken, news.Action = i.Item, i.LeaseToken, SettleActionExtend
 	reported := make(chan struct{})
 	defer close(reported)
-	item.reported.Store(&reported)
-	reply, err := w.queue.Settle(ctx, SettleRequest{Items: []Settlement{news}})
+	i.reported.Store(&reported)
+	reply, err := i.queue.Settle(ctx, SettleRequest{Items: []Settlement{news}})
 	if err != nil {
-		w.log.Debug("willow: could not report progress", "item", news.Item, "error", err)
-		return
+		return err
 	}
 	for _, result := range reply.Results {
+		if result.Error != nil {
+			return result.Error
+		}
 		if result.Status == SettleStatusCancelled {
 			// The server says this only once.
-			item.lease.noteCancelled()
+			i.lease.noteCancelled()
+			return context.Cause(i.lease.lost)
 		}
 	}
+	return nil
 }
 
 // waitForReport is for a heartbeat that has failed. If a report has just learned that the item was cancelled, the heartbeat only
@@ -133,14 +171,19 @@ func (w *Worker) output(item *Item) (output any) {
 	return json.RawMessage(text)
 }
 
-// stackOutput returns a stack trace as the output of a failed attempt. A long one loses its middle.
+// stackOutput returns a stack trace as the output of a failed attempt.
 func stackOutput(stack string) json.RawMessage {
-	short, kept := stack, min(len(stack), maxStack)/2
+	text, _ := json.Marshal(bothEnds(stack, maxStack))
+	return text
+}
+
+// bothEnds leaves out the middle of a stack trace that has more than so many bytes of JSON.
+func bothEnds(stack string, maxBytes int) string {
+	short, kept := stack, min(len(stack), maxBytes)/2
 	for {
 		// Every string can be encoded. Parts of a character are replaced.
-		text, _ := json.Marshal(short)
-		if len(text) <= maxStack {
-			return text
+		if text, _ := json.Marshal(short); len(text) <= maxBytes {
+			return short
 		}
 		kept = kept * 9 / 10
 		short = fmt.Sprintf("%s\n… %d bytes omitted …\n%s", stack[:kept], len(stack)-2*kept, stack[len(stack)-kept:])

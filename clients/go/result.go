@@ -67,8 +67,8 @@ func (e *OutputError) Error() string {
 //	err := queue.Result(ctx, added.Item, &report)
 //
 // If the item is a dead letter, or was cancelled or replaced by a newer one, the error is a [NotDoneError]. If ctx ends
-// first, the error is that of ctx, and says how far the work is. The work goes on then, and you can ask again. The history
-// of the queue keeps the results. If it has forgotten the item, the error is [ErrItemNotFound].
+// first, the error is that of ctx, and says how far the work is. The work goes on then, and you can ask again. The queue
+// keeps results for its KeepResults, and small ones also in its history. After that, the error is [ErrItemNotFound].
 func (q *Queue) Result(ctx context.Context, item ID, into any) error {
 	var last *ItemResult
 	for {
@@ -130,11 +130,13 @@ func (q *Queue) askForResult(ctx context.Context, item ID, wait time.Duration, i
 }
 
 // Decode decodes what the work has returned, as [json.Unmarshal] does.
-func (r *ItemResult) Decode(into any) error {
-	if r.OutputError != "" {
-		return &OutputError{Reason: r.OutputError}
+func (r *ItemResult) Decode(into any) error { return decodeOutput(r.Output, r.OutputError, into) }
+
+func decodeOutput(raw json.RawMessage, whyMissing string, into any) error {
+	if whyMissing != "" {
+		return &OutputError{Reason: whyMissing}
 	}
-	output, err := json.Marshal(r.Output)
+	output, err := json.Marshal(raw)
 	if err != nil {
 		return err
 	}

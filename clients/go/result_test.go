@@ -275,8 +275,8 @@ func TestDoneWorkDoesNotFailBecauseOfItsOutput(t *testing.T) {
 	client, queue, log := newLoggedQueue(t)
 	deep := strings.Repeat("[", 100) + strings.Repeat("]", 100)
 	outputs := []any{
-		make(chan int), strings.Repeat("x", 16<<10), panics{}, json.RawMessage(deep), json.RawMessage(`"\ud800"`),
-		strings.Repeat("x", 16<<10-2),
+		make(chan int), strings.Repeat("x", 1<<20), panics{}, json.RawMessage(deep), json.RawMessage(`"\ud800"`),
+		strings.Repeat("x", 1<<20-2),
 	}
 	var items []willow.ID
 	for i := range outputs {

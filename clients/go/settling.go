@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 )
 
@@ -13,11 +14,25 @@ type ending struct {
 	settlement Settlement
 }
 
+// endingOf adds to a settlement what the work has reported.
+func endingOf(item *Item, settlement Settlement) *ending {
+	settlement.Item, settlement.LeaseToken, settlement.Used = item.Item, item.LeaseToken, item.usage.total()
+	if settlement.Action != SettleActionAck {
+		settlement.Progress = item.newestProgress()
+	}
+	return &ending{item, settlement}
+}
+
 func (e *ending) size() int {
 	output, _ := e.settlement.Output.(json.RawMessage)
 	missing, _ := e.settlement.Output.(outputError)
+	texts := len(e.settlement.Reason) + len(missing.Reason) + len(e.settlement.Progress) + len(e.settlement.PauseKey)
+	for unit := range e.settlement.Used {
+		// This leaves 24 bytes for its amount.
+		texts += len(unit) + 4
+	}
 	// JSON may need six bytes for one.
-	return len(output) + 6*(len(e.settlement.Reason)+len(missing.Reason)) + settleItemBytes
+	return len(output) + 6*texts + min(6*len(e.settlement.Traceback), maxTraceback) + settleItemBytes
 }
 
 // settle ends the work on items, and takes up to so many next ones with the same call.
@@ -37,7 +52,16 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 			return w.settled(batch, reply, sent)
 		}
 		isRefused := asRefusal(err) != nil && !Retryable(err)
-		if only := &request.Items[0]; isRefused && len(batch) == 1 && (only.Output != nil || only.GiveUp) {
+		// A proxy may refuse a large call, and its reply has no error code of Willow.
+		_, isFromProxy := errors.AsType[*ReplyError](err)
+		only := &request.Items[0]
+		if isRefused && len(batch) == 1 && only.Used != nil && (only.Output == nil || strings.Contains(asRefusal(err).Field, "used")) {
+			w.log.Warn("willow: an item is settled without its usage", "item", only.Item, "error", err)
+			only.Used, request.RequestID = nil, newUUID()
+			continue
+		}
+		isTooLarge := isFromProxy && batch[0].size() > settleMaxBytes
+		if (isRefused || isTooLarge) && len(batch) == 1 && (only.Output != nil || only.GiveUp) {
 			// An older server does not know this, or the output is nested too deeply. The work still counts.
 			if _, isError := only.Output.(outputError); only.Output == nil || isError {
 				only.Output, only.GiveUp = nil, false
@@ -55,8 +79,7 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 		if request.Next != nil && !isAnswered(err) {
 			w.giveBack(request.RequestID)
 		}
-		// A proxy may refuse a large call, and its reply has no error code of Willow.
-		if _, isFromProxy := errors.AsType[*ReplyError](err); (isRefused || isFromProxy) && len(batch) > 1 {
+		if (isRefused || isFromProxy) && len(batch) > 1 {
 			w.settleEach(run, batch)
 			return nil
 		}
@@ -69,15 +92,24 @@ func (w *Worker) settle(run workerRun, batch []*ending, wanted int) []taken {
 	}
 }
 
-// sendSettle sends a request. If an older server, or a cluster during an upgrade, may have rejected it for Unstarted or
-// Prefetch, it removes them and sends it again. The request id stays: the server ignores both when it recognizes a retry, and
-// an earlier attempt may have succeeded.
+// sendSettle sends a request. If an older server, or a cluster during an upgrade, may have rejected it for fields that the
+// worker has added by itself, it removes them and sends it again. The request id stays, because an earlier attempt may have
+// succeeded.
 func (w *Worker) sendSettle(run workerRun, request *SettleRequest) (*SettleReply, error) {
 	reply, err := w.queue.Settle(run.settling, *request)
-	if (errors.Is(err, ErrInvalidField) || errors.Is(err, ErrChangePending)) && removeHints(request) {
-		return w.queue.Settle(run.settling, *request)
+	for (errors.Is(err, ErrInvalidField) || errors.Is(err, ErrChangePending)) && (removeDiagnostics(request) || removeHints(request)) {
+		reply, err = w.queue.Settle(run.settling, *request)
 	}
 	return reply, err
+}
+
+// removeDiagnostics clears Traceback and Progress, and reports whether any was set.
+func removeDiagnostics(request *SettleRequest) (hadAny bool) {
+	for i, end := range request.Items {
+		hadAny = hadAny || end.Traceback != "" || end.Progress != ""
+		request.Items[i].Traceback, request.Items[i].Progress = "", ""
+	}
+	return hadAny
 }
 
 // removeHints clears Unstarted and Prefetch, and reports whether any was set.
@@ -103,15 +135,17 @@ func (w *Worker) settleEach(run workerRun, batch []*ending) {
 // settled reports the results that did not count, and returns the next items.
 func (w *Worker) settled(batch []*ending, reply *SettleReply, sent moment) []taken {
 	for i, result := range reply.Results {
-		// No producer waits for the result of a cancelled item, and its delivery may have ended already.
-		isCancelled := i < len(batch) && batch[i].item.lease.isCancelled()
-		if result.Error != nil && !isCancelled {
+		// No producer waits for the result of a cancelled or timed-out attempt, and its delivery may have ended already.
+		isStopped := i < len(batch) && (batch[i].item.lease.isCancelled() || batch[i].item.lease.hasTimedOut())
+		if result.Error != nil && result.Error.Code == ErrOutOfBounds {
+			w.log.Warn("willow: the result of an item was refused", "item", result.Item, "error", result.Error)
+		} else if result.Error != nil && !isStopped {
 			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
 		}
 	}
 	next := make([]taken, len(reply.Next))
 	for i, delivery := range reply.Next {
-		next[i] = taken{delivery, sent}
+		next[i] = taken{delivery: delivery, sent: sent}
 	}
 	return next
 }

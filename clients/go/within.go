@@ -125,12 +125,15 @@ func (h *Hold) Within(ctx context.Context) context.Context {
 	return surroundingsOf(ctx).enter(ctx, inner)
 }
 
-// workingOn returns the context of the work on an item. This work can outlive the context of its worker, so the scopes of
+// workingOn returns the context of the work on items. This work can outlive the context of its worker, so the scopes of
 // that one do not count.
-func workingOn(ctx context.Context, client *Client, item *Item) context.Context {
-	holdings := []string{"item:" + string(item.Item)}
-	inner := scope{client: client, lease: item.lease, holdings: holdings, counter: maps.Clone(item.KeyValues)}
-	return surroundings{ofProgram: surroundingsOf(ctx).ofProgram}.enter(ctx, inner)
+func workingOn(ctx context.Context, client *Client, items ...*Item) context.Context {
+	inner := surroundings{ofProgram: surroundingsOf(ctx).ofProgram, done: ctx.Done()}
+	for _, item := range items {
+		holdings := []string{"item:" + string(item.Item)}
+		inner.scopes = append(inner.scopes, scope{client: client, lease: item.lease, holdings: holdings, counter: maps.Clone(item.KeyValues)})
+	}
+	return context.WithValue(ctx, surroundingsKey{}, inner)
 }
 
 // Outside returns a context that is within no item, lock or hold. Use it for work that goes on in the background. It

@@ -41,12 +41,16 @@ var ErrRelease = errors.New("the item was not worked on")
 // An Item is in the hands of your function. The client renews its lease until the function returns.
 type Item struct {
 	Delivery
-	// What the work returns to callers of [Queue.Result]. Set it to anything that becomes JSON of at most 16 KiB.
+	// What the work returns to callers of [Queue.Result]. Set it to anything that becomes JSON of at most 1 MiB.
 	// It counts if the item is done.
 	Output any
 
 	lease    *lease
 	reporter *reporter
+	queue    *Queue
+	usage    usage
+	// The latest text of Report.
+	progress atomic.Pointer[string]
 	// Whether others need the capacity that it has borrowed.
 	wantedBack atomic.Bool
 	// Is closed when the latest report has its response.
@@ -55,6 +59,14 @@ type Item struct {
 
 // ValidUntil returns until when the item is certainly yours. The time is zero if it is lost.
 func (i *Item) ValidUntil() time.Time { return i.lease.validUntil() }
+
+// Context returns the context of the work on this item. In a batch, it can end before that of the whole batch.
+func (i *Item) Context() context.Context {
+	if i.reporter == nil {
+		return context.Background()
+	}
+	return i.reporter.working
+}
 
 // WantedBack reports whether others need the capacity that the item has borrowed. Then save your work and return [ErrRelease], because
 // the lease of the item is not renewed any longer.
@@ -65,12 +77,16 @@ type workEnd struct {
 	err          error
 	again, retry *Millis
 	givesUp      bool
+	snooze       *Millis
+	pauseKey     string
 }
 
 func (e *workEnd) Error() string {
 	switch {
 	case e.err != nil:
 		return e.err.Error()
+	case e.snooze != nil:
+		return "the item is snoozed"
 	case e.givesUp:
 		return "the item can never succeed"
 	default:
@@ -94,11 +110,27 @@ func RetryIn(delay time.Duration, err error) error {
 // Return it from the function of a [Worker].
 func GiveUp(err error) error { return &workEnd{err: err, givesUp: true} }
 
+// Snooze returns an item to its queue for this time, without counting an attempt. In strict order, it keeps its place. Return
+// it from the function of a [Worker].
+func Snooze(delay time.Duration, options ...SnoozeOption) error {
+	end := &workEnd{snooze: new(MillisOf(delay))}
+	for _, option := range options {
+		option(end)
+	}
+	return end
+}
+
+// A SnoozeOption changes a [Snooze].
+type SnoozeOption func(*workEnd)
+
+// PauseKey also pauses all items of the queue that have the item's value for this key, such as "tenant", for the same time.
+func PauseKey(key string) SnoozeOption { return func(end *workEnd) { end.pauseKey = key } }
+
 // IsFailure reports whether the work on an item has failed if the function of a [Worker] returns this error.
 func IsFailure(err error) bool {
 	var end *workEnd
-	isDone := errors.As(err, &end) && end.again != nil
-	return err != nil && !isDone && !errors.Is(err, ErrRelease)
+	isPostponed := errors.As(err, &end) && (end.again != nil || end.snooze != nil)
+	return err != nil && !isPostponed && !errors.Is(err, ErrRelease)
 }
 
 // A WorkerOption changes a [Worker]. Also [Lease], a [Search] and a [DequeueOrder] are such options.
@@ -146,8 +178,10 @@ func (o *DequeueOrder) changeWorker(worker *Worker) { worker.request.Order = o }
 
 // A Worker takes items from a queue, and calls a function for each.
 type Worker struct {
-	queue       *Queue
-	work        func(ctx context.Context, item *Item) error
+	queue *Queue
+	work  func(ctx context.Context, item *Item) error
+	// Replaces work in a worker for batches.
+	workBatch   func(ctx context.Context, items []*Item) error
 	request     DequeueRequest
 	concurrency int
 	prefetch    int
@@ -158,10 +192,10 @@ type Worker struct {
 }
 
 // Worker makes a worker for a queue. The function returns nil if the work on an item is done. Otherwise, the item is
-// tried again, or becomes a dead letter. See also [AgainIn], [RetryIn], [GiveUp] and [ErrRelease].
+// tried again, or becomes a dead letter. See also [AgainIn], [RetryIn], [GiveUp], [Snooze] and [ErrRelease].
 //
 // The context of the function ends if the item is lost (its cause is then [ErrLeaseLost], and also [ErrItemCancelled]
-// if the work was cancelled), or if the worker has to stop ([ErrStopping]).
+// if the work was cancelled, or [ErrMaxRuntime] if it has timed out), or if the worker has to stop ([ErrStopping]).
 func (c *Client) Worker(queue string, work func(ctx context.Context, item *Item) error, options ...WorkerOption) *Worker {
 	worker := &Worker{
 		queue: c.Queue(queue), work: work, request: DequeueRequest{MaxItems: 1}, concurrency: 1, grace: defaultGrace,
@@ -255,6 +289,8 @@ type taken struct {
 	delivery Delivery
 	// When its request was sent.
 	sent moment
+	// The other items of its batch.
+	rest []Delivery
 }
 
 // runSlot works on one item after the other. It returns nil if the worker was stopped, or why it cannot go on.
@@ -274,6 +310,11 @@ func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher, next *taken, rep
 				return nil
 			}
 		}
+		if w.workBatch != nil {
+			w.finishBatch(run, *next)
+			next = nil
+			continue
+		}
 		item, err := w.keep(run.settling, *next)
 		if next = nil; err != nil {
 			w.log.Warn("willow: an item was lost before the work started", "error", err)
@@ -289,17 +330,12 @@ func (w *Worker) finish(run workerRun, prefetcher *prefetcher, item *Item, repla
 	defer func() {
 		// The function can also end its goroutine, as testing.T.FailNow does.
 		if !hasReturned {
-			failed := Settlement{
-				Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionNack,
-				Reason: "the function has called runtime.Goexit", Output: stackOutput(string(debug.Stack())),
-			}
-			w.logFor(item).Warn("willow: the work on an item has failed", "error", failed.Reason)
-			replace(prefetcher.exchange(&ending{item, failed}, time.Since(began)))
+			replace(prefetcher.exchange(endingOf(item, crashed(w.logFor(item), nil)), time.Since(began)))
 		}
 	}()
 	settlement := w.workOn(run, item)
 	hasReturned = true
-	return prefetcher.exchange(&ending{item, settlement}, time.Since(began))
+	return prefetcher.exchange(endingOf(item, settlement), time.Since(began))
 }
 
 // take waits for an item. It returns nil if the worker was stopped.
@@ -321,7 +357,7 @@ func (w *Worker) ask(ctx context.Context, run workerRun, wait time.Duration, isP
 	case err != nil && ctx.Err() == nil:
 		return nil, err
 	case err == nil && len(reply.Items) > 0:
-		return w.begin(run, reply.Items[0], sent), nil
+		return w.begin(run, reply.Items, sent), nil
 	case err == nil:
 		w.queue.client.core.warnOfMisfits("the worker for the queue "+w.queue.name+" gets no items", reply.UnknownKeys, reply.OtherValues)
 	}
@@ -368,7 +404,7 @@ func (w *Worker) keep(ctx context.Context, taken taken) (*Item, error) {
 	id, token := taken.delivery.Item, taken.delivery.LeaseToken
 	left := taken.delivery.ExpiresIn.Duration()
 	queue := w.queue.client.withAttemptTimeout(left / triesPerLease).Queue(w.queue.name)
-	item := &Item{Delivery: taken.delivery}
+	item, received := &Item{Delivery: taken.delivery, queue: w.queue}, time.Now()
 	extend := func(ctx context.Context) (time.Duration, error) {
 		reply, err := queue.Extend(ctx, id, ExtendRequest{LeaseToken: token})
 		if err != nil {
@@ -382,26 +418,58 @@ func (w *Worker) keep(ctx context.Context, taken taken) (*Item, error) {
 	if item.lease, err = beginLease(ctx, taken.sent, left, renewal{extend, 1, &queue.client.core.heartbeats}); err != nil {
 		return nil, err
 	}
+	if item.TimeoutIn != nil {
+		item.lease.timeout.Store(new(received.Add(item.TimeoutIn.Duration())))
+	}
 	return item, nil
 }
 
 // workOn calls the function, and says how to settle the item. If the function or its error panics, the work on this item
 // has failed, but other work goes on.
 func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
-	ctx, cancel := item.lease.context(run.working)
-	defer cancel(nil)
-	defer run.watcher.watch(item)()
-	settlement = Settlement{Item: item.Delivery.Item, LeaseToken: item.LeaseToken, Action: SettleActionAck}
+	defer w.start(run, item)()
 	defer func() {
 		if cause := recover(); cause != nil {
-			reason, stack := fmt.Sprint("panic: ", cause), string(debug.Stack())
-			w.logFor(item).Error("willow: the work on an item has panicked", "cause", cause, "stack", stack)
-			settlement.Action, settlement.Reason = SettleActionNack, shortened(reason)
-			settlement.Output = stackOutput(reason + "\n\n" + stack)
+			settlement = crashed(w.logFor(item), cause)
 		}
 	}()
+	return w.settlementOf(run, item, w.work(workingOn(item.Context(), w.queue.client, item), item))
+}
+
+// start gives an item its context, and watches it until stop is called.
+func (w *Worker) start(run workerRun, item *Item) (stop func()) {
+	ctx, cancel := item.lease.context(run.working)
 	item.reporter = &reporter{working: ctx, send: func(ctx context.Context, progress string) { w.tell(ctx, item, progress) }}
-	err := w.work(workingOn(ctx, w.queue.client, item), item)
+	unwatch := run.watcher.watch(item)
+	return func() {
+		unwatch()
+		cancel(nil)
+	}
+}
+
+// crashed returns the settlement for a panic, or for runtime.Goexit if there is no cause. Call it in a deferred function.
+func crashed(log *slog.Logger, cause any) Settlement {
+	reason, stack := "the function has called runtime.Goexit", string(debug.Stack())
+	if cause == nil {
+		log.Warn("willow: the work on an item has failed", "error", reason)
+	} else {
+		log.Error("willow: the work on an item has panicked", "cause", cause, "stack", stack)
+		reason = fmt.Sprint("panic: ", cause)
+		stack = reason + "\n\n" + stack
+	}
+	return Settlement{
+		Action: SettleActionNack, Reason: shortened(reason), Output: stackOutput(stack), Traceback: bothEnds(stack, maxTraceback),
+	}
+}
+
+// settlementOf says how to settle an item for which the function has returned this error.
+func (w *Worker) settlementOf(run workerRun, item *Item, err error) Settlement {
+	if item.lease.hasTimedOut() {
+		w.logFor(item).Warn("willow: the work on an item has failed", "error", ErrMaxRuntime)
+		// Anything else could arrive just before the server's own timeout, and the attempt would not fail.
+		return Settlement{Action: SettleActionNack, Reason: ErrMaxRuntime.Error()}
+	}
+	settlement := Settlement{Action: SettleActionAck}
 	if err == nil {
 		settlement.Output = w.output(item)
 		return settlement
@@ -410,6 +478,14 @@ func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
 	switch isEnd := errors.As(err, &end); {
 	case isEnd && end.again != nil:
 		settlement.AgainIn, settlement.Output = end.again, w.output(item)
+		return settlement
+	case isEnd && end.snooze != nil:
+		settlement.Action, settlement.Delay = SettleActionSnooze, end.snooze
+		if _, hasKey := item.KeyValues[end.pauseKey]; hasKey {
+			settlement.PauseKey = end.pauseKey
+		} else if end.pauseKey != "" {
+			w.logFor(item).Warn("willow: an item lacks its PauseKey, so it is snoozed without a pause", "key", end.pauseKey)
+		}
 		return settlement
 	case errors.Is(err, ErrRelease), run.working.Err() != nil:
 		// It was interrupted, which is not a failure.
@@ -421,6 +497,10 @@ func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
 		w.logFor(item).Warn("willow: the work on an item has failed", "error", err)
 	}
 	settlement.Action, settlement.Reason = SettleActionNack, shortened(err.Error())
+	// Errors that have a stack trace print it in this format.
+	if details := fmt.Sprintf("%+v", err); details != settlement.Reason {
+		settlement.Traceback = bothEnds(details, maxTraceback)
+	}
 	return settlement
 }
 
@@ -438,11 +518,15 @@ func shortened(text string) string {
 	return strings.ToValidUTF8(text[:maxReason-len("…")], "") + "…"
 }
 
-// begin returns the next item. If the worker was stopped in the meantime, the item goes back.
-func (w *Worker) begin(run workerRun, next Delivery, sent moment) *taken {
+// begin returns the next item or batch. If the worker was stopped in the meantime, it goes back.
+func (w *Worker) begin(run workerRun, next []Delivery, sent moment) *taken {
 	if run.taking.Err() == nil {
-		return &taken{next, sent}
+		return &taken{next[0], sent, next[1:]}
 	}
-	w.release(run, next)
+	var releases sync.WaitGroup
+	for _, delivery := range next {
+		releases.Go(func() { w.release(run, delivery) })
+	}
+	releases.Wait()
 	return nil
 }

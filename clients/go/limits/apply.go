@@ -76,6 +76,10 @@ func (t *term) find(name string, rules rules) (*willow.Rule, entry) {
 	if renamed := rules.byID[known.ID]; rule == nil && renamed != nil && !t.isOfAnother(renamed.Name) {
 		rule = renamed
 	}
+	if rule != nil && (rule.Unit != "" || rule.AnchorDate != "") {
+		// The controller creates no such rule, and neither can be added later.
+		return rule, ofOthers
+	}
 	if rule != nil && (known.ID != "" && known.ID != rule.ID || t.deleted[name] && known.Revision != rule.Revision) {
 		// It was deleted, and another client has created a new one.
 		return rule, ofOthers

@@ -222,6 +222,12 @@ func (w *wanted) ruleDifferences(rule *willow.Rule) []string {
 	if !reflect.DeepEqual(rule.KeyValues, w.rule.KeyValues) {
 		differences = append(differences, "other keys")
 	}
+	if rule.Unit != "" {
+		differences = append(differences, "the unit "+rule.Unit)
+	}
+	if rule.AnchorDate != "" {
+		differences = append(differences, "the anchor date "+rule.AnchorDate)
+	}
 	compare("limit", rule.Limit, w.rule.Limit)
 	compare("per", windowOf(rule.Per, rule.Each, rule.TimeZone), windowOf(&w.rule.Per, w.rule.Each, w.rule.TimeZone))
 	compare("mode", rule.Mode, w.rule.Mode)
@@ -264,7 +270,9 @@ func isSame(want willow.CreateOverrideRequest, override willow.Override) bool {
 		reflect.DeepEqual(want.Guarantee, override.Guarantee)
 }
 
-// hasKeysOf reports whether an override can become the wanted one. Its keys never change, and neither whether it is a share.
+// hasKeysOf reports whether an override can become the wanted one. Its keys and its anchor date never change, and neither
+// whether it is a share.
 func hasKeysOf(want willow.CreateOverrideRequest, override willow.Override) bool {
-	return reflect.DeepEqual(want.KeyValues, override.KeyValues) && (want.Guarantee == nil) == (override.Guarantee == nil)
+	return reflect.DeepEqual(want.KeyValues, override.KeyValues) && (want.Guarantee == nil) == (override.Guarantee == nil) &&
+		want.AnchorDate == override.AnchorDate
 }
