@@ -2,13 +2,15 @@
 
 import * as api from "./api.js";
 import { type CallOptions, Core, type Options } from "./core.js";
+import type { Costs } from "./costs.js";
 import { RefusedError } from "./errors.js";
-import type { Item } from "./item.js";
+import { ItemGroupHandle } from "./groups.js";
+import type { Item } from "./work/item.js";
 import { Hold, Lock, waitFor } from "./lease.js";
 import { Moment } from "./moment.js";
 import { processName } from "./names.js";
 import { readEnvironment } from "./node.js";
-import { Queues, Rules, Schedules, Sessions } from "./parts.js";
+import { FinishedItems, Queues, Rules, Schedules, Sessions } from "./parts.js";
 import { type Enqueued, type ResultOptions, waitForResult, withResult } from "./results.js";
 import { type Duration, milliseconds } from "./time.js";
 import type {
@@ -22,7 +24,7 @@ import type {
   LockSpec,
   Value,
 } from "./types.js";
-import { Worker, type WorkerOptions } from "./worker.js";
+import { type BatchOptions, Worker, type WorkerOptions } from "./work/worker.js";
 
 /** Any value of a key. Only rules and overrides can have it. */
 export const any: Value = { any: true };
@@ -51,6 +53,8 @@ export interface LockOptions extends HeldOptions {
 export interface HoldOptions extends HeldOptions {
   /** How much it counts. The default is 1. */
   amount?: Integer;
+  /** What it counts under rules with a unit, such as `{ tokens: 1500 }`. */
+  costs?: Costs;
   /** A name for people who look at the limit. With Node.js, the default names this process, such as ann@build-7:4711. */
   owner?: string;
 }
@@ -106,6 +110,9 @@ export class Willow {
   get queues() {
     return new Queues(this.core);
   }
+  get itemGroups() {
+    return new api.ItemGroups(this.core);
+  }
   get overview() {
     return new api.Overview(this.core);
   }
@@ -122,6 +129,11 @@ export class Willow {
   /** Returns the calls for one queue. */
   queue(name: string): Queue {
     return new Queue(this.core, name);
+  }
+
+  /** Returns the calls for one item group. It need not exist yet. */
+  itemGroup(keyValues: KeyValues): ItemGroupHandle {
+    return new ItemGroupHandle(this.core, { ...keyValues });
   }
 
   /** Returns the calls for the overrides of one rule. */
@@ -177,10 +189,10 @@ export class Willow {
    * the error is a `LimitReachedError`. Release it when you no longer need it. `withHold` does this for you.
    */
   async hold(keyValues: KeyValues, options: HoldOptions = {}): Promise<Hold> {
-    const { wait = 0, lease = "30s", amount = 1, owner = processName(), signal } = options;
+    const { wait = 0, lease = "30s", amount = 1, costs, owner = processName(), signal } = options;
     return waitFor(milliseconds(wait), "HOLD_NOT_FOUND", async (wait_ms) => {
       let sent = new Moment();
-      const body = { key_values: keyValues, amount, wait_ms, hold: { ttl_ms: milliseconds(lease) } };
+      const body = { key_values: keyValues, amount, costs, wait_ms, hold: { ttl_ms: milliseconds(lease) } };
       const take = (body: IncrementRequest): Promise<IncrementReply> =>
         this.core.grant("POST /v1/limiter/counters/increment", [], body, { signal });
       const reply = await take({ ...body, owner }).catch((error: unknown) => {
@@ -204,11 +216,25 @@ export class Willow {
    * Makes a worker that calls a function for each item of a queue. Start it with `run`.
    *
    * If the function returns, the item is done. `Queue.result` has what it has returned, if this is JSON of at most
-   * 16 KiB. If it throws, the item is tried again, or becomes a dead letter. See also `Again`, `Retry`, `GiveUp` and
-   * `Release`. A returned error or generator never completes the item.
+   * 1 MiB. If it throws, the item is tried again, or becomes a dead letter. See also `Again`, `Retry`, `GiveUp`,
+   * `Snooze` and `Release`. A returned error or generator never completes the item.
    */
   worker<T = any>(queue: string, work: (item: Item<T>) => unknown, options: WorkerOptions = {}): Worker<T> {
-    return new Worker(this.core, queue, work, options);
+    return new Worker(this.core, queue, { work }, options);
+  }
+
+  /**
+   * Makes a worker that calls a function for each batch of items. Start it with `run`.
+   *
+   * The function returns an array with an outcome, or a promise of one, for each item: its result, or an error, such as a
+   * `Snooze`. If it returns nothing, all items are done. What it throws applies to all of them.
+   */
+  workBatches<T = any>(queue: string, work: (items: Item<T>[]) => unknown, options: BatchOptions): Worker<T> {
+    const { size, wait = 0, key, ...rest } = options;
+    if (!Number.isInteger(size) || size < 1)
+      throw new TypeError(`the batch size ${size} is not valid; give a number of items, at least 1`);
+    const batch = { max_items: size, batch_wait_ms: milliseconds(wait) || undefined, batch_key: key };
+    return new Worker(this.core, queue, { work, batch }, rest);
   }
 
   /**
@@ -234,6 +260,9 @@ export class Queue extends api.Queue {
   get deadLetters() {
     return new api.DeadLetters(this.core, ...this.scope);
   }
+  get finishedItems() {
+    return new FinishedItems(this.core, ...this.scope);
+  }
   get history() {
     return new api.History(this.core, ...this.scope);
   }
@@ -255,8 +284,8 @@ export class Queue extends api.Queue {
    * If the item is a dead letter, or was cancelled or replaced by a newer one, the error is a `NotDoneError`. If the work
    * has not ended after `timeout`, the error is an `UnfinishedError`.
    *
-   * The history of the queue keeps the results. If it has forgotten this one, the code of the error is `ITEM_NOT_FOUND`. A
-   * queue without history has no results.
+   * The queue keeps results for its `keep_results_ms`, and small ones also in its history. After that, the code of the error
+   * is `ITEM_NOT_FOUND`.
    */
   result<T = any>(item: Id, options: ResultOptions = {}): Promise<T> {
     return waitForResult(this.core, this.scope[0]!, item, options);

@@ -357,7 +357,9 @@ export class Core {
   async send(call: Call): Promise<Reply> {
     const wait = waitOf(call);
     const [count, began, total] = [this.servers.urls.length, performance.now(), this.timeout + wait];
-    const mayTake = count > 1 || wait ? this.attemptTimeout + Math.min(wait, this.waitPart * 1000) : Infinity;
+    // The server does not divide the wait for an item group into parts.
+    const part = call.operation === "POST /v1/item-groups/get" ? wait : Math.min(wait, this.waitPart * 1000);
+    const mayTake = count > 1 || wait ? this.attemptTimeout + part : Infinity;
     const body = call.body === undefined ? undefined : stringify(call.body);
     const trouble: RetryState = { attempts: 0, since: began, isQueued: false, shortest: 0 };
     // The last error of a server that received the call. It says more than that another server is down.
@@ -530,7 +532,7 @@ function requestId(body: any): { key?: string; hasOwnId: boolean } {
 
 /** Returns how long a call asks the server to wait, in ms. */
 function waitOf({ body }: Call): number {
-  return Number(body?.wait_ms ?? 0);
+  return Number(body?.wait_ms ?? 0) + Number(body?.batch_wait_ms ?? 0);
 }
 
 function valueOf({ text, value }: Reply): any {

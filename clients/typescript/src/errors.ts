@@ -94,6 +94,9 @@ export class QueryError extends WillowError {}
 /** Another client may have the lock, the hold or the item now. Stop at once. */
 export class LeaseLostError extends WillowError {}
 
+/** The attempt has exceeded the `max_runtime_ms` of its item, and has failed. Stop at once. */
+export class MaxRuntimeError extends LeaseLostError {}
+
 /** The worker is stopping, and its work took too long to end by itself. */
 export class StoppingError extends WillowError {}
 
@@ -123,8 +126,8 @@ export class OutputError extends WillowError {
 }
 
 /**
- * The time is over, but the work on an item has not ended. The message says how far it is. `name` is `"TimeoutError"`, as
- * with `AbortSignal.timeout`.
+ * The time is over, but the work on an item or an item group has not ended. The message says how far it is. `name` is
+ * `"TimeoutError"`, as with `AbortSignal.timeout`.
  */
 export class UnfinishedError extends WillowError {
   override readonly name = "TimeoutError";

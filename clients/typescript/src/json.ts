@@ -10,7 +10,7 @@ const special = /\d{16}|\.0+\b|\de\+?\d+\s*[,}\]]/i;
 const token = /"(?:[^"\\]|\\.)*"|-?\d+(\.\d+)?([eE][+-]?\d+)?/g;
 
 /** Fields that have key values. */
-const valueFields = new Set(["key_values", "bucket", "matching", "metadata", "set", "values"]);
+const valueFields = new Set(["key_values", "bucket", "group", "matching", "metadata", "set", "values"]);
 
 class WholeFloat {
   constructor(readonly value: number) {}
@@ -48,10 +48,14 @@ function withoutFloats(value: any, place: "answer" | "key values" | "elsewhere")
   if (value instanceof WholeFloat) return place === "key values" ? { f64: value.value } : value.value;
   if (typeof value !== "object" || value === null) return value;
   for (const [name, part] of Object.entries(value)) {
-    // The data and the output of an item belong to the caller, whatever their fields are called. Values such as
+    if (place === "answer" && name === "after_groups" && Array.isArray(part)) {
+      for (const group of part) withoutFloats(group, "key values");
+      continue;
+    }
+    // The data, output and checkpoint of an item belong to the caller, whatever their fields are called. Values such as
     // `{ f32: 2 }` name their type already.
     const inside =
-      place !== "answer" || name === "data" || name === "output"
+      place !== "answer" || name === "data" || name === "output" || name === "checkpoint"
         ? "elsewhere"
         : valueFields.has(name)
           ? "key values"

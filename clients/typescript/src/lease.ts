@@ -1,7 +1,8 @@
 // Locks and holds that stay yours until you release them.
 
 import { type Core, queuedPause, withOwnOptions } from "./core.js";
-import { LeaseLostError, RefusedError, WillowError } from "./errors.js";
+import { type Costs, mergeUsage } from "./costs.js";
+import { LeaseLostError, MaxRuntimeError, RefusedError, WillowError } from "./errors.js";
 import { Moment } from "./moment.js";
 import { after, sleep } from "./time.js";
 import type { AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant, RenewedReply, SessionId } from "./types.js";
@@ -31,6 +32,12 @@ const lookEvery = 1000;
 
 /** How long a heartbeat may take that finds out whether the lease has ended, or the clock was set. In ms. */
 const doubtTimeout = 1000;
+
+/** The server ends a lease at the maximum runtime. A lease that is lost at most so long before it has timed out, in ms. */
+const timeoutMargin = 1000;
+
+/** Within that margin, a heartbeat that can gain less than this is not sent, in ms. */
+const minGain = 50;
 
 /**
  * Is renewed in the background until it is stopped or lost.
@@ -78,6 +85,8 @@ export abstract class Lease {
   private cancelWatch?: () => void;
   /** Why the last heartbeat has failed. */
   private trouble?: unknown;
+  /** When the maximum runtime ends at the latest, by `performance.now()`. */
+  protected timeoutAt = Infinity;
 
   constructor(protected readonly core: Core) {
     // A signal alone would know of the end only when the background has told it.
@@ -187,6 +196,12 @@ export abstract class Lease {
     return trouble instanceof RefusedError && trouble.code === "ITEM_CANCELLED";
   }
 
+  /** Only for the client: returns the error of work that has exceeded its maximum runtime. */
+  static timeoutOf(lease: Lease): MaxRuntimeError | undefined {
+    const reason = lease.timeoutAt < Infinity && lease.lossReason();
+    return reason instanceof MaxRuntimeError ? reason : undefined;
+  }
+
   /** Tells the work to stop. The lease goes on until it has done so. */
   interrupt(reason: WillowError): void {
     this.reason ??= reason;
@@ -205,6 +220,8 @@ export abstract class Lease {
 
   private lossError(): LeaseLostError {
     const { trouble } = this;
+    if (!Lease.isCancelled(this) && performance.now() >= this.timeoutAt - timeoutMargin)
+      return new MaxRuntimeError("timed out: the attempt exceeded its maximum runtime");
     const message = Lease.isCancelled(this)
       ? "it was cancelled, so stop"
       : "another client may have taken over, so stop immediately";
@@ -219,6 +236,7 @@ export abstract class Lease {
    */
   private extend(sent: Moment, left: number, roundBegan = sent.steady): void {
     [this.sent, this.left, this.next, this.trouble] = [sent, left, left / 3, undefined];
+    if (left <= timeoutMargin && this.timeoutAt - (sent.steady + left) < minGain) this.next = left;
     this.joinsFrom = roundBegan + this.next / 2;
   }
 
@@ -420,12 +438,19 @@ export class Lock extends Held {
 
 /** A share of the limits that is yours. The client renews its lease. */
 export class Hold extends Held {
+  private used?: Costs;
+
   constructor(
     core: Core,
     readonly grant: HoldGrant,
     private readonly keyValues: KeyValues = {},
   ) {
     super(core);
+  }
+
+  /** Says what the work has really used, like `Item.reportUsage`. It is sent with the release. */
+  reportUsage(used: Costs): void {
+    this.used = mergeUsage(this.used, used);
   }
 
   protected describe(): Omit<Possession, "core"> {
@@ -437,6 +462,6 @@ export class Hold extends Held {
   }
 
   protected end(): Promise<unknown> {
-    return this.core.change("POST /v1/limiter/holds/release", [], { hold: this.grant.id }, {});
+    return this.core.change("POST /v1/limiter/holds/release", [], { hold: this.grant.id, used: this.used }, {});
   }
 }

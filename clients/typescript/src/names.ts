@@ -6,6 +6,11 @@ import type { Problem } from "./types.js";
 const others: Record<string, string> = {
   "GET /v1/queues/{queue}/taints": "queue(…).taints()",
   "GET /v1/spaces": "spaces.list()",
+  "POST /v1/item-groups": "itemGroup(…).create()",
+  "POST /v1/item-groups/cancel": "itemGroup(…).cancel()",
+  "POST /v1/item-groups/delete": "itemGroup(…).delete()",
+  "POST /v1/item-groups/query": "itemGroups.find()",
+  "POST /v1/item-groups/retry": "itemGroup(…).retry()",
   "POST /v1/limiter/rules": "rules.create()",
   "POST /v1/queues": "queues.create()",
   "POST /v1/queues/{queue}/channels/query": "queue(…).channels.find()",
@@ -17,10 +22,13 @@ const others: Record<string, string> = {
   denied_by: "deniedBy",
 };
 
-/** The options of `lock`, `hold` and `worker`. Other methods have those of the API. */
+/** The options of `lock`, `hold`, `worker` and `workBatches`. Other methods have those of the API. */
 export const ownOptions: Record<string, string> = {
+  batch_key: "key",
+  batch_wait_ms: "wait",
   "hold.ttl_ms": "lease",
   lease_ms: "lease",
+  max_items: "size",
   max_permits: "permits.of",
   ttl_ms: "lease",
   wait_ms: "wait",

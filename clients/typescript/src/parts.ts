@@ -30,6 +30,14 @@ export class Schedules extends api.Schedules {
   }
 }
 
+/** The calls for finished items. */
+export class FinishedItems extends api.FinishedItems {
+  /** Enqueues a new item with the same key values, data, costs and options. Its `result` waits for the end of the work. */
+  override async rerun(item: string, options: CallOptions = {}): Promise<Enqueued> {
+    return withResult(this.core, this.scope[0]!, await super.rerun(item, options));
+  }
+}
+
 /** The calls for queues. */
 export class Queues extends api.Queues {
   /**
@@ -58,11 +66,12 @@ export class Rules extends api.Rules {
    * Creates the rule if it is missing. If it exists, this changes the settings that you give, and keeps the others. So
    * a program can call it whenever it starts. A concurrency limit and a rate limit for the same key values are two rules.
    *
-   * It finds the rule by its name, otherwise by its key values and window. In the second case it renames the rule, and
+   * It finds the rule by its name, otherwise by its key values, unit and window. In the second case it renames the rule, and
    * reports that to the client's `warn`. Without `mode`, a shadow rule stays one and enforces nothing. With
    * `mode: "shadow"` and a new name, a shadow rule is added beside an enforced one.
    *
-   * If the name belongs to a rule with other key values, the error is ALREADY_EXISTS.
+   * If the name belongs to a rule with other key values, another unit or another anchor date, the error is ALREADY_EXISTS,
+   * because these never change.
    */
   async ensure(request: t.CreateRuleRequest, options: CallOptions = {}): Promise<t.Rule> {
     const { request_id: _, beside: __, ...settings } = request;
@@ -72,6 +81,8 @@ export class Rules extends api.Rules {
       async (taken) => {
         const found = await rules.get(taken.problem.existing ?? request.name, options);
         const { id, mode, revision } = found;
+        const hasOtherAnchor = request.anchor_date && request.anchor_date !== found.anchor_date;
+        if ((request.unit ?? undefined) !== found.unit || hasOtherAnchor) throw taken;
         try {
           // An update needs a mode. If it is the old one, no other client may have changed it in the meantime.
           const ifRevision = request.mode ? undefined : revision;

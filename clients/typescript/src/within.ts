@@ -93,8 +93,13 @@ export async function within<T>(held: Lease, work: () => T | Promise<T>): Promis
 }
 
 /** A worker often outlives the work that has started it, so this work does not count. */
-export function workingOn<T>(item: Lease, work: () => T | Promise<T>): Promise<T> {
-  return run({ ...current(), scopes: [] }, () => within(item, work));
+export async function workingOn<T>(items: Lease[], work: () => T | Promise<T>): Promise<T> {
+  const scopes = items.map((lease) => ({ lease, isOpen: true }));
+  try {
+    return await run({ ...current(), scopes }, work);
+  } finally {
+    for (const scope of scopes) scope.isOpen = false;
+  }
 }
 
 /** Lets work be within nothing. Use it for work that goes on in the background. */

@@ -68,6 +68,8 @@ test("the README is a program", async () => {
     "QUEUE_NOT_FOUND",
     "mail: Your build has failed",
     "built shop:3f2a91c",
+    "page 0 ONE",
+    "page 1 TWO",
     "denied by gpu-jobs",
   ]);
 });

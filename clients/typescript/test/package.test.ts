@@ -92,7 +92,8 @@ test("npm finds the folder from which links of the README lead", () => {
 
 test("browsers need no modules of Node.js", () => {
   const folder = join(installed, "node_modules/willow-client/dist/src");
-  const modules = readdirSync(folder).filter((name) => name.endsWith(".js") && name !== "testing.js");
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" });
+  const modules = files.filter((name) => name.endsWith(".js") && name !== "testing.js");
   assert(modules.includes("index.js"));
   for (const name of modules)
     assert.doesNotMatch(readFileSync(join(folder, name), "utf8"), /(from|import|require)[ (]*"node:/, name);

@@ -44,7 +44,7 @@ const endsWith = (result: string, message: RegExp) => (error: unknown) => {
 
 test("the producer gets what the function returns", async () => {
   const { queue, work } = await newQueue("outputs");
-  const outputs = [{ url: "ü", values: { n: 1e21 } }, [1, null], "", 0, false, null, 2n ** 60n, "x".repeat(16_382)];
+  const outputs = [{ url: "ü", values: { n: 1e21 } }, [1, null], "", 0, false, null, 2n ** 60n, "x".repeat(2 ** 20 - 2)];
   for (const output of outputs) {
     const added = await queue.enqueue({ key_values });
     await work(() => output);
@@ -111,7 +111,7 @@ test("work is done even if its output cannot be stored", async () => {
   const { queue, work } = await newQueue("strange");
   const circle: unknown[] = [];
   circle.push(circle);
-  for (const output of [undefined, circle, "x".repeat(16_383), JSON.parse("[".repeat(300) + "]".repeat(300))]) {
+  for (const output of [undefined, circle, "x".repeat(2 ** 20 - 1), JSON.parse("[".repeat(300) + "]".repeat(300))]) {
     warnings.length = 0;
     const added = [await queue.enqueue({ key_values }), await queue.enqueue({ key_values })];
     await work(() => output);

@@ -1,19 +1,19 @@
 // Workers take items from a queue, and call a function for each.
 
-import { type Core, withOwnOptions } from "./core.js";
-import { RefusedError, StoppingError, WillowError } from "./errors.js";
-import { isGeneratorFunction, mistakeIn, reasonOf, stackOf } from "./failures.js";
-import { Item, shortened } from "./item.js";
-import { byteLength, parse, stringify } from "./json.js";
-import { Lease } from "./lease.js";
-import { Moment } from "./moment.js";
-import { processName } from "./names.js";
+import { type Core, withOwnOptions } from "../core.js";
+import { RefusedError, StoppingError, WillowError } from "../errors.js";
+import { isGeneratorFunction, maxTraceback, mistakeIn, reasonOf, stackOf } from "./failures.js";
+import { Item, shortened, Snooze } from "./item.js";
+import { byteLength, parse, stringify } from "../json.js";
+import { Lease } from "../lease.js";
+import { Moment } from "../moment.js";
+import { processName } from "../names.js";
 import { Prefetcher, type Taken } from "./prefetch.js";
 import { outputError, settlePause } from "./settling.js";
-import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "./time.js";
-import type { Delivery, DequeueReply, DequeueRequest, Settlement } from "./types.js";
+import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "../time.js";
+import type { Delivery, DequeueReply, DequeueRequest, Problem, Settlement } from "../types.js";
 import { Watch } from "./watch.js";
-import { workingOn } from "./within.js";
+import { workingOn } from "../within.js";
 
 /** How long a worker waits for an item in the same position in the wait queue, in ms. Servers of all versions allow this. */
 const waitForItem = 300_000;
@@ -25,7 +25,7 @@ const firstWait = 20_000;
 const maxPause = 5000;
 
 /** How many bytes of JSON a function can return for the producer. */
-const maxOutput = 16 * 1024;
+const maxOutput = 1024 * 1024;
 
 /** Return this from the function of a worker if an item is done, and has to be done again after some time. */
 export class Again {
@@ -53,7 +53,7 @@ export class Release extends Error {}
 /** The options of a worker. Those of a dequeue, such as `query`, are options, too. */
 export interface WorkerOptions extends Omit<
   DequeueRequest,
-  "max_items" | "wait_ms" | "request_id" | "lease_ms" | "prefetch"
+  "max_items" | "wait_ms" | "request_id" | "lease_ms" | "prefetch" | "batch_wait_ms" | "batch_key"
 > {
   /** A name for people who look at the queue. With Node.js, the default names this process, such as ann@build-7:4711. */
   consumer?: string;
@@ -71,6 +71,21 @@ export interface WorkerOptions extends Omit<
   grace?: Duration;
 }
 
+/** The options of a worker that takes batches. `concurrency` counts batches. */
+export interface BatchOptions extends Omit<WorkerOptions, "prefetch"> {
+  /** The most items in a batch. */
+  size: number;
+  /** How long to wait for more items after the first one, up to an hour. By default, a batch has what is available at once. */
+  wait?: Duration;
+  /** All items of a batch have the same value for this key. */
+  key?: string;
+}
+
+/** The function of a worker, for single items or for batches. */
+type Handler<T> =
+  | { work: (item: Item<T>) => unknown; batch?: undefined }
+  | { work: (items: Item<T>[]) => unknown; batch: Pick<DequeueRequest, "max_items" | "batch_wait_ms" | "batch_key"> };
+
 /** What the slots of a worker share while it runs. */
 interface Run {
   /** The items that are not settled yet. */
@@ -81,8 +96,8 @@ interface Run {
   watch: Watch;
 }
 
-/** An item that a slot has got by a call of its own, and when this call was sent. */
-type Asked = [Delivery, Moment] | undefined;
+/** The items that a slot has got by a call of its own, and when this call was sent. */
+type Asked = [Delivery[], Moment] | undefined;
 
 /** Says when a worker that runs until its queue is empty has nothing more to do. */
 class DrainTracker {
@@ -127,17 +142,18 @@ export class Worker<T> {
   constructor(
     private readonly core: Core,
     private readonly queue: string,
-    private readonly work: (item: Item<T>) => unknown,
+    private readonly handler: Handler<T>,
     { concurrency = 1, prefetch = 0, grace = "20s", lease, consumer = processName(), ...request }: WorkerOptions,
   ) {
-    if (isGeneratorFunction(work))
+    if (isGeneratorFunction(handler.work))
       throw new TypeError("a worker cannot use a generator function, because a call does not run it; remove the *");
     if (!Number.isInteger(prefetch) || prefetch < 0)
       throw new TypeError(`the prefetch ${prefetch} is not valid; give a number of items, or 0 for none`);
     this.concurrency = concurrency;
     this.prefetch = prefetch;
     this.grace = milliseconds(grace);
-    this.request = { ...request, consumer, lease_ms: lease === undefined ? undefined : milliseconds(lease) };
+    const lease_ms = lease === undefined ? undefined : milliseconds(lease);
+    this.request = { ...request, ...handler.batch, consumer, lease_ms };
   }
 
   /**
@@ -180,12 +196,17 @@ export class Worker<T> {
     if (taking.signal.aborted) return;
     const runSlot = async () => {
       try {
-        const take = async () => {
-          const asked = await (drain ? this.takeIfAny(drain, taking.signal) : this.take(taking.signal));
-          return asked && run.prefetcher.enter(...asked);
-        };
-        let next = await take();
-        while (next) next = (await this.handle(next, run)) ?? (await take());
+        const { handler } = this;
+        const take = () => (drain ? this.takeIfAny(drain, taking.signal) : this.take(taking.signal));
+        for (let asked = await take(); asked; asked = await take()) {
+          const [deliveries, sent] = asked;
+          if (handler.batch) {
+            await this.handleBatch(deliveries, sent, handler.work, run);
+          } else {
+            let next = await run.prefetcher.enter(deliveries[0]!, sent);
+            while (next) next = await this.handle(next, handler.work, run);
+          }
+        }
       } catch (error) {
         fail(error);
       }
@@ -215,10 +236,12 @@ export class Worker<T> {
       if (!error || Lease.isCancelled(item)) return;
       tell(() => core.warn(`the item ${item.id} is lost, so it will be redelivered`, error));
     };
-    const onLate = (item: Item, problem: unknown) =>
-      tell(() => core.warn(`the result of the item ${item.id} came too late`, problem));
+    const warn = (message: string, error: unknown) => tell(() => core.warn(message, error));
+    const onLate = (item: Item, problem: Problem) =>
+      warn(`the result of the item ${item.id} ${problem.code === "OUT_OF_BOUNDS" ? "was refused" : "came too late"}`, problem);
     const complain = (error: unknown) => tell(() => this.complain(error));
-    const prefetcher = new Prefetcher({ core, queue, request, concurrency, prefetch, taking, complain, onLate, onEnd });
+    const settling = { core, queue, request, prefetch, complain, warn };
+    const prefetcher = new Prefetcher({ ...settling, concurrency, isBatch: !!this.handler.batch, taking, onLate, onEnd });
     return { items, onEnd, prefetcher, watch: new Watch(core, queue) };
   }
 
@@ -272,7 +295,7 @@ export class Worker<T> {
     const id = crypto.randomUUID();
     try {
       const [items, sent] = await this.dequeueWithRetries({ ...this.request, wait_ms: wait, request_id: id }, taking, isPatient);
-      return items[0] && [items[0], sent];
+      return items[0] && [items, sent];
     } catch (error) {
       // A lost response may have brought an item.
       this.core.giveBack(id, true);
@@ -307,14 +330,15 @@ export class Worker<T> {
   }
 
   /** Works on an item. Returns the next one, if there is one already. */
-  private async handle({ delivery, sent }: NonNullable<Taken>, { items, onEnd, prefetcher, watch }: Run): Promise<Taken> {
+  private async handle({ delivery, sent }: NonNullable<Taken>, work: (item: Item<T>) => unknown, run: Run): Promise<Taken> {
+    const { items, onEnd, prefetcher, watch } = run;
     const [item, began] = [new Item<T>(this.core, this.queue, delivery), performance.now()];
     let end: Settlement | undefined;
     items.add(item);
     try {
       await item.begin(sent, delivery.expires_in_ms);
       watch.add(item);
-      end = await this.workOn(item);
+      end = await this.settlementOf(item, workingOn([item], async () => awaitParts(await work(item))));
     } catch (error) {
       onEnd(item, error);
     }
@@ -322,18 +346,71 @@ export class Worker<T> {
     return prefetcher.finish(item, end, performance.now() - began);
   }
 
-  /** Calls the function, and says how to settle the item. */
-  private async workOn(item: Item<T>): Promise<Settlement> {
+  /** Works on a batch, and settles its items. */
+  private async handleBatch(deliveries: Delivery[], sent: Moment, work: (items: Item<T>[]) => unknown, run: Run): Promise<void> {
+    const { items, onEnd, prefetcher, watch } = run;
+    const begin = async (delivery: Delivery) => {
+      if (!(await prefetcher.enter(delivery, sent))) return [];
+      const item = new Item<T>(this.core, this.queue, delivery);
+      items.add(item);
+      try {
+        await item.begin(sent, delivery.expires_in_ms);
+        watch.add(item);
+        return [item];
+      } catch (error) {
+        onEnd(item, error);
+        await prefetcher.finish(item, undefined, 0);
+        return [];
+      }
+    };
+    const batch = (await Promise.all(deliveries.map(begin))).flat();
+    if (!batch.length) return;
+    // The function may sort its array.
+    const given = [...batch];
+    const outcomes = workingOn(batch, async () => outcomesOf(given, batch.length, await work(given)));
+    const finish = async (item: Item<T>) => {
+      const outcome = outcomes.then((all) => all.get(item));
+      const end = await this.settlementOf(item, outcome).catch((error: unknown) => void onEnd(item, error));
+      watch.delete(item);
+      await prefetcher.finish(item, end, 0);
+    };
+    await Promise.all(batch.map(finish));
+  }
+
+  /** Waits for the work on an item, and says how to settle it. */
+  private async settlementOf(item: Item<T>, work: Promise<unknown>): Promise<Settlement> {
+    const checked = work.finally(() => {
+      const override = Lease.timeoutOf(item) ?? Item.notesOf(item).snoozed;
+      if (override) throw override;
+    });
+    const end = await this.actionFor(item, checked);
+    const { used, progress } = Item.notesOf(item);
+    return { ...end, used, progress: end.action === "ack" ? undefined : progress };
+  }
+
+  private async actionFor(item: Item<T>, work: Promise<unknown>): Promise<Settlement> {
     const end = { item: item.id, lease_token: item.delivery.lease_token };
     try {
-      const result = await workingOn(item, async () => awaitParts(await this.work(item)));
+      const result = await work;
       if (result instanceof Again) return { ...end, action: "ack", again_in_ms: milliseconds(result.delay) };
-      if (result instanceof Retry || result instanceof GiveUp || result instanceof Release) throw result;
+      if ([Retry, GiveUp, Release, Snooze].some((type) => result instanceof type)) throw result;
       if (result === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
       const mistake = mistakeIn(result);
       if (mistake) throw mistake;
       return { ...end, action: "ack", output: this.outputOf(result) };
     } catch (error) {
+      const timeout = Lease.timeoutOf(item);
+      if (timeout) {
+        this.core.warn(`the work on the item ${item.id} has timed out (queue ${this.queue}, attempt ${item.attempt})`);
+        // A release could arrive just before the server's own timeout, and the attempt would not count.
+        return { ...end, action: "nack", reason: timeout.message };
+      }
+      if (error instanceof Snooze) {
+        const { delay, pauseKey } = error;
+        const lacksKey = pauseKey !== undefined && !Object.hasOwn(item.keyValues, pauseKey);
+        if (lacksKey) this.core.warn(`the item ${item.id} has no key "${pauseKey}", so it is snoozed without a pause; check pauseKey`);
+        return { ...end, action: "snooze", delay_ms: delay, pause_key: lacksKey ? undefined : pauseKey };
+      }
       // If it was interrupted, this is not a failure.
       if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
       const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
@@ -348,6 +425,7 @@ export class Worker<T> {
         action: "nack",
         reason: shortened(reasonOf(error, isUnexpected)),
         output: isUnexpected ? stackOf(error) : undefined,
+        traceback: isUnexpected ? stackOf(error, maxTraceback) : undefined,
         delay_ms: delay,
         give_up: givesUp,
       };
@@ -380,6 +458,21 @@ export class Worker<T> {
 /** Awaits the promises in an array, such as the result of `map` with an async function. */
 function awaitParts(result: unknown): unknown {
   return Array.isArray(result) && result.some((part) => typeof part?.then === "function") ? Promise.all(result) : result;
+}
+
+/** Waits for what the function has returned for a batch of this size. Returns the outcome of each item that has one. */
+async function outcomesOf(items: Item[], size: number, returned: unknown): Promise<Map<Item, Promise<unknown>>> {
+  if (returned === undefined) return new Map();
+  if (returned instanceof Error) throw returned;
+  const outcomes = (Array.isArray(returned) ? [...returned] : []).map(async (part) => {
+    const outcome = await part;
+    if (outcome instanceof Error) throw outcome;
+    return outcome;
+  });
+  await Promise.allSettled(outcomes);
+  if (outcomes.length !== size || items.length !== size)
+    throw new TypeError(`the outcomes do not match the ${size} items of the batch; return an array with one for each, or nothing`);
+  return new Map(items.map((item, index) => [item, outcomes[index]!]));
 }
 
 /** Returns whether there may soon be a new token. */

@@ -1,9 +1,12 @@
 // Describes what the function of a worker has thrown, or has returned by mistake.
 
-import { byteLength } from "./json.js";
+import { byteLength } from "../json.js";
 
 /** How many bytes of JSON a stack trace can have. It takes space from the results in the history of the queue. */
 const maxStack = 4096;
+
+/** The same for the traceback that stays with the item. */
+export const maxTraceback = 16 * 1024;
 
 /** How many errors of a chain of causes are described. A chain can be a cycle. */
 const maxErrors = 10;
@@ -44,7 +47,7 @@ function tagOf(value: unknown): string {
 }
 
 /** Returns the stack traces of an error and its causes. Other values have none. */
-export function stackOf(thrown: unknown): string | undefined {
+export function stackOf(thrown: unknown, maxBytes = maxStack): string | undefined {
   try {
     if (!(thrown instanceof Error)) return undefined;
     const errors: unknown[] = [thrown];
@@ -53,7 +56,7 @@ export function stackOf(thrown: unknown): string | undefined {
       for (const cause of [(error as Error).cause, ...inner])
         if (cause != null && !errors.includes(cause) && errors.length < maxErrors) errors.push(cause);
     }
-    return bothEnds(errors.map(traceOf).join("\nCaused by: "));
+    return bothEnds(errors.map(traceOf).join("\nCaused by: "), maxBytes);
   } catch {
     return undefined;
   }
@@ -66,9 +69,9 @@ function traceOf(error: unknown): string {
 }
 
 /** Leaves out the middle of a long text. */
-function bothEnds(text: string): string {
-  let [short, kept] = [text, Math.min(text.length, maxStack) / 2];
-  while (byteLength(JSON.stringify(short)) > maxStack) {
+function bothEnds(text: string, maxBytes: number): string {
+  let [short, kept] = [text, Math.min(text.length, maxBytes) / 2];
+  while (byteLength(JSON.stringify(short)) > maxBytes) {
     kept = Math.floor(kept * 0.9);
     short = `${text.slice(0, kept)}\n… ${text.length - 2 * kept} characters omitted …\n${text.slice(-kept)}`;
   }

@@ -1,13 +1,13 @@
 // Sends the settle request that the slots of a worker share. The same request fetches their next items.
 
-import { type Core, isAnswer } from "./core.js";
-import { RefusedError, ReplyError, WillowError } from "./errors.js";
+import { type Core, isAnswer } from "../core.js";
+import { RefusedError, ReplyError, WillowError } from "../errors.js";
 import type { Item } from "./item.js";
-import { byteLength, stringify } from "./json.js";
-import { Moment } from "./moment.js";
-import { settleItemBytes, settleMaxBytes, settleMaxItems } from "./policy.js";
-import { sleep } from "./time.js";
-import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "./types.js";
+import { byteLength, stringify } from "../json.js";
+import { Moment } from "../moment.js";
+import { settleItemBytes, settleMaxBytes, settleMaxItems } from "../policy.js";
+import { sleep } from "../time.js";
+import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "../types.js";
 
 /** The pause between two tries to settle an item, in ms. */
 export const settlePause = 500;
@@ -22,6 +22,8 @@ export interface Settling {
   prefetch: number;
   /** Is called if the server has refused the output of an item. It never throws. */
   complain: (error: unknown) => void;
+  /** Reports a warning. It never throws. */
+  warn: (message: string, error: unknown) => void;
 }
 
 /** How the work on an item has ended. */
@@ -48,7 +50,7 @@ export async function settle(
       if (Array.isArray(reply?.results)) return { reply, sent };
       throw new ReplyError("unexpected answer; check that this is a Willow server of the same version");
     } catch (error) {
-      const plain = withoutHints(body, error);
+      const plain = withoutDiagnostics(body, error) ?? withoutHints(body, error);
       if (plain) {
         body = plain;
         continue;
@@ -76,25 +78,40 @@ export async function releaseUnstarted({ core, queue }: Settling, { item, lease_
   }
 }
 
+/** Returns whether an older server, or a cluster during an upgrade, may not know a field. */
+function isTooOld(error: unknown): boolean {
+  return error instanceof RefusedError && (error.code === "INVALID_FIELD" || error.code === "CHANGE_PENDING");
+}
+
+/** Returns the request without `traceback` and `progress`, which the worker has added by itself, if they may be too new. */
+function withoutDiagnostics<B extends SettleRequest>(body: B, error: unknown): B | undefined {
+  if (!isTooOld(error) || body.items.every((end) => (end.traceback ?? end.progress) === undefined)) return undefined;
+  return { ...body, items: body.items.map((end) => ({ ...end, traceback: undefined, progress: undefined })) };
+}
+
 /**
  * Returns the request without `unstarted` and `next.prefetch`, if an older server, or a cluster during an upgrade, may have
  * rejected it for those. The request id stays: the server ignores both when it recognizes a retry, and an earlier attempt may
  * have succeeded.
  */
 function withoutHints<B extends SettleRequest>(body: B, error: unknown): B | undefined {
-  const isTooOld = error instanceof RefusedError && (error.code === "INVALID_FIELD" || error.code === "CHANGE_PENDING");
-  if (!isTooOld || !(body.next?.prefetch || body.items.some(({ unstarted }) => unstarted))) return undefined;
+  if (!isTooOld(error) || !(body.next?.prefetch || body.items.some(({ unstarted }) => unstarted))) return undefined;
   const items = body.items.map((end) => ({ ...end, unstarted: undefined }));
   return { ...body, items, next: body.next && { ...body.next, prefetch: undefined } };
 }
 
 /** Returns what to send after a call has failed, each in a call of its own. */
-export function fallbacks<E extends Ending>({ complain }: Settling, part: E[], error: unknown): E[] {
+export function fallbacks<E extends Ending>({ complain, warn }: Settling, part: E[], error: unknown): E[] {
   const isRefused = error instanceof RefusedError && !error.isRetryable;
   // One of them may be the cause, or their size, which a proxy refuses in its own words.
   if (part.length > 1) return isRefused || error instanceof ReplyError ? part : [];
   const { output, give_up, ...end } = part[0]!.end;
-  if (!isRefused || (output === undefined && !give_up)) return [];
+  if (isRefused && end.used && (output === undefined || /\bused\b/.test(error.problem.field ?? ""))) {
+    warn(`the item ${end.item} is settled without its usage`, error);
+    return [{ ...part[0]!, end: { ...part[0]!.end, used: undefined } }];
+  }
+  const isTooLarge = error instanceof ReplyError && byteLength(stringify([output])) > settleMaxBytes;
+  if (!(isRefused || isTooLarge) || (output === undefined && !give_up)) return [];
   // The server does not know this, or the output is nested too deeply. The work still counts.
   if (output === undefined || outputErrorField in Object(output)) return [{ ...part[0]!, end }];
   complain(error);
@@ -115,7 +132,8 @@ export function split<E extends Ending>(ended: E[]): E[][] {
   const parts: E[][] = [];
   let bytes = Infinity;
   for (const one of ended) {
-    const isPlain = one.end.output === undefined && one.end.reason === undefined;
+    const { output, reason, used, progress, pause_key } = one.end;
+    const isPlain = (output ?? reason ?? used ?? progress ?? pause_key) === undefined;
     const size = isPlain ? settleItemBytes : byteLength(stringify(one.end));
     if (bytes + size > settleMaxBytes || parts.at(-1)!.length === settleMaxItems) {
       parts.push([]);

@@ -1,11 +1,11 @@
 // Gives the slots of a worker their next items, and holds the prefetched ones.
 
 import type { Item } from "./item.js";
-import type { Moment } from "./moment.js";
-import { prefetchHold, prefetchMaxItems, prefetchWindow } from "./policy.js";
+import type { Moment } from "../moment.js";
+import { prefetchHold, prefetchMaxItems, prefetchWindow } from "../policy.js";
 import { type Ending, fallbacks, releaseUnstarted, settle, type Settling, split } from "./settling.js";
-import { atEndOfTurn, onAbort } from "./time.js";
-import type { Delivery, Problem, Settlement, SettleReply } from "./types.js";
+import { atEndOfTurn, onAbort } from "../time.js";
+import type { Delivery, Problem, Settlement, SettleReply } from "../types.js";
 
 /** An item that no slot has started, and when its request was sent. */
 export type Taken = { delivery: Delivery; sent: Moment } | undefined;
@@ -13,6 +13,8 @@ export type Taken = { delivery: Delivery; sent: Moment } | undefined;
 /** What a prefetcher needs to know of its worker. The functions never throw. */
 export interface Setup extends Settling {
   concurrency: number;
+  /** Whether the worker takes batches, which a settle request cannot collect. */
+  isBatch: boolean;
   /** Is aborted when the worker takes nothing new. */
   taking: AbortSignal;
   /** Hears that the server has not accepted a result. */
@@ -109,8 +111,8 @@ export class Prefetcher {
 
   /** Returns for how many items to ask. Only one call of a turn prefetches. */
   private wanted(part: Ended[], prefetches: boolean): number {
-    const { concurrency, prefetch, taking } = this.setup;
-    if (taking.aborted) return 0;
+    const { concurrency, prefetch, taking, isBatch } = this.setup;
+    if (taking.aborted || isBatch) return 0;
     const free = part.filter(({ slot }) => this.waiting.has(slot)).length;
     if (!prefetches || !prefetch || this.workTime >= prefetchWindow) return free;
     const credit = Math.min(prefetch, Math.floor((concurrency * prefetchWindow) / Math.max(this.workTime, 0.001)));
