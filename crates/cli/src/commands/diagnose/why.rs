@@ -109,8 +109,13 @@ async fn print(
         Reason::NoConsumerMatches { .. } => false,
         _ => true,
     };
-    let Some(channel) = explanation.and_then(|explanation| explanation.channel) else { return Ok(()) };
-    explain::print_more(channel.reasons.iter().filter(is_news), &channel, queue, output)
+    let Some(ItemExplanation { channel: Some(channel), ahead, .. }) = explanation else { return Ok(()) };
+    explain::print_more(channel.reasons.iter().filter(is_news), &channel, queue, output)?;
+    let has_cost = |reason: &Reason| matches!(reason, Reason::Limited { denied_by } if denied_by.iter().any(|limit| limit.unit.is_some()));
+    if ahead.is_some_and(|ahead| ahead.in_channel > 0) && channel.reasons.iter().any(has_cost) {
+        eprintln!("note: that is the cost of the first item of its channel; this item is behind it");
+    }
+    Ok(())
 }
 
 /// `willow lock why`

@@ -125,7 +125,14 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
         items = present::leave_out(client, &queue, items).await?;
     }
     present::note_lost_dependencies(client, &queue, &items).await;
-    let advice = if again { &AGAIN } else { &REPEATABLE };
+    let is_indexed = items.iter().all(|found| found.item.group_index.is_some());
+    let advice = if is_indexed {
+        &INDEXED
+    } else if again {
+        &AGAIN
+    } else {
+        &REPEATABLE
+    };
     add(client, &queue, items, &named, &source, advice, output).await
 }
 
@@ -154,9 +161,14 @@ struct Advice {
 
 const REPEATABLE: Advice = Advice {
     if_stopped: "if you retry the command within ten minutes, it resumes from there",
-    if_repeated: " (--again adds them again)",
+    if_repeated: "were added in the last ten minutes (--again adds them again)",
 };
-const AGAIN: Advice = Advice { if_stopped: "a retry adds everything again, so leave these lines out", if_repeated: "" };
+const AGAIN: Advice = Advice {
+    if_stopped: "a retry adds everything again, so leave these lines out",
+    if_repeated: "were added in the last ten minutes",
+};
+const INDEXED: Advice =
+    Advice { if_stopped: "if you retry the command, it resumes from there", if_repeated: "are already in their group" };
 
 /// What a row becomes.
 #[derive(Serialize)]
@@ -375,7 +387,7 @@ fn report(done: &[Done], advice: &Advice, output: &Output) -> Result<(), Failure
         text += &format!(", {updated} updated");
     }
     if repeated > 0 {
-        text += &format!(", {repeated} were added in the last ten minutes{}", advice.if_repeated);
+        text += &format!(", {repeated} {}", advice.if_repeated);
     }
     eprintln!("{text}");
     match refused {

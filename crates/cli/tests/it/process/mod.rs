@@ -60,7 +60,7 @@ async fn write(client: Client, writer: u64) -> Acknowledged {
     let mut acknowledged = Acknowledged::default();
     for round in 0u64.. {
         let counter = kv(&format!("writer={writer} round={round}")).into();
-        let set = SetCounterRequest { key_values: counter, amount: 1, only_begun: None, request_id: None };
+        let set = SetCounterRequest { key_values: counter, amount: 1, only_begun: None, unit: None, request_id: None };
         if client.counters().set(&set).await.is_err() {
             break;
         }

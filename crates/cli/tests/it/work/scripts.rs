@@ -174,7 +174,7 @@ fn a_cancellation_stops_a_batch_and_releases_its_other_items() {
     let script = r"
         willow item enqueue q n=1
         willow item enqueue q n=2 --max-attempts 1
-        work --batch 2 -- sh -c 'test $WILLOW_BATCH_SIZE = 1 || { willow item cancel q n=1; sleep 600; }'
+        work --batch 2 -- sh -c 'test $WILLOW_BATCH_SIZE = 1 || { willow item cancel q n=1; exec sleep 600; }'
     ";
     check(script, &["was cancelled", "1 done, 0 failed"]);
 }
