@@ -101,7 +101,6 @@ fn machine() -> Machine {
     let enqueue = Enqueue { queue: named("q"), items: vec![item] };
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
     let taints = TaintChannels { queue: named("q"), filter: Filter::all(), taints: vec![taint] };
-    let mut machine = Machine::default();
     // A new member of a cancelled group is finished at once.
     let group = CreateItemGroup { key_values: kv("g=1"), on_failure: OnFailure::Fail, keep_ms: 60_000 };
     let cancel = ChangeItemGroup { key_values: kv("g=1"), change: GroupChange::Cancel };
@@ -121,6 +120,11 @@ fn machine() -> Machine {
         cancel.into(),
         member.into(),
     ];
+    machine_after(commands)
+}
+
+fn machine_after(commands: impl IntoIterator<Item = Command>) -> Machine {
+    let mut machine = Machine::default();
     for (time_ms, command) in (1..).zip(commands) {
         let envelope = Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: time_ms.into(), command };
         let applied = machine.apply(Batch { time_ms, envelopes: vec![envelope] });

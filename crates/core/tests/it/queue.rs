@@ -2,9 +2,11 @@
 
 mod backlog;
 mod behaviour;
+mod costs;
 mod dependencies;
 mod failures;
 mod fair;
+mod group_cycles;
 mod history;
 mod in_steps;
 mod invariants_model;

@@ -1,6 +1,7 @@
 //! Random commands, compared with the naive Limiter. All invariants are checked after each command. A second Limiter is
 //! sometimes restored from a snapshot, and must always do the same.
 
+mod claims;
 mod lines;
 mod shares;
 
@@ -252,7 +253,7 @@ impl Run {
             wait_ms,
             owner: None,
             within: Box::default(),
-            costs: Default::default(),
+            costs: Costs::NONE,
         };
         match self.both(&Command::Increment(command), context) {
             Ok(Answer::Limit(Outcome::Incremented(done))) => {
@@ -305,7 +306,7 @@ impl Run {
         let amount = 1 + self.random.below(3);
         let (free, _) = self.naive.counters[&key_values];
         match self.both(
-            &Command::Decrement(Decrement { key_values: key_values.clone(), amount, costs: Default::default() }),
+            &Command::Decrement(Decrement { key_values: key_values.clone(), amount, costs: Costs::NONE }),
             context,
         ) {
             Ok(_) => self.naive.take(&key_values, amount, 0),
@@ -339,7 +340,7 @@ impl Run {
             self.both(&Command::HeartbeatHold(command), context).unwrap();
             self.naive.holds.get_mut(&hold).unwrap().2 = self.world.cx.now_ms + ttl_ms;
         } else {
-            self.both(&Command::ReleaseHold(ReleaseHold { hold, used: Default::default() }), context).unwrap();
+            self.both(&Command::ReleaseHold(ReleaseHold { hold, used: Costs::NONE }), context).unwrap();
             let (key_values, amount, _) = self.naive.holds.remove(&hold).unwrap();
             self.naive.take(&key_values, 0, amount);
         }
@@ -370,96 +371,6 @@ impl Run {
         let Some(waiter) = self.random.pick(&all).copied() else { return };
         self.world.limiter.cancel_wait(waiter, &mut self.world.cx);
         self.twin.limiter.cancel_wait(waiter, &mut self.twin.cx);
-    }
-
-    fn claim(&mut self, context: &str) {
-        let key_values = self.random.counter().with_reserved(willow_model::reserved::QUEUE_NAME, "q").unwrap();
-        let weight = 1 + self.random.below(3);
-        let _ = self.claim_of(key_values, weight, context);
-    }
-
-    fn wait_to_claim(&mut self) {
-        let key_values = self.random.counter().with_reserved(willow_model::reserved::QUEUE_NAME, "q").unwrap();
-        let weight = 1 + self.random.below(3);
-        let waiter = self.world.limiter.wait_to_claim(&key_values, &Demand::from(weight), &mut self.world.cx);
-        assert_eq!(self.twin.limiter.wait_to_claim(&key_values, &Demand::from(weight), &mut self.twin.cx), waiter);
-        self.channels.waiting.insert(waiter, (key_values, weight));
-    }
-
-    fn cancel_claim(&mut self) {
-        let all: Vec<WaiterId> = self.channels.waiting.keys().copied().collect();
-        let Some(waiter) = self.random.pick(&all).copied() else { return };
-        self.channels.waiting.remove(&waiter);
-        self.world.limiter.cancel_claim(waiter, &mut self.world.cx);
-        self.twin.limiter.cancel_claim(waiter, &mut self.twin.cx);
-    }
-
-    /// Answers claims that are ready: makes some and cancels others.
-    fn answer_ready_claims(&mut self, context: &str) -> bool {
-        let ready = self.world.limiter.take_ready_claims();
-        assert_eq!(self.twin.limiter.take_ready_claims(), ready, "{context}");
-        for waiter in &ready {
-            let (key_values, weight) = self.channels.waiting[waiter].clone();
-            if self.random.below(4) == 0 {
-                self.channels.waiting.remove(waiter);
-                self.world.limiter.cancel_claim(*waiter, &mut self.world.cx);
-                self.twin.limiter.cancel_claim(*waiter, &mut self.twin.cx);
-                self.resolve(context);
-                continue;
-            }
-            let standing = self.naive.standing(&key_values);
-            let claimed =
-                self.world.limiter.claim(&key_values, &Demand::from(weight), Some(*waiter), &mut self.world.cx);
-            let again = self.twin.limiter.claim(&key_values, &Demand::from(weight), Some(*waiter), &mut self.twin.cx);
-            assert_eq!(again, claimed, "{context}");
-            if claimed.is_ok() {
-                let fits = standing.iter().all(|of| of.mode == RuleMode::Shadow || of.fits(weight));
-                assert!(fits, "{context}: claimed past a limit");
-                self.naive.add(&key_values, 0, weight);
-                self.naive.begin(&key_values, weight);
-                self.channels.claimed.push((key_values, weight));
-                self.channels.waiting.remove(waiter);
-            }
-            self.resolve(context);
-        }
-        !ready.is_empty()
-    }
-
-    fn claim_of(&mut self, key_values: KeyValues, weight: u64, context: &str) -> Result<(), BucketId> {
-        let standing = self.naive.standing(&key_values);
-        let claimed = self.world.limiter.claim(&key_values, &Demand::from(weight), None, &mut self.world.cx);
-        assert_eq!(
-            self.twin.limiter.claim(&key_values, &Demand::from(weight), None, &mut self.twin.cx),
-            claimed,
-            "{context}"
-        );
-        let claimed = claimed.map(drop).map_err(|denied| denied.bucket);
-        match claimed {
-            Ok(()) => {
-                let fits = standing.iter().all(|of| of.mode == RuleMode::Shadow || of.fits(weight));
-                assert!(fits, "{context}: claimed past a limit");
-                self.naive.add(&key_values, 0, weight);
-                self.naive.begin(&key_values, weight);
-                self.channels.claimed.push((key_values, weight));
-            }
-            Err(bucket) => {
-                self.channels.blocked.entry((bucket, weight)).or_default().push(key_values);
-                self.world.limiter.watch(bucket, weight);
-                self.twin.limiter.watch(bucket, weight);
-            }
-        }
-        claimed
-    }
-
-    fn unclaim(&mut self) {
-        if self.channels.claimed.is_empty() {
-            return;
-        }
-        let at = self.random.below(self.channels.claimed.len() as u64) as usize;
-        let (key_values, weight) = self.channels.claimed.swap_remove(at);
-        self.world.limiter.release_claim(&key_values, &Demand::from(weight), &mut self.world.cx);
-        self.twin.limiter.release_claim(&key_values, &Demand::from(weight), &mut self.twin.cx);
-        self.naive.take(&key_values, 0, weight);
     }
 
     /// Restores the second Limiter from a snapshot of the first. Blocked channels are watched again.

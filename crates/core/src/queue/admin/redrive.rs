@@ -181,6 +181,7 @@ impl Queues {
             }
         }
         self.change_extra(slot, |extra| extra.added_by = added_by);
+        self.break_group_cycles(slot, cx);
         self.update_channel(channel, limiter, cx);
     }
 

@@ -123,7 +123,7 @@ impl Queues {
         let Some(slot) = self.consumers.slot(&waiter) else { return };
         if let Some(consumer) = self.remove_consumer(slot) {
             cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
-            self.return_later(consumer.batch, cx);
+            self.return_batch(consumer.queue, consumer.batch, cx);
             cx.resolve(waiter, reply);
         }
     }

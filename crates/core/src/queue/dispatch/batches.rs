@@ -15,7 +15,11 @@ use crate::{
     Context, WaiterId,
     context::timer::Timer,
     limiter::Limiter,
-    queue::{Queues, state::rows::Consumer},
+    queue::{
+        Queues, ROW_CHANGED,
+        state::rows::{Consumer, QueueRow},
+    },
+    table::Slot,
     types::{
         dequeue::Dequeue,
         queue_outcome::{Delivered, Delivery, Outcome},
@@ -97,11 +101,22 @@ impl Queues {
         }
     }
 
+    /// Leaves collected items to a job. Their leases start anew: after an outage, they would expire first, and cost an attempt.
+    pub(in crate::queue) fn return_batch(&mut self, queue: Slot<QueueRow>, batch: Vec<Delivered>, cx: &mut Context) {
+        for delivered in &batch {
+            cx.work.spend(ROW_CHANGED);
+            if let Ok(slot) = self.delivery(queue, delivered, cx.now_ms) {
+                self.start_clocks(slot, cx.after(0), cx);
+            }
+        }
+        self.return_later(batch, cx);
+    }
+
     /// Ends the wait of a removed consumer with what it has collected, which may be nothing.
     pub(in crate::queue) fn reply_with_batch(&mut self, consumer: Consumer, cx: &mut Context) {
         let (mut items, mut unwanted) = (Vec::new(), Vec::new());
         for delivered in consumer.batch {
-            cx.work.spend(crate::queue::ROW_CHANGED);
+            cx.work.spend(ROW_CHANGED);
             let Ok(slot) = self.delivery(consumer.queue, &delivered, cx.now_ms) else { continue };
             if self.extra(slot).is_cancelled
                 || !cx.callers.is_here(consumer.waiter)
@@ -113,7 +128,7 @@ impl Queues {
                 items.extend(self.delivery_view(slot, cx));
             }
         }
-        self.return_later(unwanted, cx);
+        self.return_batch(consumer.queue, unwanted, cx);
         cx.resolve(consumer.waiter, Ok(Outcome::Dequeued(items).into()));
     }
 }

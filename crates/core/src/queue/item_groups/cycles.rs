@@ -1,5 +1,7 @@
 //! Refuses an item that would wait for itself by way of a group.
 //!
+//! An item that returns to its queue cannot be refused. If it closes a cycle, the item that waits for the group is dead-lettered.
+//!
 //! A group may have a million members, but few items wait for it. So the search goes from the item to everything that waits for it.
 
 use std::collections::BTreeSet;
@@ -9,8 +11,8 @@ use willow_model::Id;
 use crate::{
     Context,
     queue::{
-        Error, Queues,
-        state::rows::{Channel, Held, Item, Membership},
+        Error, Queues, ROW_CHANGED,
+        state::rows::{Channel, Held, Item, Membership, State},
         validate::out_of_bounds,
     },
     table::Slot,
@@ -65,13 +67,54 @@ impl Queues {
         Ok(())
     }
 
+    /// Breaks the cycles through an item that is back in its queue, or has moved to the back of its channel.
+    pub(in crate::queue) fn break_group_cycles(&mut self, slot: Slot<Item>, cx: &mut Context) {
+        while let Some((group, dependent)) = self.group_cycle_through(slot, cx) {
+            cx.work.spend(ROW_CHANGED);
+            self.unlink_item(dependent, cx);
+            if let Item { after: Some(held), state: State::Delayed { due_ms }, .. } = self.item_mut(dependent) {
+                held.failed = Some(group);
+                held.due_ms = Some(std::mem::replace(due_ms, cx.now_ms)).filter(|ms| *ms > cx.now_ms);
+            }
+            self.link_item(dependent, cx);
+        }
+    }
+
+    /// A group on a cycle through this item, and the item on the cycle that waits for it.
+    fn group_cycle_through(&self, start: Slot<Item>, cx: &mut Context) -> Option<(Id, Slot<Item>)> {
+        if self.item_groups.rows.is_empty()
+            || (self.item_row(start).waits_for().is_empty() && self.delayed_before(start).next().is_none())
+        {
+            return None;
+        }
+        let waiting_for = |id| self.dependents.of(id).filter(|slot| !self.item_row(*slot).has_failed_dependency());
+        let (mut unread, mut found) = (vec![(start, None)], BTreeSet::new());
+        let mut left = cx.work.left().clamp(*SEARCHED.start(), *SEARCHED.end());
+        while let Some((slot, link)) = unread.pop() {
+            let item = self.item_row(slot);
+            let group = item.membership().map(|of| of.group).filter(|group| found.insert(*group));
+            let readers = group.into_iter().flat_map(|group| waiting_for(group).map(move |it| (it, Some((group, it)))));
+            let others = self.next_in_strict_order(slot).chain(waiting_for(item.id)).map(|next| (next, link));
+            for (next, link) in others.chain(readers) {
+                if next == start {
+                    return link;
+                }
+                left = left.checked_sub(1)?;
+                cx.work.spend(1);
+                unread.extend(found.insert(self.item_row(next).id).then_some((next, link)));
+            }
+        }
+        None
+    }
+
     /// The items right behind this one, if they must wait for it.
     fn next_in_strict_order(&self, slot: Slot<Item>) -> impl Iterator<Item = Slot<Item>> {
         let item = self.item_row(slot);
         let state = &self.channel_row(item.channel).state;
-        let next = [&state.waiting, &state.delayed_in_order]
-            .into_iter()
-            .filter_map(move |list| list.after(Some(item.entry(slot))).next());
-        next.map(|entry| entry.item).filter(|next| item.options.in_order && self.item_row(*next).options.in_order)
+        let lists = [&state.waiting, &state.delayed_in_order].into_iter().filter(|_| item.options.in_order);
+        lists.filter_map(move |list| {
+            let mut behind = list.after(Some(item.entry(slot))).take(*SEARCHED.start()).map(|entry| entry.item);
+            behind.find(|next| self.item_row(*next).options.in_order)
+        })
     }
 }

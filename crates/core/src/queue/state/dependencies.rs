@@ -207,6 +207,7 @@ impl Queues {
             let how = match group.state() {
                 ItemGroupState::Cancelled => "was cancelled",
                 ItemGroupState::Deleting => "was deleted",
+                ItemGroupState::Open | ItemGroupState::Running => "cannot end before this item has (a deadlock)",
                 _ => "has failed",
             };
             return format!("it was to begin after {}, which {how}", self.name_of_dependency(id));

@@ -405,6 +405,7 @@ impl Queues {
             // It stands behind the others, as if it had just been enqueued.
             (item.sequence, item.enqueued_ms) = (sequence, now_ms);
             self.put_into_list(slot, Some(Position::Back), delay_ms, cx);
+            self.break_group_cycles(slot, cx);
             self.histories.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.enqueued));
             Settled::Again
         };

@@ -7,7 +7,7 @@
 //! - **Updates.** A worker gets the newest data. Newer data keeps the higher priority, and postpones only a debounced item.
 //! - **Deduplication.** An idempotency key adds one item, and so does a channel in a period. A rejected item does not count.
 //! - **Sources.** No position is added twice, each receipt is true, and no item overtakes a rejected one of its channel.
-//! - **Schedules.** Each due time fires once.
+//! - **Schedules.** Each due time fires once, unless its schedule is paused.
 //! - **Backlog, drain.** An enqueue is rejected exactly if its backlog or queue is full, or its channel is draining.
 //! - **Barriers.** No item passes a pause, or a taint that its worker does not tolerate.
 //! - **Leases.** No item is in flight twice, and a token is valid exactly until its lease expires.
@@ -16,16 +16,23 @@
 //! - **Loss, results.** An item leaves only if it is done, cancelled or superseded. Its producer can read how it has ended.
 //! - **Limits.** No item or increment is admitted that a concurrency limit, an override or a rate limit has no capacity for.
 //! - **Capacity.** A concurrency limit counts exactly the items in flight, the holds and the counters.
-//! - **Quota.** A rate limit counts exactly the work that has started.
+//! - **Quota.** A rate limit counts exactly the work that has started, with its reported usage in place of its estimate.
 //! - **Preemption.** Work is asked to stop only while the share has something that waits.
 //! - **Prefetch.** No item is prefetched for its last attempt.
 //! - **Crashes.** A worker never has two items whose leases have expired if one of them is on its last attempt.
+//! - **Timeouts.** No lease lasts beyond the maximum runtime of its attempt, which then fails with this reason.
+//! - **Checkpoints.** A delivery has the last checkpoint that was saved for its data.
+//! - **Batches.** A batch is delivered exactly when it is full or due, and has one value of its key.
+//! - **Groups.** A group counts exactly its members, and keeps their results. It ends only when it is sealed or cancelled, and no
+//!   item that waits for it starts earlier. A retry returns its unsuccessful members.
 //! - **Progress.** A worker that gets nothing has left no item that could run, and every item ends in the end.
 //!
 //! The model knows only what producers, workers and reads can see. `PROPTEST_CASES` sets the number of seeds.
 
+mod batches;
 mod combinations;
 mod features;
+mod groups;
 mod limits;
 mod operators;
 mod ops;
@@ -39,9 +46,10 @@ use std::panic::catch_unwind;
 
 use proptest::test_runner::Config;
 use willow_core::{Feature, LogVersion, queue::Settling};
+use willow_model::bugs::{self, Bug};
 
 use crate::support::check_replay_and_restore;
-use ops::{Op, Take, TakeMode, draw_any};
+use ops::{Op, Take, TakeMode, draw, draw_any};
 use state::Model;
 
 fn try_run(ops: &[Op]) -> Result<Model, String> {
@@ -57,8 +65,11 @@ fn checked_run(ops: &[Op]) -> Model {
     let promise = broken.split(':').next().unwrap_or_default().to_owned();
     let (mut ops, mut length) = (ops.to_vec(), usize::MAX);
     while std::mem::replace(&mut length, ops.len()) > ops.len() {
-        for at in (0..ops.len()).rev() {
-            let fewer = [&ops[..at], &ops[at + 1..]].concat();
+        for (at, count) in
+            [8, 1].into_iter().flat_map(|count| (0..length).step_by(count).rev().map(move |at| (at, count)))
+        {
+            let Some(rest) = ops.get(at + count..) else { continue };
+            let fewer = [&ops[..at], rest].concat();
             if let Some(again) = try_run(&fewer).err().filter(|again| again.starts_with(&promise)) {
                 (ops, broken) = (fewer, again);
             }
@@ -71,7 +82,7 @@ fn checked_run(ops: &[Op]) -> Model {
 #[test]
 fn failure_73_all_promises_hold_under_every_operation() {
     for seed in 0..u64::from(Config::default().cases) {
-        let mut model = checked_run(&draw_any(seed));
+        let mut model = checked_run(&draw_any(seed, true));
         check_replay_and_restore(&mut model.bench.logged, seed.wrapping_mul(7919));
     }
 }
@@ -82,7 +93,7 @@ fn failure_78_the_model_catches_what_an_older_log_does_wrong() {
     let old = LogVersion(Feature::VerifiedDependencies.since().0 - 1);
     let mut missed = vec!["dependencies", "strict order", "progress", "crashes", "deduplication", "results"];
     for seed in 0..3000 {
-        let mut ops = draw_any(seed);
+        let mut ops = draw_any(seed, false);
         // An older log cannot carry these.
         ops.retain(|op| {
             !matches!(
@@ -100,4 +111,33 @@ fn failure_78_the_model_catches_what_an_older_log_does_wrong() {
         }
     }
     panic!("the model has missed {missed:?}");
+}
+
+/// Fails unless a run with this focus breaks the promise while the bug is switched on.
+fn catches(bug: Bug, focus: &[features::Feature], promise: &str) {
+    bugs::switch(Some(bug));
+    let is_caught =
+        (0..300).any(|seed| try_run(&draw(seed, focus, 60)).is_err_and(|broken| broken.starts_with(promise)));
+    bugs::switch(None);
+    assert!(is_caught, "the model has missed {bug:?}");
+}
+
+#[test]
+fn failure_79_the_model_catches_usage_that_is_not_charged() {
+    catches(Bug::ExcessUsageIgnored, &[features::Feature::Usage], "quota");
+}
+
+#[test]
+fn failure_80_the_model_catches_a_heartbeat_that_outlives_the_timeout() {
+    catches(Bug::HeartbeatOutlivesTimeout, &[features::Feature::Timeout], "timeouts");
+}
+
+#[test]
+fn failure_81_the_model_catches_a_group_that_ends_unsealed() {
+    catches(Bug::GroupEndsUnsealed, &[features::Feature::Group], "groups");
+}
+
+#[test]
+fn failure_82_the_model_catches_a_snooze_that_loses_its_position() {
+    catches(Bug::SnoozeLosesPosition, &[features::Feature::Snooze, features::Feature::StrictOrder], "strict order");
 }

@@ -163,6 +163,11 @@ impl Logged {
         while self.machine.has_jobs() {
             self.batch(Vec::new());
         }
+        // While time stands still, only a command gives another space its turn.
+        while self.machine.space(self.space).is_some_and(willow_core::Space::has_jobs) {
+            let command = CancelRequest { request: request("never sent") }.into();
+            self.batch(vec![Envelope { space: self.space, request_id: None, entropy: 0, command }]);
+        }
     }
 
     /// Returns the waits that have ended.

@@ -3,6 +3,7 @@
 //!
 //! A call that needs more than an entry may use must continue in later entries, and these must end.
 
+mod groups_world;
 mod limits_world;
 mod locks_world;
 mod queue_world;

@@ -53,6 +53,16 @@ features! {
     Redrive "Rd" "redrive" "returned from the dead letters, with or without corrected data",
     Cancel "Ca" "cancel, purge" "was cancelled or purged, or its channel was deleted",
     Isolation "Is" "isolation" "was in its queue when the queue was isolated",
+    Cost "Co" "costs" "started with a cost, or was withheld by a rule with a unit",
+    Usage "Us" "reported usage" "used more or less than its estimate",
+    Timeout "To" "maximum runtimes" "timed out",
+    Snooze "Sn" "snooze" "was snoozed",
+    TimedPause "Tp" "timed pauses" "was withheld from a worker by such a pause",
+    Group "Gr" "item groups" "ended, and was counted by its group",
+    FanIn "Fi" "waiting for a group" "had to wait for a group",
+    CrossQueue "Cq" "dependencies across queues" "had to wait for an item of the other queue",
+    Checkpoint "Cp" "checkpoints" "was delivered with the checkpoint of an earlier attempt",
+    Batch "Bt" "batches" "was collected for a batch",
 }
 
 /// Two features, in the order of [`Feature::ALL`].

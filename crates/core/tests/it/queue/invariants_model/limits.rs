@@ -8,12 +8,13 @@ use willow_core::{
     },
     queue::ItemState,
 };
+use willow_model::Id;
 use willow_query::{Filter, Query};
 
 use super::{
     features::Feature,
     ops::{CHANNELS, Channel, LEASE_MS, LimitOp},
-    state::{Checked, Model, ensure, pick, uses_capacity},
+    state::{Checked, Known, Model, ensure, pick, uses_capacity},
     usage::{Start, WINDOW_MS},
 };
 use crate::support::{kv, pattern};
@@ -37,6 +38,7 @@ impl Model {
             LimitOp::Guarantee(amount) => {
                 drop(self.bench.apply(update_override("share", Limit::Unlimited, Some(amount))))
             }
+            LimitOp::Tokens(limit) => self.set_tokens(limit),
             LimitOp::Backlog(limit) => {
                 self.limits.backlog = limit;
                 self.bench.set_limit("backlog", limit);
@@ -48,7 +50,7 @@ impl Model {
                     only_begun: true,
                     unit: None,
                 });
-                let start = Start { delivery: None, channel, at_ms: self.now_ms(), amount };
+                let start = Start { delivery: None, channel, at_ms: self.now_ms(), amount, tokens: 0 };
                 self.limits.rate_starts.retain(|start| start.channel != channel);
                 self.limits.rate_starts.extend(self.limits.rate.map(|_| start));
             }
@@ -117,6 +119,13 @@ impl Model {
         }
     }
 
+    fn set_tokens(&mut self, limit: u64) {
+        self.limits.tokens = limit;
+        for rule in ["tokens", "memory"] {
+            self.bench.set_limit(rule, limit);
+        }
+    }
+
     fn set_rate(&mut self, limit: Option<u64>) {
         match (std::mem::replace(&mut self.limits.rate, limit), limit) {
             (None, None) => {}
@@ -159,7 +168,7 @@ impl Model {
                     Some(hold) => self.limits.holds.push((hold.id, channel, at_ms + hold.expires_in_ms)),
                     None => self.limits.counters[channel] += 1,
                 }
-                self.limits.start(Start { delivery: None, channel, at_ms, amount: 1 });
+                self.limits.start(Start { delivery: None, channel, at_ms, amount: 1, tokens: 0 });
             }
             _ => {}
         }
@@ -187,12 +196,23 @@ impl Model {
         self.in_flight_beside(channel, None) + self.limits.held_beside(channel)
     }
 
-    /// The features because of which the limits have no capacity for this weight.
-    pub(super) fn blocking_limits(&self, channel: Channel, weight: u64) -> Vec<Feature> {
+    fn tokens_in_flight(&self) -> u64 {
+        self.seen.iter().filter(|item| uses_capacity(item)).map(|item| self.known[&item.id].tokens).sum()
+    }
+
+    /// What the fuller one of the rules with a unit counts.
+    fn tokens_used(&self, channel: usize) -> u64 {
+        self.tokens_in_flight().max(self.limits.tokens_begun(channel, self.now_ms()))
+    }
+
+    /// The features because of which the limits have no capacity for an item.
+    pub(super) fn blocking_limits(&self, item: Id) -> Vec<Feature> {
+        let Known { channel, weight, tokens, .. } = self.known[&item];
         let (limits, number) = (&self.limits, channel.number);
         let excess = (self.used_beside(number) + weight).saturating_sub(limits.concurrency_of(number));
         let blocking = [
             (if limits.is_overridden(number) { Feature::Override } else { Feature::Limit }, excess > 0),
+            (Feature::Cost, tokens > 0 && self.tokens_used(number) + tokens > limits.tokens),
             (Feature::Hold, (1..=limits.held_beside(number)).contains(&excess)),
             (Feature::SecondQueue, (1..=self.in_flight_beside(number, Some(1 - channel.queue))).contains(&excess)),
             (Feature::RateLimit, limits.rate.is_some_and(|rate| limits.begun(number, self.now_ms()) + weight > rate)),
@@ -213,7 +233,9 @@ impl Model {
     pub(super) fn check_limits(&mut self) -> Checked {
         let now_ms = self.now_ms();
         self.limits.holds.retain(|(.., expires_ms)| *expires_ms > now_ms);
-        for channel in std::mem::take(&mut self.limits.admitted) {
+        for Start { channel, tokens, .. } in std::mem::take(&mut self.limits.admitted) {
+            let (used, limit) = (self.tokens_used(channel), self.limits.tokens);
+            ensure!(tokens == 0 || used <= limit, "limits: {used} of {limit} tokens are used in channel {channel}");
             let (used, limit) = (self.used_beside(channel), self.limits.concurrency_of(channel));
             ensure!(used <= limit, "limits: {used} of {limit} are used in channel {channel}");
             let (begun, rate) = (self.limits.begun(channel, now_ms), self.limits.rate.unwrap_or(u64::MAX));
@@ -226,6 +248,8 @@ impl Model {
             buckets.iter().filter(is_wanted).map(|bucket| bucket.used).sum()
         };
         let expected = [
+            ("capacity", "memory", None, self.tokens_in_flight()),
+            ("quota", "tokens", None, (0..CHANNELS).map(|channel| self.limits.tokens_begun(channel, now_ms)).sum()),
             ("capacity", "pool", None, self.used_beside(0)),
             ("capacity", "pool", Some("own"), self.limits.override_.map_or(0, |_| self.used_beside(CHANNELS - 1))),
             ("quota", "quota", None, self.limits.quota_starts.iter().map(|start| start.amount).sum()),

@@ -32,7 +32,7 @@ impl Model {
         known.effects.insert(Feature::Reschedule);
         match change {
             Some(ItemChange { delay_ms: Some(ms), .. }) => known.due_ms = known.due_ms.min(now_ms + ms),
-            None if to == RescheduleTo::Now => (known.due_ms, known.needs) = (now_ms, vec![]),
+            None if to == RescheduleTo::Now => (known.due_ms, known.needs, known.needs_group) = (now_ms, vec![], None),
             _ => {}
         }
     }
@@ -46,6 +46,7 @@ impl Model {
         let is_selected = |of: Channel| of.queue == queue && number.is_none_or(|number| number == of.number);
         for item in self.ids(|item, of| ignores_failures && item.state == ItemState::Dead && is_selected(of)) {
             self.known_mut(item).needs.clear();
+            self.known_mut(item).needs_group = None;
         }
         let query = number.map(|number| Channel { queue, number }.query());
         drop(self.bench.apply(Redrive { ignores_failures, ..Redrive::new(selector(queue), query, 1000) }));
@@ -58,7 +59,7 @@ impl Model {
         let corrected = Some(Corrected { item, data: data.clone(), content_type: "text/plain".into() }.into());
         if self.bench.apply(Redrive { corrected, ..Redrive::new(selector(queue), None, 1) }).is_ok() {
             let known = self.known_mut(item);
-            (known.data, known.version) = (data, version);
+            (known.data, known.version, known.checkpoint) = (data, version, None);
         }
     }
 
@@ -83,7 +84,7 @@ impl Model {
         }));
     }
 
-    fn note_cancelled(&mut self, items: Vec<Id>) {
+    pub(super) fn note_cancelled(&mut self, items: Vec<Id>) {
         items.iter().for_each(|item| self.known_mut(*item).is_cancelled = true);
         self.mark(Feature::Cancel, items);
     }
@@ -109,13 +110,23 @@ impl Model {
         let (queue, query) = (selector(channel.queue), Some(channel.query()));
         let QueueModel { paused, draining, .. } = &mut self.queues[channel.queue];
         if on {
-            if kind == PauseKind::Dequeue { paused } else { draining }.insert(channel.number);
+            if kind == PauseKind::Dequeue {
+                paused.insert(channel.number, u64::MAX);
+            } else {
+                draining.insert(channel.number);
+            }
             self.bench.logged.call(Pause { queue, query, kind, for_ms: None });
         } else {
             paused.remove(&channel.number);
             draining.remove(&channel.number);
             drop(self.bench.apply(Resume { queue, query }));
         }
+    }
+
+    pub(super) fn pause_for(&mut self, channel: Channel, ms: u64) {
+        let (queue, query, until_ms) = (selector(channel.queue), Some(channel.query()), self.now_ms() + ms);
+        self.queues[channel.queue].paused.insert(channel.number, until_ms);
+        self.bench.logged.call(Pause { queue, query, kind: PauseKind::Dequeue, for_ms: Some(ms) });
     }
 
     pub(super) fn taint(&mut self, channel: Channel, by_query: bool, on: bool) {
@@ -167,10 +178,12 @@ impl Model {
         self.start_second_queue_anew();
     }
 
-    /// The model follows the first queue. The second one, holds and counters stay in the old space.
+    /// The model follows the first queue. The second one, groups, holds and counters stay in the old space.
     pub(super) fn isolate(&mut self) {
         self.mark(Feature::Isolation, self.ids(|_, of| of.queue == 0));
         self.bench.logged.isolate(QUEUES[0]);
+        self.bench.logged.finish_jobs();
+        self.create_groups();
         self.limits.holds.clear();
         self.limits.waiting.clear();
         self.limits.counters = [0; CHANNELS];
@@ -179,6 +192,10 @@ impl Model {
 
     fn start_second_queue_anew(&mut self) {
         self.create_queue(1);
+        self.collected.retain(|item, _| self.known[item].channel.queue == 0);
+        for group in &mut self.groups {
+            group.lost += group.members.extract_if(.., |item| self.known[item].channel.queue == 1).count() as u32;
+        }
         self.queues[1] = QueueModel::default();
         self.known.values_mut().filter(|known| known.channel.queue == 1).for_each(|known| known.is_gone = true);
         self.running.retain(|running| self.known[&running.delivery.item].channel.queue == 0);

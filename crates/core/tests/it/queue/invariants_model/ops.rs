@@ -3,13 +3,19 @@
 //! Every run can have every operation. A run also has a *focus*: features that it uses much more often, so that rare ones meet
 //! (swarm testing).
 
-use willow_core::queue::{ItemChange, PauseKind, RescheduleTo, Settling};
+use willow_core::queue::{GroupChange, ItemChange, PauseKind, Report, RescheduleTo, Settling, SnoozePause};
+use willow_model::{Key, limits::WEIGHT_UNIT};
+use willow_query::Filter;
 
 use super::features::Feature as F;
 
 /// In each queue. The first channel has a share, and the last one can have an override.
 pub(super) const CHANNELS: usize = 3;
+/// One for each way to handle a failure.
+pub(super) const GROUPS: usize = 3;
 pub(super) const LEASE_MS: u64 = 1000;
+/// The unit of all costs.
+pub(super) const TOKENS: &str = "tokens";
 
 /// A channel, and the number of its queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -38,8 +44,14 @@ pub(super) struct New {
     pub(super) expires_in_ms: Option<u64>,
     /// An earlier item, counted back from the newest. It may have ended.
     pub(super) after: Option<usize>,
-    /// A channel of the same queue.
+    /// A channel.
     pub(super) behind: Option<usize>,
+    /// Whether `after` and `behind` are in the other queue.
+    pub(super) is_across: bool,
+    pub(super) after_group: Option<usize>,
+    pub(super) group: Option<usize>,
+    pub(super) tokens: u64,
+    pub(super) max_runtime_ms: Option<u64>,
     pub(super) ignores_failures: bool,
     pub(super) deduplication: Option<Deduplication>,
     /// If it comes from a source: how long ago it was created there.
@@ -75,6 +87,10 @@ pub(super) enum TakeMode {
     Prefetch,
     /// The reply does not reach the worker, so its node cancels the request.
     Lost,
+    /// With a key, all items are of one channel.
+    Batch {
+        has_key: bool,
+    },
 }
 
 /// `at` selects one of the candidates, counted back from the newest.
@@ -90,6 +106,10 @@ pub(super) enum Op {
     },
     SetSchedule(New),
     DeleteSchedule(Channel),
+    PauseSchedule(Channel, bool),
+    /// A deleted group is created again.
+    Group(usize, GroupChange),
+    PauseFor(Channel, u64),
     /// The leader enqueues the items of due schedules.
     Fire {
         is_skipped: bool,
@@ -102,6 +122,7 @@ pub(super) enum Op {
     Settle {
         at: usize,
         how: Settling,
+        report: Option<Box<Report>>,
         next: Option<Take>,
     },
     /// The workers renew all their leases.
@@ -164,6 +185,7 @@ pub(super) enum LimitOp {
     Rate(Option<u64>),
     Override(Option<u64>),
     Guarantee(u64),
+    Tokens(u64),
     Backlog(u64),
     SetBegun { channel: usize, amount: u64 },
     Increment { channel: usize, is_hold: bool, waits: bool },
@@ -175,10 +197,13 @@ pub(super) enum LimitOp {
 
 /// The operations of a run.
 pub(super) fn draw(seed: u64, focus: &[F], count: usize) -> Vec<Op> {
-    let mut dice = Dice { state: seed, focus };
+    draw_with(Dice { state: seed, focus, is_newest: true }, count)
+}
+
+fn draw_with(mut dice: Dice<'_>, count: usize) -> Vec<Op> {
     // Some features have no effect under the initial limits.
     let mut ops = Vec::new();
-    for feature in focus {
+    for feature in dice.focus {
         ops.extend(match feature {
             F::Share => Some(LimitOp::Concurrency { limit: 1, is_shadow: false }),
             F::Limit | F::Hold | F::SecondQueue => {
@@ -194,15 +219,18 @@ pub(super) fn draw(seed: u64, focus: &[F], count: usize) -> Vec<Op> {
 }
 
 /// The operations of a run with a focus of up to five features.
-pub(super) fn draw_any(seed: u64) -> Vec<Op> {
-    let mut dice = Dice { state: seed, focus: &[] };
+pub(super) fn draw_any(seed: u64, is_newest: bool) -> Vec<Op> {
+    let mut dice = Dice { state: seed, focus: &[], is_newest };
     let focus: Vec<F> = (0..dice.below(6)).map(|_| dice.one_of(F::ALL)).collect();
-    draw(dice.state, &focus, 20 + dice.index(60))
+    let count = 20 + dice.index(60);
+    draw_with(Dice { focus: &focus, ..dice }, count)
 }
 
 struct Dice<'a> {
     state: u64,
     focus: &'a [F],
+    /// Whether the log has the features from [`F::Cost`] on.
+    is_newest: bool,
 }
 
 /// A weight, the features whose focus raises it, and how the value is made.
@@ -229,20 +257,25 @@ impl<'a> Dice<'a> {
         features.iter().any(|feature| self.focus.contains(feature))
     }
 
+    fn has_any(&self, features: &[F]) -> bool {
+        self.is_newest || features.first().is_none_or(|first| *first < F::Cost)
+    }
+
     fn chance(&mut self, percent: u64, features: &[F]) -> bool {
-        self.below(100) < if self.is_focus(features) { 65 } else { percent }
+        self.has_any(features) && self.below(100) < if self.is_focus(features) { 65 } else { percent }
     }
 
     fn choose<T>(&mut self, choices: &[Choice<'a, T>]) -> T {
+        let raised = |weight, of| if self.is_focus(of) { weight + 30 } else { weight };
         let weights: Vec<u64> =
-            choices.iter().map(|(weight, of, _)| weight + if self.is_focus(of) { 30 } else { 0 }).collect();
+            choices.iter().map(|(weight, of, _)| if self.has_any(of) { raised(*weight, of) } else { 0 }).collect();
         let mut left = self.below(weights.iter().sum());
         let chosen = weights.iter().position(|weight| left.checked_sub(*weight).map(|rest| left = rest).is_none());
         choices[chosen.expect("the number is below the sum")].2(self)
     }
 
     fn queue(&mut self) -> usize {
-        let percent = if self.is_focus(&[F::SecondQueue]) { 45 } else { 12 };
+        let percent = if self.is_focus(&[F::SecondQueue, F::CrossQueue]) { 45 } else { 12 };
         usize::from(self.chance(percent, &[]))
     }
 
@@ -259,9 +292,15 @@ impl<'a> Dice<'a> {
         let is_delayed = is_debounced || self.chance(12, &[F::Delay]);
         let key = self.chance(6, &[F::IdempotencyKey]).then(|| Deduplication::Key(self.below(20)));
         let once = self.chance(6, &[F::OncePer]).then_some(Deduplication::OncePerPeriod);
+        let updatable = is_debounced || self.chance(15, &[F::Update]);
         New {
             channel: self.channel(),
-            updatable: is_debounced || self.chance(15, &[F::Update]),
+            updatable,
+            is_across: self.chance(15, &[F::CrossQueue]),
+            after_group: self.chance(5, &[F::FanIn]).then(|| self.index(GROUPS)),
+            group: (!updatable && self.chance(20, &[F::Group])).then(|| self.index(GROUPS)),
+            tokens: if self.chance(12, &[F::Cost, F::Usage]) { self.one_of(&[1, 2, 3, 5, 7]) } else { 0 },
+            max_runtime_ms: self.chance(10, &[F::Timeout]).then(|| self.one_of(&[300, LEASE_MS + 100])),
             in_order: self.chance(35, &[F::StrictOrder]),
             weight: if self.chance(20, &[F::Weight]) { self.one_of(&[2, 2, 3, 4]) } else { 1 },
             priority: if self.chance(40, &[F::Priority]) { self.one_of(&[-1, 1, 2]) } else { 0 },
@@ -269,7 +308,7 @@ impl<'a> Dice<'a> {
             delay_ms: if is_delayed { 1 + self.below(400) } else { 0 },
             postpone_max_ms: is_debounced.then(|| 200 + self.below(1500)),
             expires_in_ms: self.chance(8, &[F::Expiry]).then(|| self.one_of(&[500, 1500])),
-            after: self.chance(20, &[F::Dependency]).then(|| self.index(4)),
+            after: self.chance(20, &[F::Dependency, F::CrossQueue]).then(|| self.index(4)),
             behind: self.chance(10, &[]).then(|| self.index(CHANNELS)),
             ignores_failures: self.chance(20, &[]),
             deduplication: if self.chance(50, &[]) { key.or(once) } else { once.or(key) },
@@ -288,7 +327,15 @@ impl<'a> Dice<'a> {
     }
 
     fn recurring_item(&mut self) -> New {
-        New { after: None, behind: None, deduplication: None, source_age_ms: None, ..self.item() }
+        New {
+            group: None,
+            after_group: None,
+            after: None,
+            behind: None,
+            deduplication: None,
+            source_age_ms: None,
+            ..self.item()
+        }
     }
 
     fn take(&mut self) -> Take {
@@ -302,13 +349,14 @@ impl<'a> Dice<'a> {
             (30, &[], |_| TakeMode::Wait),
             (8, &[F::Prefetch], |_| TakeMode::Prefetch),
             (3, &[F::Prefetch], |_| TakeMode::Lost),
+            (8, &[F::Batch], |dice| TakeMode::Batch { has_key: dice.chance(50, &[]) }),
         ]);
         Take {
             queue: self.queue(),
             channel: self.chance(25, &[]).then(|| self.number()),
             worker: self.index(2),
             order,
-            max_items: self.one_of(&[1, 1, 1, 3]),
+            max_items: self.one_of(&[1, 1, 1, 3]) + u32::from(matches!(mode, TakeMode::Batch { .. })),
             tolerates: self.chance(25, &[]),
             mode,
         }
@@ -321,11 +369,34 @@ impl<'a> Dice<'a> {
             (4, &[F::Retry], |dice| dice.nack(false)),
             (5, &[F::Redrive], |dice| dice.nack(true)),
             (2, &[], |_| Settling::Release),
+            (3, &[F::Snooze, F::Checkpoint], Self::snooze),
             (3, &[F::Prefetch], |_| Settling::ReleaseUnstarted),
             (2, &[], |_| Settling::Extend { lease_ms: None, progress: None }),
         ]);
         let next = self.chance(15, &[]).then(|| Take { mode: TakeMode::Once, ..self.take() });
-        Op::Settle { at: self.index(4), how, next }
+        Op::Settle { at: self.index(4), how, report: self.report(), next }
+    }
+
+    fn snooze(&mut self) -> Settling {
+        let pause = SnoozePause { key: Key::new("c").expect("a key"), within: Filter::all() };
+        Settling::Snooze {
+            delay_ms: self.one_of(&[0, 50, 400]),
+            pause: self.chance(25, &[F::TimedPause]).then(|| pause.into()),
+        }
+    }
+
+    fn report(&mut self) -> Option<Box<Report>> {
+        let tokens = self.chance(15, &[F::Usage]).then(|| (TOKENS, self.below(8)));
+        let weight = self.chance(5, &[F::Usage]).then(|| (WEIGHT_UNIT, self.below(3)));
+        let checkpoint = self.chance(15, &[F::Checkpoint]).then(|| self.below(1000).to_string().as_bytes().into());
+        let report = Report { used: tokens.into_iter().chain(weight).collect(), checkpoint, ..Report::default() };
+        (report != Report::default()).then(|| report.into())
+    }
+
+    fn change_of_group(&mut self) -> Op {
+        use GroupChange::{Cancel, Delete, Retry};
+        let seal = GroupChange::Seal { total: None };
+        Op::Group(self.index(GROUPS), self.one_of(&[seal, seal, Cancel, Retry, Retry, Retry, Delete]))
     }
 
     fn output(&mut self) -> Option<willow_core::queue::Data> {
@@ -385,8 +456,8 @@ impl<'a> Dice<'a> {
             (1, &[], |dice| Op::DeleteSchedule(dice.channel())),
             (4, &[F::Schedule], |dice| Op::Fire { is_skipped: dice.chance(10, &[]) }),
             (2, &[], |dice| Op::Refire { at: dice.index(3) }),
-            (55, &[F::Share, F::Crash, F::Prefetch], |dice| Op::Take(dice.take())),
-            (45, &[F::Retry, F::Repeat, F::Result], Self::settle),
+            (55, &[F::Share, F::Crash, F::Prefetch, F::Timeout, F::Checkpoint], |dice| Op::Take(dice.take())),
+            (45, &[F::Retry, F::Repeat, F::Result, F::Usage, F::Snooze, F::Checkpoint], Self::settle),
             (if self.is_focus(&[F::Share]) { 70 } else { 6 }, &[], |_| Op::Renew),
             (10, &[F::Reschedule], Self::reschedule),
             (1, &[], |dice| Op::FrontOfChannel(dice.channel())),
@@ -412,11 +483,15 @@ impl<'a> Dice<'a> {
                 Op::Settings { queue: dice.queue(), max_items, is_forgetful: dice.chance(30, &[]) }
             }),
             (1, &[], |_| Op::Recreate),
+            (8, &[F::Group, F::FanIn], Self::change_of_group),
+            (2, &[F::TimedPause], |dice| Op::PauseFor(dice.channel(), 1 + dice.below(900))),
+            (2 * u64::from(self.is_newest), &[], |dice| Op::PauseSchedule(dice.channel(), dice.chance(60, &[]))),
+            (2 * u64::from(self.is_newest), &[], |dice| Op::Limits(LimitOp::Tokens(dice.below(9)))),
             (if self.is_focus(&[F::Isolation]) { 12 } else { 2 }, &[], |_| Op::Isolate),
             (1, &[], |_| Op::NewLeader),
             (8, &[], |dice| Op::Limits(dice.change_of_rule())),
             (8, &[F::Hold], |dice| Op::Limits(dice.use_of_limit())),
-            (14, &[F::Expiry, F::Debounce, F::Delay], |dice| Op::Pass(1 + dice.below(700))),
+            (14, &[F::Expiry, F::Debounce, F::Delay, F::Timeout], |dice| Op::Pass(1 + dice.below(700))),
             // The workers crash.
             (6, &[F::Crash], |_| Op::Pass(LEASE_MS + 200)),
         ])

@@ -4,14 +4,15 @@ use std::collections::BTreeSet;
 
 use willow_core::queue::{
     AddDueItem, After, DeleteSchedule, Enqueue, Enqueued, Error, GetSchedule, How, IfMissed, ItemSource, ItemState,
-    ItemView, NewItem, Other, Period, ResolveSources, SetSchedule, SomeItemOptions, SourceStatus, Timetable, Timing,
+    ItemView, Member, NewItem, Other, PauseSchedule, Period, ResolveSources, SetSchedule, SomeItemOptions,
+    SourceStatus, Timetable, Timing,
 };
 use willow_model::Id;
 
 use super::{
     features::Feature,
-    ops::{Channel, Deduplication, LEASE_MS, New},
-    state::{Checked, Known, Model, QUEUES, ensure, is_queued, pick, selector, uses_capacity},
+    ops::{Channel, Deduplication, LEASE_MS, New, TOKENS},
+    state::{Checked, Known, Model, QUEUES, ensure, group_name, is_queued, may_wait, pick, selector, uses_capacity},
 };
 use crate::support::queue::item;
 
@@ -23,10 +24,15 @@ const INTERVAL_MS: u64 = 200;
 impl Model {
     fn new_item(&mut self, new: &New) -> NewItem {
         let (event, now_ms) = (self.next_event(), self.now_ms());
-        let added = &self.queues[new.channel.queue].added;
-        let after = new.after.and_then(|back| added.iter().rev().nth(back)).copied().map(Other::Item);
-        let behind = new.behind.map(|number| Other::Channel(Channel { number, ..new.channel }.key_values()));
-        let others: Vec<Other> = after.into_iter().chain(behind).collect();
+        let queue = new.channel.queue ^ usize::from(new.is_across);
+        let (added, name) = (&self.queues[queue].added, QUEUES[queue]);
+        let after = new.after.and_then(|back| added.iter().rev().nth(back)).copied();
+        let after = after.map(|id| if new.is_across { Other::ItemIn(name.into(), id) } else { Other::Item(id) });
+        let behind = new.behind.map(|number| Channel { queue, number }.key_values());
+        let behind =
+            behind.map(|of| if new.is_across { Other::ChannelIn(name.into(), of) } else { Other::Channel(of) });
+        let others: Vec<Other> =
+            after.into_iter().chain(behind).chain(new.after_group.map(group_name).map(Other::Group)).collect();
         let after = (!others.is_empty()).then_some(After { others, ignores_failures: new.ignores_failures });
         let start_ms = now_ms - now_ms % PERIOD_MS;
         NewItem {
@@ -37,9 +43,12 @@ impl Model {
                 max_attempts: Some(Some(new.max_attempts)),
                 weight: Some(new.weight),
                 priority: Some(new.priority),
+                max_runtime_ms: new.max_runtime_ms,
                 ..SomeItemOptions::default()
             },
             delay_ms: new.delay_ms,
+            costs: (new.tokens > 0).then_some((TOKENS, new.tokens)).into_iter().collect(),
+            member: new.group.map(|group| Member { group: group_name(group), index: None }.into()),
             expires_in_ms: new.expires_in_ms,
             timing: Some(Timing { after, postpone_max_ms: new.postpone_max_ms, due_ms: None }.into()),
             idempotency_key: new.deduplication.map(|deduplication| match deduplication {
@@ -90,7 +99,12 @@ impl Model {
             self.check_drain(new.channel, reply.as_ref().err())?;
             if let Ok(Enqueued { item: id, how, waits_for, max_weight, .. }) = reply {
                 self.accept(id, how, (new, item), at == 0)?;
-                self.mark(Feature::Dependency, waits_for.filter(|count| *count > 0).map(|_| id));
+                let waits_for_group = new.after_group.is_some_and(|group| !self.groups[group].has_ended);
+                let dependent = waits_for.filter(|count| *count > waits_for_group.into()).map(|_| id);
+                self.mark(Feature::FanIn, waits_for_group.then_some(id));
+                self.mark(Feature::Dependency, dependent);
+                self.mark(Feature::CrossQueue, dependent.filter(|_| new.is_across));
+                new.group.map_or(Ok(()), |group| self.add_member(group, id))?;
                 self.mark(Feature::Weight, max_weight.map(|_| id));
             }
         }
@@ -127,8 +141,10 @@ impl Model {
             return Ok(false);
         };
         let is_same = is_period || (first_number == number && data == item.data);
+        let is_outside = new.group.is_some_and(|group| !self.groups[group].members.contains(&first));
         let is_right = match reply {
-            Ok(added) => is_same && (added.item, added.how) == (first, How::Duplicate),
+            Err(Error::OutOfBounds { .. }) => is_outside,
+            Ok(added) => is_same && !is_outside && (added.item, added.how) == (first, How::Duplicate),
             Err(Error::IdempotencyKeyReused { item }) => !is_same && *item == first,
             Err(_) => false,
         };
@@ -144,7 +160,7 @@ impl Model {
 
     fn check_bytes(&self, channel: Channel, bytes: u64, reply: Result<How, &Error>) -> Checked {
         let of_queue = self.seen.iter().filter(|item| self.channel_of(item).queue == channel.queue);
-        let stored: u64 = of_queue.map(|item| item.data_bytes).sum();
+        let stored = of_queue.map(|item| item.data_bytes).sum::<u64>() + self.bytes_of_finished_members(channel.queue);
         let exceeds = self.queues[channel.queue].max_bytes.is_some_and(|max| stored + bytes > max);
         let is_right = match reply {
             Ok(How::Created) => !exceeds,
@@ -207,6 +223,10 @@ impl Model {
             channel: new.channel,
             updatable: new.updatable || before.is_some(),
             weight: new.weight.into(),
+            tokens: new.tokens,
+            max_runtime_ms: new.max_runtime_ms,
+            checkpoint: None,
+            needs_group: new.after_group.map(|group| (group, new.ignores_failures)),
             data: item.data.clone(),
             version,
             strict_since: new.in_order.then(|| before.as_ref().and_then(|known| known.strict_since).unwrap_or(version)),
@@ -230,8 +250,11 @@ impl Model {
     fn needs_of(&self, id: Id, new: &New, item: &NewItem) -> Vec<Id> {
         let named = item.timing.iter().filter_map(|timing| timing.after.as_ref()).flat_map(|after| &after.others);
         let items = named.flat_map(|other| match other {
-            Other::Item(other) => vec![*other],
-            _ => self.ids(|_, of| of.queue == new.channel.queue && Some(of.number) == new.behind),
+            Other::Item(other) | Other::ItemIn(_, other) => vec![*other],
+            Other::Group(_) => vec![],
+            Other::Channel(_) | Other::ChannelIn(..) => {
+                self.ids(|_, of| (of.queue != new.channel.queue) == new.is_across && Some(of.number) == new.behind)
+            }
         });
         items.filter(|other| *other != id && !new.ignores_failures).collect()
     }
@@ -240,7 +263,7 @@ impl Model {
     fn expect_update(&mut self, id: Id, new: &New, new_due_ms: u64) -> u64 {
         let (old, now_ms) = (self.view(id).expect("it was waiting"), self.now_ms());
         // While an item waits for others, reads do not show its due time. The model then has only a lower bound.
-        let is_shown = old.after.is_empty();
+        let is_shown = !may_wait(old);
         let old_due_ms =
             if is_shown { now_ms + old.due_in_ms.unwrap_or(0) } else { self.known[&id].due_ms.max(now_ms) };
         let latest_ms = new.postpone_max_ms.map_or(0, |ms| now_ms - old.age_ms + ms);
@@ -280,7 +303,19 @@ impl Model {
         });
     }
 
+    pub(super) fn pause_schedule(&mut self, channel: Channel, is_paused: bool) {
+        let reply = self.bench.apply(PauseSchedule {
+            queue: selector(channel.queue),
+            key_values: channel.key_values(),
+            is_paused,
+        });
+        let paused = &mut self.queues[channel.queue].paused_schedules;
+        paused.remove(&channel.number);
+        paused.extend((is_paused && reply.is_ok()).then_some(channel.number));
+    }
+
     pub(super) fn delete_schedule(&mut self, channel: Channel) -> Checked {
+        self.queues[channel.queue].paused_schedules.remove(&channel.number);
         let existed = self.queues[channel.queue].schedules.remove(&channel.number).is_some();
         let reply =
             self.bench.apply(DeleteSchedule { queue: selector(channel.queue), key_values: channel.key_values() });
@@ -311,6 +346,10 @@ impl Model {
         let schedule = self.queues[channel.queue].schedules.get_mut(&channel.number).expect("it is due");
         schedule.2 = next_ms;
         let (new, item, _) = schedule.clone();
+        if self.queues[channel.queue].paused_schedules.contains(&channel.number) {
+            // An item would be unknown to the model, which the step then reports.
+            return Ok(());
+        }
         let last = self.bench.logged.look(&read).last.filter(|last| last.due_ms == due_ms);
         ensure!(last.as_ref().is_some_and(|last| last.added.is_none() == is_skipped), "schedules: it shows {last:?}");
         let Some(added) = last.and_then(|last| last.added) else { return Ok(()) };

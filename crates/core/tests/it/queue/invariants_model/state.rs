@@ -6,12 +6,13 @@ use willow_core::{
     LogVersion, ReadOperation, Reading, WaiterId,
     limiter::Selector,
     queue::{
-        AddDueItem, CreateQueue, Data, Delivery, ItemState, ItemView, NewItem, QueryDeadLetters, QueryItems, WorkResult,
+        AddDueItem, CreateQueue, Data, Delivery, FinishedView, GetFinishedItem, ItemState, ItemView, NewItem,
+        QueryDeadLetters, QueryItems, WorkResult,
     },
     read::Step,
 };
 use willow_model::{Id, KeyValues, Kind};
-use willow_query::Query;
+use willow_query::{Filter, Query};
 
 use super::{
     features::Feature,
@@ -44,6 +45,10 @@ pub(super) struct Model {
     pub(super) known: BTreeMap<Id, Known>,
     pub(super) queues: [QueueModel; 2],
     pub(super) limits: Limits,
+    /// Empty with an older log.
+    pub(super) groups: Vec<GroupModel>,
+    /// Items in flight whose batch is still being filled.
+    pub(super) collected: BTreeMap<Id, Collected>,
     /// The items and dead letters after the last step, oldest first.
     pub(super) seen: Vec<ItemView>,
     /// The time of the last step.
@@ -68,7 +73,9 @@ pub(super) struct Model {
 #[derive(Default)]
 pub(super) struct QueueModel {
     pub(super) added: Vec<Id>,
-    pub(super) paused: BTreeSet<usize>,
+    /// Channels, and when their pause ends: never, with `u64::MAX`.
+    pub(super) paused: BTreeMap<usize, u64>,
+    pub(super) paused_schedules: BTreeSet<usize>,
     pub(super) draining: BTreeSet<usize>,
     /// Channels, and whether the taint is by query.
     pub(super) tainted: BTreeSet<(usize, bool)>,
@@ -86,11 +93,38 @@ pub(super) struct QueueModel {
     pub(super) schedules: BTreeMap<usize, (New, NewItem, u64)>,
 }
 
+#[derive(Default)]
+pub(super) struct GroupModel {
+    pub(super) members: Vec<Id>,
+    /// The number of further members that are gone with their queue.
+    pub(super) lost: u32,
+    pub(super) is_sealed: bool,
+    pub(super) is_cancelled: bool,
+    /// It was cancelled, or a failure has cancelled its members.
+    pub(super) is_stopped: bool,
+    /// Its members that had failed or were cancelled after the last step, or after a retry.
+    pub(super) failures: u32,
+    pub(super) has_ended: bool,
+    /// The bytes of its finished members, by queue.
+    pub(super) finished_bytes: [u64; 2],
+}
+
+pub(super) struct Collected {
+    pub(super) worker: usize,
+    pub(super) attempt: u32,
+    pub(super) at_ms: u64,
+}
+
 /// What is promised for an item.
 pub(super) struct Known {
     pub(super) channel: Channel,
     pub(super) updatable: bool,
     pub(super) weight: u64,
+    pub(super) tokens: u64,
+    pub(super) max_runtime_ms: Option<u64>,
+    pub(super) checkpoint: Option<Data>,
+    /// The group that must end before it starts, and whether that may fail.
+    pub(super) needs_group: Option<(usize, bool)>,
     pub(super) data: Data,
     /// When it got this data, in events.
     pub(super) version: u64,
@@ -116,6 +150,16 @@ pub(super) struct Running {
     pub(super) delivery: Delivery,
     pub(super) expires_ms: u64,
     pub(super) is_preempted: bool,
+    /// `u64::MAX` without a maximum runtime.
+    pub(super) timeout_ms: u64,
+}
+
+impl Known {
+    /// It is back in its queue after it had ended.
+    pub(super) fn restart(&mut self, now_ms: u64) {
+        (self.due_ms, self.next_attempt, self.result) = (0, 1, None);
+        self.expires_ms.take_if(|at_ms| *at_ms <= now_ms);
+    }
 }
 
 impl Channel {
@@ -133,6 +177,10 @@ impl Channel {
     }
 }
 
+pub(super) fn group_name(group: usize) -> KeyValues {
+    kv(&format!("g={group}"))
+}
+
 pub(super) fn selector(queue: usize) -> Selector {
     Selector::Name(QUEUES[queue].into())
 }
@@ -146,6 +194,11 @@ pub(super) fn pick<T>(candidates: impl IntoIterator<Item = T>, at: usize) -> Opt
 
 pub(super) fn is_queued(item: &ItemView) -> bool {
     matches!(item.state, ItemState::Waiting | ItemState::Delayed)
+}
+
+/// Whether it waits for items, or has named a group.
+pub(super) fn may_wait(item: &ItemView) -> bool {
+    !item.after.is_empty() || item.details.as_ref().is_some_and(|details| !details.after_groups.is_empty())
 }
 
 /// A cancelled item uses its capacity until its worker knows.
@@ -164,6 +217,8 @@ impl Model {
             queues: Default::default(),
             limits,
             seen: vec![],
+            groups: vec![],
+            collected: BTreeMap::new(),
             running: vec![],
             delivered: vec![],
             updated: None,
@@ -174,6 +229,7 @@ impl Model {
             events: 0,
         };
         (0..QUEUES.len()).for_each(|queue| model.create_queue(queue));
+        model.create_groups();
         model
     }
 
@@ -212,6 +268,14 @@ impl Model {
         }
         items.sort_by_key(|item| item.revision);
         items
+    }
+
+    pub(super) fn read_finished(&self, item: Id) -> Option<FinishedView> {
+        self.read(GetFinishedItem { queue: selector(self.known[&item].channel.queue), item, within: Filter::all() })
+    }
+
+    pub(super) fn is_newest(&self) -> bool {
+        self.bench.logged.machine.version() == LogVersion::NEWEST
     }
 
     pub(super) fn view(&self, item: Id) -> Option<&ItemView> {

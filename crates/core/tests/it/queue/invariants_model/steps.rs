@@ -2,7 +2,7 @@
 
 use willow_core::{
     LogVersion,
-    queue::{Death, GetItemResult, ItemResult, ItemState, ItemView, PauseKind, Settling, WorkResult},
+    queue::{Death, GetItemResult, GroupChange, ItemResult, ItemState, ItemView, PauseKind, Settling, WorkResult},
 };
 use willow_model::{Id, visits};
 use willow_query::Filter;
@@ -10,7 +10,7 @@ use willow_query::Filter;
 use super::{
     features::Feature,
     ops::{CHANNELS, Channel, LimitOp, Op, Take, TakeMode, TakeOrder},
-    state::{Checked, Model, QUEUES, Running, ensure, is_queued, selector},
+    state::{Checked, Model, QUEUES, Running, ensure, is_queued, may_wait, selector, uses_capacity},
     usage::WINDOW_MS,
 };
 
@@ -36,6 +36,9 @@ impl Model {
             Op::SetSchedule(ref new) => self.set_schedule(new),
             Op::DeleteSchedule(channel) => self.delete_schedule(channel)?,
             Op::Fire { is_skipped } => self.fire(is_skipped)?,
+            Op::PauseSchedule(channel, is_paused) => self.pause_schedule(channel, is_paused),
+            Op::Group(group, change) => self.change_group(group, change)?,
+            Op::PauseFor(channel, ms) => self.pause_for(channel, ms),
             Op::Refire { at } => self.refire(at)?,
             Op::Take(take) => {
                 self.take(take);
@@ -45,12 +48,12 @@ impl Model {
                     self.revoke(&lost);
                 }
             }
-            Op::Settle { at, ref how, next } => self.settle(at, how, next)?,
+            Op::Settle { at, ref how, ref report, next } => self.settle(at, how, report.as_deref(), next)?,
             Op::Renew => {
                 for _ in 0..self.running.len() {
                     // The oldest delivery, which then becomes the newest.
                     let (at, how) = (self.running.len() - 1, Settling::Extend { lease_ms: None, progress: None });
-                    self.step(&Op::Settle { at, how, next: None })?;
+                    self.step(&Op::Settle { at, how, next: None, report: None })?;
                 }
             }
             Op::Reschedule { at, to, change } => self.reschedule(at, to, change),
@@ -75,13 +78,15 @@ impl Model {
     /// Lets the machine come to rest, and checks all promises.
     fn observe(&mut self) -> Checked {
         let logged = &mut self.bench.logged;
-        while logged.machine.has_jobs() || logged.machine.next_deadline_ms().is_some_and(|at_ms| at_ms <= logged.now_ms)
-        {
+        logged.finish_jobs();
+        while logged.machine.next_deadline_ms().is_some_and(|at_ms| at_ms <= logged.now_ms) {
             logged.pass(0);
+            logged.finish_jobs();
         }
         for (waiter, reply) in self.bench.logged.take_resolved() {
-            if let Some((take, _)) = self.waiting.remove(&waiter) {
+            if let Some((take, is_connected)) = self.waiting.remove(&waiter) {
                 self.receive(take, reply);
+                self.end_batch(take, is_connected)?;
             } else if let Some(channel) = self.limits.waiting.remove(&waiter) {
                 self.receive_increment(channel, reply);
             }
@@ -89,11 +94,19 @@ impl Model {
         let (items, now_ms) = (self.read_items(), self.now_ms());
         let (before, since_ms) =
             (std::mem::replace(&mut self.seen, items), std::mem::replace(&mut self.seen_ms, now_ms));
+        self.queues.iter_mut().for_each(|queue| queue.paused.retain(|_, until_ms| *until_ms > now_ms));
         self.check_items()?;
+        let stopped = self.follow_groups()?;
         self.follow_changes(&before, since_ms)?;
         for (delivery, take) in std::mem::take(&mut self.delivered) {
             self.start(delivery, take, since_ms)?;
         }
+        self.follow_batches(since_ms)?;
+        self.note_cancelled(stopped);
+        let is_running = |id| self.running.iter().any(|it| it.delivery.item == id && it.expires_ms > now_ms);
+        let orphans =
+            self.ids(|item, _| uses_capacity(item) && !is_running(item.id) && !self.collected.contains_key(&item.id));
+        ensure!(orphans.is_empty(), "leases: no worker has {orphans:?}");
         self.check_limits()?;
         let waiting = self.waiting.values().filter(|(_, is_connected)| *is_connected).map(|(take, _)| *take);
         let idle: Vec<Take> = waiting.chain(std::mem::take(&mut self.unserved)).collect();
@@ -109,7 +122,7 @@ impl Model {
             ensure!(!is_lost, "progress: {} waits for an item that is gone", item.id);
         }
         if let Some((id, due_ms, priority)) = self.updated.take()
-            && let Some(item) = self.view(id).filter(|item| is_queued(item) && item.after.is_empty())
+            && let Some(item) = self.view(id).filter(|item| is_queued(item) && !may_wait(item))
         {
             let found = (self.now_ms() + item.due_in_ms.unwrap_or(0), item.options.priority);
             ensure!(found == (due_ms, priority), "updates: {id} has {found:?} instead of {due_ms} and {priority}");
@@ -128,8 +141,15 @@ impl Model {
     fn follow_changes(&mut self, before: &[ItemView], since_ms: u64) -> Checked {
         let now_ms = self.now_ms();
         let has_crashed = |running: &&Running| (since_ms + 1..=now_ms).contains(&running.expires_ms);
-        let crashed: Vec<Id> = self.running.iter().filter(has_crashed).map(|running| running.delivery.item).collect();
-        self.mark(Feature::Crash, crashed);
+        let describe = |it: &Running| (it.delivery.item, it.delivery.attempt, it.expires_ms == it.timeout_ms);
+        for (id, attempt, has_timed_out) in self.running.iter().filter(has_crashed).map(describe).collect::<Vec<_>>() {
+            self.mark(if has_timed_out { Feature::Timeout } else { Feature::Crash }, [id]);
+            if has_timed_out {
+                self.known_mut(id).next_attempt = attempt + 1;
+                let reason = self.view(id).map(|item| item.reason.clone().unwrap_or_default());
+                ensure!(reason.as_ref().is_none_or(|it| it.starts_with("timed out")), "timeouts: {id} has {reason:?}");
+            }
+        }
         self.mark(Feature::Expiry, self.ids(|item, _| item.death == Some(Death::Expired)));
         let is_strict = |item: &ItemView| item.options.in_order && item.state != ItemState::Dead;
         let in_order = self.ids(|item, of| is_strict(item) && self.items_of(of).filter(|it| is_strict(it)).count() > 1);
@@ -142,8 +162,7 @@ impl Model {
                 Some(ItemState::Dead) => {}
                 Some(_) if was_dead => {
                     let known = self.known_mut(id);
-                    (known.due_ms, known.next_attempt, known.result) = (0, 1, None);
-                    known.expires_ms.take_if(|at_ms| *at_ms <= now_ms);
+                    known.restart(now_ms);
                     known.effects.insert(Feature::Redrive);
                 }
                 Some(_) => {}
@@ -182,6 +201,11 @@ impl Model {
     fn check_result(&mut self, id: Id, expected: WorkResult) -> Checked {
         let known = &self.known[&id];
         let output = known.result.clone().and_then(|(_, output)| output);
+        if output.is_some() && self.is_newest() && self.queues[known.channel.queue].max_bytes.is_none() {
+            let kept =
+                self.read_finished(id).map(|it| (it.item.data, it.ending.output.and_then(|it| it.data().cloned())));
+            ensure!(kept == Some((Some(known.data.clone()), output.clone())), "results: {id} is kept as {kept:?}");
+        }
         let found = self.read_result(id);
         if matches!(&found, Some(ItemResult::Ended { result, output: of, .. }) if *result == expected && *of == output)
         {
@@ -200,25 +224,38 @@ impl Model {
     fn finish(&mut self) -> Checked {
         self.step(&Op::Pass(WINDOW_MS))?;
         for queue in 0..QUEUES.len() {
-            for number in self.queues[queue].paused.clone() {
+            for number in self.queues[queue].paused.clone().into_keys() {
                 self.step(&Op::Pause { channel: Channel { queue, number }, kind: PauseKind::Dequeue, on: false })?;
             }
         }
         for channel in (0..CHANNELS).filter(|channel| self.limits.counters[*channel] > 0).collect::<Vec<_>>() {
             self.step(&Op::Limits(LimitOp::SetCounter { channel, amount: 0 }))?;
         }
+        for group in 0..self.groups.len() {
+            self.step(&Op::Group(group, GroupChange::Seal { total: None }))?;
+        }
         self.work_off()?;
         let could_run = self.ids(|item, channel| {
             let is_strict = self.items_of(channel).any(|other| other.options.in_order);
-            let fits = self.blocking_limits(channel, item.options.weight.into()).is_empty();
-            item.state == ItemState::Waiting && fits && !is_strict
+            let fits = self.blocking_limits(item.id).is_empty();
+            // Of the items that have exceeded a limit, only the smallest is tried again, whatever their units are.
+            let is_heavy = item.options.weight > 1 || !item.options.costs.is_empty();
+            let is_behind = is_heavy
+                && self.items_of(channel).any(|other| {
+                    other.state == ItemState::Waiting
+                        && other.options.costs != item.options.costs
+                        && !self.blocking_limits(other.id).is_empty()
+                });
+            item.state == ItemState::Waiting && fits && !is_strict && !is_behind
         });
         ensure!(could_run.is_empty(), "progress: the workers have left {could_run:?}");
         let unfinished = |model: &Self| model.ids(|item, _| item.state != ItemState::Dead);
         if !unfinished(self).is_empty() {
             let concurrency = LimitOp::Concurrency { limit: 100, is_shadow: false };
             let ops = [concurrency, LimitOp::Override(None), LimitOp::Rate(None)];
-            ops.into_iter().try_for_each(|op| self.step(&Op::Limits(op)))?;
+            ops.into_iter()
+                .chain(self.is_newest().then_some(LimitOp::Tokens(100)))
+                .try_for_each(|op| self.step(&Op::Limits(op)))?;
             self.work_off()?;
         }
         ensure!(unfinished(self).is_empty(), "progress: these never end: {:?}", unfinished(self));
@@ -229,7 +266,8 @@ impl Model {
     fn work_off(&mut self) -> Checked {
         let (order, mode) = (TakeOrder::Priority, TakeMode::Once);
         let take = Take { queue: 0, channel: None, worker: 0, order, max_items: 3, tolerates: true, mode };
-        let ack = Op::Settle { at: 0, how: Settling::Ack { again_in_ms: None, output: None }, next: None };
+        let ack =
+            Op::Settle { at: 0, how: Settling::Ack { again_in_ms: None, output: None }, next: None, report: None };
         while self.seen.iter().any(|item| item.state != ItemState::Dead) {
             self.step(&Op::Pass(WINDOW_MS))?;
             (0..QUEUES.len()).try_for_each(|queue| self.step(&Op::Take(Take { queue, ..take })))?;

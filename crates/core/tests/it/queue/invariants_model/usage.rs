@@ -4,19 +4,20 @@
 //!  pool      pool=p     concurrency; `c=0` has a share, and the last channel can have an override
 //!  rate      c=*        starts per window; it can be deleted
 //!  quota     pool=p     starts per day; it never denies anything, and shows each refund
+//!  tokens    c=*        costs per window
+//!  memory    pool=p     costs in flight
 //!  backlog   c=*        waiting items
 //! ```
 
 use std::collections::BTreeMap;
 
 use willow_core::{
-    WaiterId,
-    limiter::{CreateOverride, CreateRule, Limit, RuleMode, Selector},
-    queue::LeaseToken,
+    LogVersion, WaiterId,
+    limiter::{Costs, CreateOverride, CreateRule, Limit, RuleMode, Selector},
 };
-use willow_model::Id;
+use willow_model::{Id, limits::WEIGHT_UNIT};
 
-use super::ops::CHANNELS;
+use super::ops::{CHANNELS, TOKENS};
 use crate::support::{pattern, queue::Bench};
 
 pub(super) const WINDOW_MS: u64 = 1500;
@@ -27,6 +28,8 @@ pub(super) struct Limits {
     pub(super) override_: Option<u64>,
     pub(super) rate: Option<u64>,
     pub(super) backlog: u64,
+    /// The limit of both rules with a unit.
+    pub(super) tokens: u64,
     /// What the rules `rate` and `quota` have counted.
     pub(super) rate_starts: Vec<Start>,
     pub(super) quota_starts: Vec<Start>,
@@ -36,13 +39,15 @@ pub(super) struct Limits {
     pub(super) counters: [u64; CHANNELS],
     /// The channels of waiting increments.
     pub(super) waiting: BTreeMap<WaiterId, usize>,
-    /// The channels in which this step has admitted something.
-    pub(super) admitted: Vec<usize>,
+    /// What this step has admitted.
+    pub(super) admitted: Vec<Start>,
 }
 
 #[derive(Clone, Copy)]
 pub(super) struct Start {
-    pub(super) delivery: Option<LeaseToken>,
+    /// The item, if this is its latest delivery.
+    pub(super) delivery: Option<Id>,
+    pub(super) tokens: u64,
     pub(super) channel: usize,
     pub(super) at_ms: u64,
     pub(super) amount: u64,
@@ -50,7 +55,7 @@ pub(super) struct Start {
 
 impl Limits {
     pub(super) fn create(bench: &mut Bench) -> Self {
-        let (concurrency, backlog) = (3, 100);
+        let (concurrency, backlog, tokens) = (3, 100, 6);
         bench.rule("pool", "pool=p", concurrency);
         bench.rule("backlog", "c=* _willow_queue_waiting=true", backlog);
         let (limit, mode) = (Limit::new(Some(1_000_000), Some(86_400_000)), RuleMode::Enforce);
@@ -64,6 +69,19 @@ impl Limits {
             anchor: None,
             unit: None,
         };
+        if bench.logged.machine.version() == LogVersion::NEWEST {
+            for (name, keys, per_ms) in [("tokens", "c=*", Some(WINDOW_MS)), ("memory", "pool=p", None)] {
+                let (name, key_values, limit) = (name.into(), pattern(keys), Limit::new(Some(tokens), per_ms));
+                bench.logged.call(CreateRule {
+                    name,
+                    key_values,
+                    limit,
+                    unit: Some(TOKENS.into()),
+                    beside: false,
+                    ..quota.clone()
+                });
+            }
+        }
         bench.apply(quota).expect("a new rule");
         let (rule, key_values) = (Selector::Name("pool".into()), pattern("c=0"));
         let share = CreateOverride {
@@ -82,6 +100,7 @@ impl Limits {
             override_: None,
             rate: None,
             backlog,
+            tokens,
             rate_starts: vec![],
             quota_starts: vec![],
             holds: vec![],
@@ -118,13 +137,35 @@ impl Limits {
         starts.map(|start| start.amount).sum()
     }
 
-    pub(super) fn start(&mut self, start: Start) {
-        self.rate_starts.extend(self.rate.map(|_| start));
-        self.quota_starts.push(start);
-        self.admitted.push(start.channel);
+    pub(super) fn tokens_begun(&self, channel: usize, now_ms: u64) -> u64 {
+        let starts =
+            self.quota_starts.iter().filter(|start| start.channel == channel && start.at_ms + WINDOW_MS > now_ms);
+        starts.map(|start| start.tokens).sum()
     }
 
-    pub(super) fn refund(&mut self, delivery: LeaseToken) {
+    fn starts_of(&mut self, delivery: Option<Id>) -> impl Iterator<Item = &mut Start> {
+        self.rate_starts.iter_mut().chain(&mut self.quota_starts).filter(move |start| start.delivery == delivery)
+    }
+
+    /// Returns whether the usage differs from the estimate.
+    pub(super) fn correct(&mut self, item: Id, used: &Costs) -> bool {
+        let mut differs = false;
+        for start in self.starts_of(Some(item)) {
+            let used = (used.get(WEIGHT_UNIT).unwrap_or(start.amount), used.get(TOKENS).unwrap_or(start.tokens));
+            differs |= used != (start.amount, start.tokens);
+            (start.amount, start.tokens) = used;
+        }
+        differs
+    }
+
+    pub(super) fn start(&mut self, start: Start) {
+        self.starts_of(start.delivery).for_each(|earlier| earlier.delivery = None);
+        self.rate_starts.extend(self.rate.map(|_| start));
+        self.quota_starts.push(start);
+        self.admitted.push(start);
+    }
+
+    pub(super) fn refund(&mut self, delivery: Id) {
         self.rate_starts.retain(|start| start.delivery != Some(delivery));
         self.quota_starts.retain(|start| start.delivery != Some(delivery));
     }

@@ -3,15 +3,16 @@
 use willow_core::{
     Outcome, Reply,
     queue::{
-        self, Delivery, Dequeue, ItemState, ItemView, Order, Settle, Settled, Settlement, Settling, Toleration,
-        TolerationOperator, WorkResult,
+        self, BatchOptions, Delivery, Dequeue, ItemState, ItemView, Order, Report, Settle, Settled, Settlement,
+        Settling, Toleration, TolerationOperator, WorkResult,
     },
 };
 use willow_model::{Id, Key};
 
 use super::{
+    batches::FILL_MS,
     features::Feature,
-    ops::{CHANNELS, Channel, Take, TakeMode, TakeOrder},
+    ops::{CHANNELS, Channel, LEASE_MS, Take, TakeMode, TakeOrder},
     state::{Checked, Model, Running, ensure, pick, selector, uses_capacity},
     usage::Start,
 };
@@ -35,11 +36,20 @@ impl Take {
             tolerations: self.tolerates.then_some(toleration).into_iter().collect(),
             max_items: self.max_items,
             lease_ms: None,
-            wait_ms: if self.mode == TakeMode::Wait { 600 } else { 0 },
-            consumer: Some(format!("worker {}", self.worker).into()),
+            wait_ms: if matches!(self.mode, TakeMode::Wait | TakeMode::Batch { .. }) { 600 } else { 0 },
+            consumer: Some(self.consumer()),
             is_prefetch: self.mode == TakeMode::Prefetch,
-            batch: None,
+            batch: match self.mode {
+                TakeMode::Batch { has_key } => {
+                    Some(BatchOptions { fill_ms: FILL_MS, key: Key::new("c").ok().filter(|_| has_key) }.into())
+                }
+                _ => None,
+            },
         }
+    }
+
+    pub(super) fn consumer(self) -> Box<str> {
+        format!("worker {}", self.worker).into()
     }
 
     fn matches(self, channel: Channel) -> bool {
@@ -48,7 +58,11 @@ impl Take {
 }
 
 impl Model {
-    pub(super) fn take(&mut self, take: Take) {
+    pub(super) fn take(&mut self, mut take: Take) {
+        if matches!(take.mode, TakeMode::Batch { .. }) {
+            // With a name of its own, reads show what it has collected.
+            take.worker = 2 + self.next_event() as usize;
+        }
         match self.bench.apply(take.request()) {
             Ok(Outcome::Waiting(waiter)) => drop(self.waiting.insert(waiter, (take, true))),
             reply => {
@@ -72,32 +86,38 @@ impl Model {
         self.bench.cancel();
         for delivery in deliveries {
             self.running.retain(|running| running.delivery.token != delivery.token);
-            self.return_unstarted(delivery);
+            self.return_unstarted(delivery.item, delivery.attempt);
+            self.mark(Feature::Prefetch, [delivery.item]);
         }
     }
 
-    fn return_unstarted(&mut self, delivery: &Delivery) {
-        self.limits.refund(delivery.token);
-        self.known_mut(delivery.item).next_attempt = delivery.attempt;
-        self.mark(Feature::Prefetch, [delivery.item]);
+    pub(super) fn return_unstarted(&mut self, item: Id, attempt: u32) {
+        self.limits.refund(item);
+        self.known_mut(item).next_attempt = attempt;
     }
 
-    pub(super) fn settle(&mut self, at: usize, how: &Settling, next: Option<Take>) -> Checked {
+    pub(super) fn settle(&mut self, at: usize, how: &Settling, report: Option<&Report>, next: Option<Take>) -> Checked {
         let Some(at) = pick(0..self.running.len(), at) else { return Ok(()) };
         let running = self.running.remove(at);
         let (id, now_ms) = (running.delivery.item, self.now_ms());
         let queue = self.known[&id].channel.queue;
         let next = next.map(|next| Take { queue, ..next });
-        let settlements = vec![Settlement { delivered: of(&running.delivery), how: how.clone(), report: None }];
+        let settlements = vec![Settlement {
+            delivered: of(&running.delivery),
+            how: how.clone(),
+            report: report.cloned().map(Box::new),
+        }];
         let settle = Settle { queue: selector(queue), settlements, next: next.map(|next| next.request().into()) };
         let mut reply = self.bench.logged.call(settle);
         self.delivered.extend(reply.next.into_iter().zip(next.into_iter().cycle()));
         let result = reply.results.remove(0);
         ensure!(result.is_ok() == (running.expires_ms > now_ms), "leases: settling {id} got {result:?}");
         let Ok(settled) = result else { return Ok(()) };
+        self.note_report(id, how, report);
         let is_cancelled = self.known[&id].is_cancelled;
         ensure!(is_cancelled == (settled == Settled::Cancelled), "cancellation: settling {id} got {settled:?}");
         if let Settled::Extended { expires_in_ms, is_wanted_back, .. } = settled {
+            ensure!(now_ms + expires_in_ms <= running.timeout_ms, "timeouts: {id} was renewed beyond its runtime");
             if is_wanted_back && !running.is_preempted {
                 self.check_preemption()?;
                 self.mark(Feature::Share, [id]);
@@ -110,16 +130,38 @@ impl Model {
         Ok(())
     }
 
+    fn note_report(&mut self, id: Id, how: &Settling, report: Option<&Report>) {
+        if let Settling::Snooze { delay_ms, pause: Some(_) } = how {
+            let (channel, until_ms) = (self.known[&id].channel, self.now_ms() + delay_ms);
+            let paused = self.queues[channel.queue].paused.entry(channel.number).or_default();
+            *paused = until_ms.max(*paused);
+        }
+        let Some(Report { used, checkpoint, .. }) = report else { return };
+        if checkpoint.is_some() {
+            self.known_mut(id).checkpoint.clone_from(checkpoint);
+        }
+        if !matches!(how, Settling::Extend { .. } | Settling::ReleaseUnstarted) && self.limits.correct(id, used) {
+            self.mark(Feature::Usage, [id]);
+        }
+    }
+
     fn end_delivery(&mut self, delivery: &Delivery, how: &Settling, settled: Settled) {
         let (event, now_ms) = (self.next_event(), self.now_ms());
         let known = self.known_mut(delivery.item);
         match (how, settled) {
-            (Settling::ReleaseUnstarted, _) => self.return_unstarted(delivery),
+            (Settling::ReleaseUnstarted, _) => {
+                self.return_unstarted(delivery.item, delivery.attempt);
+                self.mark(Feature::Prefetch, [delivery.item]);
+            }
+            (Settling::Snooze { delay_ms, .. }, Settled::Snoozed { .. }) => {
+                (known.next_attempt, known.due_ms) = (delivery.attempt, now_ms + delay_ms);
+                known.effects.insert(Feature::Snooze);
+            }
             (Settling::Ack { output, .. } | Settling::Nack { output, .. }, Settled::Cancelled) => {
                 known.result = Some((WorkResult::Cancelled, output.clone()));
             }
             (Settling::Ack { again_in_ms, .. }, Settled::Again) => {
-                (known.has_succeeded, known.next_attempt) = (true, 1);
+                (known.has_succeeded, known.next_attempt, known.checkpoint) = (true, 1, None);
                 known.due_ms = now_ms + again_in_ms.unwrap_or(0);
                 known.strict_since = known.strict_since.map(|_| event);
                 known.effects.insert(Feature::Repeat);
@@ -141,17 +183,39 @@ impl Model {
     /// Checks a delivery of this step. The step began at `since_ms`.
     pub(super) fn start(&mut self, delivery: Delivery, take: Take, since_ms: u64) -> Checked {
         let (id, now_ms) = (delivery.item, self.now_ms());
+        if self.collected.remove(&id).is_none() {
+            self.admit(id, delivery.attempt, take, since_ms)?;
+        }
+        let known = &self.known[&id];
+        ensure!(!known.is_cancelled, "cancellation: {id} was delivered with a batch");
+        ensure!(known.data == delivery.data, "updates: {id} has old data");
+        let checkpoint = delivery.details.as_ref().and_then(|details| details.past.checkpoint.as_ref()?.data());
+        ensure!(checkpoint == known.checkpoint.as_ref(), "checkpoints: {id} has {checkpoint:?}");
+        let (times, runtime_ms) =
+            ((delivery.timeout_in_ms, delivery.expires_in_ms), known.max_runtime_ms.unwrap_or(u64::MAX));
+        ensure!(times == (known.max_runtime_ms, LEASE_MS.min(runtime_ms)), "timeouts: {id} has {times:?}");
+        self.mark(Feature::Checkpoint, checkpoint.map(|_| id));
+        let (expires_ms, timeout_ms) = (now_ms + delivery.expires_in_ms, now_ms.saturating_add(runtime_ms));
+        self.running.push(Running { delivery, expires_ms, is_preempted: false, timeout_ms });
+        Ok(())
+    }
+
+    /// Checks an item that has gone in flight in this step.
+    pub(super) fn admit(&mut self, id: Id, attempt: u32, take: Take, since_ms: u64) -> Checked {
+        let now_ms = self.now_ms();
         let (known, view) = (&self.known[&id], self.view(id).filter(|view| uses_capacity(view)));
         let Some(view) = view else { return Err(format!("leases: {id} was delivered, and is not in flight")) };
         let is_leased = self.running.iter().any(|other| other.delivery.item == id && other.expires_ms > now_ms);
         ensure!(!is_leased, "leases: {id} is in flight twice");
         ensure!(!known.is_cancelled, "cancellation: {id} was delivered again");
-        ensure!(known.data == delivery.data, "updates: {id} has old data");
+
         ensure!(known.due_ms <= now_ms, "times: {id} has started {} ms early", known.due_ms - now_ms);
         ensure!(known.expires_ms.is_none_or(|at_ms| at_ms >= since_ms), "times: {id} has started after its expiry");
-        let (attempt, max_attempts) = (delivery.attempt, view.options.max_attempts.unwrap_or(u32::MAX));
+        let max_attempts = view.options.max_attempts.unwrap_or(u32::MAX);
         ensure!(attempt == known.next_attempt && attempt <= max_attempts, "attempts: {id} is on attempt {attempt}");
         ensure!(take.mode != TakeMode::Prefetch || attempt < max_attempts, "prefetch: {id} is on its last attempt");
+        ensure!(take.mode != TakeMode::Prefetch || known.max_runtime_ms.is_none(), "prefetch: {id} has a timeout");
+        ensure!(known.needs_group.is_none(), "groups: {id} has started before {:?}", known.needs_group);
         let barriers = self.barriers(known.channel, take);
         ensure!(take.matches(known.channel) && barriers.is_empty(), "barriers: {id} has passed {barriers:?}");
         let unmet = known.needs.iter().find(|other| !self.is_met(**other, id));
@@ -162,12 +226,14 @@ impl Model {
         };
         let older = self.items_of(known.channel).find(is_older).map(|older| older.id);
         ensure!(older.is_none(), "strict order: {id} has started before {older:?}");
-        let (channel, amount) = (known.channel.number, known.weight);
+        let (channel, amount, tokens) = (known.channel.number, known.weight, known.tokens);
+        self.mark(Feature::Cost, (tokens > 0).then_some(id));
+        self.mark(Feature::Batch, matches!(take.mode, TakeMode::Batch { .. }).then_some(id));
         self.mark_overtaking(id, take);
         self.mark(Feature::Weight, (amount > 1).then_some(id));
         self.known_mut(id).next_attempt += 1;
-        self.limits.start(Start { delivery: Some(delivery.token), channel, at_ms: now_ms, amount });
-        self.running.push(Running { expires_ms: now_ms + delivery.expires_in_ms, delivery, is_preempted: false });
+        self.limits.start(Start { delivery: Some(id), tokens, channel, at_ms: now_ms, amount });
+
         Ok(())
     }
 
@@ -203,7 +269,10 @@ impl Model {
     fn barriers(&self, channel: Channel, take: Take) -> Vec<Feature> {
         let queue = &self.queues[channel.queue];
         let is_tainted = queue.tainted.iter().any(|(number, _)| *number == channel.number);
-        let pause = queue.paused.contains(&channel.number).then_some(Feature::Pause);
+        let pause = queue
+            .paused
+            .get(&channel.number)
+            .map(|ms| if *ms == u64::MAX { Feature::Pause } else { Feature::TimedPause });
         pause.into_iter().chain((is_tainted && !take.tolerates).then_some(Feature::Taint)).collect()
     }
 
@@ -218,14 +287,16 @@ impl Model {
             // The model does not know the order within a channel. What withholds the lightest item withholds all.
             let lightest =
                 self.items_of(channel).filter(is_waiting).min_by_key(|item| (item.options.weight, item.turn));
-            let Some((id, weight)) = lightest.map(|item| (item.id, item.options.weight.into())) else { continue };
+            let Some(id) = lightest.map(|item| item.id) else { continue };
+            let is_costly = |item: &ItemView| item.id != id && !item.options.costs.is_empty();
+            let has_reservations = has_reservations || self.seen.iter().filter(is_waiting).any(is_costly);
             let items = || self.items_of(channel).filter(|item| item.state != ItemState::Dead);
             let runs_alone = items().any(|item| item.options.in_order || item.options.updatable);
             let is_held_back = items().any(|item| item.state == ItemState::Delayed && item.options.in_order);
             if is_held_back || (runs_alone && items().any(uses_capacity)) {
                 continue;
             }
-            let causes = [self.barriers(channel, take), self.blocking_limits(channel, weight)].concat();
+            let causes = [self.barriers(channel, take), self.blocking_limits(id)].concat();
             ensure!(has_reservations || !causes.is_empty(), "progress: {take:?} has left {id} of {channel:?}");
             causes.into_iter().for_each(|cause| self.mark(cause, [id]));
         }
