@@ -34,8 +34,12 @@ PARTS = {
     "delete=delete_channel find=query_channels facets=find_channel_facets",
     "DeadLetters": "find=query_dead_letters redrive=redrive_dead_letters correct=correct_dead_letter purge=purge_dead_letters "
     "facets=find_dead_letter_facets",
+    "FinishedItems": "get=get_finished_item find=query_finished_items rerun=rerun_item",
+    "ItemGroups": "create=create_item_group seal=seal_item_group get=get_item_group results=get_item_group_results "
+    "find=query_item_groups cancel=cancel_item_group retry=retry_item_group delete=delete_item_group",
     "History": "find=query_history count=count_history",
-    "Schedules": "set=set_schedule delete=delete_schedule run=run_schedule find=query_schedules",
+    "Schedules": "set=set_schedule delete=delete_schedule run=run_schedule pause=pause_schedule resume=resume_schedule "
+    "find=query_schedules",
     "Overview": "get=get_overview changes=query_changes deadlocks=list_deadlocks",
     "Access": "list=list_access can=can create_identity=create_identity update_identity=update_identity "
     "delete_identity=delete_identity create_token=create_token put_issuer=put_issuer delete_issuer=delete_issuer "
@@ -45,7 +49,7 @@ PARTS = {
     "Spaces": "create=create_space get=get_space list=list_spaces patch=patch_space isolate=isolate_space delete=delete_space",
 }
 # What an object of such a class is about. Its calls do not ask for this again.
-SCOPES = {"Overrides": 1, "Queue": 1, "Channels": 1, "DeadLetters": 1, "History": 1, "Schedules": 1}
+SCOPES = {"Overrides": 1, "Queue": 1, "Channels": 1, "DeadLetters": 1, "FinishedItems": 1, "History": 1, "Schedules": 1}
 
 # What the Python client can create or change with one call.
 ENSURED = {"Queues": "queue", "Rules": "rule"}

@@ -165,6 +165,7 @@ async fn on_counter(
                 wait_ms: Some(*wait_ms),
                 request_id,
                 owner: None,
+                costs: Default::default(),
             };
             let reply = client.counters().increment(&request).await?;
             let hold = reply.hold.map(|hold| hold.id.to_string());
@@ -172,7 +173,7 @@ async fn on_counter(
         }
         Action::Decrement { counter, amount } => {
             let key_values = names.key_values(counter).into();
-            let request = DecrementRequest { key_values, amount: Some(*amount), request_id };
+            let request = DecrementRequest { key_values, amount: Some(*amount), request_id, costs: Default::default() };
             let left = client.counters().decrement(&request).await?;
             Ok(Answer::Decremented { amount: left.amount })
         }

@@ -311,7 +311,7 @@ endpoints! { "queue"
     post "/v1/queues/{queue}/finished-items/{item}/rerun" finished::rerun_item {
         allowed: QueuesManage, effect: Changes, time: Long, reply: Small, batched: false,
         parameters: [], body: [],
-        answers: [201 "The item was added" EnqueueReply, 200 "A waiting item was updated" EnqueueReply],
+        answers: [201 "The item was added" EnqueueReply] [200 "A waiting item was updated" EnqueueReply],
         errors: [QueueNotFound, QueueDeleting, QueueFull, QueueDraining, BacklogFull, ItemNotFound, ItemGroupNotFound],
     }
 
