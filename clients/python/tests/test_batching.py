@@ -26,7 +26,7 @@ from willow_client import (
 )
 from willow_client._clock import now
 from willow_client._heartbeats import Heartbeats
-from willow_client._worker import Item
+from willow_client._work.item import Item
 
 
 @pytest_asyncio.fixture

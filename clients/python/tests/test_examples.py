@@ -8,6 +8,7 @@ import subprocess
 import sys
 from collections.abc import Callable
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -39,12 +40,13 @@ def test_the_readme_is_a_program(
             os.kill(os.getpid(), signal.SIGTERM)
 
     names: dict[str, Any] = {"deploy": lambda token: print("deploying"), "send_mail": send_mail}
+    names["ask_llm"] = lambda text, timeout: SimpleNamespace(status=200, tokens=212, text=text)
     exec(compile(program, "README.md", "exec"), names)
     said = capsys.readouterr().out.splitlines()
     mails = ["mail: Your build has failed", "mail: beach.png is small now"]
-    others = ["built shop:3f2a91c", "denied by gpu-jobs", "in a circle: True"]
-    assert said[:8] == ["deploying", "held by ci-7", "QUEUE_NOT_FOUND", *mails, *others]
-    assert "mails" in said[8:]
+    others = ["built shop:3f2a91c", "denied by gpu-jobs", "3 words", "indexing 3", "in a circle: True"]
+    assert said[:10] == ["deploying", "held by ci-7", "QUEUE_NOT_FOUND", *mails, *others]
+    assert "mails" in said[10:]
     assert said[-1] == "sending Good morning"
 
 

@@ -1,4 +1,4 @@
-"""Workers fall back to plain settle requests if a server rejects `unstarted` and `next.prefetch`."""
+"""Workers fall back to plain settle requests if a server rejects newer fields."""
 
 from collections.abc import Iterator
 from typing import Any
@@ -8,7 +8,7 @@ import pytest
 from fakes import QUICK
 from relay import Forward, Relay, Seen
 
-from willow_client import Client, Item, _prefetch
+from willow_client import Client, Item, Snooze, _prefetch
 
 
 @pytest.fixture(params=[("INVALID_FIELD", 400, False), ("CHANGE_PENDING", 409, True)], ids=lambda refusal: refusal[0])
@@ -64,3 +64,27 @@ def test_an_item_that_arrives_after_the_stop_goes_back(client: Client, direct: C
     worker = client.worker("jobs", lease=3600)(lambda _: None)
     worker.run()
     assert counts(direct) == (1, 0)
+
+
+def test_outcomes_count_without_tracebacks_usage_and_snoozes(client: Client, direct: Client, relay: Relay) -> None:
+    def settle(seen: Seen, forward: Forward) -> httpx.Response:
+        [end] = seen.body["items"]
+        if end.keys() & {"traceback", "progress", "used", "pause_key"} or end["action"] == "snooze":
+            return httpx.Response(400, json={"code": "INVALID_FIELD", "status": 400, "detail": ""})
+        return forward()
+
+    def work(item: Item) -> object:
+        item.report("half")
+        item.report_usage(tokens=1)
+        return ["kept", Snooze(3600, pause_key="a")][item.data]
+
+    relay.rules["settle"] = settle
+    queue = direct.queue("jobs")
+    done = queue.enqueue(key_values={"a": 0}, data=0)
+    queue.enqueue(key_values={"a": 1}, data=1)
+    queue.enqueue(key_values={"a": 2}, data=2, max_attempts=1)
+    client.worker("jobs", lease=3600)(work).run(until_empty=True)
+    assert done.result(timeout=0) == "kept"
+    assert [item["state"] for item in queue.find()] == ["delayed"]
+    [letter] = queue.dead_letters.find()
+    assert letter["reason"].startswith("IndexError")

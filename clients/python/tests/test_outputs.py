@@ -8,8 +8,10 @@ from pathlib import PurePosixPath
 from typing import Any
 from uuid import UUID
 
+import httpx
 import pydantic
 import pytest
+from relay import Relay
 
 from willow_client import Client, OutputError
 
@@ -62,3 +64,9 @@ def test_other_values_are_errors(direct: Client) -> None:
     for output, reason in cases:
         with pytest.raises(OutputError, match=reason):
             result_of(direct, output)
+
+
+def test_work_counts_if_a_proxy_rejects_its_large_output(direct: Client, relay: Relay) -> None:
+    relay.rules["settle"] = lambda seen, forward: httpx.Response(413) if len(str(seen.body)) > 65_536 else forward()
+    with Client(relay.url) as client, pytest.raises(OutputError, match="413"):
+        result_of(client.space(direct._core.space), "x" * 100_000)

@@ -81,7 +81,7 @@ def test_the_producer_waits(client: Client, monkeypatch: pytest.MonkeyPatch) -> 
             add_one.stop()
 
 
-@pytest.mark.parametrize("output", [object(), float("nan"), b"\0", "x" * 16_383, json.loads("[" * 300 + "]" * 300)])
+@pytest.mark.parametrize("output", [object(), float("nan"), b"\0", ["x" * 2**20], json.loads("[" * 300 + "]" * 300)])
 def test_work_is_done_even_if_its_output_cannot_be_stored(
     client: Client, caplog: pytest.LogCaptureFixture, output: object
 ) -> None:

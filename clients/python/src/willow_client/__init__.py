@@ -11,8 +11,11 @@ from ._retries import RetryPolicy
 from ._tasks import Tasks
 from ._threads import Threads
 from ._within import outside, within, within_text
-from ._worker import Again, GiveUp, Release, Retry
+from ._work import item as _item
+from ._work import item_group as _item_group
+from ._work.outcomes import Again, GiveUp, Release, Retry, Snooze
 from .errors import (
+    AttemptTimeoutError,
     LeaseLostError,
     LimitReachedError,
     LockHeldError,
@@ -36,12 +39,14 @@ except metadata.PackageNotFoundError:
 
 Lock: TypeAlias = _leases.Lock[Threads]
 Hold: TypeAlias = _leases.Hold[Threads]
-Item: TypeAlias = _worker.Item[Threads]
+Item: TypeAlias = _item.Item[Threads]
+ItemGroup: TypeAlias = _item_group.ItemGroup[Threads]
 Worker: TypeAlias = _worker.Worker[Threads]
 Workers: TypeAlias = _worker.Workers[Threads]
 AsyncLock: TypeAlias = _leases.Lock[Tasks]
 AsyncHold: TypeAlias = _leases.Hold[Tasks]
-AsyncItem: TypeAlias = _worker.Item[Tasks]
+AsyncItem: TypeAlias = _item.Item[Tasks]
+AsyncItemGroup: TypeAlias = _item_group.ItemGroup[Tasks]
 AsyncWorker: TypeAlias = _worker.Worker[Tasks]
 AsyncWorkers: TypeAlias = _worker.Workers[Tasks]
 
@@ -52,9 +57,11 @@ __all__ = [
     "AsyncEnqueued",
     "AsyncHold",
     "AsyncItem",
+    "AsyncItemGroup",
     "AsyncLock",
     "AsyncWorker",
     "AsyncWorkers",
+    "AttemptTimeoutError",
     "Client",
     "Enqueued",
     "Event",
@@ -62,6 +69,7 @@ __all__ = [
     "GiveUp",
     "Hold",
     "Item",
+    "ItemGroup",
     "LeaseLostError",
     "LimitReachedError",
     "Lock",
@@ -78,6 +86,7 @@ __all__ = [
     "Retry",
     "RetryPolicy",
     "ServerError",
+    "Snooze",
     "StoppingError",
     "UnfinishedError",
     "WillowError",

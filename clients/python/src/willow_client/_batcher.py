@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 import threading
 from collections import Counter
-from collections.abc import Callable, Hashable
+from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
 
@@ -122,3 +122,18 @@ class Batcher(Generic[M]):
                     del self._in_flight[batch.key]
                 answered, self._answered = self._answered, Event()
             answered.set()
+
+
+def chunked(parts: Iterable[M], size: Callable[[M], int], max_count: int, max_size: int) -> Iterator[list[M]]:
+    """Splits what is known in advance into batches. A part that is too large for any batch goes alone."""
+    chunk: list[M] = []
+    total = 0
+    for part in parts:
+        length = size(part)
+        if chunk and (len(chunk) == max_count or total + length > max_size):
+            yield chunk
+            chunk, total = [], 0
+        chunk.append(part)
+        total += length
+    if chunk:
+        yield chunk

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import copy
-from collections.abc import Callable
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Any, Self, TypeVar, Unpack
 
@@ -22,7 +22,10 @@ from ._runtime import run
 from ._signatures import with_fields
 from ._tasks import Tasks
 from ._threads import Threads
-from ._worker import Item, Worker, Workers
+from ._work.batches import BatchWorker
+from ._work.item import Item
+from ._work.item_group import ItemGroup
+from ._worker import Worker, Workers
 from .errors import RefusedError, ReplyError, with_own_arguments
 from .types import DequeueOrder, Id, KeyValues, LockSpec, Query, Toleration, Value
 
@@ -57,6 +60,7 @@ class Calls(Part[R]):
         self.buckets = api.Buckets[R](core)
         self.lock_history = api.LockHistory[R](core)
         self.queues = api.Queues[R](core)
+        self.item_groups = api.ItemGroups[R](core)
         self.overview = api.Overview[R](core)
         self.access = api.Access[R](core)
         self.cluster = api.Cluster[R](core)
@@ -81,6 +85,10 @@ class Calls(Part[R]):
     def queue(self, name: str) -> Queue[R]:
         """Returns the calls for one queue."""
         return Queue(self._core, name)
+
+    def item_group(self, key_values: KeyValues) -> ItemGroup[R]:
+        """Returns the calls for one item group: items of any queues, for all of which other items can wait."""
+        return ItemGroup(self._core, key_values)
 
     def overrides(self, rule: str) -> api.Overrides[R]:
         """Returns the calls for the overrides of one rule."""
@@ -129,6 +137,7 @@ class Calls(Part[R]):
         key_values: KeyValues,
         *,
         amount: int = 1,
+        costs: Mapping[str, int] | None = None,
         wait: float = 0,
         lease: float = LEASE,
         owner: str | None = None,
@@ -138,9 +147,13 @@ class Calls(Part[R]):
         The client renews the lease until the end of the `with` block, or until you release the hold. If there is no
         capacity, even after you have waited for `wait`, the error is a `LimitReachedError`.
 
+        Rules with a unit count the `costs`, such as `{"tokens": 1500}`, and the others count the `amount`.
+
         `owner` is a name for people who look at the limit. By default, it names this process, such as ann@build-7:4711.
         """
         request = {"key_values": key_values, "amount": amount, "hold": {"ttl_ms": milliseconds(lease)}}
+        if costs:
+            request["costs"] = dict(costs)
 
         async def take(wait: float) -> Hold[R]:
             body = request | {"wait_ms": milliseconds(wait)}
@@ -177,9 +190,9 @@ class Calls(Part[R]):
         """Makes a worker of the function below. Start it with `run`. Times are in seconds.
 
         The function is called for each item. If it returns, the item is done. `Queue.result` has what it has returned,
-        if this is JSON of at most 16 KiB. If it raises an error, the item is tried again, or becomes a dead letter. See
-        also `Again`, `Retry`, `GiveUp` and `Release`. A returned awaitable is awaited. A returned exception or
-        generator never completes the item.
+        if this is JSON of at most 1 MiB. If it raises an error, the item is tried again, or becomes a dead letter. See
+        also `Again`, `Retry`, `Snooze`, `GiveUp` and `Release`. A returned awaitable is awaited. A returned exception
+        or generator never completes the item.
 
         The worker has up to `concurrency` items at the same time, and only those that match the `query`. When it is
         stopped, the running work has `grace` seconds to end. `lease` is how long an item stays with this worker if the
@@ -190,15 +203,37 @@ class Calls(Part[R]):
         wait for the server between two items. These count under limits, and cost an attempt if the program dies. An
         item that has not begun after 100 ms goes back to the queue. This costs neither an attempt nor quota.
         """
-        request = {
-            "query": query or None,
-            "lease_ms": None if lease is None else milliseconds(lease),
-            "order": order,
-            "tolerations": tolerations,
-            "consumer": consumer or process(),
-        }
-        given = {name: value for name, value in request.items() if value is not None}
-        return lambda function: Worker(self._core, queue, function, concurrency, prefetch, grace, given)
+        request = dequeue_request(query, lease, order, tolerations, consumer)
+        return lambda function: Worker(self._core, queue, function, concurrency, prefetch, grace, request)
+
+    def work_batches(
+        self,
+        queue: str,
+        *,
+        size: int,
+        wait: float = 0,
+        key: str | None = None,
+        query: str | Query = "",
+        concurrency: int = 1,
+        lease: float | None = None,
+        grace: float = GRACE,
+        order: DequeueOrder | None = None,
+        tolerations: list[Toleration] | None = None,
+        consumer: str | None = None,
+    ) -> Callable[[Callable[[Sequence[Item[R]]], object]], Worker[R]]:
+        """Like `worker`, but the function gets `size` items, or as many as there are `wait` seconds after the first.
+        With `key`, they all have the same value of that key. `concurrency` counts batches.
+
+        The function returns `None` to complete all items, or a list with one result for each, in their order. An
+        exception in that list counts as raised for its item. A raised exception applies to all items. An async function
+        is cancelled only if all its items are lost.
+        """
+        request = dequeue_request(query, lease, order, tolerations, consumer) | {"max_items": size}
+        if wait:
+            request["batch_wait_ms"] = milliseconds(wait)
+        if key is not None:
+            request["batch_key"] = key
+        return lambda function: BatchWorker(self._core, queue, function, concurrency, 0, grace, request)
 
     def workers(self, *workers: Worker[R]) -> Workers[R]:
         """Lets several workers run together, each with its own function: `client.workers(send, resize).run()`."""
@@ -230,6 +265,23 @@ class Calls(Part[R]):
         return client.space(space) if space else client
 
 
+def dequeue_request(
+    query: str | Query,
+    lease: float | None,
+    order: DequeueOrder | None,
+    tolerations: list[Toleration] | None,
+    consumer: str | None,
+) -> dict[str, Any]:
+    request = {
+        "query": query or None,
+        "lease_ms": None if lease is None else milliseconds(lease),
+        "order": order,
+        "tolerations": tolerations,
+        "consumer": consumer or process(),
+    }
+    return {name: value for name, value in request.items() if value is not None}
+
+
 class Queue(api.Queue[R]):
     """The calls for one queue."""
 
@@ -237,6 +289,7 @@ class Queue(api.Queue[R]):
         super().__init__(core, name)
         self.channels = api.Channels[R](core, name)
         self.dead_letters = api.DeadLetters[R](core, name)
+        self.finished_items = api.FinishedItems[R](core, name)
         self.history = api.History[R](core, name)
         self.schedules = api.Schedules[R](core, name)
 
@@ -247,8 +300,8 @@ class Queue(api.Queue[R]):
         If the item is a dead letter, or was cancelled or replaced by a newer one, the error is a `NotDoneError`. If the
         work has not ended after `timeout`, in seconds, the error is a `TimeoutError`. By default, the wait has no end.
 
-        The history of the queue keeps the results. If it has forgotten this one, the code of the error is
-        `ITEM_NOT_FOUND`. A queue without history has no results.
+        The queue keeps results for its `keep_results_ms`, and small ones also in its history. If it no longer has this
+        one, the code of the error is `ITEM_NOT_FOUND`.
         """
         return await result(self._core, self._scope[0], item, timeout)
 

@@ -105,7 +105,9 @@ class Call:
     @property
     def wait(self) -> float:
         """How long the call asks the server to wait, in seconds."""
-        return float(self.body.get("wait_ms", 0)) / 1000 if isinstance(self.body, dict) else 0
+        if not isinstance(self.body, dict):
+            return 0
+        return (float(self.body.get("wait_ms", 0)) + float(self.body.get("batch_wait_ms") or 0)) / 1000
 
     def path(self) -> str:
         path = self.operation.split(" ")[1]

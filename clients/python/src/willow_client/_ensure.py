@@ -31,15 +31,20 @@ async def ensure_queue(core: Core, request: CreateQueueRequest) -> QueueInfo:
 
 
 async def ensure_rule(core: Core, request: CreateRuleRequest) -> Rule:
-    """Finds the rule by its name, otherwise by its key values and window, and then renames it and logs a warning.
+    """Finds the rule by its name, otherwise by its key values, unit and window, and then renames it with a warning.
 
     Without `mode`, a shadow rule stays one. With `mode="shadow"` and a new name, a shadow rule is added beside an
-    enforced one.
+    enforced one. The unit and the anchor date of a rule cannot change.
     """
 
     async def change(exists: RefusedError) -> Any:
         rule = exists.problem["existing"]
         present = await core.read("GET /v1/limiter/rules/{rule}", rule)
+        if present.get("unit") != request.get("unit"):
+            # Its limit would mean something else than the caller thinks.
+            counted = present.get("unit", "weights")
+            exists.add_note(f"That rule counts {counted}, and a unit cannot change. Use another name, or delete it.")
+            raise exists
         settings = changes(exists, present, request)
         if not settings:
             return present

@@ -88,7 +88,7 @@ def reached(problem: Problem, wait: str) -> str:
 
 def full(limit: Blocking) -> str:
     bucket = dict(limit.get("bucket", {}))
-    what = "items wait" if bucket.pop(WAITING_ITEMS, None) else "used"
+    what = "items wait" if bucket.pop(WAITING_ITEMS, None) else f"{limit.get('unit', '')} used".lstrip()
     text = f"{shown(limit['rule_name'])}: {limit['used']} of {limit['limit']} {what}"
     text += f" within {duration(limit['per_ms'])}" if "per_ms" in limit else ""
     text += f" for {pairs(bucket)}" if bucket else ""

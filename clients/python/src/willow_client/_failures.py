@@ -5,12 +5,16 @@ import json
 import math
 import os
 import traceback
+from types import FrameType
 
 MAX_REASON = 256
 """How many bytes of an error or of a progress the server keeps."""
 
-MAX_TRACEBACK = 4096
-"""How many bytes of JSON a traceback can have. It takes space from the results in the history of the queue."""
+MAX_TRACEBACK = 16 * 1024
+"""How many bytes of a traceback the server keeps with its item."""
+
+MAX_HISTORY_TRACEBACK = 4096
+"""How many bytes of JSON its copy in the history of the queue can have. It takes space from other entries."""
 
 
 class ExitOfWork(Exception):
@@ -43,19 +47,23 @@ def reason(error: BaseException) -> str:
 def traceback_of(error: BaseException) -> str:
     """Returns the traceback of an error and its causes, from the function of the worker on."""
     frames = error.__traceback__
-    while frames and frames.tb_next and frames.tb_frame.f_globals.get("__package__") == __package__:
+    while frames and frames.tb_next and is_of_client(frames.tb_frame):
         frames = frames.tb_next
     try:
         text = "".join(traceback.format_exception(type(error), error, frames))
     except Exception:
         text = reason(error)
-    return both_ends(text.rstrip().encode(errors="replace").decode())
+    return text.rstrip().encode(errors="replace").decode()
 
 
-def both_ends(text: str) -> str:
+def is_of_client(frame: FrameType) -> bool:
+    return f"{frame.f_globals.get('__package__')}.".startswith(f"{__package__}.")
+
+
+def both_ends(text: str, max_bytes: int) -> str:
     """Leaves out the middle of a long traceback. The first cause is at its start, and the last error at its end."""
-    short, kept = text, min(len(text), MAX_TRACEBACK) // 2
-    while len(json.dumps(short, ensure_ascii=False).encode()) > MAX_TRACEBACK:
+    short, kept = text, min(len(text), max_bytes) // 2
+    while len(json.dumps(short, ensure_ascii=False).encode()) > max_bytes:
         kept = kept * 9 // 10
         short = f"{text[:kept]}\n… {len(text) - 2 * kept} characters omitted …\n{text[-kept:]}"
     return short

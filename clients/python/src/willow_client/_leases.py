@@ -20,6 +20,7 @@ from ._runtime import GIVE_BACK_TIMEOUT, run
 from ._tasks import Tasks
 from ._threads import Threads
 from ._within import enter, forget_ended
+from ._work.usage import with_usage
 from .errors import LeaseLostError, NoAnswerError, RefusedError, WillowError
 from .types import AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant
 
@@ -165,7 +166,7 @@ class Lease(Part[R]):
         finally:
             heartbeats.leases.discard(self)
             if not self._has_no_heartbeats():
-                self._interrupt(lost(why))
+                self._interrupt(self._loss_error(why))
 
     async def _renew_until_lost(self, heartbeats: Heartbeats) -> str:
         """Returns why it is lost, or nothing if it was stopped or cancelled."""
@@ -289,7 +290,10 @@ class Lease(Part[R]):
             return lost("it belongs to the process from which this one was forked. Take it again in this process")
         if self._cause or self._stopped.is_set() or now() < self._until:
             return self._cause
-        return lost(self._stood_still)
+        return self._loss_error(self._stood_still)
+
+    def _loss_error(self, why: str) -> LeaseLostError:
+        return lost(why)
 
     @property
     def is_lost(self) -> bool:
@@ -446,6 +450,15 @@ class Hold(Held[R]):
     def __init__(self, core: Core, grant: HoldGrant) -> None:
         super().__init__(core)
         self.id = grant["id"]
+        self._used: dict[str, int] = {}
+
+    def report_usage(self, used: Mapping[str, int] | None = None, /, **units: int) -> None:
+        """Reports what the work has really used in total, as in `report_usage(tokens=212)`.
+
+        This never waits. When the hold is released, rate limits count these amounts instead of its costs. `weight`
+        corrects the rules without a unit. A later report replaces the amounts of its units.
+        """
+        self._used = with_usage(self._used, {**(used or {}), **units})
 
     def _holdings(self) -> list[str]:
         return [f"hold:{self.id}"]
@@ -454,7 +467,8 @@ class Hold(Held[R]):
         return [Call("POST /v1/limiter/holds/heartbeat", body={"hold": self.id})]
 
     async def _end(self, core: Core) -> None:
-        await core.change("POST /v1/limiter/holds/release", body={"hold": self.id})
+        used = {"used": self._used} if self._used else {}
+        await core.change("POST /v1/limiter/holds/release", body={"hold": self.id, **used})
 
 
 async def wait_for(wait: float, ended: ErrorCode, take: Callable[[float], Awaitable[H]]) -> H:

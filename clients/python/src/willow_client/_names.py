@@ -10,6 +10,7 @@ import socket
 METHODS = {
     "GET /v1/queues/{queue}/taints": "client.queue(…).taints()",
     "GET /v1/spaces": "client.spaces.list()",
+    "POST /v1/item-groups": "client.item_group(…).create()",
     "POST /v1/queues": "client.queues.create(name=…)",
     "POST /v1/queues/{queue}/channels/query": "client.queue(…).channels.find()",
     "POST /v1/queues/{queue}/dead-letters/query": "client.queue(…).dead_letters.find()",
@@ -23,13 +24,16 @@ OTHERS = {"Authorization: Bearer": "token=…", "denied_by": "denied_by"}
 """What is no argument of the call."""
 
 ARGUMENTS = {
+    "batch_key": "key",
+    "batch_wait_ms": "wait",
     "hold.ttl_ms": "lease",
     "lease_ms": "lease",
+    "max_items": "size",
     "max_permits": "permits",
     "ttl_ms": "lease",
     "wait_ms": "wait",
 }
-"""The arguments of `lock`, `hold` and `worker`. Other methods have those of the API."""
+"""The arguments of `lock`, `hold`, `worker` and `work_batches`. Other methods have those of the API."""
 
 OWNER_BYTES = 256
 

@@ -9,16 +9,16 @@ from pathlib import PurePath
 from typing import Any
 from uuid import UUID
 
-MAX_OUTPUT = 16 * 1024
+MAX_OUTPUT = 1024 * 1024
 """How many bytes of JSON a function can return for the producer."""
 
 
-def as_output(result: object) -> Any:
+def as_output(result: object, max_bytes: int = MAX_OUTPUT) -> Any:
     """Returns a copy that has only the types of JSON. The function may have kept the original, and change it later."""
     text = json.dumps(simplified(result), ensure_ascii=False, allow_nan=False)
     size = len(text.encode())
-    if size > MAX_OUTPUT:
-        raise ValueError(f"it has {size} bytes, and at most {MAX_OUTPUT} are possible")
+    if size > max_bytes:
+        raise ValueError(f"it has {size} bytes, and at most {max_bytes} are possible")
     return json.loads(text)
 
 

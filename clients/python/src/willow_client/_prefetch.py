@@ -24,7 +24,7 @@ from .errors import WillowError
 from .types import Delivery, Settlement
 
 if TYPE_CHECKING:
-    from ._worker import Item
+    from ._work.item import Item
 
 MAX_IN_FLIGHT = 2
 """How many calls can be in flight before the next settlements are collected."""
@@ -92,9 +92,9 @@ class Prefetcher:
                     continue
             await self._core.runtime.wait(answered, None)
 
-    async def release_unstarted(self, delivery: Delivery) -> None:
-        """Returns an item that a dequeue has brought after the worker was stopped."""
-        await self._settler.settle([Ending(unstarted(delivery), None)], 0)
+    async def release_unstarted(self, deliveries: list[Delivery]) -> None:
+        """Returns the items that a dequeue has brought after the worker was stopped."""
+        await self._settler.settle([Ending(unstarted(delivery), None) for delivery in deliveries], 0)
 
     async def release_late_items(self, done: Event) -> None:
         """Gives back what no slot starts in time, so that other workers can have it."""

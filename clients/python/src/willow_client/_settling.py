@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import json
 import uuid
 from collections.abc import Callable
@@ -14,11 +15,11 @@ from ._event import Event
 from ._failures import shortened
 from ._policy import SETTLE_ITEM_BYTES
 from ._retries import is_answer
-from .errors import RefusedError, WillowError, refusal
+from .errors import RefusedError, ReplyError, WillowError, refusal
 from .types import Delivery, Settlement
 
 if TYPE_CHECKING:
-    from ._worker import Item
+    from ._work.item import Item
 
 Taken = tuple[Delivery, float]
 """An item that no slot has started, and when its request was sent."""
@@ -28,6 +29,9 @@ SETTLE_PAUSE = 0.5
 
 NEWER = {"output", "give_up"}
 """Parts of a settlement that older servers refuse."""
+
+DIAGNOSTICS = ("traceback", "progress")
+"""Parts of a settlement that a worker sends by itself, and leaves out for older servers."""
 
 TOO_OLD = ("INVALID_FIELD", "CHANGE_PENDING")
 """How an older server, or a cluster during an upgrade, rejects a field that it does not support."""
@@ -72,7 +76,9 @@ class Settler:
                 reply, sent = await self._core.lease("POST /v1/queues/{queue}/settle", self._queue, body=body)
                 break
             except WillowError as error:
-                if supported := without_hints(body, error):
+                if older := for_older_server(body["items"], error):
+                    body |= {"items": older, "request_id": str(uuid.uuid4())}
+                elif supported := without_hints(body, error):
                     body = supported
                 elif len(endings) == 1 and (plain := without_newer(body["items"][0], error, self._owner.complain)):
                     body |= {"items": [plain], "request_id": str(uuid.uuid4())}
@@ -81,10 +87,24 @@ class Settler:
                         self._core.give_back(body["request_id"], has_own_id=True)
                     raise
         for ending, result in zip(endings, reply["results"], strict=False):
-            # No producer waits for the result of a cancelled item, and its delivery may have ended already.
-            if ending.item and "error" in result and not ending.item._is_cancelled:
-                log.warning("the result of the item %s came too late: %s", ending.item.id, refusal(result["error"]))
+            if "error" in result:
+                await self._note_refusal(ending, refusal(result["error"]))
         return [(delivery, sent) for delivery in reply.get("next", [])]
+
+    async def _note_refusal(self, ending: Ending, error: RefusedError) -> None:
+        """Handles the refusal of a single settlement in a request that has succeeded."""
+        item = ending.item
+        # For these items, the end of the delivery is no news.
+        if not item or item._is_cancelled or item._has_timed_out:
+            return
+        if error.code != "OUT_OF_BOUNDS":
+            log.warning("the result of the item %s came too late: %s", item.id, error)
+        elif field_of(error) == "output" and (plain := without_newer(ending.settlement, error, self._owner.complain)):
+            # During an upgrade, a cluster still has the smaller bound. A failure here must not lose the next items.
+            with contextlib.suppress(WillowError):
+                await self.settle([Ending(plain, item)], 0)
+        else:
+            log.warning("the item %s cannot be settled, so it will be redelivered: %s", item.id, error)
 
     async def _pause(self, endings: list[Ending]) -> bool:
         """Waits before the next try. Returns whether there is one: a result counts as long as its lease lasts."""
@@ -102,12 +122,33 @@ def unstarted(delivery: Delivery) -> Settlement:
 
 def size(settlement: Settlement) -> int:
     """Returns at least the bytes of a settlement in a request."""
-    return len(json.dumps(settlement)) + 2 if "output" in settlement or "reason" in settlement else SETTLE_ITEM_BYTES
+    is_small = settlement.keys().isdisjoint(("output", "reason", "used", "pause_key", *DIAGNOSTICS))
+    return SETTLE_ITEM_BYTES if is_small else len(json.dumps(settlement)) + 2
 
 
 def output_error(error: Exception) -> dict[str, str]:
     """Returns the output that tells the producer why the real one is missing."""
     return {OUTPUT_ERROR: shortened(str(error))}
+
+
+def for_older_server(settlements: list[dict[str, Any]], error: WillowError) -> list[dict[str, Any]] | None:
+    """Returns what to send instead if the server does not support diagnostics, usage or snoozing."""
+    if not isinstance(error, RefusedError) or error.code not in TOO_OLD or field_of(error) == "output":
+        return None
+    plain = [without(settlement, *DIAGNOSTICS) for settlement in settlements]
+    if plain != settlements:
+        return plain
+    plain = [without(settlement, "used", "pause_key") for settlement in settlements]
+    plain = [end | {"action": "nack", "reason": "snoozed"} if end["action"] == "snooze" else end for end in plain]
+    if plain == settlements:
+        return None
+    log.warning("usage is ignored and a snooze costs an attempt until you upgrade the server: %s", error)
+    return plain
+
+
+def field_of(error: RefusedError) -> str:
+    """Returns the name of the refused field, without its path."""
+    return error.problem.get("field", "").rsplit(".", 1)[-1]
 
 
 def without_hints(body: dict[str, Any], error: WillowError) -> dict[str, Any] | None:
@@ -123,8 +164,8 @@ def without_hints(body: dict[str, Any], error: WillowError) -> dict[str, Any] | 
     return plain if plain != body else None
 
 
-def without(fields: dict[str, Any], omitted: str) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if name != omitted}
+def without(fields: dict[str, Any], *omitted: str) -> dict[str, Any]:
+    return {name: value for name, value in fields.items() if name not in omitted}
 
 
 def without_newer(
@@ -133,7 +174,9 @@ def without_newer(
     """Returns what to send after a refusal, if the server does not know a part, or the output is nested too deeply. The
     work still counts.
     """
-    if not isinstance(error, RefusedError) or error.is_retryable or not settlement.keys() & NEWER:
+    # A proxy rejects a large body without a Willow error code.
+    is_refused = isinstance(error, RefusedError) or (isinstance(error, ReplyError) and "status 413" in str(error))
+    if not is_refused or error.is_retryable or not settlement.keys() & NEWER:
         return None
     output = settlement.get("output")
     if "output" in settlement and not (isinstance(output, dict) and OUTPUT_ERROR in output):

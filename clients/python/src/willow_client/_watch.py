@@ -17,7 +17,7 @@ from ._retries import Failure
 from .errors import RefusedError
 
 if TYPE_CHECKING:
-    from ._worker import Item
+    from ._work.item import Item
 
 WATCH = "POST /v1/queues/{queue}/deliveries/watch"
 

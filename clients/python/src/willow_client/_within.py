@@ -10,7 +10,7 @@ import contextlib
 import os
 import re
 import threading
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, NamedTuple
@@ -110,10 +110,15 @@ def surrounded_by(surroundings: Surroundings) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def working_on(item: Lease[Any]) -> Iterator[None]:
+def working_on(items: Sequence[Lease[Any]]) -> Iterator[None]:
     """A worker often outlives the block that has started it, so this block does not count."""
-    with surrounded_by(CURRENT.get()._replace(scopes=())), within(item):
-        yield
+    scopes = tuple(Scope(item, runner()) for item in items[:MOST])
+    try:
+        with surrounded_by(CURRENT.get()._replace(scopes=scopes)):
+            yield
+    finally:
+        for scope in scopes:
+            scope.is_open = False
 
 
 @contextlib.contextmanager

@@ -3,30 +3,30 @@
 from __future__ import annotations
 
 import asyncio
-import base64
 import contextlib
+import functools
 import os
 import uuid
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
-from ._calls import Part, R, both, milliseconds
+from ._calls import Part, R, both
 from ._clock import now
-from ._core import Call, Core, log
+from ._core import Core, log
 from ._drain import NOT_YET, DrainTracker
 from ._event import Event
-from ._failures import ExitOfWork, ends_event_loop, is_duration, message, reason, shortened, traceback_of
-from ._leases import CANCELLED, Lease
-from ._outputs import as_output
+from ._failures import ExitOfWork, ends_event_loop
 from ._prefetch import Prefetcher
-from ._returns import awaited, check_function, is_pending, mistake_in
-from ._settling import SETTLE_PAUSE, Taken, output_error
+from ._returns import awaited, check_function, is_pending
+from ._settling import SETTLE_PAUSE, Taken
 from ._signals import WORKERS, is_from_signal_handler
 from ._tasks import Tasks
 from ._watch import Watch
 from ._within import working_on
-from .errors import LeaseLostError, RefusedError, StoppingError, WillowError, with_own_arguments
-from .types import Delivery, Id, KeyValues, Settlement
+from ._work.item import Item
+from ._work.outcomes import raised, returned
+from .errors import RefusedError, StoppingError, WillowError, with_own_arguments
+from .types import Delivery, Settlement
 
 WAIT_MS = 300_000
 """How long a worker waits for an item in the same position in the wait queue. Servers of all versions allow this."""
@@ -38,129 +38,6 @@ MAX_PAUSE = 5.0
 """The longest pause between two tries to reach a server, in seconds."""
 
 
-class Again:
-    """Return this from the function of a worker if an item is done, and has to be done again after so many seconds."""
-
-    def __init__(self, seconds: float) -> None:
-        self.seconds = seconds
-
-
-class Retry(Exception):
-    """Raise this in the function of a worker to choose when an item is tried again. For other errors, its backoff
-    decides.
-    """
-
-    def __init__(self, seconds: float, reason: str = "") -> None:
-        super().__init__(reason or "retry requested")
-        self.seconds = seconds
-
-    def __reduce__(self) -> tuple[Any, ...]:
-        """Lets pickle make the error again, for example if another process does the work."""
-        return type(self), (self.seconds, str(self)), vars(self)
-
-
-class GiveUp(Exception):
-    """Raise this in the function of a worker if an item can never succeed. It becomes a dead letter at once, with this
-    reason.
-    """
-
-
-class Release(Exception):
-    """Raise this in the function of a worker to return an item to its queue, without counting a failed attempt."""
-
-
-class Item(Lease[R]):
-    """An item that your function works on. The client renews its lease until the function returns."""
-
-    def __init__(self, core: Core, queue: str, delivery: Delivery) -> None:
-        super().__init__(core)
-        self._queue = queue
-        self.delivery = delivery
-        """Everything that the server says about it."""
-        self._progress: str | None = None
-        """What the server does not know yet."""
-
-    @property
-    def id(self) -> Id:
-        return self.delivery["item"]
-
-    @property
-    def key_values(self) -> KeyValues:
-        """The key values of its channel."""
-        return self.delivery["key_values"]
-
-    @property
-    def data(self) -> Any:
-        """Its data, if it is JSON. Other data is in `content`."""
-        return self.delivery.get("data")
-
-    @property
-    def content(self) -> bytes | None:
-        """Its data, if it is bytes and not JSON. It is empty for an item without data."""
-        return None if "data" in self.delivery else base64.b64decode(self.delivery.get("data_base64", ""))
-
-    @property
-    def token(self) -> int:
-        """The fencing token of this delivery. It is larger for each delivery of the item."""
-        return int(self.delivery["lease_token"].split("-")[0])
-
-    @property
-    def traceparent(self) -> str | None:
-        """The trace to which the work belongs, for OpenTelemetry."""
-        return self.delivery.get("traceparent")
-
-    @property
-    def attempt(self) -> int:
-        """How many times it was delivered, including this time."""
-        return self.delivery["attempt"]
-
-    def report(self, progress: str) -> None:
-        """Shows people how far the work is, such as `40%`, or a link to its log.
-
-        Call this as often as you like: it never waits, and only the newest text is sent, about once a second.
-        """
-        self._progress = shortened(str(progress))
-        self._has_news = True
-
-    def _context(self) -> str:
-        """Describes it for the log."""
-        return f"queue {self._queue}, key values {self.key_values}, attempt {self.attempt}"
-
-    def _holdings(self) -> list[str]:
-        return [f"item:{self.id}"]
-
-    def _inherited_key_values(self) -> KeyValues:
-        return self.key_values
-
-    def _heartbeats(self) -> list[Call]:
-        body = {"lease_token": self.delivery["lease_token"]}
-        return [Call("POST /v1/queues/{queue}/items/{item}/extend", (self._queue, self.id), body)]
-
-    def _can_join_round(self) -> bool:
-        return self._progress is None and super()._can_join_round()
-
-    async def _renew(self, core: Core) -> float:
-        body = {"lease_token": self.delivery["lease_token"]}
-        if (progress := self._progress) is not None:
-            result: Mapping[str, Any] = {}
-            news = body | {"item": self.id, "action": "extend", "progress": progress}
-            try:
-                reply = await core.repeatable("POST /v1/queues/{queue}/settle", self._queue, body={"items": [news]})
-                result = reply["results"][0]
-            except RefusedError as error:
-                # An older server does not know this. The lease matters more.
-                if error.is_retryable:
-                    raise
-            if self._progress is progress:
-                self._progress = None
-            if result.get("status") == "cancelled":
-                self._note_cancelled()
-                raise LeaseLostError(CANCELLED)
-            if "expires_in_ms" in result:
-                return self._note_renewal(result)
-        return await super()._renew(core)
-
-
 class Worker(Part[R]):
     """Takes items from a queue, and calls your function for each. `run` starts it."""
 
@@ -168,7 +45,7 @@ class Worker(Part[R]):
         self,
         core: Core,
         queue: str,
-        function: Callable[[Item[R]], object],
+        function: Callable[[Any], object],
         concurrency: int,
         prefetch: int,
         grace: float,
@@ -275,7 +152,7 @@ class Run(Part[R]):
     def __init__(self, worker: Worker[R], request: dict[str, Any], drain: DrainTracker | None) -> None:
         super().__init__(worker._core)
         self._queue, self._grace, self._request = worker._queue, worker._grace, request
-        self._function: Callable[[Item[R]], object] = worker._function
+        self._function = worker._function
         self._slots, self._prefetch = worker._concurrency, worker._prefetch
         self._stopping, self._done = worker._stopping, Event()
         self._watch = Watch(self._core, self._queue)
@@ -326,22 +203,27 @@ class Run(Part[R]):
             drain = None if is_first else self._drain
             if drain and await drain.are_over(self, NOT_YET, self._core.runtime, self._stopping):
                 return
-            next = await self._take()
-            while next:
-                next = await self._handle(*next) or await self._prefetcher.rest() or await self._take()
+            while taken := await self._take():
+                await self._process(taken)
         except Exception as error:
             self.fail(error)
         finally:
             if self._drain:
                 self._drain.leave()
 
+    async def _process(self, taken: list[Taken]) -> None:
+        """Works on what a dequeue has brought, and on the items that the settlements bring."""
+        next: Taken | None = taken[0]
+        while next:
+            next = await self._handle(*next) or await self._prefetcher.rest()
+
     def fail(self, error: Exception) -> None:
         """Stops the worker, whose `run` then raises this error."""
         self._failure = self._failure or error
         self._stopping.set()
 
-    async def _take(self) -> Taken | None:
-        """Waits for an item. There is none if the worker was stopped."""
+    async def _take(self) -> list[Taken]:
+        """Waits for an item or a batch. There is none if the worker was stopped."""
         while not self._stopping.is_set():
             key, ended = str(uuid.uuid4()), self._drain.ended if self._drain else 0
             self._waiting.add(key)
@@ -352,7 +234,7 @@ class Run(Part[R]):
                 if key in self._waiting:
                     self._give_back(key)
                 if isinstance(error, WillowError) and self._stopping.is_set():
-                    return None
+                    return []
                 raise
             finally:
                 # From now on, `_end` does not give back the item. So this must come before the worker looks whether it
@@ -363,8 +245,8 @@ class Run(Part[R]):
                     self._drain.find(self)
                 return await self._begin(items, sent)
             if self._drain and await self._drain.are_over(self, ended, self._core.runtime, self._stopping):
-                return None
-        return None
+                return []
+        return []
 
     async def _dequeue_with_retries(self, key: str) -> tuple[list[Delivery], float]:
         """Asks for an item until a server answers, and also returns when it asked last. The request id stays the same.
@@ -405,13 +287,13 @@ class Run(Part[R]):
         )
         return error.is_retryable or is_old_token
 
-    async def _begin(self, items: list[Delivery], sent: float) -> Taken | None:
-        """Returns the next item. If the worker was stopped in the meantime, the item goes back."""
-        if items and self._stopping.is_set():
+    async def _begin(self, items: list[Delivery], sent: float) -> list[Taken]:
+        """Returns the next items. If the worker was stopped in the meantime, they go back."""
+        if self._stopping.is_set():
             with contextlib.suppress(WillowError):
-                await self._prefetcher.release_unstarted(items[0])
-            return None
-        return (items[0], sent) if items else None
+                await self._prefetcher.release_unstarted(items)
+            return []
+        return [(delivery, sent) for delivery in items]
 
     async def _release(self, delivery: Delivery) -> None:
         operation, body = "POST /v1/queues/{queue}/items/{item}/release", {"lease_token": delivery["lease_token"]}
@@ -419,23 +301,14 @@ class Run(Part[R]):
 
     async def _handle(self, delivery: Delivery, sent: float) -> Taken | None:
         """Works on an item. Returns the next one, if there is one already."""
-        item: Item[R] = Item(self._core, self._queue, delivery)
-        self._items.add(item)
-        if self._drain:
-            self._drain.begin_work()
+        item = self._track(delivery)
         try:
             await item._begin(sent, delivery["expires_in_ms"] / 1000)
             self._watch.add(item)
             began = now()
             end = await self._work_on(item)
-            if item._is_of_parent:
-                # The function has forked, and this is the child. Only its parent knows how the work ends.
-                raise SystemExit
-            self._watch.end_work(item)
-            ended = now()
-            if ended >= item._until and not item._is_cancelled:
-                log.warning("the item %s has lost its lease (%s): %s", item.id, item._context(), item._loss())
-            return await self._prefetcher.finish(item, end, ended - began)
+            self._end_work(item)
+            return await self._prefetcher.finish(item, end, now() - began)
         except BaseException as error:
             # In a forked process, threads that no longer exist may have the locks.
             if not item._is_of_parent:
@@ -447,6 +320,22 @@ class Run(Part[R]):
                 raise
             log.warning("the item %s is lost, so it will be redelivered: %s", item.id, error)
             return None
+
+    def _track(self, delivery: Delivery) -> Item[R]:
+        """Counts an item as in work, until `forget`."""
+        item: Item[R] = Item(self._core, self._queue, delivery)
+        self._items.add(item)
+        if self._drain:
+            self._drain.begin_work()
+        return item
+
+    def _end_work(self, item: Item[R]) -> None:
+        if item._is_of_parent:
+            # The function has forked, and this is the child. Only its parent knows how the work ends.
+            raise SystemExit
+        self._watch.end_work(item)
+        if now() >= item._until and not item._is_cancelled:
+            log.warning("the item %s has lost its lease (%s): %s", item.id, item._context(), item._loss())
 
     def forget(self, item: Item[Any]) -> None:
         """Ends everything about an item that is settled or lost."""
@@ -460,66 +349,41 @@ class Run(Part[R]):
 
     async def _work_on(self, item: Item[R]) -> Settlement:
         """Calls the function, and says how to settle the item."""
-        end: Settlement = {"item": item.id, "lease_token": item.delivery["lease_token"], "action": "ack"}
         try:
-            call = self._await_function if isinstance(self._core.runtime, Tasks) else self._call_function
-            result = await self._core.runtime.call(call, item, item._interrupts)
-            if isinstance(result, Again):
-                end["again_in_ms"] = milliseconds(result.seconds)
-            elif isinstance(result, Retry | GiveUp | Release):
-                self._add_error(end, item, result)
-            elif result is Again:
-                self._add_error(end, item, TypeError("the function returned the class Again; write `return Again(…)`"))
-            elif mistake := mistake_in(result):
-                self._add_error(end, item, mistake)
-            elif result is not None:
-                self._add_output(end, result)
-        except BaseException as raised:
-            if isinstance(self._core.runtime, Tasks) and ends_event_loop(raised, item.is_lost):
-                raise
-            self._add_error(end, item, raised.exit if isinstance(raised, ExitOfWork) else raised)
-        return end
+            return returned(item, await self._call(item, [item], item._interrupts), self)
+        except BaseException as error:
+            return raised(item, self._failure_of_work(error, item.is_lost))
 
-    def _add_error(self, end: Settlement, item: Item[R], error: BaseException) -> None:
-        end["action"] = "nack"
-        # Work that was interrupted has not failed.
-        if isinstance(error, Release) or item.is_lost:
-            end["action"] = "release"
-        elif isinstance(error, GiveUp):
-            end["reason"], end["give_up"] = shortened(message(error) or "GiveUp"), True
-        elif isinstance(error, Retry) and is_duration(error.seconds):
-            end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
-        else:
-            end["reason"], end["output"] = shortened(reason(error)), traceback_of(error)
-            log.warning("the work on the item %s has failed (%s)", item.id, item._context(), exc_info=error)
+    def _failure_of_work(self, error: BaseException, is_interrupted: bool) -> BaseException:
+        """Returns what the function has raised, or raises it if it is meant for the whole worker."""
+        if isinstance(self._core.runtime, Tasks) and ends_event_loop(error, is_interrupted):
+            raise error
+        return error.exit if isinstance(error, ExitOfWork) else error
 
-    def _call_function(self, item: Item[R]) -> object:
-        with working_on(item):
-            result = self._function(item)
+    async def _call(self, argument: object, items: list[Item[R]], interrupts: list[Callable[[], object]]) -> object:
+        """Calls the function, which works on these items."""
+        call = self._await_function if isinstance(self._core.runtime, Tasks) else self._call_function
+        return await self._core.runtime.call(functools.partial(call, items), argument, interrupts)
+
+    def _call_function(self, items: list[Item[R]], argument: object) -> object:
+        with working_on(items):
+            result = self._function(argument)
         # The thread of a slot has no event loop.
-        return asyncio.run(self._await_result(item, result)) if is_pending(result) else result
+        return asyncio.run(self._await_result(items, result)) if is_pending(result) else result
 
-    async def _await_result(self, item: Item[R], result: object) -> object:
-        with working_on(item):
+    async def _await_result(self, items: list[Item[R]], result: object) -> object:
+        with working_on(items):
             return await awaited(result)
 
-    async def _await_function(self, item: Item[R]) -> object:
-        """This runs in the task of the item."""
-        with working_on(item):
+    async def _await_function(self, items: list[Item[R]], argument: object) -> object:
+        """This runs in a task of its own."""
+        with working_on(items):
             try:
-                return await awaited(self._function(item))
+                return await awaited(self._function(argument))
             except SystemExit as error:
-                if item._is_of_parent or is_from_signal_handler(error):
+                if items[0]._is_of_parent or is_from_signal_handler(error):
                     raise
                 raise ExitOfWork(error) from None
-
-    def _add_output(self, end: Settlement, result: object) -> None:
-        """Adds what the function has returned, or else why the server cannot keep it."""
-        try:
-            end["output"] = as_output(result)
-        except Exception as error:
-            self.complain(error)
-            end["output"] = output_error(error)
 
     def complain(self, error: Exception) -> None:
         """Logs once why what the function returns is lost."""

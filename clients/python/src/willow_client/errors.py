@@ -102,6 +102,10 @@ class LeaseLostError(WillowError):
     """Another client may have the lock, the hold or the item now, or has cancelled the item. Stop at once."""
 
 
+class AttemptTimeoutError(LeaseLostError):
+    """The attempt has exceeded the maximum runtime of its item, and counts as failed. Stop at once."""
+
+
 class StoppingError(WillowError):
     """The worker is stopping, and its work took too long to end by itself."""
 
@@ -138,7 +142,7 @@ class OutputError(WillowError):
 
 
 class UnfinishedError(WillowError, TimeoutError):
-    """The time is over, but the work on an item has not ended. The text says how far it is."""
+    """The time is over, but the work on an item or an item group has not ended. The text says how far it is."""
 
     is_retryable = True
 

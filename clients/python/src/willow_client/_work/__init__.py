@@ -1,0 +1,1 @@
+"""Jobs: running items, their outcomes and usage, batches, and item groups."""

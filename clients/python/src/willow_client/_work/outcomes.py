@@ -1,0 +1,127 @@
+"""Turns what the function of a worker has returned or raised into a settlement."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from .._calls import milliseconds
+from .._core import log
+from .._failures import (
+    MAX_HISTORY_TRACEBACK,
+    MAX_TRACEBACK,
+    both_ends,
+    is_duration,
+    message,
+    reason,
+    shortened,
+    traceback_of,
+)
+from .._outputs import as_output
+from .._returns import mistake_in
+from .._settling import Owner, output_error
+from ..types import Settlement
+
+if TYPE_CHECKING:
+    from .item import Item
+
+TIMED_OUT = "timed out: the attempt exceeded its maximum runtime"
+
+
+class Again:
+    """Return this from the function of a worker if an item is done, and has to be done again after so many seconds."""
+
+    def __init__(self, seconds: float) -> None:
+        self.seconds = seconds
+
+
+class Retry(Exception):
+    """Raise this in the function of a worker to choose when an item is tried again. For other errors, its backoff
+    decides.
+    """
+
+    def __init__(self, seconds: float, reason: str = "") -> None:
+        super().__init__(reason or "retry requested")
+        self.seconds = seconds
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Lets pickle make the error again, for example if another process does the work."""
+        return type(self), (self.seconds, str(self)), vars(self)
+
+
+class GiveUp(Exception):
+    """Raise this in the function of a worker if an item can never succeed. It becomes a dead letter at once, with this
+    reason.
+    """
+
+
+class Release(Exception):
+    """Raise this in the function of a worker to return an item to its queue, without counting a failed attempt."""
+
+
+class Snooze(Exception):
+    """Raise this in the function of a worker to have an item delivered again after so many seconds. This costs no
+    attempt, and the item keeps its position.
+
+    With `pause_key`, such as `"tenant"`, all items of the queue with this item's value of that key pause for as long.
+    """
+
+    def __init__(self, seconds: float, *, pause_key: str | None = None) -> None:
+        if not is_duration(seconds):
+            raise ValueError(f"cannot snooze for {seconds!r}; give a finite number of seconds")
+        super().__init__(seconds)
+        self.seconds = seconds
+        self.pause_key = pause_key
+
+
+def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
+    """Returns the settlement of an item whose function has returned this."""
+    if item._snooze:
+        return raised(item, item._snooze)
+    if isinstance(result, Retry | GiveUp | Release | Snooze):
+        return raised(item, result)
+    if result is Again:
+        return raised(item, TypeError("the function returned the class Again; write `return Again(…)`"))
+    if mistake := mistake_in(result):
+        return raised(item, mistake)
+    end = item._settlement("ack")
+    if isinstance(result, Again):
+        if not is_duration(result.seconds):
+            return raised(item, ValueError(f"Again({result.seconds!r}) is not valid; give a finite number of seconds"))
+        end["again_in_ms"] = milliseconds(result.seconds)
+    elif result is not None:
+        try:
+            end["output"] = as_output(result)
+        except Exception as error:
+            owner.complain(error)
+            end["output"] = output_error(error)
+    return end
+
+
+def raised(item: Item[Any], error: BaseException) -> Settlement:
+    """Returns the settlement of an item whose function has raised this."""
+    end = item._settlement("nack")
+    # Read once, because the time can run out between two checks.
+    is_lost = item.is_lost
+    if item._has_timed_out:
+        # The worker notices a timeout just before the server does. A release would let the item hang again for free.
+        end["reason"] = TIMED_OUT
+    elif isinstance(error, Snooze):
+        if error.pause_key is not None and error.pause_key not in item.key_values:
+            keys = ", ".join(item.key_values)
+            return raised(item, ValueError(f"pause_key={error.pause_key!r} is no key of the item; use one of: {keys}"))
+        end["action"], end["delay_ms"] = "snooze", milliseconds(error.seconds)
+        if error.pause_key is not None:
+            end["pause_key"] = error.pause_key
+    elif isinstance(error, Release) or is_lost:
+        # Work that was interrupted has not failed.
+        end["action"] = "release"
+    elif isinstance(error, GiveUp):
+        end["reason"], end["give_up"] = shortened(message(error) or "GiveUp"), True
+    elif isinstance(error, Retry) and is_duration(error.seconds):
+        end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
+    else:
+        text = traceback_of(error)
+        end["reason"] = shortened(reason(error))
+        end["traceback"], end["output"] = both_ends(text, MAX_TRACEBACK), both_ends(text, MAX_HISTORY_TRACEBACK)
+        log.warning("the work on the item %s has failed (%s)", item.id, item._context(), exc_info=error)
+    return end
