@@ -4,7 +4,7 @@
 //   npm run pictures -- --docs             the pictures of the documents
 import { join } from 'node:path'
 import { fillIn, launch, openPage } from './tests/browser.mjs'
-import { addCircle, fillCompany } from './tests/scenes.mjs'
+import { addCircle, fillCompany, fillPipeline } from './tests/scenes.mjs'
 import { call, start, startEmpty, until } from './tests/servers.mjs'
 
 const [folder, pattern = ''] = process.argv.slice(2)
@@ -17,6 +17,8 @@ const first = async (url, path, query = {}) => (await call(url, `/v1${path}/quer
 const blocked = async (url) => `#/queues/builds/item/${(await first(url, '/queues/builds/items', { where: { os: { eq: 'windows' }, branch: { eq: 'fix-typo' } } })).id}`
 const retried = async (url) => `#/queues/checks/item/${(await until('a check is tried again', () => first(url, '/queues/checks/history', { where: { _willow_attempt: { eq: 2 } } }))).item}`
 const form = (button, fields) => (page) => fillIn(page, page.getByRole('button', { name: button }).first(), fields)
+/** The ids of the items of the pipeline. */
+let ids
 
 /** For each server: the name of a picture, its address, and what to do there. */
 const SCREENS = {
@@ -39,6 +41,24 @@ const SCREENS = {
   circle: [
     ['circle', '', (page) => page.getByRole('button', { name: 'Show the deadlock' }).click()],
     ['running-item', async (url) => `#/queues/smoke-tests/item/${(await first(url, '/queues/smoke-tests/items', { where: { _willow_state: { eq: 'in_flight' } } })).id}`],
+  ],
+  pipeline: [
+    ['item-groups', '#/item-groups'],
+    ['item-group', '#/item-groups/tenant=acme doc=7'],
+    ['new-item-group', '#/item-groups', form('New item group', { 'Key values': 'doc=8' })],
+    ['finished-items', '#/queues/pages/finished'],
+    ['finished-item', () => `#/queues/pages/item/${ids.finished}`],
+    ['waits-for-group', () => `#/queues/summaries/item/${ids.summary}`],
+    ['waits-for-tokens', () => `#/queues/chats/item/${ids.limited}`],
+    ['snoozed', () => `#/queues/chats/item/${ids.snoozed}`],
+    ['costs', '#/queues/chats/items'],
+    ['timed-pause', '#/queues/chats/items', form('Pause', { Duration: '60s' })],
+    ['new-item', '#/queues/chats/items', async (page) => (await form('Add an item', { 'Key values': 'tenant=acme' })(page)).getByText('More settings').click()],
+    ['units', '#/limits?q=tenant = "acme"&queue=chats&costs=tokens=1500'],
+    ['quota', '#/limits/plan'],
+    ['new-quota', '#/limits', async (page) => (await form('New rule', { 'Name': 'yearly', 'For each': 'customer=*', 'Limit': '5000000', 'Unit': 'tokens' })(page)).getByLabel('Type').selectOption('year')],
+    ['paused-schedule', '#/queues/summaries/schedules'],
+    ['change-schedule', '#/queues/summaries/schedules', form('Change')],
   ],
   dev: [
     ['overview', ''],
@@ -64,12 +84,13 @@ const SCREENS = {
   ],
 }
 /** The screens in the documents, with their sizes. */
-const IN_DOCS = { 'overview': [1280, 915], 'timeline': [1280, 590], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 615] }
+const IN_DOCS = { 'item-group': [1280, 700], 'overview': [1280, 915], 'timeline': [1280, 590], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 615] }
 
 const SERVERS = {
   empty: [startEmpty, () => {}],
   company: [startEmpty, fillCompany],
   circle: [startEmpty, addCircle],
+  pipeline: [startEmpty, async (url) => (ids = await fillPipeline(url))],
   dev: [() => start('dev', '--listen', '127.0.0.1:0'), (url) => until('work has ended', async () => (await call(url, '/v1/queues/checks/history/query', { limit: ENDED })).items.length === ENDED)],
 }
 

@@ -19,6 +19,8 @@
   import Cluster from './screens/Cluster.svelte'
   import Failures from './screens/Failures.svelte'
   import Item from './screens/Item.svelte'
+  import ItemGroup from './screens/ItemGroup.svelte'
+  import ItemGroups from './screens/ItemGroups.svelte'
   import Limits from './screens/Limits.svelte'
   import Lock from './screens/Lock.svelte'
   import Locks from './screens/Locks.svelte'
@@ -32,6 +34,7 @@
   const SCREENS: Record<string, [name: string, screen: Component, ofOne?: Component]> = {
     '': ['Overview', Overview],
     queues: ['Queues', Queues],
+    'item-groups': ['Groups', ItemGroups, ItemGroup],
     failures: ['Failures', Failures],
     limits: ['Limits', Limits, Rule],
     locks: ['Locks', Locks, Lock],
@@ -111,7 +114,7 @@
   .name { display: flex; align-items: center; gap: .45rem; font-weight: 700; font-size: 1.1rem; color: inherit; text-decoration: none; }
   .name svg { width: 1.35rem; fill: var(--accent); }
   nav { display: flex; gap: .15rem; }
-  nav a { color: var(--quiet); text-decoration: none; padding: .3rem .65rem; border-radius: 8px; font-weight: 550; }
+  nav a { color: var(--quiet); text-decoration: none; padding: .3rem .5rem; border-radius: 8px; font-weight: 550; white-space: nowrap; }
   nav a:hover { color: var(--text); }
   nav a[aria-current] { color: var(--accent); background: var(--accent-back); }
   .end { margin-left: auto; display: flex; align-items: center; gap: .5rem; }
@@ -119,8 +122,8 @@
   main { max-width: 78rem; margin: 0 auto; padding: 1.75rem clamp(1rem, 4vw, 2.5rem) 4rem; outline: none; }
   .skip { position: absolute; left: -99rem; }
   .skip:focus { left: 1rem; top: .5rem; z-index: 1; }
-  @media (max-width: 80rem) { .open { display: none; } }
-  @media (max-width: 60rem) {
+  @media (max-width: 88rem) { .open { display: none; } }
+  @media (max-width: 66rem) {
     nav { order: 1; width: 100%; overflow-x: auto; scrollbar-width: none; }
     nav a { padding: .25rem .55rem; }
     main { padding-top: 1.25rem; }

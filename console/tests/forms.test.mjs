@@ -126,7 +126,7 @@ test('the examples in the settings are the defaults of the server', async () => 
   await go('#/queues/plain')
   await page.getByLabel('More actions').click()
   const fields = await (await fillIn(page, 'Settings')).locator('input').evaluateAll((all) => all.map(({ value, placeholder }) => [value, placeholder]))
-  assert.equal(fields.length, 8)
+  assert.equal(fields.length, 10)
   for (const [value, example] of fields) assert.equal(example, value)
 })
 

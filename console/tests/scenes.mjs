@@ -71,3 +71,49 @@ export async function fillCompany(url, queues = 40) {
   for (const owner of ['deployer-8', 'release-bot@ci', 'nightly-backup', 'ann']) await lock(url, owner, database, HOUR)
   await until('the overview knows it', async () => (await call(url, '/v1/overview')).causes?.find(({ lock }) => lock)?.waiting === 4)
 }
+
+export const TRACEBACK = 'Traceback (most recent call last):\n  File "worker.py", line 41, in summarize\n    reply = llm.complete(page.text)\nTimeoutError: the model did not answer'
+
+/** Takes so many items of a queue, and settles each with the fields that `how` returns. Returns their ids. */
+export async function work(url, queue, number, how) {
+  const ids = []
+  while (ids.length < number) {
+    const request = { consumer: 'worker-1', lease_ms: HOUR, wait_ms: 60_000, max_items: Math.min(100, number - ids.length) }
+    const { items } = await call(url, `/v1/queues/${queue}/dequeue`, request)
+    await call(url, `/v1/queues/${queue}/settle`, { items: items.map((one) => ({ item: one.item, lease_token: one.lease_token, ...how(one) })) })
+    ids.push(...items.map(({ item }) => item))
+  }
+  return ids
+}
+
+/** A document pipeline: an item group of which 3 pages have failed, a summary that waits for it, and a tenant that is out of tokens. */
+export async function fillPipeline(url, total = 10_000, done = 7210) {
+  const post = (path, ...rest) => call(url, `/v1${path}`, ...rest)
+  const add = async (queue, item) => (await post(`/queues/${queue}/items`, item)).item
+  for (const name of ['pages', 'summaries', 'chats']) await addQueue(url, name)
+  const group = { tenant: 'acme', doc: 7 }
+  for (const key_values of [{ tenant: 'globex', doc: 12 }, group]) await post('/item-groups', { key_values })
+  const pages = times(total, (page) => ({ key_values: { tenant: 'acme' }, data: { page }, costs: { tokens: 1500 }, group, retry_position: 'front' }))
+  while (pages.length) await post('/queues/pages/items/batch', { items: pages.splice(0, 500) })
+  await post('/item-groups/seal', { key_values: group })
+  const summary = await add('summaries', { key_values: group, after: [{ group }] })
+  const failure = { action: 'nack', reason: 'the model did not answer', traceback: TRACEBACK }
+  const success = ({ data }) => ({ action: 'ack', output: { summary: `Summary of page ${data.page}` }, used: { tokens: 212 } })
+  const [finished] = await work(url, 'pages', 1, () => ({ ...failure, delay_ms: 0 }))
+  await work(url, 'pages', done + 3, (one) => ([2, 5, 60].includes(one.data.page) ? { ...failure, give_up: true } : success(one)))
+
+  await post('/limiter/rules', { name: 'chat-tokens', key_values: { _willow_queue_name: 'chats', tenant: ANY }, unit: 'tokens', limit: 10_000, per_ms: 24 * HOUR })
+  const chat = (tenant, tokens) => add('chats', { key_values: { tenant }, data: { prompt: 'Hello' }, costs: { tokens }, max_runtime_ms: HOUR })
+  await chat('acme', 9600)
+  await work(url, 'chats', 1, () => ({ action: 'ack' }))
+  const snoozed = await chat('globex', 800)
+  await work(url, 'chats', 1, () => ({ action: 'snooze', delay_ms: HOUR, pause_key: 'tenant', checkpoint: { turn: 4 }, progress: '40%' }))
+  const [limited, paused] = [await chat('acme', 1500), await chat('globex', 300)]
+
+  await post('/limiter/rules', { name: 'plan', key_values: { customer: ANY }, unit: 'tokens', limit: 5_000_000, each: 'month' })
+  await post('/limiter/rules/plan/overrides', { name: 'acme', key_values: { customer: 'acme' }, limit: 20_000_000, anchor_date: '2026-01-17' })
+  await post('/limiter/counters/increment', { key_values: { customer: 'acme' }, costs: { tokens: 12_345_678 } })
+  for (const kind of ['digest', 'cleanup']) await post('/queues/summaries/schedules', { cron: ['0 2 1 * *'], item: { key_values: { kind } } }, 'PUT')
+  await post('/queues/summaries/schedules/pause', { key_values: { kind: 'cleanup' } })
+  return { summary, finished, snoozed, limited, paused }
+}

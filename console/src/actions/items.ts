@@ -1,10 +1,11 @@
 /** What can be done with the items of a queue. */
 import { ask, type After, type Field } from '../lib/ask.svelte'
-import { change, parseQuery, type Item } from '../lib/api'
-import { dataOf, ifGiven, integer, msOf } from '../lib/inputs'
+import { change, parseQuery, type FinishedItem, type Item } from '../lib/api'
+import { costsOf, dataOf, ifGiven, integer, msOf } from '../lib/inputs'
 import { keyValues, pairsText, split } from '../lib/pairs'
+import { route } from '../lib/route.svelte'
 import { command } from '../lib/shell'
-import { duration, many, pathOf } from '../lib/text'
+import { costsText, duration, many, pathOf } from '../lib/text'
 
 const items = (number: number) => many(number, 'item')
 
@@ -108,6 +109,22 @@ export function redriveItem(queue: string, item: Item, after: After) {
   })
 }
 
+/** Afterwards, the page shows the new item. */
+export function rerunItem(queue: string, { id, group }: FinishedItem) {
+  let made: { item: string }
+  ask({
+    title: 'Run this item again',
+    text: `Enqueues a new item with the same key values, data, costs and options.${group ? ' It does not join the item group.' : ''}`,
+    verb: 'Run again',
+    command: () => command('item rerun', [queue, id]),
+    run: async () => {
+      made = await change('POST', `${pathOf(queue)}/finished-items/${id}/rerun`)
+      return `The new item is in ${queue}.`
+    },
+    after: () => (location.hash = route.to(['queues', queue, 'item', made.item])),
+  })
+}
+
 export function cancelItem(queue: string, item: Pick<Item, 'id' | 'state'>, after: After) {
   const isRunning = item.state === 'in_flight'
   ask({
@@ -125,9 +142,10 @@ export function cancelItem(queue: string, item: Pick<Item, 'id' | 'state'>, afte
 }
 
 export function bringForward(queue: string, item: Item, to: 'now' | 'front', after: After) {
+  const skipped = item.after?.length || item.after_groups ? 'It no longer waits for its dependencies, so their results may be missing.' : 'Its remaining delay is skipped.'
   ask({
     title: to === 'now' ? 'Run this item now' : 'Move this item to the front',
-    text: to === 'now' ? 'Its remaining delay is skipped.' : 'It moves ahead of all other items in the queue.',
+    text: to === 'now' ? skipped : 'It moves ahead of all other items in the queue.',
     verb: to === 'now' ? 'Run now' : 'Move to the front',
     command: () => command(to === 'now' ? 'item run-now' : 'item front', [queue, item.id]),
     run: async () => {
@@ -144,12 +162,19 @@ export const itemFields = (example: string): Field[] => [
   { label: 'Data for the worker, as JSON', example: '{"commit": "4be2a1"}', kind: 'lines', isOptional: true },
 ]
 
+export const COSTS: Field = { label: 'Costs', example: 'tokens=1500 gpu=2', help: 'Counted by rules with these units', isSeldom: true }
+export const MAX_RUNTIME: Field = { label: 'Maximum runtime', example: '5m', help: 'Timeout of an attempt', isSeldom: true }
+
 export function addItem(queue: string, after: After) {
-  const request = (pairs = '', data = '', delay = '', priority = '') => ({
+  const request = (pairs = '', data = '', delay = '', priority = '', costs = '', runtime = '', group = '', awaited = '') => ({
     key_values: keyValues(pairs),
     data: ifGiven(data, dataOf),
     delay_ms: ifGiven(delay, msOf),
     priority: ifGiven(priority, integer),
+    costs: ifGiven(costs, costsOf),
+    max_runtime_ms: ifGiven(runtime, msOf),
+    group: ifGiven(group, keyValues),
+    after: ifGiven(awaited, (text) => [{ group: keyValues(text) }]),
   })
   ask({
     title: `New item for ${queue}`,
@@ -159,16 +184,29 @@ export function addItem(queue: string, after: After) {
       ...itemFields('repo=shop branch=main'),
       { label: 'Not before', example: '10m', help: 'A delay from now', isSeldom: true },
       { label: 'Priority', help: 'Higher goes first', isSeldom: true },
+      COSTS,
+      MAX_RUNTIME,
+      { label: 'Item group', example: 'doc=7', help: 'An open group that it joins', isSeldom: true },
+      { label: 'After item group', example: 'doc=7', help: 'A group that it waits for', isSeldom: true },
     ],
     effect: (...inputs) => {
-      const { key_values, delay_ms } = request(...inputs)
-      return inputs[0] ? `Adds ${pairsText(key_values)}, due ${delay_ms ? `in ${duration(delay_ms)}` : 'now'}.` : ''
+      const { key_values, delay_ms, costs, after: awaited } = request(...inputs)
+      const due = [delay_ms && `in ${duration(delay_ms)}`, awaited && `after the item group ${pairsText(awaited[0]!.group)}`].filter(Boolean).join(' and ')
+      return inputs[0] ? `Adds ${pairsText(key_values)}, due ${due || 'now'}.${costs ? ` It costs ${costsText(costs)}.` : ''}` : ''
     },
-    command: (pairs, data, delay, priority) =>
-      command('item enqueue', [queue, ...(pairs ? split(pairs) : [''])], { data: data || undefined, delay: delay || undefined, priority: priority || undefined }),
+    command: (pairs, data, delay, priority, costs, runtime, group, awaited) =>
+      command('item enqueue', [queue, ...(pairs ? split(pairs) : [''])], {
+        'data': data || undefined,
+        'delay': delay || undefined,
+        'priority': priority || undefined,
+        'cost': split(costs),
+        'max-runtime': runtime || undefined,
+        'group': { all: split(group) },
+        'after-group': { all: split(awaited) },
+      }),
     run: async (...inputs) => {
-      await change('POST', `${pathOf(queue)}/items`, request(...inputs))
-      return `The item is in ${queue}.`
+      const { cost_exceeds_limit } = await change<{ cost_exceeds_limit?: boolean }>('POST', `${pathOf(queue)}/items`, request(...inputs))
+      return `The item is in ${queue}.${cost_exceeds_limit ? ' It costs more than a limit allows, so it waits until that limit is raised.' : ''}`
     },
     after,
   })

@@ -1,27 +1,30 @@
 /** What can be done with rules. */
 import { ask, askAfter, type After, type Field, type Question } from '../lib/ask.svelte'
 import { change, read, type Bucket, type ChainLink, type KeyValues, type Override, type Page, type Rule } from '../lib/api'
-import { limitOf, msOf, wholeNumber } from '../lib/inputs'
-import { inWords, isAny, pairsText, pairWords, pattern, split, WAITING } from '../lib/pairs'
+import { limitOf, wholeNumber } from '../lib/inputs'
+import { inWords, isAny, pairsText, pairWords, pattern, WAITING } from '../lib/pairs'
 import { command } from '../lib/shell'
-import { count, inWindow, plain } from '../lib/text'
+import { amount, count, inWindow, periodStart, plain } from '../lib/text'
+import { stepOf } from '../lib/what-if'
 
 type Limit = Rule['limit']
-type Counted = Pick<Rule, 'key_values' | 'each' | 'per_ms'>
+type Counted = Pick<Rule, 'key_values' | 'each' | 'per_ms' | 'unit'>
 
-/** A limit of a rule in words, such as `2 at once` or `100 in 1 min`. */
+/** A limit of a rule in words, such as `2 at once` or `100 tokens in 1 min`. */
 export function allowed(limit: Limit, rule: Counted): string {
-  if (limit === 'unlimited') return 'any number'
-  return Number(limit) ? `${count(Number(limit))} ${inWindow(rule) || (WAITING in rule.key_values ? 'waiting' : 'at once')}` : 'nothing'
+  if (limit === 'unlimited') return rule.unit ? `any number of ${rule.unit}` : 'any number'
+  return Number(limit) ? `${amount(Number(limit), rule.unit)} ${inWindow(rule) || (WAITING in rule.key_values ? 'waiting' : 'at once')}` : rule.unit ? `no ${rule.unit}` : 'nothing'
 }
 
-const LIMIT: Field = { label: 'Limit', help: 'A number, or “unlimited”' }
+export const LIMIT: Field = { label: 'Limit', help: 'A number, or “unlimited”' }
+export const ANCHOR: Field = { label: 'Anchor date', kind: 'date', help: 'Optional: a day on which it resets', isOptional: true }
+export const canHaveAnchor = (period = '') => ['week', 'month', 'year'].includes(period)
 const pathOf = (rule: Rule) => `/limiter/rules/${rule.id}`
 /** Changes a limit. Returns a sentence, with a space before it, if isolated queues do not follow. */
 async function changeHere(...request: Parameters<typeof change>): Promise<string> {
   return missed(await change<Pick<Rule, 'missed_queues'>>(...request))
 }
-const missed = ({ missed_queues }: Pick<Rule, 'missed_queues'>) => (missed_queues?.length ? ` This has no effect on isolated queues: ${missed_queues.join(', ')}.` : '')
+export const missed = ({ missed_queues }: Pick<Rule, 'missed_queues'>) => (missed_queues?.length ? ` This has no effect on isolated queues: ${missed_queues.join(', ')}.` : '')
 const instead = (rule: Rule, pairs: KeyValues, limit: string, before: Limit) =>
   `Allows ${allowed(limitOf(limit), rule)} for ${inWords(pairs)}, instead of ${before === 'unlimited' ? 'any number' : Number(before) ? count(Number(before)) : 'nothing'}.`
 
@@ -63,39 +66,6 @@ export function deleteRule(rule: Rule, after: After) {
   })
 }
 
-const WINDOWS: Field['choices'] = [
-  ['', 'Concurrency limit'],
-  ['1s', 'Rate limit per second'],
-  ['1m', 'Rate limit per minute'],
-  ['1h', 'Rate limit per hour'],
-  ['1d', 'Rate limit per day'],
-]
-
-export function createRule(after: After) {
-  const request = (name = '', pairs = '', limit = '', per = '') => ({ name, key_values: pattern(pairs), limit: limitOf(limit), ...(per && { per_ms: msOf(per) }) })
-  ask({
-    title: 'New rule',
-    text: 'It takes effect immediately, for all queues and clients.',
-    verb: 'Create',
-    fields: [
-      { label: 'Name', example: 'one-build-per-branch' },
-      { label: 'For each', example: 'repo=* branch=*', help: 'With a wildcard (*), each value has its own limit.' },
-      { ...LIMIT, value: '1' },
-      { label: 'Type', choices: WINDOWS, isOptional: true },
-    ],
-    effect: (...inputs) => {
-      const rule = request(...inputs)
-      return inputs[1] ? `Allows ${allowed(rule.limit, rule)} for ${inWords(rule.key_values)}.` : ''
-    },
-    command: (name, pairs, limit, per) => command('rule create', [name, ...(pairs ? split(pairs) : [''])], { limit: limit || '…', per: per || undefined }),
-    run: async (...inputs) => {
-      const note = await changeHere('POST', '/limiter/rules', request(...inputs))
-      return `The rule ${inputs[0]} is active.${note}`
-    },
-    after,
-  })
-}
-
 /** An override and a share have all keys of their rule. The user names only what differs. */
 function partOf(rule: Rule, text: string): KeyValues {
   const pairs = { ...rule.key_values, ...pattern(text) }
@@ -125,8 +95,8 @@ function nameOf(rule: Rule, pairs: KeyValues): string {
   return own.map(([key, value]) => (isAny(value) ? key : plain(value))).join('-').slice(0, 40)
 }
 
-async function addOverride(rule: Rule, name: string, key_values: KeyValues, limit: string): Promise<string> {
-  const created = await change<Override>('POST', `${pathOf(rule)}/overrides`, { name, key_values, limit: limitOf(limit) })
+async function addOverride(rule: Rule, name: string, key_values: KeyValues, limit: string, anchor_date?: string): Promise<string> {
+  const created = await change<Override>('POST', `${pathOf(rule)}/overrides`, { name, key_values, limit: limitOf(limit), anchor_date })
   const { overlaps } = created
   return `The override ${name} is active.${overlaps.length ? ` Where ${overlaps.join(', ')} also applies, the lower limit is enforced.` : ''}${missed(created)}`
 }
@@ -136,10 +106,11 @@ export function createOverride(rule: Rule, after: After) {
     title: `New override of ${rule.name}`,
     text: `The rule allows ${allowed(rule.limit, rule)} for ${inWords(rule.key_values)}. An override sets a different limit for a subset, effective immediately.`,
     verb: 'Create',
-    fields: [{ label: 'Name' }, partField(rule, 'branch=main'), LIMIT],
-    effect: (_name, pairs, limit) => instead(rule, partOf(rule, pairs), limit, rule.limit),
-    command: (name, pairs, limit) => command('override create', [rule.name, name, ...partWords(rule, pairs)], { limit: limit || '…' }),
-    run: (name, pairs, limit) => addOverride(rule, name, partOf(rule, pairs), limit),
+    fields: [{ label: 'Name' }, partField(rule, 'branch=main'), LIMIT, { ...ANCHOR, isAsked: () => canHaveAnchor(rule.each) }],
+    effect: (_name, pairs, limit, anchor_date) =>
+      instead(rule, partOf(rule, pairs), limit, rule.limit) + (anchor_date && ` ${periodStart({ ...rule, anchor_date })} Earlier usage is not counted.`),
+    command: (name, pairs, limit, anchor) => command('override create', [rule.name, name, ...partWords(rule, pairs)], { 'limit': limit || '…', 'anchor-date': anchor || undefined }),
+    run: (name, pairs, limit, anchor) => addOverride(rule, name, partOf(rule, pairs), limit, anchor || undefined),
     after,
   })
 }
@@ -151,7 +122,8 @@ async function raising(full: Pick<Bucket, 'rule' | 'override' | 'key_values' | '
   // A share has no limit of its own.
   const override = found?.guarantee === undefined ? found : undefined
   // After a limit was lowered, more is used than it allows.
-  const more = Math.max(Number((override ?? rule).limit), full.used) + 1
+  const reached = Math.max(Number((override ?? rule).limit), full.used)
+  const more = reached + stepOf(rule, reached)
   const all = { ...changing(rule, override, more, after), title: `Raise the limit of ${override ? `the override ${override.name}` : rule.name}`, verb: 'Raise' }
   // Long values are not in the answer.
   const isWhole = Object.keys(rule.key_values).every((key) => key in full.key_values)
@@ -190,7 +162,7 @@ export function createShare(rule: Rule, after: After) {
     text: 'This part of the limit is guaranteed. Others can borrow it while it is idle, and are asked to return it when it is needed.',
     verb: 'Create',
     fields: [{ ...partField(rule, ''), example: 'team=search' }, { label: 'Guaranteed amount' }],
-    effect: (...inputs) => `Guarantees ${count(request(...inputs).guarantee)} to ${inWords(request(...inputs).key_values)}.`,
+    effect: (...inputs) => `Guarantees ${amount(request(...inputs).guarantee, rule.unit)} to ${inWords(request(...inputs).key_values)}.`,
     command: (pairs, guarantee) => command('share create', [rule.name, ...partWords(rule, pairs)], { guarantee: guarantee || '…' }),
     run: async (...inputs) => {
       const share = request(...inputs)

@@ -1,23 +1,39 @@
 /** What can be done with queues. */
 import { stringify } from 'lossless-json'
-import { ask, askAfter, type After, type Question } from '../lib/ask.svelte'
+import { ask, askAfter, type After, type Field, type Question } from '../lib/ask.svelte'
 import { change, parseQuery, read, type Query, type Queue, type Taint } from '../lib/api'
+import { ifGiven, msOf } from '../lib/inputs'
 import { command } from '../lib/shell'
-import { keyValuesOf, pathOf, queryOf, taintText } from '../lib/text'
+import { duration, keyValuesOf, pathOf, queryOf, taintText } from '../lib/text'
 
-export function pauseQueue(queue: Pick<Queue, 'name' | 'state'>, after: After) {
-  const isPaused = queue.state !== 'active'
-  const action = isPaused ? 'resume' : 'pause'
+const DURATION: Field = { label: 'Duration', example: '10m', help: 'Leave it empty to resume manually.', isOptional: true }
+const howLong = (time: string) => (time ? `for ${duration(msOf(time))}` : 'until you resume it')
+
+export function pauseQueue(queue: string, after: After) {
   ask({
-    title: `${isPaused ? 'Resume' : 'Pause'} the queue ${queue.name}`,
-    text: isPaused
-      ? 'Workers get its items again, and it accepts new ones.'
-      : 'Workers get no more items until you resume it. Items in flight continue, and new items are still accepted.',
-    verb: isPaused ? 'Resume' : 'Pause',
-    command: () => command(`queue ${action}`, [queue.name]),
+    title: `Pause the queue ${queue}`,
+    text: 'Workers get no more items. Items in flight continue, and new items are still accepted.',
+    verb: 'Pause',
+    fields: [DURATION, { label: 'Which items?', example: 'tenant = "acme"', help: 'Leave it empty for the whole queue.', isOptional: true }],
+    effect: (time, query) => `Pauses ${query || 'the whole queue'} ${howLong(time)}.`,
+    command: (time, query) => command('queue pause', [queue], { query: query || undefined, for: time || undefined }),
+    run: async (time, query) => {
+      await change('POST', `${pathOf(queue)}/pause`, { query: await ifGiven(query, parseQuery), for_ms: ifGiven(time, msOf) })
+      return `${query ? 'This part of ' : ''}${queue} is paused.`
+    },
+    after,
+  })
+}
+
+export function resumeQueue(queue: string, after: After) {
+  ask({
+    title: `Resume the queue ${queue}`,
+    text: 'Workers get its items again, and it accepts new ones.',
+    verb: 'Resume',
+    command: () => command('queue resume', [queue]),
     run: async () => {
-      await change('POST', `${pathOf(queue.name)}/${action}`, {})
-      return isPaused ? `${queue.name} is active again.` : `${queue.name} is paused.`
+      await change('POST', `${pathOf(queue)}/resume`, {})
+      return `${queue} is active again.`
     },
     after,
   })
@@ -26,11 +42,13 @@ export function pauseQueue(queue: Pick<Queue, 'name' | 'state'>, after: After) {
 export function drainQueue(queue: Queue, after: After) {
   ask({
     title: `Drain the queue ${queue.name}`,
-    text: 'New items are rejected until you resume the queue. Workers still receive the waiting ones.',
+    text: 'New items are rejected. Workers still receive the waiting ones.',
     verb: 'Drain',
-    command: () => command('queue drain', [queue.name]),
-    run: async () => {
-      await change('POST', `${pathOf(queue.name)}/drain`, {})
+    fields: [DURATION],
+    effect: (time) => `Drains the queue ${howLong(time)}.`,
+    command: (time) => command('queue drain', [queue.name], { for: time || undefined }),
+    run: async (time) => {
+      await change('POST', `${pathOf(queue.name)}/drain`, { for_ms: ifGiven(time, msOf) })
       return `${queue.name} rejects new items.`
     },
     after,

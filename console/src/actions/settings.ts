@@ -19,6 +19,8 @@ const SETTINGS = [
   { option: 'lease', label: 'Lease', example: '30s', help: 'Visibility timeout of a delivery', of: ({ defaults }) => msText(defaults.lease_ms!) },
   { option: 'backoff', label: 'Retry backoff', example: '1s', help: 'Grows with each failure', of: ({ defaults }) => msText(defaults.backoff!.initial_ms!) },
   { option: 'max-backoff', label: 'Maximum backoff', example: '1m', help: 'Upper bound of the retry delay', of: ({ defaults }) => msText(defaults.backoff!.max_ms!) },
+  { option: 'max-runtime', label: 'Maximum runtime', example: '0s', help: 'Timeout of an attempt; 0s for none', of: ({ defaults }) => msText(defaults.max_runtime_ms ?? 0) },
+  { option: 'keep-results', label: 'Keep results', example: '1d', help: 'How long finished items are kept', of: ({ keep_results_ms = 0 }) => msText(keep_results_ms) },
   { option: 'in-order', label: 'Strict FIFO', choices: NO_OR_YES, help: 'For items with the same key values', of: ({ defaults }) => String(defaults.in_order ?? false) },
   { option: 'updatable', label: 'Keep only the newest', choices: NO_OR_YES, help: 'Replaces a waiting item with the same key values', of: ({ defaults }) => String(defaults.updatable ?? false) },
   { option: 'max-items', label: 'Maximum items', example: 'unlimited', help: 'Further items are rejected', of: ({ max_items }) => String(max_items ?? 'unlimited') },
@@ -41,9 +43,11 @@ function request(given: Changed) {
     max_bytes: ifGiven(given['max-bytes'], (text) => (text === 'unlimited' ? text : bytesOf(text))),
     max_dead_letters: ifGiven(given['max-dead-letters'], wholeNumber),
     history_bytes: ifGiven(given['history-bytes'], bytesOf),
+    keep_results_ms: ifGiven(given['keep-results'], msOf),
     defaults: {
       max_attempts: ifGiven(given['max-attempts'], limitOf),
       lease_ms: ifGiven(given.lease, msOf),
+      max_runtime_ms: ifGiven(given['max-runtime'], msOf),
       backoff: given.backoff || given['max-backoff'] ? backoff : undefined,
       in_order: ifGiven(given['in-order'], isTrue),
       updatable: ifGiven(given.updatable, isTrue),
@@ -72,7 +76,7 @@ export function changeSettings(queue: Queue, after: After) {
   const before = SETTINGS.map(({ of }) => of(queue))
   ask({
     title: `Settings of ${queue.name}`,
-    text: 'Items already in the queue keep their attempts, lease and backoff.',
+    text: 'Items already in the queue keep their attempts, lease, backoff and maximum runtime.',
     verb: 'Change',
     fields: SETTINGS.map((setting, index) => ({ ...setting, value: before[index]!, isShort: true })),
     command: (...inputs) => command('queue update', [queue.name], changed(inputs, before)),

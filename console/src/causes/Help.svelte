@@ -2,7 +2,7 @@
 <script lang="ts">
   import { allowMore } from '../actions/limits'
   import { forceRelease } from '../actions/locks'
-  import { endPause, pauseQueue, removeTaints, startWorker } from '../actions/queues'
+  import { endPause, removeTaints, resumeQueue, startWorker } from '../actions/queues'
   import { read, type Cause, type HistoryEntry, type Page, type Query } from '../lib/api'
   import type { After } from '../lib/ask.svelte'
   import { otherPairs } from '../lib/common'
@@ -26,7 +26,7 @@
     },
     () => (hasPast.value ? 300_000 : 6000),
   )
-  const resume = () => (query ? endPause(queue, query as Query, after) : pauseQueue({ name: queue, state: 'paused' }, after))
+  const resume = () => (query ? endPause(queue, query as Query, after) : resumeQueue(queue, after))
 </script>
 
 {#if limit}<Act needs="limits.manage" class="help" onclick={() => allowMore(limit, after)}>Raise limit …</Act>
@@ -39,7 +39,7 @@
 {#if hasPast.value}
   <p>
     <a href={route.to(['queues', queue, 'items'], { q: held })} title="Estimated start times of these items in {queue}">When?</a>
-    <a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if one more?</a>
+    <a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if {limit?.unit ? 'more' : 'one more'}?</a>
   </p>
 {/if}
 

@@ -4,7 +4,7 @@
   import { otherPairs } from '../lib/common'
   import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
-  import { count, duration, inWindow, many, taintText, visible } from '../lib/text'
+  import { amount, count, duration, inWindow, many, taintText, visible } from '../lib/text'
   import Pairs from '../parts/Pairs.svelte'
   import Which from '../parts/Which.svelte'
 
@@ -23,7 +23,7 @@
     {#if Object.keys(pairs).length}<Pairs {pairs} most={PAIRS} />{/if}
   </div>
   <p>
-    {#if limit.limit === 0}This limit allows nothing{:else}{count(limit.used)} of {limit.limit === 'unlimited' ? 'any number' : count(Number(limit.limit))} in use{inWindow(limit) && ` ${inWindow(limit)}`}{/if}{#if limit.override_name}, by the override {limit.override_name}{/if}
+    {#if limit.limit === 0}This limit allows nothing{:else}{count(limit.used)} of {limit.limit === 'unlimited' ? 'any number' : amount(Number(limit.limit), limit.unit)} in use{inWindow(limit) && ` ${inWindow(limit)}`}{/if}{#if limit.override_name}, by the override {limit.override_name}{/if}
   </p>
 {:else if lock}
   {@const names = lock.waiters.map(({ owner }) => visible(owner ?? 'unnamed client'))}

@@ -1,6 +1,7 @@
-import { isInteger, isSafeNumber, parse, stringify } from 'lossless-json'
+import { parse, stringify } from 'lossless-json'
 import { connection } from './connection.svelte'
 import type { components } from './openapi'
+import { parseReply } from './json'
 import { login } from './login.svelte'
 import { route } from './route.svelte'
 
@@ -21,10 +22,13 @@ export type Explanation = Schemas['Explanation']
 export type HistoryCounts = Schemas['HistoryCounts']
 export type HistoryEntry = Schemas['HistoryEntry']
 export type Facets = Schemas['FacetsReply']
+export type FinishedItem = Schemas['FinishedItem']
 export type Grant = Schemas['Grant']
+export type GroupMember = Schemas['GroupMember']
 export type Identity = Schemas['Identity']
 export type Item = Schemas['Item']
 export type ItemExplanation = Schemas['ItemExplanation']
+export type ItemGroup = Schemas['ItemGroup']
 export type ItemResult = Schemas['ItemResult']
 export type ItemStart = Schemas['ItemStart']
 export type KeyValues = Schemas['KeyValues']
@@ -42,6 +46,9 @@ export type Taint = Schemas['Taint']
 export type Value = Schemas['Value']
 export type WhatIfReply = Schemas['WhatIfReply']
 export type WhatIfRequest = Schemas['WhatIfRequest']
+
+/** Amounts by unit. */
+export type Costs = Record<string, number>
 
 export interface Page<T> {
   items: T[]
@@ -64,9 +71,8 @@ export class Refusal extends Error {
 
 /** Paths that are about the whole cluster, not about one space. */
 const OF_CLUSTER = /^\/(access|cluster|query|spaces)\b/
-
-/** JavaScript rounds integers above 2^53, so those stay exact as `BigInt`. */
-const number = (text: string) => (isSafeNumber(text) || !isInteger(text) ? Number(text) : BigInt(text))
+/** Reads that are always up to date. */
+const ALWAYS_FRESH = /\/result$|^\/item-groups\/(get|results)$/
 
 interface Options {
   signal?: AbortSignal | undefined
@@ -95,9 +101,9 @@ async function send(method: string, path: string, body?: unknown, options: Optio
   }
 }
 
-async function answer<T>(response: Response): Promise<T> {
+async function answer<T>(response: Response, parser = parseReply): Promise<T> {
   const text = await response.text()
-  const answer = text && response.headers.get('content-type')?.includes('json') ? parse(text, null, number) : {}
+  const answer = text && response.headers.get('content-type')?.includes('json') ? parser(text) : {}
   if (response.ok) return answer as T
   const problem = answer as Partial<Schemas['Problem']>
   // Advice that names calls or headers is for programs.
@@ -112,10 +118,12 @@ const call = async <T>(method: string, path: string, body?: unknown, options?: O
 
 /** Reads what the answering node has. This works while the cluster has no leader, too. */
 export function read<T>(path: string, body?: unknown, signal?: AbortSignal): Promise<T> {
-  // Results are always up to date.
-  const freshness = OF_CLUSTER.test(path) || path.endsWith('/result') ? '' : `${path.includes('?') ? '&' : '?'}consistency=stale`
+  const freshness = OF_CLUSTER.test(path) || ALWAYS_FRESH.test(path) ? '' : `${path.includes('?') ? '&' : '?'}consistency=stale`
   return call(body === undefined ? 'GET' : 'POST', path + freshness, body, { signal })
 }
+
+/** Reads something that will be written back. Its numbers are objects that keep their text, so that 2.0 does not become 2. */
+export const readVerbatim = async <T>(path: string, body: unknown): Promise<T> => answer(await send('POST', path, body), parse)
 
 /** Changes something. */
 export function change<T>(method: 'POST' | 'PUT' | 'PATCH' | 'DELETE', path: string, body?: unknown, options?: Options): Promise<T> {

@@ -7,8 +7,8 @@ export interface Field {
   /** Shown below the field. */
   help?: string
   isOptional?: boolean
-  /** A box to tick, whose value is then `yes`; a time of the clock; or text of several lines. */
-  kind?: 'box' | 'time' | 'lines'
+  /** A box to tick, whose value is then `yes`; a time of the clock; a date; or text of several lines. */
+  kind?: 'box' | 'time' | 'date' | 'lines'
   /** The values to choose from, each with its label. */
   choices?: [value: string, label: string][]
   /** Whether it can stand beside another one. */

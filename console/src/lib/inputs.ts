@@ -1,5 +1,6 @@
 /** Reads what users write into forms. A mistake is an error that says how to write it. */
 import { parse } from 'lossless-json'
+import type { Costs } from './api'
 
 export function wholeNumber(text: string, reason = `“${text}” is not a whole number.`): number {
   if (!/^\d+$/.test(text) || !Number.isSafeInteger(Number(text))) throw new Error(reason)
@@ -31,10 +32,21 @@ function inUnit(amount: number, units: Units): string {
   return `${amount / size}${unit}`
 }
 
-export const msOf = (text: string) => amountOf(text, TIMES, `Write a time like 250ms, 30s, 5m, 2h or 1d, and not “${text}”.`)
+export const msOf = (text: string) => amountOf(text === '0' ? '0s' : text, TIMES, `Write a time like 250ms, 30s, 5m, 2h or 1d, and not “${text}”.`)
 export const bytesOf = (text: string) => amountOf(text, SIZES, `Write a size like 65536, 256KiB or 1MiB, and not “${text}”.`)
-export const msText = (ms: number) => inUnit(ms, TIMES)
+export const msText = (ms: number) => (ms ? inUnit(ms, TIMES) : '0s')
 export const bytesText = (bytes: number) => inUnit(bytes, SIZES)
+
+/** Costs such as `tokens=1500 gpu=2`. */
+export function costsOf(text: string): Costs {
+  const costs = new Map<string, number>()
+  for (const word of text.match(/\S+/g) ?? []) {
+    const [, unit = '', digits = ''] = /^([^=]+)=(.*)$/.exec(word) ?? []
+    if (costs.has(unit)) throw new Error(`The unit ${unit} is given twice.`)
+    costs.set(unit, wholeNumber(digits, `Write a cost like tokens=1500, and not “${word}”.`))
+  }
+  return Object.fromEntries(costs)
+}
 
 /** JSON, with all numbers as they are written. */
 export function dataOf(text: string): unknown {

@@ -70,7 +70,7 @@ export function rulesBy(rules: Rule[], queue: string): Map<string, Rule> {
     const [[key, value] = ['', undefined], ...more] = Object.entries(others)
     const isHere = of !== undefined && (plain(of) === queue || plain(of) === '*')
     const hasWindow = rule.per_ms !== undefined || rule.each !== undefined
-    if (isHere && key && !more.length && plain(value!) === '*' && !hasWindow && rule.mode === 'enforce') found.set(key, rule)
+    if (isHere && key && !more.length && plain(value!) === '*' && !hasWindow && !rule.unit && rule.mode === 'enforce') found.set(key, rule)
   }
   return found
 }

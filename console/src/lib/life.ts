@@ -1,5 +1,5 @@
 /** What happened to an item, from its history and from what it does now. */
-import type { HistoryEntry, Item } from './api'
+import type { Costs, FinishedItem, HistoryEntry, Item } from './api'
 import { steady } from './steady'
 
 /** A part of the life of an item. All times are in ms since 1970. */
@@ -15,7 +15,9 @@ export interface Step {
 /** An attempt, or the way in which an item ended without one. */
 export interface Attempt extends Step {
   attempt: number
-  waited_ms: number
+  /** Only the history knows this. */
+  waited_ms?: number
+  used?: Costs
   /** The time from the enqueue to its end. */
   age_ms?: number | undefined
   reason?: string | undefined
@@ -46,17 +48,33 @@ export function attemptsOf(entries: HistoryEntry[], item: Item | undefined, now:
   return [...ended, { kind: 'running', attempt, consumer, progress, waited_ms, from: steady(`${id}/${attempt}`, now - worked_ms), to: now, isWork: true }]
 }
 
+/** The attempts of the history, after those that only the item itself still knows. */
+export function withKeptAttempts(known: Attempt[], of: Item | FinishedItem | undefined, now: number): Attempt[] {
+  const kept = (of?.failed_attempts ?? []).map(({ ended_at, worked_ms, ...failed }): Attempt => {
+    const to = Date.parse(ended_at)
+    return { ...failed, kind: 'failed', from: to - worked_ms, to, isWork: true }
+  })
+  if (of && 'result' in of && of.result === 'done') {
+    const { attempts: attempt, consumer, progress, used } = of
+    const to = steady(`${of.id}/end`, now - of.ended_ago_ms)
+    kept.push({ kind: 'done', attempt, consumer, progress, used, from: to - of.worked_ms, to, isWork: true })
+  }
+  // Numbers start again after a redrive.
+  const isKnown = ({ attempt, kind }: Attempt) => known.some((other) => other.attempt === attempt && (other.kind === 'dead' ? 'failed' : other.kind) === kind)
+  return [...kept.filter((attempt) => !isKnown(attempt)), ...known]
+}
+
 /** All steps without a gap, the oldest first. */
 export function stepsOf(attempts: Attempt[], item: Item | undefined, now: number): Step[] {
   const steps: Step[] = []
   const add = (kind: Step['kind'], from: number, to: number) => to - from > SAME && steps.push({ kind, from, to })
   const isLive = item !== undefined && item.state !== 'dead'
   const first = attempts[0]
-  const firstDue = first && first.from - first.waited_ms
+  const firstDue = first && first.from - (first.waited_ms ?? 0)
   const enqueued = isLive ? now - item.age_ms : first?.age_ms === undefined ? now : first.to - first.age_ms
   let before = Math.min(enqueued, firstDue ?? now)
   for (const attempt of attempts) {
-    const due = Math.max(before, attempt.from - attempt.waited_ms)
+    const due = Math.max(before, attempt.from - (attempt.waited_ms ?? 0))
     add('later', before, due)
     add('waited', due, attempt.from)
     if (attempt.isWork) steps.push(attempt)

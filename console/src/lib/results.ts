@@ -1,3 +1,4 @@
+import { stringify } from 'lossless-json'
 import { visible } from './text'
 
 /** A text of a worker, without the colours of a terminal. */
@@ -5,6 +6,15 @@ export const withoutColours = (text: string) => text.replace(/\x1b\[[\d;]*[A-Za-
 
 /** A reason of a worker in one line of a list. */
 export const reasonText = (text: string) => visible(withoutColours(text).replace(/\s+/g, ' '))
+
+/** The whole output of a worker. A string is shown without its quotes. */
+export const outputText = (output: unknown) => (typeof output === 'string' ? output : stringify(output, null, 2))
+
+/** The start of an output, for one line of a list. */
+export function outputLine(output: unknown): string {
+  const text = stringify(output) ?? ''
+  return visible(text.length > 80 ? `${text.slice(0, 80)}…` : text)
+}
 
 /** How work ends, and what it does before, in words. */
 export const RESULTS = { done: 'done', failed: 'failed', dead: 'dead letter', cancelled: 'cancelled' }

@@ -1,4 +1,4 @@
-import type { KeyValues, Taint, Value } from './api'
+import type { Costs, KeyValues, Rule, Taint, Value } from './api'
 
 const NUMBER = new Intl.NumberFormat('en')
 
@@ -6,6 +6,27 @@ export const count = (value: number | bigint) => NUMBER.format(value)
 
 /** A number of things, such as `1 queue`. */
 export const many = (number: number | bigint, one: string, more = `${one}s`) => `${count(number)} ${Number(number) === 1 ? one : more}`
+
+/** An amount with its unit, if it has one: `1,500 tokens`. */
+export const amount = (number: number, unit?: string) => (unit ? `${count(number)} ${visible(unit)}` : count(number))
+
+export const costsText = (costs: Costs) => Object.entries(costs).map(([unit, number]) => amount(number, unit)).join(', ')
+
+/** When the periods of a quota start, as a sentence. Nothing for other rules. */
+export function periodStart({ each, time_zone = 'UTC', anchor_date }: Pick<Rule, 'each' | 'time_zone' | 'anchor_date'>): string {
+  if (!each) return ''
+  // Without an anchor, periods start as on this day, a Monday.
+  const date = new Date(anchor_date ?? '2024-01-01')
+  const named = (parts: Intl.DateTimeFormatOptions) => date.toLocaleDateString('en-GB', { ...parts, timeZone: 'UTC' })
+  const starts = {
+    hour: 'on the hour',
+    day: 'at midnight',
+    week: `on ${named({ weekday: 'long' })}`,
+    month: `on day ${date.getUTCDate()} of the month${date.getUTCDate() > 28 ? ', or its last day' : ''}`,
+    year: `on ${named({ day: 'numeric', month: 'long' })}`,
+  }
+  return `Resets ${starts[each]} (${time_zone}).`
+}
 
 /** The window of a limit: `each month`, `in 1m`, or nothing. */
 export function inWindow({ each, per_ms }: { each?: string; per_ms?: number }): string {

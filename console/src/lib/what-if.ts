@@ -3,6 +3,7 @@ import { read, type Override, type Rule, type WhatIfRequest } from './api'
 import { ifGiven, integer, limitOf, msOf, wholeNumber } from './inputs'
 import { pairWords, pattern, split } from './pairs'
 import { command } from './shell'
+import { amount } from './text'
 
 export const INPUTS = ['change', 'rule', 'override', 'limit', 'for', 'guarantee', 'queue', 'add', 'since', 'by'] as const
 export type Inputs = Record<(typeof INPUTS)[number], string>
@@ -22,9 +23,12 @@ export async function subjectOf(rule: string, override: string, signal: AbortSig
 
 export const limitNow = ({ rule, override }: Subject) => (override ?? rule).limit
 
+/** The smallest raise that is worth trying: one slot, or a tenth of a limit with a unit, where one token would change nothing. */
+export const stepOf = ({ unit }: Rule, limit: number) => (unit ? Math.max(1, Math.ceil(limit / 10)) : 1)
+
 export function oneMore(subject: Subject): string {
   const limit = limitNow(subject)
-  return limit === 'unlimited' ? limit : String(BigInt(limit) + 1n)
+  return limit === 'unlimited' ? limit : String(BigInt(limit) + BigInt(stepOf(subject.rule, Number(limit))))
 }
 
 export interface Question {
@@ -64,6 +68,6 @@ export function questionOf(inputs: Inputs, subject: Subject | undefined): Questi
   return {
     request: { ...common, limits: [{ rule: rule.id, limit, ...(override && { override: override.id }) }] },
     command: command(override ? 'whatif override' : 'whatif rule', override ? [rule.name, override.name] : [rule.name], { limit: String(limit), ...options }),
-    inWords: limit === 'unlimited' ? 'Without this limit' : `With a limit of ${limit}`,
+    inWords: limit === 'unlimited' ? 'Without this limit' : `With a limit of ${amount(limit, rule.unit)}`,
   }
 }

@@ -37,7 +37,7 @@
     if (!asked) return
     dialog.showModal()
     // Enter must neither copy the command nor change anything unread.
-    dialog.querySelector<HTMLElement>('input, select, .back')?.focus()
+    dialog.querySelector<HTMLElement>(fields.every(({ isOptional }) => isOptional) ? '.back' : 'input, select, .back')?.focus()
     // The answer may come when another question is asked already.
     asked.preview?.().then(
       (text) => asking.question === asked && (preview = text),

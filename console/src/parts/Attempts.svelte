@@ -1,32 +1,32 @@
 <!-- Each attempt to do an item: when, where, how long, and how it ended. -->
 <script lang="ts">
-  import { stringify } from 'lossless-json'
   import { clock } from '../lib/clock.svelte'
   import type { Attempt } from '../lib/life'
-  import { RESULTS } from '../lib/results'
-  import { duration } from '../lib/text'
+  import { outputText, RESULTS } from '../lib/results'
+  import { costsText, duration } from '../lib/text'
   import Linked from './Linked.svelte'
   import Time from './Time.svelte'
 
-  let { attempts }: { attempts: Attempt[] } = $props()
-  const written = (output: unknown) => (typeof output === 'string' ? output : (stringify(output, null, 2) ?? ''))
+  /** `isOutputShown`: the page has the output of the last attempt elsewhere. */
+  let { attempts, isOutputShown }: { attempts: Attempt[]; isOutputShown: boolean } = $props()
 </script>
 
 <div class="spread"><h2>Attempts</h2><span class="quiet">Times in {clock.offset(attempts[0]!.to)}</span></div>
 <ol>
-  {#each attempts as { attempt, kind, consumer, from, to, waited_ms, reason, output, progress, isWork }, index (index)}
+  {#each attempts as { attempt, kind, consumer, from, to, waited_ms, reason, output, progress, used, isWork }, index (index)}
     <li>
       <b class="quiet">{isWork ? `${attempt}.` : ''}</b>
       <Time at={from} isBare />
       <span class="worker">{isWork ? (consumer ?? 'an unnamed worker') : 'no worker had it'}</span>
-      <span class="quiet">waited {duration(waited_ms)} once ready{#if isWork}, {kind === 'running' ? 'runs for' : 'ran'} {duration(to - from)}{/if}</span>
+      <span class="quiet">{#if waited_ms !== undefined}waited {duration(waited_ms)} once ready{isWork ? ', ' : ''}{/if}{#if isWork}{kind === 'running' ? 'runs for' : 'ran'} {duration(to - from)}{/if}</span>
       <div class="end">
         <span class="pill {kind}">{kind === 'running' ? 'in flight' : RESULTS[kind as keyof typeof RESULTS]}</span>
         {#if reason}<span class="bad"><Linked text={reason} /></span>{/if}
         {#if progress}<span><Linked text={progress} /></span>{/if}
+        {#if used}<span class="quiet">used {costsText(used)}</span>{/if}
       </div>
       <!-- svelte-ignore a11y_no_noninteractive_tabindex -->
-      {#if output !== undefined}<pre tabindex="0"><Linked text={written(output)} /></pre>{/if}
+      {#if output !== undefined && !(isOutputShown && index === attempts.length - 1)}<pre tabindex="0"><Linked text={outputText(output) ?? ''} /></pre>{/if}
     </li>
   {/each}
 </ol>

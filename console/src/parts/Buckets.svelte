@@ -36,9 +36,9 @@
     return [...inTheWay, ...others].sort((one, other) => (other.held_back ?? 0) - (one.held_back ?? 0)).slice(0, most)
   }
   /** The check of these key values names those who use the limit. */
-  function users({ key_values, isolated_queue }: Bucket): string {
+  function users({ key_values, isolated_queue, unit }: Bucket): string {
     const { [QUEUE]: queue, ...others } = key_values
-    return route.to(['limits'], { q: queryOf(others), queue: queue === undefined ? isolated_queue : plain(queue) })
+    return route.to(['limits'], { q: queryOf(others), queue: queue === undefined ? isolated_queue : plain(queue), costs: unit && `${unit}=1` })
   }
   const shown = $derived(given ? tightest(given.fullest_limits, given.causes) : buckets.value)
 </script>
@@ -55,7 +55,7 @@
           {#if bucket.isolated_queue}<span class="quiet">in the isolated queue {bucket.isolated_queue}</span>{/if}
           {#if inWindow(bucket)}<span class="quiet">{inWindow(bucket)}</span>{/if}
         </span>
-        <LimitBar used={bucket.used} limit={bucket.limit} users={users(bucket)} isInTheWay={Boolean(bucket.held_back)} />
+        <LimitBar used={bucket.used} limit={bucket.limit} unit={bucket.unit} users={users(bucket)} isInTheWay={Boolean(bucket.held_back)} />
         <span class="back bad">{bucket.held_back ? `holds back ${count(bucket.held_back)}` : ''}</span>
       </li>
     {/each}

@@ -17,6 +17,8 @@
     path: string
     /** A collection that knows the same keys, if this one cannot be asked for them. */
     keysOf?: string
+    /** Whether any collection can be asked for the keys. */
+    hasFacets?: boolean
     example: string
     fields?: string[]
     /** What the results are called. */
@@ -34,7 +36,7 @@
     /** The rows that are shown. */
     onrows?: (rows: T[]) => void
   }
-  let { path, keysOf = path, example, fields = [], one, more = `${one}s`, nothing = 'There is nothing here.', order, id, head, row, tools, onrows }: Props = $props()
+  let { path, keysOf = path, hasFacets = true, example, fields = [], one, more = `${one}s`, nothing = 'There is nothing here.', order, id, head, row, tools, onrows }: Props = $props()
 
   const page = live(() => {
     const [from, order_by, text, page_token] = [path, order?.by, route.param('q'), route.param('page') || undefined]
@@ -50,7 +52,7 @@
 </script>
 
 <section class="card stack">
-  <QueryBar label="Which {more}" {example} {fields} kind={path} facets="{keysOf}/query/facets" error={page.error} unknown={found?.unknown_keys} bind:isTyping />
+  <QueryBar label="Which {more}" {example} {fields} kind={path} facets={hasFacets ? `${keysOf}/query/facets` : undefined} error={page.error} unknown={found?.unknown_keys} bind:isTyping />
   {#if tools}<div class="row">{@render tools(route.param('q'), isTyping || page.error !== undefined, page.again)}</div>{/if}
   <Trouble of={found ? page : { error: page.error }} />
   {#if found && !found.items.length}

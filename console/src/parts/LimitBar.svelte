@@ -1,16 +1,17 @@
 <!-- How much of a limit is used. -->
 <script lang="ts">
-  import { count } from '../lib/text'
+  import { amount, count } from '../lib/text'
 
   interface Props {
     used: number
     limit: number | string
+    unit?: string | undefined
     /** Leads to those who use it. */
     users?: string
     /** Whether somebody waits for it. A full limit for which nobody waits is no trouble. */
     isInTheWay?: boolean
   }
-  let { used, limit, users, isInTheWay }: Props = $props()
+  let { used, limit, unit, users, isInTheWay }: Props = $props()
   const most = $derived(limit === 'unlimited' ? undefined : Number(limit))
   const share = $derived(most ? Math.min(used / most, 1) : 1)
 </script>
@@ -19,10 +20,10 @@
   <span class="number">{#if users}<a href={users} title="Who uses it?">{text}</a>{:else}{text}{/if}</span>
 {/snippet}
 
-{#if most === undefined}<span></span>{@render text(`${count(used)}, no limit`)}
+{#if most === undefined}<span></span>{@render text(`${amount(used, unit)}, no limit`)}
 {:else}
   <span class="bar" class:full={isInTheWay ?? used >= most}><span style:width="{share * 100}%"></span></span>
-  {@render text(most || used ? `${count(used)} of ${count(most)}` : 'none allowed')}
+  {@render text(most || used ? `${count(used)} of ${amount(most, unit)}` : 'none allowed')}
 {/if}
 
 <style>
@@ -33,5 +34,5 @@
     .bar { border: 1px solid; }
     .bar > span { forced-color-adjust: none; background: CanvasText; }
   }
-  .number { white-space: nowrap; font-variant-numeric: tabular-nums; text-align: right; }
+  .number { max-width: 34vw; font-variant-numeric: tabular-nums; text-align: right; }
 </style>

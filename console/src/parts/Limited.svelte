@@ -4,20 +4,31 @@
   import { otherPairs } from '../lib/common'
   import { holderName } from '../lib/holders'
   import { route } from '../lib/route.svelte'
-  import { count, duration, inWindow } from '../lib/text'
+  import { amount, count, duration, inWindow } from '../lib/text'
   import Pairs from './Pairs.svelte'
 
-  let { by }: { by: Blocking[] } = $props()
+  /** `who` asks for the capacity. */
+  let { by, who = 'It' }: { by: Blocking[]; who?: string } = $props()
   const PAIRS = 4
+
+  /** Such as `It waits for 1,500 tokens; 400 are left; enough in 12 s.` */
+  function shortfall(of: Blocking): string {
+    const [needed, left] = [amount(of.requested, of.unit), Math.max(0, of.limit - of.used)]
+    if (of.requested > of.limit) return `${who} needs ${needed}, more than the whole limit. It waits until the limit is raised.`
+    const reserved = of.requested <= left ? ', but reserved for work that is ahead of it' : ''
+    const when = of.retry_after_ms && inWindow(of) ? `; enough in ${duration(of.retry_after_ms)}` : ''
+    return `${who} waits for ${needed}; ${left ? count(left) : 'none'} ${left === 1 ? 'is' : 'are'} left${reserved}${when}.`
+  }
 </script>
 
 {#each by as limit, index (index)}
   <div class="limit">
     <p>
-      The rule {#if limit.rule}<a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>{:else}{limit.rule_name}{/if} allows {limit.limit ? count(limit.limit) : 'nothing'}
+      The rule {#if limit.rule}<a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>{:else}{limit.rule_name}{/if} allows {limit.limit ? amount(limit.limit, limit.unit) : limit.unit ? `no ${limit.unit}` : 'nothing'}
       {inWindow(limit) || (limit.limit ? 'at once' : '')}{#if limit.bucket}{' '}for <Pairs pairs={limit.bucket} />{:else}.{/if}
     </p>
-    {#if limit.limit}
+    {#if limit.unit}<p class="shortfall">{shortfall(limit)}</p>{/if}
+    {#if limit.unit ? limit.holders?.length : limit.limit}
       <p class="quiet taken">{count(limit.used)} {limit.used === 1 ? 'is' : 'are'} in use{limit.holders?.length ? ' by' : '.'}</p>
     {/if}
     {#if limit.holders?.length}
@@ -28,12 +39,13 @@
             {#if holder.item && holder.queue}<a href={route.to(['queues', holder.queue, 'item', holder.item])} title="Its item in {holder.queue}">{holderName(holder)}</a>
             {:else}<b>{holderName(holder)}</b>{/if}
             {#if Object.keys(pairs).length}<Pairs {pairs} most={PAIRS} />{/if}
+            {#if limit.unit}<small>{amount(holder.amount, limit.unit)}</small>{/if}
             {#if holder.held_for_ms !== undefined}<small class="quiet">for {duration(holder.held_for_ms)}</small>{/if}
           </li>
         {/each}
       </ul>
     {/if}
-    {#if limit.retry_after_ms}<p class="quiet taken">Capacity may be available in {duration(limit.retry_after_ms)}{inWindow(limit) ? '' : ', if a lease is not renewed'}.</p>{/if}
+    {#if limit.retry_after_ms && !(limit.unit && inWindow(limit))}<p class="quiet taken">Capacity may be available in {duration(limit.retry_after_ms)}{inWindow(limit) ? '' : ', if a lease is not renewed'}.</p>{/if}
   </div>
 {/each}
 
@@ -41,6 +53,7 @@
   .limit + .limit { margin-top: .6rem; }
   .limit { overflow-wrap: anywhere; }
   p { margin: 0; }
+  .shortfall { margin-top: .35rem; }
   .taken { font-size: .87rem; margin-top: .35rem; }
   ul { list-style: none; margin: .2rem 0 0; padding: 0 0 0 .75rem; border-left: 2px solid var(--line); display: grid; grid-template-columns: minmax(0, 1fr); gap: .3rem; }
   li { display: flex; flex-wrap: wrap; gap: .15rem .4rem; align-items: baseline; }

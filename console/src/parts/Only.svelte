@@ -12,7 +12,3 @@
   {@const isOn = hasField(query, field, value)}
   <a class="pill {value}" aria-current={isOn} href={route.with({ q: withField(query, field, isOn ? undefined : value), page: undefined })}>{label}</a>
 {/each}
-
-<style>
-  a[aria-current='true'] { outline: 2px solid currentColor; }
-</style>

@@ -7,7 +7,7 @@
   let { of, one, more, order }: { of: Page<unknown> | undefined; one: string; more?: string; order?: string | undefined } = $props()
 </script>
 
-{#if of && (of.items.length || of.restricted || route.param('page'))}
+{#if of && (of.items.length || of.restricted || of.next_page_token || route.param('page'))}
   <nav class="spread quiet" aria-label="Pages">
     <span>
       {#if of.count}<span>{of.count.exact ? '' : 'about '}{many(of.count.total, one, more)}</span>{order && of.items.length > 1 ? `, ${order}` : ''}{/if}

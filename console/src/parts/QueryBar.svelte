@@ -14,8 +14,8 @@
     verb?: string
     error?: Error | undefined
     unknown?: string[] | undefined
-    /** The call that knows the keys and values. */
-    facets: string
+    /** The call that knows the keys and values, if there is one. */
+    facets: string | undefined
     /** The fields that can be queried besides the keys. */
     fields?: string[]
     /** The kind of list. Saved queries belong to it. Without this, they cannot be saved. */
@@ -77,7 +77,7 @@
     if (wants === 'test') return TESTS.filter(begin)
     if (wants === 'more') return MORE.filter(begin)
     const seen = wants === 'key' ? fields.map((field) => ({ text: `@${field}`, note: 'a field' })).filter(begin) : []
-    if (typed.startsWith('@')) return seen
+    if (!facets || typed.startsWith('@')) return seen
     const query = await parseQuery(conditionsBefore(before), signal).catch(() => ({}))
     const request = { query, key: wants === 'value' ? key?.replace(/^@/, '_willow_') : undefined, prefix: unquoted(typed) || undefined, limit: 10 }
     const found = await change<Facets>('POST', facets, request, { signal })

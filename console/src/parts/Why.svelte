@@ -1,5 +1,8 @@
 <!-- Why work is not running: each reason leads to its cause. -->
 <script lang="ts">
+  import { progressText } from '../item-group/group'
+  import GroupLink from '../item-group/GroupLink.svelte'
+  import Progress from '../item-group/Progress.svelte'
   import type { ChannelExplanation } from '../lib/api'
   import { route } from '../lib/route.svelte'
   import { count, duration, taintText } from '../lib/text'
@@ -7,7 +10,8 @@
   import Pairs from './Pairs.svelte'
   import Which from './Which.svelte'
 
-  let { of, queue, hasAhead = true }: { of: ChannelExplanation; queue: string; hasAhead?: boolean } = $props()
+  /** `isFirst`: the page is about the first item of the channel, whose costs the explanation has. */
+  let { of, queue, hasAhead = true, isFirst = true }: { of: ChannelExplanation; queue: string; hasAhead?: boolean; isFirst?: boolean } = $props()
 </script>
 
 {#if of.eligible && !of.reasons.length}
@@ -17,9 +21,10 @@
   {#each of.reasons as reason (reason)}
     <li>
       {#if reason.reason === 'limited'}
-        <strong>A limit is full.</strong> <Limited by={reason.denied_by} />
+        <strong>A limit is full.</strong> <Limited by={reason.denied_by} who={isFirst ? 'It' : 'An item ahead of it'} />
       {:else if reason.reason === 'paused'}
         <strong>It is paused.</strong>
+        {#if of.pause_ends_in_ms !== undefined}It resumes in {duration(of.pause_ends_in_ms)}.{/if}
         {#each reason.pauses as pause (pause)}<p>This pause is for <Which query={pause.query} />.</p>{/each}
         <a href={route.to(['queues', queue])}>Go to the queue {queue}</a>
       {:else if reason.reason === 'tainted'}
@@ -36,7 +41,12 @@
       {:else if reason.reason === 'after'}
         <strong>It is waiting for its dependencies.</strong>
         {#each reason.items as item (item.id)}
-          <p><a href={route.to(['queues', queue, 'item', item.id])}><Pairs pairs={item.key_values} /></a> {item.consumer ? `is in flight on ${item.consumer}` : 'has not finished yet'}.</p>
+          <p><a href={route.to(['queues', item.queue ?? queue, 'item', item.id])}><Pairs pairs={item.key_values} /></a>
+            {#if item.queue && item.queue !== queue}in {item.queue}{/if} {item.consumer ? `is in flight on ${item.consumer}` : 'has not finished yet'}.</p>
+        {/each}
+        {#each of.after_groups ?? [] as group (group.id)}
+          <p>The item group <GroupLink pairs={group.key_values} /> has {progressText(group)}{group.sealed ? '' : ', and is not sealed yet'}.</p>
+          <Progress of={group} />
         {/each}
       {:else if reason.reason === 'in_flight'}
         <strong>An item with the same key values is in flight.</strong> This one follows it.

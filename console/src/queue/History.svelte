@@ -5,11 +5,11 @@
   import { otherPairs } from '../lib/common'
   import { nameOf } from '../lib/life'
   import { live } from '../lib/live.svelte'
-  import { RESULTS, reasonText } from '../lib/results'
+  import { outputLine, RESULTS, reasonText } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { steady } from '../lib/steady'
   import { command } from '../lib/shell'
-  import { duration, pathOf } from '../lib/text'
+  import { costsText, duration, pathOf } from '../lib/text'
   import Activity from '../parts/Activity.svelte'
   import Command from '../parts/Command.svelte'
   import Found from '../parts/Found.svelte'
@@ -17,13 +17,11 @@
   import Only from '../parts/Only.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Time from '../parts/Time.svelte'
-  import { stringify } from 'lossless-json'
 
   let { queue, of }: { queue: string; of: Queue | undefined } = $props()
   const path = $derived(`${pathOf(queue)}/history`)
   const keysOf = $derived(`${pathOf(queue)}/channels`)
   const fields = ['result', 'reason', 'consumer', 'attempt', 'waited_ms', 'worked_ms']
-  const short = (text: string) => (text.length > 80 ? `${text.slice(0, 80)}…` : text)
   const activity = live(() => async (signal) => (await read<Counts>(`${pathOf(queue)}/activity`, undefined, signal)).minutes, 15_000)
   const open = (from: number, to: number) =>
     (location.hash = route.to(['queues', queue], { from: new Date(from).toISOString(), to: new Date(to).toISOString() }))
@@ -44,11 +42,13 @@
     {/snippet}
     {#snippet head()}<th>Item</th><th>Finished, {clock.offset()}</th><th>Result</th><th class="keys">Key values</th><th>Reason or result</th><th>Worker</th><th class="number">Waited</th><th class="number">Took</th>{/snippet}
     {#snippet row(entry: HistoryEntry, common)}
+      {@const used = entry.used && costsText(entry.used)}
       <td><a href={route.to(['queues', queue, 'item', entry.item])}><code>{entry.item.slice(0, 8)}</code></a></td>
       <td class="bare" title="{duration(entry.ended_ago_ms)} ago"><Time at={steady(nameOf(entry), Date.now() - entry.ended_ago_ms)} isBare /></td>
       <td><span class="pill {entry.result}">{RESULTS[entry.result]}</span></td>
       <td><Pairs pairs={otherPairs(entry.key_values, common)} filter /></td>
-      <td class="long bare" class:none={!entry.reason && entry.output === undefined}>{entry.reason ? reasonText(entry.reason) : entry.output === undefined ? '–' : short(stringify(entry.output) ?? '')}</td>
+      <td class="long bare" class:none={!entry.reason && entry.output === undefined && !used}>{entry.reason ? reasonText(entry.reason) : entry.output === undefined ? '–' : outputLine(entry.output)}
+        {#if used}<div class="quiet"><small>used {used}</small></div>{/if}</td>
       <td class="short">{entry.consumer ?? '–'}</td>
       <td class="number">{duration(entry.waited_ms)}</td>
       <td class="number">{duration(entry.worked_ms)}</td>

@@ -2,12 +2,13 @@
 <script lang="ts">
   import { cancelItems, runItemsNow } from '../actions/items'
   import When from '../forecast/When.svelte'
+  import GroupLink from '../item-group/GroupLink.svelte'
   import type { Item, Queue } from '../lib/api'
   import { otherPairs } from '../lib/common'
   import { orderOf } from '../lib/order.svelte'
   import { route } from '../lib/route.svelte'
   import { startsOf } from '../lib/starts.svelte'
-  import { count, duration, pathOf } from '../lib/text'
+  import { costsText, count, duration, pathOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Found from '../parts/Found.svelte'
   import Linked from '../parts/Linked.svelte'
@@ -39,10 +40,15 @@
     {@const address = route.to(['queues', queue, 'item', item.id])}
     <td><a href={address}><code>{item.id.slice(0, 8)}</code></a></td>
     <td><span class="pill {item.state}">{item.cancelled ? 'stopping' : item.state === 'in_flight' ? 'in flight' : item.state}</span></td>
-    <td><Pairs pairs={otherPairs(item.key_values, common)} filter /></td>
+    <td>
+      <Pairs pairs={otherPairs(item.key_values, common)} filter />
+      {#if item.costs}<p class="quiet">costs {costsText(item.costs)}</p>{/if}
+      {#if item.group}<p class="quiet">in the group <GroupLink pairs={item.group} /></p>{/if}
+    </td>
     <td class="bare long">
       {#if item.state === 'in_flight'}on {item.consumer ?? 'a worker'}{#if item.progress}<p class="quiet"><Linked text={item.progress} /></p>{/if}
       {:else if item.after?.length}<a href={address}>waiting for dependencies</a>
+      {:else if item.state === 'delayed' && item.after_groups && !item.due_in_ms}<a href={address}>waiting for an item group</a>
       {:else if item.state === 'delayed'}due in {duration(item.due_in_ms ?? 0)}
       {:else}<Reason {queue} channel={item.channel} href={address} />{/if}
       {#if item.state === 'waiting'}<When start={starts.of(item.id)} />{/if}

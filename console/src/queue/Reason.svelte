@@ -21,7 +21,7 @@
 
 <script lang="ts">
   import { live } from '../lib/live.svelte'
-  import { taintText, visible } from '../lib/text'
+  import { duration, taintText, visible } from '../lib/text'
 
   let { queue, channel, href }: { queue: string; channel: string; href: string } = $props()
   let isInSight = $state(false)
@@ -43,7 +43,12 @@
 
   type Reason = ChannelExplanation['reasons'][number]
   function inWords(reason: Reason): string | undefined {
-    if (reason.reason === 'limited') return `limit ${reason.denied_by[0]?.rule_name ?? ''}`
+    if (reason.reason === 'limited') {
+      // The amount is left out, because it is that of the first item of the channel.
+      const { unit, rule_name = '' } = reason.denied_by[0] ?? {}
+      return `${unit ? `${unit} of ` : ''}limit ${rule_name}`
+    }
+    if (reason.reason === 'paused' && known?.pause_ends_in_ms) return `a pause that ends within ${duration(known.pause_ends_in_ms)}`
     if (reason.reason === 'tainted') return `taint ${reason.taints.map(taintText).join(', ')}`
     const words: Partial<Record<Reason['reason'], string>> = { paused: 'a pause', no_consumer_matches: 'a free worker', after: 'its dependencies', in_flight: 'an earlier item', not_due: 'an earlier item' }
     return words[reason.reason]

@@ -1,6 +1,6 @@
 <!-- The items that a queue gets again and again. -->
 <script lang="ts">
-  import { createSchedule, cronInWords, deleteSchedule, runSchedule } from '../actions/schedules'
+  import { changeSchedule, createSchedule, cronInWords, deleteSchedule, pauseSchedule, runSchedule } from '../actions/schedules'
   import { read, type Page, type Schedule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
@@ -27,7 +27,7 @@
   <Trouble of={schedules} />
   {#if schedules.value?.items.length}
     <Table label="Schedules">
-      <thead><tr><th>Key values</th><th>When</th><th>Next</th><th>Last</th><th><span class="unseen">Actions</span></th></tr></thead>
+      <thead><tr><th style:min-width="10rem">Key values</th><th>When</th><th>Next</th><th>Last</th><th><span class="unseen">Actions</span></th></tr></thead>
       <tbody>
         {#each schedules.value.items as schedule (schedule.channel)}
           <tr>
@@ -36,7 +36,7 @@
               {#each schedule.cron as cron, index (index)}{#if cronInWords(cron)}<span title={cron}>{cronInWords(cron)}</span>{:else}<code>{cron}</code>{/if},{' '}{/each}
               <span class="quiet">{schedule.time_zone}</span>
             </td>
-            <td>{#if schedule.next_at}<Time at={Date.parse(schedule.next_at)} precision="minute" />{:else}never again{/if}</td>
+            <td>{#if schedule.paused}<span class="pill paused">paused</span>{:else if schedule.next_at}<Time at={Date.parse(schedule.next_at)} precision="minute" />{:else}never again{/if}</td>
             <td class:none={!schedule.last}>
               {#if !schedule.last}–
               {:else}<Time at={Date.parse(schedule.last.was_due_at)} precision="minute" />{#if schedule.last.not_added}{' '}<span class="bad">not added: {schedule.last.not_added}</span>
@@ -45,6 +45,8 @@
             </td>
             <td><div class="actions">
               <Act needs="queues.manage" {queue} onclick={() => runSchedule(queue, schedule, schedules.again)}>Add now …</Act>
+              <Act needs="queues.manage" {queue} onclick={() => pauseSchedule(queue, schedule, schedules.again)}>{schedule.paused ? 'Resume' : 'Pause'} …</Act>
+              <Act needs="queues.manage" {queue} onclick={() => changeSchedule(queue, schedule, schedules.again)}>Change …</Act>
               <Act needs="queues.manage" {queue} class="danger" onclick={() => deleteSchedule(queue, schedule, schedules.again)}>Delete …</Act>
             </div></td>
           </tr>
@@ -54,3 +56,7 @@
     <Pages of={schedules.value} one="schedule" />
   {/if}
 </section>
+
+<style>
+  @media (max-width: 70rem) { .actions { flex-wrap: wrap; justify-content: start; gap: .35rem; } }
+</style>

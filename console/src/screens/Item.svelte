@@ -1,33 +1,35 @@
-<!-- One item: what it is, why it does not run, and its life. It has a page as long as the history knows it. -->
+<!-- One item: what it is, why it does not run, and its life. It has a page as long as its queue keeps it or the history knows it. -->
 <script lang="ts">
-  import { bringForward, cancelItem, redriveItem } from '../actions/items'
+  import { bringForward, cancelItem, redriveItem, rerunItem } from '../actions/items'
   import Chain from '../chain/Chain.svelte'
   import When from '../forecast/When.svelte'
-  import { read, Refusal, type Chain as Links, type HistoryEntry, type Item, type ItemExplanation, type Page } from '../lib/api'
-  import { attemptsOf, stepsOf } from '../lib/life'
+  import Details from '../item/Details.svelte'
+  import { read, Refusal, type Chain as Links, type FinishedItem, type HistoryEntry, type Item, type ItemExplanation, type Page } from '../lib/api'
+  import { attemptsOf, stepsOf, withKeptAttempts } from '../lib/life'
   import { live } from '../lib/live.svelte'
   import { RESULTS, STATES } from '../lib/results'
   import { route } from '../lib/route.svelte'
   import { pairsText } from '../lib/pairs'
   import { command } from '../lib/shell'
   import { startsOf } from '../lib/starts.svelte'
-  import { bytes, count, duration, many, pathOf, visible } from '../lib/text'
+  import { many, pathOf, visible } from '../lib/text'
   import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Attempts from '../parts/Attempts.svelte'
   import Command from '../parts/Command.svelte'
   import Copy from '../parts/Copy.svelte'
   import Life from '../parts/Life.svelte'
-  import Linked from '../parts/Linked.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Trouble from '../parts/Trouble.svelte'
   import Why from '../parts/Why.svelte'
-  import { stringify } from 'lossless-json'
 
   const [, queue = '', , id = ''] = route.path
   const path = `${pathOf(queue)}/items/${encodeURIComponent(id)}`
   /** Attempts that are shown. */
   const ATTEMPTS = 100
+  /** The time between two reads, in ms. An item that is done does not change, and its output can be large. */
+  const [PAUSE, PAUSE_IF_DONE] = [3000, 30_000]
+  let pause = PAUSE
 
   /** Nothing, if the server does not know it. */
   const known = <T,>(answer: Promise<T>) =>
@@ -39,22 +41,32 @@
   const found = live(() => async (signal) => {
     const item = await known(read<Item>(path, undefined, signal))
     // The history comes later: if the item ends in between, it has the end.
-    const [history, explanation, chain] = await Promise.all([
+    const [finished, history, explanation, chain] = await Promise.all([
+      item ? undefined : known(read<FinishedItem>(`${pathOf(queue)}/finished-items/${encodeURIComponent(id)}`, undefined, signal)),
       read<Page<HistoryEntry>>(`${pathOf(queue)}/history/query`, { ids: [id], limit: ATTEMPTS }, signal),
       item && ['waiting', 'delayed'].includes(item.state) ? known(read<ItemExplanation>(`${path}/explain`, undefined, signal)) : undefined,
       item && ['waiting', 'in_flight'].includes(item.state) ? known(read<Links>(`${path}/chain`, undefined, signal)) : undefined,
     ])
     const now = Date.now()
     const attempts = attemptsOf(history.items, item, now)
-    const pairs = item?.key_values ?? history.items[0]?.key_values
-    return { item, pairs, explanation, chain, attempts, steps: stepsOf(attempts, item, now) }
-  })
+    const kept = item ?? finished
+    const pairs = kept?.key_values ?? history.items[0]?.key_values
+    pause = finished?.result === 'done' ? PAUSE_IF_DONE : PAUSE
+    const all = withKeptAttempts(attempts, kept, now)
+    // Only the history knows the waits between attempts.
+    const steps = all.length > attempts.length ? [] : stepsOf(attempts, item, now)
+    return { item, finished, pairs, explanation, chain, attempts: all, steps, isAgeKnown: attempts[0]?.age_ms !== undefined }
+  }, () => pause)
   const item = $derived(found.value?.item)
+  const finished = $derived(found.value?.finished)
+  const kept = $derived(item ?? finished)
+  const dependencies = $derived(found.value?.explanation?.channel?.reasons.flatMap((reason) => (reason.reason === 'after' ? reason.items : [])) ?? [])
   const attempts = $derived(found.value?.attempts ?? [])
   const last = $derived(attempts.at(-1))
   const pairs = $derived(found.value?.pairs)
   const state = $derived.by(() => {
     if (item) return { kind: item.state, text: item.cancelled ? 'stopping' : STATES[item.state] }
+    if (finished) return { kind: finished.result, text: RESULTS[finished.result] }
     if (!last || last.kind === 'running') return undefined
     return { kind: last.kind, text: last.kind === 'failed' ? 'replaced by newer data' : RESULTS[last.kind as keyof typeof RESULTS] }
   })
@@ -76,6 +88,8 @@
     </div>
     {#if item?.state === 'dead'}
       <Act needs="queues.manage" {queue} onclick={() => redriveItem(queue, item, found.again)}>Retry …</Act>
+    {:else if finished}
+      <Act needs="queues.manage" {queue} onclick={() => rerunItem(queue, finished)}>Run again …</Act>
     {:else if item}
       <div class="row">
         {#if item.state === 'delayed'}<Act needs="queues.manage" {queue} onclick={() => bringForward(queue, item, 'now', found.again)}>Run now …</Act>{/if}
@@ -85,11 +99,11 @@
     {/if}
   </div>
   <Trouble of={found} />
-  {#if found.value && !item && !attempts.length}
+  {#if found.value && !kept && !attempts.length}
     <section class="card">
       <h2>Nothing is known about this item</h2>
-      <p>It is not in the queue {queue}, and <a href={route.to(['queues', queue, 'history'])}>its history</a> does not reach back that far, or is disabled. To retain more:</p>
-      <Command text={command('queue update', [queue], { 'history-bytes': '4MiB' })} />
+      <p>It is not in the queue {queue} or among its finished items, and <a href={route.to(['queues', queue, 'history'])}>its history</a> does not reach back that far, or is disabled. To retain more:</p>
+      <Command text={command('queue update', [queue], { 'keep-results': '7d', 'history-bytes': '4MiB' })} />
     </section>
   {/if}
   {#if found.value?.explanation?.channel || chain}
@@ -98,7 +112,7 @@
         <div class="stack">
           <section class="card">
             <h2>Why is it not running?</h2>
-            <Why of={found.value.explanation.channel} {queue} hasAhead={start?.ahead === undefined} />
+            <Why of={found.value.explanation.channel} {queue} hasAhead={start?.ahead === undefined} isFirst={item?.state === 'waiting' && !found.value.explanation.ahead?.in_channel} />
           </section>
           {#if isWaiting}<When {start} isLarge />{/if}
         </div>
@@ -111,36 +125,14 @@
       {/if}
     </div>
   {/if}
-  {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} beginsWhenReady={(!item || item.state === 'dead') && found.value.attempts[0]?.age_ms === undefined} /></section>{/if}
+  {#if found.value?.steps.length}<section class="card"><Life steps={found.value.steps} beginsWhenReady={(!item || item.state === 'dead') && !found.value.isAgeKnown} /></section>{/if}
   {#if attempts.length}
     <section class="card">
-      <Attempts {attempts} />
+      <Attempts {attempts} isOutputShown={finished?.output !== undefined} />
       {#if forgotten > 0}<p class="quiet">The history no longer has {forgotten === 1 ? 'the first attempt' : `the first ${many(forgotten, 'attempt')}`}.</p>{/if}
     </section>
   {/if}
-  {#if item}
-    <section class="card">
-      <h2>Details</h2>
-      <dl>
-        <dt>Id</dt><dd><code>{id}</code></dd>
-        <dt>Age</dt><dd>{duration(item.age_ms)}</dd>
-        <dt>Attempts</dt><dd>{count(item.attempts)} of {item.max_attempts}</dd>
-        <dt>Priority</dt><dd>{item.priority}</dd>
-        {#if item.after?.length}
-          <dt>Depends on</dt>
-          <dd>{#each item.after as other (other)}<a href={route.to(['queues', queue, 'item', other])}><code>{other.slice(0, 8)}</code></a>{' '}{/each}</dd>
-        {/if}
-        {#if item.lease_expires_in_ms !== undefined}<dt>Lease expires in</dt><dd>{duration(item.lease_expires_in_ms)}</dd>{/if}
-        {#if item.due_in_ms !== undefined}<dt>Due in</dt><dd>{duration(item.due_in_ms)}</dd>{/if}
-        {#if item.reason && !attempts.some(({ reason }) => reason)}<dt>Last failure</dt><dd><Linked text={item.reason} /></dd>{/if}
-        {#if item.traceparent}<dt>Trace</dt><dd><code>{item.traceparent.split('-')[1]}</code></dd>{/if}
-        <dt>Data</dt>
-        <dd>
-          {#if item.data !== undefined}<pre>{stringify(item.data, null, 2)}</pre>{:else}{bytes(item.data_bytes)} of {item.content_type}{item.data_error ? `; ${item.data_error}` : ''}{/if}
-        </dd>
-      </dl>
-    </section>
-  {/if}
+  {#if kept}<Details of={kept} {queue} {dependencies} isReasonShown={attempts.some(({ reason }) => reason)} />{/if}
 </div>
 
 <style>

@@ -1,7 +1,9 @@
 <!-- The rules, how full they are, and whether something would pass them. -->
 <script lang="ts">
-  import { allowed, changeLimit, createRule, deleteRule } from '../actions/limits'
+  import { allowed, changeLimit, deleteRule } from '../actions/limits'
+  import { createRule } from '../actions/new-rule'
   import { parseQuery, read, type Explanation, type Page, type Queue, type Rule } from '../lib/api'
+  import { costsOf, ifGiven } from '../lib/inputs'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
   import { pattern } from '../lib/pairs'
@@ -25,14 +27,14 @@
   const queues = live(() => async (signal) => (await read<Page<Queue>>('/queues/query', { limit: 1000 }, signal)).items.map(({ name }) => name), 60_000)
   const isAsked = $derived(Boolean(route.param('q') || route.param('queue')))
   const trial = live(() => {
-    const [text, queue, extra, most] = [route.param('q'), route.param('queue'), route.param('rule'), route.param('most')]
+    const [text = '', queue, costs, extra, most] = ['q', 'queue', 'costs', 'rule', 'most'].map((name) => route.param(name))
     return async (signal) => {
       if (!text && !queue) return undefined
       const pairs = keyValuesOf((await parseQuery(text, signal)) as Record<string, unknown>)
       if (!pairs) throw new Error('Name the value of each key, joined by “and”: repo = "willow" and branch = "main"')
       const key_values = queue ? { ...pairs, _willow_queue_name: queue } : pairs
       const rules = extra ? [{ name: 'the new rule', key_values: pattern(extra), limit: Number(most || 1) }] : undefined
-      return read<Explanation>('/limiter/explain', { key_values, rules }, signal)
+      return read<Explanation>('/limiter/explain', { key_values, costs: ifGiven(costs, costsOf), rules }, signal)
     }
   })
   const go = (params: Record<string, string>) => (location.hash = route.with(params))
@@ -50,6 +52,8 @@
           <option value="">no queue</option>
           {#each new Set([...(queues.value ?? []), ...(route.param('queue') ? [route.param('queue')] : [])]) as name (name)}<option>{name}</option>{/each}
         </select></label>
+      <label>With the costs
+        <input value={route.param('costs')} placeholder="tokens=1500" size="12" onchange={(event) => go({ costs: event.currentTarget.value.trim() })} /></label>
       <div class="row">
         <label>With a new rule for each
           <input value={route.param('rule')} placeholder="repo=*" size="9" onchange={(event) => go({ rule: event.currentTarget.value.trim() })} /></label>
@@ -68,7 +72,7 @@
               {#each rule.limits ?? [] as limit (limit)}
                 <li>
                   <span>{rule.name}{#if limit.override_name}{' '}<span class="quiet">by its override {limit.override_name}</span>{/if}</span>
-                  <LimitBar used={limit.used} limit={limit.limit} />
+                  <LimitBar used={limit.used} limit={limit.limit} unit={limit.unit} isInTheWay={!limit.allowed} />
                 </li>
               {/each}
             {/each}
@@ -106,12 +110,15 @@
 </div>
 
 <style>
-  ul { list-style: none; margin: 0; padding: 0; display: grid; gap: .5rem; }
-  li { display: grid; grid-template-columns: minmax(0, 1fr) 12rem 8rem; gap: 1rem; align-items: center; }
+  ul { list-style: none; margin: 0; padding: 0; display: grid; grid-template-columns: minmax(0, 1fr) 12rem minmax(8rem, max-content); gap: .5rem 1rem; }
+  li { display: grid; grid-column: 1 / -1; grid-template-columns: subgrid; align-items: center; }
   .options { gap: .5rem 2.5rem; font-size: .87rem; margin-top: -.4rem; }
   label { max-width: 100%; }
   label select { max-width: min(14rem, 100%); }
-  label input, label select { padding: .15rem .5rem; }
+  label input, label select { padding: .15rem .5rem; color: var(--text); }
   input[type='number'] { width: 5rem; }
-  @media (max-width: 40rem) { li { grid-template-columns: minmax(0, 1fr); gap: 0; } }
+  @media (max-width: 40rem) {
+    ul { grid-template-columns: minmax(0, 1fr) max-content; }
+    li > span { grid-column: 1 / -1; }
+  }
 </style>

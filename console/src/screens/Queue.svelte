@@ -2,7 +2,7 @@
 <script lang="ts">
   import type { Component } from 'svelte'
   import { addItem } from '../actions/items'
-  import { deleteQueue, drainQueue, endPause, pauseQueue, removeTaint, taintQueue } from '../actions/queues'
+  import { deleteQueue, drainQueue, endPause, pauseQueue, removeTaint, resumeQueue, taintQueue } from '../actions/queues'
   import { changeSettings } from '../actions/settings'
   import { read, type Queue } from '../lib/api'
   import { live } from '../lib/live.svelte'
@@ -13,9 +13,11 @@
   import Act from '../parts/Act.svelte'
   import Changes from '../parts/Changes.svelte'
   import Menu from '../parts/Menu.svelte'
+  import Time from '../parts/Time.svelte'
   import Trouble from '../parts/Trouble.svelte'
   import Which from '../parts/Which.svelte'
   import Channels from '../queue/Channels.svelte'
+  import Finished from '../queue/Finished.svelte'
   import GivenUp from '../queue/GivenUp.svelte'
   import History from '../queue/History.svelte'
   import Items from '../queue/Items.svelte'
@@ -26,6 +28,10 @@
   const queue = live(() => (signal) => read<Queue>(pathOf(name), undefined, signal))
   /** Those of a part of the queue. A pause of all of it is its state. */
   const pauses = $derived((queue.value?.pauses ?? []).filter(({ query }) => query))
+  /** Pauses that are shown at first. Workers may have paused a thousand tenants. */
+  const PAUSES = 6
+  let hasAllPauses = $state(false)
+  const stateEndsAt = $derived(queue.value?.pauses?.find(({ query, kind }) => !query && (kind === 'dequeue') === (queue.value?.state === 'paused'))?.ends_at)
 
   // A query without a tab is for the items.
   const tab = $derived(route.path[2] ?? (route.param('q') ? 'items' : 'timeline'))
@@ -35,6 +41,7 @@
     ['items', 'Items', Items, queue.value && queue.value.counts.waiting + queue.value.counts.delayed + queue.value.counts.in_flight],
     ['channels', 'Channels', Channels, queue.value?.channels],
     ['given-up', 'Dead letters', GivenUp, queue.value?.dead_letters],
+    ['finished', 'Finished', Finished, queue.value?.finished_items],
     ['history', 'History', History],
     ['schedules', 'Schedules', Schedules],
   ])
@@ -43,17 +50,22 @@
   const List = $derived((tabs.find(([id]) => id === tab) ?? tabs[0]!)[2])
 </script>
 
+{#snippet until(end: string | undefined)}
+  {#if end}<span class="quiet">until <Time at={Date.parse(end)} /></span>{/if}
+{/snippet}
+
 <div class="stack">
   <div class="spread">
     <div class="row">
       <h1>{visible(name)}</h1>
       {#if queue.value}<span class="pill {queue.value.state}">{queue.value.state}</span>{/if}
+      {@render until(stateEndsAt)}
     </div>
     {#if queue.value}
       {@const of = queue.value}
       <div class="row">
         <Act needs="items.add" queue={name} onclick={() => addItem(name, queue.again)}>Add an item …</Act>
-        <Act needs="queues.manage" queue={name} onclick={() => pauseQueue(of, queue.again)}>{of.state === 'active' ? 'Pause …' : 'Resume …'}</Act>
+        <Act needs="queues.manage" queue={name} onclick={() => (of.state === 'active' ? pauseQueue : resumeQueue)(name, queue.again)}>{of.state === 'active' ? 'Pause …' : 'Resume …'}</Act>
         {#if permissions.has('queues.manage', name)}
           <Menu label="More actions">
             <button onclick={() => changeSettings(of, queue.again)}>Settings …</button>
@@ -69,10 +81,11 @@
   <Trouble of={queue} />
   {#if pauses.length || queue.value?.query_taints?.length}
     <div class="row parts">
-      {#each pauses as pause, index (index)}
-        <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'draining'}</span> <Which query={pause.query} />
+      {#each hasAllPauses ? pauses : pauses.slice(0, PAUSES) as pause, index (index)}
+        <p><span class="pill paused">{pause.kind === 'dequeue' ? 'paused' : 'draining'}</span> <Which query={pause.query} /> {@render until(pause.ends_at)}
           <Act needs="queues.manage" queue={name} class="small" onclick={() => endPause(name, pause.query!, queue.again)}>Resume …</Act></p>
       {/each}
+      {#if pauses.length > PAUSES}<button class="small" onclick={() => (hasAllPauses = !hasAllPauses)}>{hasAllPauses ? 'Show fewer' : `Show all ${count(pauses.length)}`}</button>{/if}
       {#each queue.value?.query_taints ?? [] as tainted, index (index)}
         {@const { query, taints } = tainted}
         <p>{#each taints as taint (taint)}<span class="pill warn">taint {taintText(taint)}</span>{' '}{/each}<Which {query} />

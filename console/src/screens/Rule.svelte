@@ -4,7 +4,7 @@
   import { read, type Override, type Page, type Rule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
-  import { count } from '../lib/text'
+  import { amount, count, periodStart } from '../lib/text'
   import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
   import Buckets from '../parts/Buckets.svelte'
@@ -41,6 +41,7 @@
       Allows <b>{allowed(rule.value.limit, rule.value)}</b> for each <Pairs pairs={rule.value.key_values} />
       {#if rule.value.mode === 'shadow'}<span class="pill">shadow mode: would have denied {count(rule.value.shadow_denials)}</span>{/if}
     </p>
+    {#if rule.value.each}<p class="quiet">{periodStart(rule.value)}</p>{/if}
     <section class="card"><h2>Usage</h2><Buckets rule={rule.value.name} /></section>
     <section class="card">
       <div class="spread"><h2>Overrides: different limits for subsets</h2><Act needs="limits.manage" onclick={() => createOverride(rule.value!, overrides.again)}>New override …</Act></div>
@@ -52,7 +53,10 @@
             {#each others as override (override.id)}
               <tr>
                 <td class="name">{override.name}</td>
-                <td><Pairs pairs={override.key_values} /></td>
+                <td>
+                  <Pairs pairs={override.key_values} />
+                  {#if override.anchor_date}<div class="quiet"><small>{periodStart({ ...rule.value, anchor_date: override.anchor_date })}</small></div>{/if}
+                </td>
                 <td class="number">{allowed(override.limit, rule.value)}</td>
                 <td><div class="actions">
                   <Act needs="limits.manage" onclick={() => changeLimit(rule.value!, overrides.again, override)}>Change …</Act>
@@ -75,7 +79,7 @@
               <tr>
                 <td class="name">{share.name}</td>
                 <td><Pairs pairs={share.key_values} /></td>
-                <td class="number">{count(share.guarantee!)}</td>
+                <td class="number">{amount(share.guarantee!, rule.value.unit)}</td>
                 <td class="number">{share.used === undefined ? '' : count(share.used)}</td>
                 <td class="number">{share.borrowed ? count(share.borrowed) : ''}</td>
                 <td><div class="actions"><Act needs="limits.manage" class="danger" onclick={() => deleteOverride(rule.value!, share, overrides.again)}>Delete …</Act></div></td>
