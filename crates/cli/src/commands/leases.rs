@@ -126,7 +126,7 @@ impl Leases<'_> {
     /// timeout, the margin is short, because it is taken from the runtime of every attempt.
     fn margin(&self, lease_end: Instant) -> Duration {
         let is_last = self.timeout.is_some_and(|timeout| timeout <= lease_end + TIMEOUT_SKEW);
-        if is_last { (self.ttl / 20).min(TIMEOUT_MARGIN) } else { self.usual_margin() }
+        if is_last { (self.ttl / 10).min(TIMEOUT_MARGIN) } else { self.usual_margin() }
     }
 
     fn usual_margin(&self) -> Duration {

@@ -303,6 +303,9 @@ pub(in crate::commands) async fn item(client: &Client, queue: &str, item: Id, ou
     output.list(std::slice::from_ref(&explanation.item), EXPLAINED_ITEM)?;
     let ItemExplanation { item, ahead, channel } = explanation;
     match (item.state, channel) {
+        (ItemState::Dead, _) if item.attempts == 0 && !item.after_groups.is_empty() => {
+            eprintln!("it is a dead letter; if its group has failed, `willow group retry` retries both");
+        }
         (ItemState::Dead, _) => {
             eprintln!("it is a dead letter; to retry it, use `willow dead-letter redrive {} {}`", word(queue), item.id);
         }

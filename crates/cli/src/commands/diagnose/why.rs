@@ -93,7 +93,11 @@ async fn print(
         (ItemState::InFlight, Some(consumer)) => format!("{consumer} has {}, and", item.key_values),
         (ItemState::InFlight, None) => format!("a worker has {}, and", item.key_values),
         _ if chain.links.is_empty() && chain.end == ChainEnd::Works => {
-            eprintln!("{subject} is not blocked by a lock or limit");
+            if item.state == ItemState::Delayed && !item.after_groups.is_empty() {
+                eprintln!("`willow group results` lists the members of a group, and `willow why` explains each");
+            } else {
+                eprintln!("{subject} is not blocked by a lock or limit");
+            }
             return explain::item(client, queue, item.id, output).await;
         }
         _ if item.weight > 1 => format!("{}, with the weight {},", item.key_values, item.weight),

@@ -145,7 +145,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 let stay = if blocked == 1 { "dead letter stays" } else { "dead letters stay" };
                 eprintln!(
                     "note: {blocked} {stay}, because a dependency has failed or was cancelled; redrive the dependency too, or \
-                     add --if-failed continue"
+                     add --if-failed continue; for a group, use `willow group retry`"
                 );
             }
             Ok(())

@@ -167,8 +167,10 @@ const AGAIN: Advice = Advice {
     if_stopped: "a retry adds everything again, so leave these lines out",
     if_repeated: "were added in the last ten minutes",
 };
-const INDEXED: Advice =
-    Advice { if_stopped: "if you retry the command, it resumes from there", if_repeated: "are already in their group" };
+const INDEXED: Advice = Advice {
+    if_stopped: "if you retry the command, it resumes from there",
+    if_repeated: "are already in their group (`willow group retry` reruns failed and cancelled members)",
+};
 
 /// What a row becomes.
 #[derive(Serialize)]

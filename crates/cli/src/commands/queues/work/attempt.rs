@@ -35,6 +35,7 @@ use crate::{
 
 /// Most bytes of a command's stderr in the reason for a failure, which can have 256 bytes in all.
 const STDERR_BYTES: usize = 230;
+const TIMED_OUT: &str = "timed out: the attempt exceeded its maximum runtime";
 
 impl Work {
     /// Runs the command, and returns an outcome for each item.
@@ -53,7 +54,7 @@ impl Work {
             timeout: items.iter().filter_map(|item| item.timeout_at()).min(),
         };
         let mut ends = vec![None; items.len()];
-        let Some(deadline) = leases.first_deadline().await else { return Ok(stopped(items, ends).await) };
+        let Some(deadline) = leases.first_deadline().await else { return Ok(stopped(items, ends, false).await) };
         let mut job = match Job::start_in_background(command, stdin, deadline).await {
             Ok(job) => job,
             // The key values are too long for the system, or have a character that it refuses.
@@ -77,7 +78,8 @@ impl Work {
             items.iter().for_each(|item| item.set_traceback(&stderr));
         }
         if !is_ours {
-            return Ok(stopped(items, ends).await);
+            let has_report = reported.path().metadata().is_ok_and(|file| file.len() > 0);
+            return Ok(stopped(items, ends, has_report).await);
         }
         let rest = match (self.by_exit(items, &end, &stderr, returned.path()).await?, read) {
             // The unread lines may have reported failures.
@@ -168,7 +170,7 @@ impl Work {
 }
 
 /// The outcomes after a lease has stopped the command. In a batch, the other items are not at fault, and are released.
-async fn stopped(items: &[Item], reported: Vec<Option<WorkEnd>>) -> Vec<Outcome> {
+async fn stopped(items: &[Item], reported: Vec<Option<WorkEnd>>, has_report: bool) -> Vec<Outcome> {
     let outcome = |(item, reported): (&Item, Option<WorkEnd>)| {
         let is_valid = item.lease().valid_until().is_some();
         match reported {
@@ -176,7 +178,10 @@ async fn stopped(items: &[Item], reported: Vec<Option<WorkEnd>>) -> Vec<Outcome>
                 eprintln!("the work on item {} was cancelled", item.delivery().item);
                 Outcome::Lost
             }
-            Some(end) if is_valid => Outcome::Ended(end),
+            // The server decides whether it is too late, and the worker prints a note if so.
+            Some(end) if is_valid || is_due(item.timeout_at()) => Outcome::Ended(end),
+            // The server's own timeout would not have the usage.
+            _ if is_due(item.timeout_at()) && has_report => Outcome::Ended(failed(TIMED_OUT.to_owned())),
             _ if is_due(item.timeout_at()) => Outcome::TimedOut,
             _ if is_valid && items.len() > 1 => Outcome::Ended(WorkEnd::Returned),
             _ => Outcome::Lost,

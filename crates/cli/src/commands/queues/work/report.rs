@@ -5,7 +5,7 @@ use std::{fs::OpenOptions, io::Write as _, path::Path, time::Duration};
 use serde::{Deserialize, Deserializer, Serialize};
 use willow_api::{Costs, Id, item::RawJson};
 use willow_client::{Item, WorkEnd};
-use willow_model::limits::{OUTPUT_BYTES, UNITS};
+use willow_model::limits::{OUTPUT_BYTES, UNITS, WEIGHT_UNIT};
 
 use crate::{
     args::costs,
@@ -45,7 +45,7 @@ impl Report {
     }
 
     /// Finds what the server would reject, which would leave the item unsettled.
-    fn check(&self, item: &Item) -> Result<(), String> {
+    fn check(&self) -> Result<(), String> {
         for (unit, amount) in &self.used {
             costs::amount(&format!("{unit}={amount}"))?;
         }
@@ -55,18 +55,23 @@ impl Report {
         if self.snooze_ms.is_some_and(|ms| ms > SNOOZE_MAX_MS) {
             return Err(format!("a snooze can last at most {}", human_ms(SNOOZE_MAX_MS)));
         }
-        match &self.pause_key {
-            Some(key) if item.delivery().key_values.get(key).is_none() => {
-                Err(format!("the item has no key {key:?} to pause"))
-            }
-            _ => Ok(()),
-        }
+        Ok(())
     }
 
     fn apply(&self, item: &Item) -> Option<WorkEnd> {
-        self.used.iter().for_each(|(unit, amount)| item.report_usage(unit, *amount));
+        let delivery = item.delivery();
+        for (unit, amount) in &self.used {
+            if unit != WEIGHT_UNIT && !delivery.costs.contains_key(unit) {
+                eprintln!("note: item {} has no cost in {unit:?}; check the unit of --used", delivery.item);
+            }
+            item.report_usage(unit, *amount);
+        }
         if let Some(ms) = self.snooze_ms {
-            return Some(WorkEnd::Snooze { delay: Duration::from_millis(ms), pause_key: self.pause_key.clone() });
+            let mut pause_key = self.pause_key.clone();
+            if let Some(key) = pause_key.take_if(|key| delivery.key_values.get(key).is_none()) {
+                eprintln!("note: item {} has no key {key:?} to pause, so only the item is snoozed", delivery.item);
+            }
+            return Some(WorkEnd::Snooze { delay: Duration::from_millis(ms), pause_key });
         }
         let output = self.output.clone().map(bounded);
         let Some(reason) = self.error.clone() else { return output.map(WorkEnd::DoneWith) };
@@ -91,7 +96,7 @@ pub(super) fn read(file: &Path, items: &[Item], ends: &mut [Option<WorkEnd>]) ->
             return Err(format!("the command was not given the item {id}"));
         }
         for (item, end) in items.iter().zip(&mut *ends).filter(|(item, _)| is_meant(item)) {
-            report.check(item)?;
+            report.check()?;
             *end = report.apply(item).or_else(|| end.take());
         }
     }
