@@ -97,6 +97,8 @@ class Scenario:
         self._client, self._fleet, self._options = client, fleet, options
         self._flood_pages = pipeline.pages_of(client, FLOODER, "flood")
         self._began = time.monotonic()
+        # Each wait for a report takes a connection, and hundreds of them would slow down the checker itself.
+        self._downloads = asyncio.Semaphore(4)
 
     async def run(self) -> tuple[Document, list[Document]]:
         # So its progress can be read from the start.
@@ -121,7 +123,9 @@ class Scenario:
         document = Document(time.monotonic(), expected=[summary_of(text) for text in texts], report=[])
         try:
             report = await pipeline.submit(self._client, tenant, name, texts)
-            document.report = await report.result(timeout=self._options.timeout)
+            async with self._downloads:
+                left = document.submitted + self._options.timeout - time.monotonic()
+                document.report = await report.result(timeout=left)
         except WillowError as error:
             print(f"{tenant} got no report for {name}: {error}")
         return document
