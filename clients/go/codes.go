@@ -110,6 +110,12 @@ const (
 	ErrQueueDraining Code = "QUEUE_DRAINING"
 	// ErrChannelNotFound: there is no such channel.
 	ErrChannelNotFound Code = "CHANNEL_NOT_FOUND"
+	// ErrItemGroupNotFound: there is no such item group.
+	ErrItemGroupNotFound Code = "ITEM_GROUP_NOT_FOUND"
+	// ErrItemGroupConflict: the state of the item group does not allow this.
+	ErrItemGroupConflict Code = "ITEM_GROUP_CONFLICT"
+	// ErrQueueHasDependencies: the queue is tied to item groups or other queues.
+	ErrQueueHasDependencies Code = "QUEUE_HAS_DEPENDENCIES"
 	// ErrScheduleNotFound: there is no such schedule.
 	ErrScheduleNotFound Code = "SCHEDULE_NOT_FOUND"
 	// ErrTooManySchedules: the queue has too many schedules.

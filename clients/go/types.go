@@ -203,6 +203,8 @@ type Blocking struct {
 	Lent *uint64 `json:"lent,omitzero"`
 	// The share that guarantees capacity to you, if others use this capacity now.
 	Share string `json:"share,omitzero"`
+	// The unit that the rule counts. Absent if it counts weights and amounts.
+	Unit string `json:"unit,omitzero"`
 }
 
 // Bucket is the count of a limit for one combination of values.
@@ -236,6 +238,8 @@ type Bucket struct {
 	HeldBack *uint64 `json:"held_back,omitzero"`
 	// Set if the bucket counts only the items of this isolated queue, under its copy of the rule.
 	IsolatedQueue string `json:"isolated_queue,omitzero"`
+	// The unit that the rule counts. Absent if it counts weights and amounts.
+	Unit string `json:"unit,omitzero"`
 }
 
 // CalendarPeriod is a calendar period.
@@ -247,6 +251,7 @@ const (
 	CalendarPeriodDay   CalendarPeriod = "day"
 	CalendarPeriodWeek  CalendarPeriod = "week"
 	CalendarPeriodMonth CalendarPeriod = "month"
+	CalendarPeriodYear  CalendarPeriod = "year"
 )
 
 // CallsReply is the responses to a batch of requests.
@@ -495,6 +500,10 @@ type ChannelExplanation struct {
 	MatchingConsumers uint64 `json:"matching_consumers"`
 	// How many items are delivered before its next one. Absent if none waits.
 	Ahead *ItemsAhead `json:"ahead,omitzero"`
+	// With the reason after: the item groups among the dependencies.
+	AfterGroups []ItemGroup `json:"after_groups,omitzero"`
+	// With the reason paused: the time until the last pause ends, in ms. Absent unless all of them end by themselves.
+	PauseEndsIn *Millis `json:"pause_ends_in_ms,omitzero"`
 }
 
 // Claims describe a signed token (JWT) that proves an identity.
@@ -588,6 +597,8 @@ type Counter struct {
 	Held uint64 `json:"held"`
 	// Revision of its last change.
 	Revision uint64 `json:"revision"`
+	// Its costs by unit, with those of holds and items in flight.
+	Costs map[string]uint64 `json:"costs,omitzero"`
 }
 
 // CreateIdentityRequest adds an identity.
@@ -607,6 +618,19 @@ type CreateIdentityRequest struct {
 	Quotas *Quotas `json:"quotas,omitzero"`
 }
 
+// CreateItemGroupRequest creates an item group.
+type CreateItemGroupRequest struct {
+	// How long the group and its results are kept after its last change, in ms. The default is a day. It never expires
+	// while it has unfinished members or dependents.
+	Keep Millis `json:"keep_ms,omitzero"`
+	// The key values of the group.
+	KeyValues KV `json:"key_values"`
+	// What happens if a member is dead-lettered or cancelled. The default is fail.
+	OnFailure OnFailure `json:"on_failure,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
 // CreateOverrideRequest adds an override to a rule.
 type CreateOverrideRequest struct {
 	// Unique among the rule's overrides. 1 to 128 bytes; not a UUID.
@@ -621,6 +645,9 @@ type CreateOverrideRequest struct {
 	// Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
 	// while it is idle. The keys of the rule can be left out.
 	Guarantee *uint64 `json:"guarantee,omitzero"`
+	// A date on which the week, month or year of the quota starts, such as the billing day 2026-03-15. In a shorter
+	// month, the last day counts. The override then counts from its own creation.
+	AnchorDate string `json:"anchor_date,omitzero"`
 }
 
 // CreateQueueRequest adds a queue.
@@ -645,6 +672,10 @@ type CreateQueueRequest struct {
 	// Backpressure: the maximum number of bytes of data in its items and dead letters, or "unlimited", which is the
 	// default.
 	MaxBytes Limit `json:"max_bytes,omitzero"`
+	// How long finished items are kept with their data and results, in ms. Of those without a result, only the last 200
+	// are kept. Under max_bytes, the oldest make room for new items. The default is a day. With 0, only the history has
+	// results.
+	KeepResults *Millis `json:"keep_results_ms,omitzero"`
 }
 
 // CreateRuleRequest adds a rule: a concurrency limit, or a rate limit if it has a window.
@@ -674,6 +705,12 @@ type CreateRuleRequest struct {
 	// of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can also
 	// be added beside an enforced rule with the same window.
 	Beside bool `json:"beside,omitzero"`
+	// A date on which the week, month or year of the quota starts, such as the billing day 2026-03-15. In a shorter
+	// month, the last day counts.
+	AnchorDate string `json:"anchor_date,omitzero"`
+	// The unit that it counts, such as tokens. It then limits only what has a cost in this unit. By default, it counts
+	// the weights of items and the amounts of increments.
+	Unit string `json:"unit,omitzero"`
 }
 
 // CreateSessionRequest starts a session. It does not hold any lock yet.
@@ -745,6 +782,8 @@ type DecrementRequest struct {
 	Amount uint64 `json:"amount,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// The costs to subtract. With the last of the amount, all costs that are left go.
+	Costs map[string]uint64 `json:"costs,omitzero"`
 }
 
 // DeletedIdentity is the answer when an identity was deleted.
@@ -795,6 +834,20 @@ type Delivery struct {
 	Priority int32 `json:"priority"`
 	// The time since it was enqueued, in ms.
 	Age Millis `json:"age_ms"`
+	// The item groups that it depends on. Their results are kept until it has finished.
+	AfterGroups []KV `json:"after_groups,omitzero"`
+	// The last state that an earlier attempt has saved.
+	Checkpoint json.RawMessage `json:"checkpoint,omitzero"`
+	// What it counts under rules with a unit.
+	Costs map[string]uint64 `json:"costs,omitzero"`
+	// The key values of its item group.
+	Group KV `json:"group,omitzero"`
+	// Its index in that group.
+	GroupIndex *uint32 `json:"group_index,omitzero"`
+	// The last progress that an earlier attempt has reported.
+	LastProgress string `json:"last_progress,omitzero"`
+	// The time that this attempt has left, in ms, if the item has a max_runtime_ms. Stop the work then.
+	TimeoutIn *Millis `json:"timeout_in_ms,omitzero"`
 }
 
 // DequeueReply has the items that were taken. Empty if none arrived before the timeout.
@@ -834,6 +887,11 @@ type DequeueRequest struct {
 	// The worker may hold the items before it starts them. It then gets no item that has only one attempt left, nor any
 	// behind such an item: dequeue without prefetch when a slot is free. Cannot be combined with wait_ms.
 	Prefetch bool `json:"prefetch,omitzero"`
+	// Batching: all items have the same value for this key as the first one, or lack it alike.
+	BatchKey string `json:"batch_key,omitzero"`
+	// Batching: after the first item, wait up to this long for max_items items, in ms. This comes on top of wait_ms. The
+	// leases start with the response.
+	BatchWait *Millis `json:"batch_wait_ms,omitzero"`
 }
 
 // Direction is the direction of an order.
@@ -857,12 +915,17 @@ type Disk struct {
 	PayloadBytes *uint64 `json:"payload_bytes,omitzero"`
 }
 
-// Earlier is a dependency of an item. Give either item or key_values.
+// Earlier is a dependency of an item. Give one of item, key_values and group.
 type Earlier struct {
-	// This item. If it no longer exists, it counts as finished.
+	// This item, in any queue of the space. If it has finished, it must still be known to have succeeded.
 	Item ID `json:"item,omitzero"`
 	// All items that the channel with these key values has now.
 	KeyValues KV `json:"key_values,omitzero"`
+	// The item group with these key values.
+	Group KV `json:"group,omitzero"`
+	// The name of the queue of item or key_values, if that is another one. An item needs it only if just the history of
+	// its queue still has it.
+	Queue string `json:"queue,omitzero"`
 }
 
 // EndSessionReply says how many locks were released.
@@ -903,6 +966,8 @@ type EnqueueReply struct {
 	// The positions in after, from 0, of channels that are neither in the queue nor in its history. The item does not
 	// wait for them, so check their key values.
 	UnknownAfter []uint32 `json:"unknown_after,omitzero"`
+	// Whether one of its costs is more than a limit allows at all. It then waits until that limit is raised.
+	CostExceedsLimit bool `json:"cost_exceeds_limit,omitzero"`
 }
 
 // EnqueueRequest adds one item. Options that you leave out come from the queue's defaults.
@@ -958,7 +1023,7 @@ type EnqueueRequest struct {
 	// than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
 	// updatable. Without it, an update never postpones an item.
 	PostponeMax *Millis `json:"postpone_max_ms,omitzero"`
-	// Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
+	// Dependencies: the item is not delivered until these items and item groups have finished. At most 100.
 	After []Earlier `json:"after,omitzero"`
 	// What happens if a dependency fails. The default is give_up.
 	IfFailed IfFailed `json:"if_failed,omitzero"`
@@ -972,6 +1037,16 @@ type EnqueueRequest struct {
 	// Identifies the item in its source, such as the primary key of a row. 1 to 128 bytes. With it, ALREADY_ADDED means
 	// that this very item was added, and a refusal blocks only the later items of its channel.
 	SourceID string `json:"source_id,omitzero"`
+	// What it counts under rules with a unit, such as {"tokens": 1500}. At most 8 units, each from 0 to 10^12.
+	Costs map[string]uint64 `json:"costs,omitzero"`
+	// The key values of the item group that it joins. The group must exist, and must not be sealed.
+	Group KV `json:"group,omitzero"`
+	// Its position among the results of its group. If the group has the same item at this index, nothing is added, so a
+	// fan-out can be repeated. By default, it is one more than the highest index so far.
+	GroupIndex *uint32 `json:"group_index,omitzero"`
+	// Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+	// limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
 }
 
 // EnqueueStatus says whether an item was created or updated, or existed already.
@@ -994,6 +1069,8 @@ type ExplainRequest struct {
 	// Rules that you want to try out, at most 100. They are not stored. If one has the name of a stored rule, it
 	// replaces that rule in this response.
 	Rules []UnsavedRule `json:"rules,omitzero"`
+	// The costs of the increment, by unit.
+	Costs map[string]uint64 `json:"costs,omitzero"`
 }
 
 // Explanation says whether an increment would succeed, and why.
@@ -1059,6 +1136,22 @@ type FacetsRequest struct {
 	Limit uint32 `json:"limit,omitzero"`
 }
 
+// FailedAttempt is an attempt that has failed.
+type FailedAttempt struct {
+	// Its number. Numbers start again after a redrive.
+	Attempt uint32 `json:"attempt"`
+	// The name of its worker.
+	Consumer string `json:"consumer,omitzero"`
+	// When it failed, such as 2026-12-24T08:00:00Z.
+	EndedAt string `json:"ended_at"`
+	// Why it failed.
+	Reason string `json:"reason,omitzero"`
+	// Its traceback. Only the latest one is kept. It comes with the data of the item.
+	Traceback string `json:"traceback,omitzero"`
+	// How long it took, in ms.
+	Worked Millis `json:"worked_ms"`
+}
+
 // Filter is a part of a filter. All its fields must be true.
 type Filter struct {
 	// Tests for the values of keys. All of them must be true.
@@ -1079,10 +1172,70 @@ type FinishLoginRequest struct {
 	Attempt string `json:"attempt"`
 }
 
+// FinishedItem is an item that has ended, with its input and its result.
+type FinishedItem struct {
+	// The item groups that it depends on. Their results are kept until it has finished.
+	AfterGroups []KV `json:"after_groups,omitzero"`
+	// The time from its enqueue to its end, in ms.
+	Age Millis `json:"age_ms"`
+	// The number of its attempts.
+	Attempts uint32 `json:"attempts"`
+	// The worker of its last attempt.
+	Consumer string `json:"consumer,omitzero"`
+	// The content type of its data.
+	ContentType string `json:"content_type"`
+	// What it counts under rules with a unit.
+	Costs map[string]uint64 `json:"costs,omitzero"`
+	// Its data, if that is JSON.
+	Data json.RawMessage `json:"data,omitzero"`
+	// Its data otherwise.
+	DataBase64 string `json:"data_base64,omitzero"`
+	// The length of its data.
+	DataBytes uint64 `json:"data_bytes"`
+	// Why its data or its traceback cannot be read.
+	DataError string `json:"data_error,omitzero"`
+	// The time since its end, in ms.
+	EndedAgo Millis `json:"ended_ago_ms"`
+	// Its last 10 failed attempts, oldest first.
+	FailedAttempts []FailedAttempt `json:"failed_attempts,omitzero"`
+	// The key values of its item group.
+	Group KV `json:"group,omitzero"`
+	// Its index in that group.
+	GroupIndex *uint32 `json:"group_index,omitzero"`
+	// Its id.
+	ID ID `json:"id"`
+	// Its key values.
+	KeyValues KV `json:"key_values"`
+	// Its result.
+	Output json.RawMessage `json:"output,omitzero"`
+	// The length of its result.
+	OutputBytes uint64 `json:"output_bytes"`
+	// Why its result is missing, although it had one.
+	OutputError string `json:"output_error,omitzero"`
+	// The last progress that a worker has reported.
+	Progress string `json:"progress,omitzero"`
+	// Why it was dead-lettered.
+	Reason string `json:"reason,omitzero"`
+	// How it ended: done, dead or cancelled.
+	Result WorkResult `json:"result"`
+	// What its last attempt has reported as used.
+	Used map[string]uint64 `json:"used,omitzero"`
+	// How long its last attempt took, in ms.
+	Worked Millis `json:"worked_ms"`
+}
+
 // ForceReleaseReply says how many have lost the lock.
 type ForceReleaseReply struct {
 	// How many sessions have lost it.
 	Holders uint32 `json:"holders"`
+}
+
+// GetItemGroupRequest reads an item group.
+type GetItemGroupRequest struct {
+	// The key values of the group.
+	KeyValues KV `json:"key_values"`
+	// How long to wait for its end, in ms, at most 60000. With 0, the default, the request does not wait.
+	Wait Millis `json:"wait_ms,omitzero"`
 }
 
 // Grant is a set of permissions. Grants are additive, and nothing is allowed without one.
@@ -1110,6 +1263,36 @@ const (
 	GrantEndExpired  GrantEnd = "expired"
 	GrantEndForced   GrantEnd = "forced"
 )
+
+// GroupDependent is an item that depends on an item group.
+type GroupDependent struct {
+	// Its id.
+	Item ID `json:"item"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+}
+
+// GroupMember is a member of an item group. It has either result or state.
+type GroupMember struct {
+	// Its index.
+	Index uint32 `json:"index"`
+	// Its id.
+	Item ID `json:"item"`
+	// Its key values.
+	KeyValues KV `json:"key_values"`
+	// Its result.
+	Output json.RawMessage `json:"output,omitzero"`
+	// Why its result is missing, although it had one.
+	OutputError string `json:"output_error,omitzero"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+	// Why it last failed, unless it has succeeded since.
+	Reason string `json:"reason,omitzero"`
+	// How it has ended: done, dead or cancelled.
+	Result WorkResult `json:"result,omitzero"`
+	// Its state, if it has not ended.
+	State ItemState `json:"state,omitzero"`
+}
 
 // HealthReply is the answer of /livez and /readyz.
 type HealthReply struct {
@@ -1186,6 +1369,10 @@ type HistoryEntry struct {
 	// The time from the enqueue until the work ended, in ms. It includes delays, dependencies and earlier attempts.
 	// Absent in entries that an older server recorded.
 	Age *Millis `json:"age_ms,omitzero"`
+	// The costs of the item.
+	Costs map[string]uint64 `json:"costs,omitzero"`
+	// What its worker has reported as used.
+	Used map[string]uint64 `json:"used,omitzero"`
 }
 
 // HistoryGroup has the number of entries with the same values.
@@ -1309,6 +1496,8 @@ type IncrementRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 	// With hold: a name for the holder, shown to others. At most 256 bytes.
 	Owner string `json:"owner,omitzero"`
+	// What it counts under rules with a unit, such as {"tokens": 1500}. At most 8 units, each from 0 to 10^12.
+	Costs map[string]uint64 `json:"costs,omitzero"`
 }
 
 // InnerAnswer is the response to one request of a batch.
@@ -1397,6 +1586,9 @@ type ItemDefaults struct {
 	// Whether the items of a channel are processed in strict FIFO order: one at a time, and if one fails, the others
 	// wait until it is retried.
 	InOrder bool `json:"in_order,omitzero"`
+	// Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+	// limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
 }
 
 // ItemExplanation says why an item is not in flight.
@@ -1408,6 +1600,80 @@ type ItemExplanation struct {
 	// Why workers get no items from its channel. Absent for a dead letter, which has left its channel.
 	Channel *ChannelExplanation `json:"channel,omitzero"`
 }
+
+// ItemGroup is an item group.
+type ItemGroup struct {
+	// The time since its creation, in ms.
+	Age Millis `json:"age_ms"`
+	// Members that were cancelled or purged, or whose queue was deleted.
+	Cancelled uint32 `json:"cancelled"`
+	// Up to 10 of the unfinished items and dead letters that depend on it. Empty if you may not see all items.
+	Dependents []GroupDependent `json:"dependents,omitzero"`
+	// Members that have succeeded.
+	Done uint32 `json:"done"`
+	// The time since its end, in ms.
+	EndedAgo *Millis `json:"ended_ago_ms,omitzero"`
+	// Members that were dead-lettered.
+	Failed uint32 `json:"failed"`
+	// Its id.
+	ID ID `json:"id"`
+	// How long it is kept after its last change, in ms.
+	Keep Millis `json:"keep_ms"`
+	// Its key values.
+	KeyValues KV `json:"key_values"`
+	// What happens if a member is dead-lettered or cancelled.
+	OnFailure OnFailure `json:"on_failure"`
+	// Members that have not ended.
+	Pending uint32 `json:"pending"`
+	// Whether it accepts no more members.
+	Sealed bool `json:"sealed"`
+	// Its state.
+	State ItemGroupState `json:"state"`
+	// The number of its members.
+	Total uint32 `json:"total"`
+}
+
+// ItemGroupRequest names the item group to cancel, to retry or to delete.
+type ItemGroupRequest struct {
+	// The key values of the group.
+	KeyValues KV `json:"key_values"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
+// ItemGroupResults is a page of the members of an item group, in the order of their indexes.
+type ItemGroupResults struct {
+	// The members.
+	Items []GroupMember `json:"items"`
+	// Pass it as page_token for the next page. Absent on the last one.
+	NextPageToken string `json:"next_page_token,omitzero"`
+}
+
+// ItemGroupResultsRequest reads a page of the members of an item group.
+type ItemGroupResultsRequest struct {
+	// The key values of the group.
+	KeyValues KV `json:"key_values"`
+	// The most members. The default is 100. With large results, a page has fewer.
+	Limit uint32 `json:"limit,omitzero"`
+	// The next_page_token of the previous page.
+	PageToken string `json:"page_token,omitzero"`
+	// Only the members that have ended in this way. failed means dead here.
+	Result WorkResult `json:"result,omitzero"`
+}
+
+// ItemGroupState is the state of an item group.
+type ItemGroupState string
+
+// The values of ItemGroupState.
+const (
+	ItemGroupStateOpen       ItemGroupState = "open"
+	ItemGroupStateRunning    ItemGroupState = "running"
+	ItemGroupStateCancelling ItemGroupState = "cancelling"
+	ItemGroupStateDone       ItemGroupState = "done"
+	ItemGroupStateFailed     ItemGroupState = "failed"
+	ItemGroupStateCancelled  ItemGroupState = "cancelled"
+	ItemGroupStateDeleting   ItemGroupState = "deleting"
+)
 
 // ItemInfo is an item in its public form, without its lease token.
 type ItemInfo struct {
@@ -1480,6 +1746,24 @@ type ItemInfo struct {
 	Worked *Millis `json:"worked_ms,omitzero"`
 	// True if it was moved to the front of its queue, and waits there.
 	Front bool `json:"front,omitzero"`
+	// The item groups that it depends on. Their results are kept until it has finished.
+	AfterGroups []KV `json:"after_groups,omitzero"`
+	// The last state that a worker has saved. It comes with the data.
+	Checkpoint json.RawMessage `json:"checkpoint,omitzero"`
+	// What it counts under rules with a unit.
+	Costs map[string]uint64 `json:"costs,omitzero"`
+	// Its last 10 failed attempts, oldest first.
+	FailedAttempts []FailedAttempt `json:"failed_attempts,omitzero"`
+	// The key values of its item group.
+	Group KV `json:"group,omitzero"`
+	// Its index in that group.
+	GroupIndex *uint32 `json:"group_index,omitzero"`
+	// The last progress that an earlier attempt has reported.
+	LastProgress string `json:"last_progress,omitzero"`
+	// The longest time that one attempt may take, in ms.
+	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
+	// The name of its queue. Only where it is named as a dependency.
+	Queue string `json:"queue,omitzero"`
 }
 
 // ItemResult is the result of an item, or its progress.
@@ -1624,6 +1908,8 @@ type LimitExplanation struct {
 	Override ID `json:"override,omitzero"`
 	// The calendar period that is the window, instead of per_ms.
 	Each CalendarPeriod `json:"each,omitzero"`
+	// The unit that the rule counts. Absent if it counts weights and amounts.
+	Unit string `json:"unit,omitzero"`
 }
 
 // LimitHolder is a holder of a part of a limit.
@@ -1672,6 +1958,8 @@ type ListedHold struct {
 	ExpiresIn Millis `json:"expires_in_ms"`
 	// The name of the holder, if it gave one.
 	Owner string `json:"owner,omitzero"`
+	// Its costs by unit.
+	Costs map[string]uint64 `json:"costs,omitzero"`
 }
 
 // ListedSession is a session in a list.
@@ -1882,7 +2170,7 @@ type NewItem struct {
 	// than this after the first one was added, in ms. So a burst of changes leads to one item. This makes the item
 	// updatable. Without it, an update never postpones an item.
 	PostponeMax *Millis `json:"postpone_max_ms,omitzero"`
-	// Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
+	// Dependencies: the item is not delivered until these items and item groups have finished. At most 100.
 	After []Earlier `json:"after,omitzero"`
 	// What happens if a dependency fails. The default is give_up.
 	IfFailed IfFailed `json:"if_failed,omitzero"`
@@ -1896,6 +2184,16 @@ type NewItem struct {
 	// Identifies the item in its source, such as the primary key of a row. 1 to 128 bytes. With it, ALREADY_ADDED means
 	// that this very item was added, and a refusal blocks only the later items of its channel.
 	SourceID string `json:"source_id,omitzero"`
+	// What it counts under rules with a unit, such as {"tokens": 1500}. At most 8 units, each from 0 to 10^12.
+	Costs map[string]uint64 `json:"costs,omitzero"`
+	// The key values of the item group that it joins. The group must exist, and must not be sealed.
+	Group KV `json:"group,omitzero"`
+	// Its position among the results of its group. If the group has the same item at this index, nothing is added, so a
+	// fan-out can be repeated. By default, it is one more than the highest index so far.
+	GroupIndex *uint32 `json:"group_index,omitzero"`
+	// Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+	// limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
 }
 
 // Node is one node of the cluster.
@@ -1963,6 +2261,16 @@ const (
 	NodeStateRemoved NodeState = "removed"
 )
 
+// OnFailure says what happens to an item group if one of its members is dead-lettered or cancelled.
+type OnFailure string
+
+// The values of OnFailure.
+const (
+	OnFailureFail     OnFailure = "fail"
+	OnFailureCancel   OnFailure = "cancel"
+	OnFailureContinue OnFailure = "continue"
+)
+
 // OrderBy is one key to order by.
 type OrderBy struct {
 	// The key, or metadata. and a metadata key.
@@ -2005,6 +2313,8 @@ type Override struct {
 	Used *uint64 `json:"used,omitzero"`
 	// Only when it is created or changed: the isolated queues that this has no effect on, as for a rule.
 	MissedQueues []string `json:"missed_queues,omitzero"`
+	// A date on which its calendar period starts. Absent if it has the periods of its rule.
+	AnchorDate string `json:"anchor_date,omitzero"`
 }
 
 // Overview is the activity in a space. Everything that you may not see is left out.
@@ -2128,6 +2438,8 @@ type PatchQueueRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 	// Backpressure: the maximum number of bytes of data in its items and dead letters, or "unlimited".
 	MaxBytes Limit `json:"max_bytes,omitzero"`
+	// How long finished items are kept, in ms. This also applies to those that have finished already.
+	KeepResults *Millis `json:"keep_results_ms,omitzero"`
 }
 
 // PatchSpaceRequest changes the settings of a space.
@@ -2349,6 +2661,8 @@ type QueueActionRequest struct {
 	Query *Search `json:"query,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// With pause or drain: it ends by itself after this time, in ms. If the same pause exists, this replaces its end.
+	For Millis `json:"for_ms,omitzero"`
 }
 
 // QueueInfo is a queue with its settings and what is in it.
@@ -2390,6 +2704,14 @@ type QueueInfo struct {
 	DataBytes *uint64 `json:"data_bytes,omitzero"`
 	// The maximum number of bytes of data in its items and dead letters. Absent if there is no such limit.
 	MaxBytes *uint64 `json:"max_bytes,omitzero"`
+	// How many results it has removed before their time, because of max_bytes.
+	EvictedResults *uint64 `json:"evicted_results,omitzero"`
+	// The bytes of their data, results and tracebacks.
+	FinishedBytes *uint64 `json:"finished_bytes,omitzero"`
+	// The number of finished items that it keeps.
+	FinishedItems *uint64 `json:"finished_items,omitzero"`
+	// How long it keeps finished items, in ms.
+	KeepResults *Millis `json:"keep_results_ms,omitzero"`
 }
 
 // QueueOfCause items of a queue that wait.
@@ -2459,6 +2781,9 @@ type ReleaseHoldRequest struct {
 	Hold ID `json:"hold"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// What the work has really used, such as {"tokens": 212}. The difference to its costs is refunded to, or charged
+	// against, the windows in which it started. weight corrects the rules without a unit.
+	Used map[string]uint64 `json:"used,omitzero"`
 }
 
 // ReleaseReply says whether a lock is free now.
@@ -2582,6 +2907,10 @@ type Rule struct {
 	// Only when a rule is created or changed: the isolated queues of this space that it would apply to. They have their
 	// own rules, so this has no effect on them. At most 100.
 	MissedQueues []string `json:"missed_queues,omitzero"`
+	// A date on which its calendar period starts.
+	AnchorDate string `json:"anchor_date,omitzero"`
+	// The unit that the rule counts. Absent if it counts weights and amounts.
+	Unit string `json:"unit,omitzero"`
 }
 
 // RuleExplanation says whether a rule applies, and why.
@@ -2641,6 +2970,8 @@ type Schedule struct {
 	Revision uint64 `json:"revision"`
 	// The item.
 	Item NewItem `json:"item"`
+	// Whether its due times are skipped.
+	Paused bool `json:"paused,omitzero"`
 }
 
 // ScheduleActionRequest names the schedule of a recurring item.
@@ -2649,6 +2980,16 @@ type ScheduleActionRequest struct {
 	KeyValues KV `json:"key_values"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+}
+
+// SealItemGroupRequest seals an item group.
+type SealItemGroupRequest struct {
+	// The key values of the group.
+	KeyValues KV `json:"key_values"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+	// If you give it, the group must have exactly so many members. So a refused item cannot go unnoticed.
+	Total *uint32 `json:"total,omitzero"`
 }
 
 // SentItem is an item of a source, as it was sent.
@@ -2690,6 +3031,8 @@ type SetCounterRequest struct {
 	// With true, the counter stays as it is, and amount is what has started in the windows that count only these key
 	// values. So 0 resets the quota of a customer.
 	OnlyBegun bool `json:"only_begun,omitzero"`
+	// With only_begun: sets the windows that count this unit, instead of those without one.
+	Unit string `json:"unit,omitzero"`
 }
 
 // SetScheduleRequest adds an item on a cron schedule.
@@ -2716,6 +3059,7 @@ const (
 	SettleActionNack    SettleAction = "nack"
 	SettleActionRelease SettleAction = "release"
 	SettleActionExtend  SettleAction = "extend"
+	SettleActionSnooze  SettleAction = "snooze"
 )
 
 // SettleReply says what became of the deliveries, and has the next items.
@@ -2754,6 +3098,8 @@ type SettleResult struct {
 	// With extended: whether others need the capacity that it has borrowed (preemption). If so, save the work and return
 	// the item: its lease is not renewed beyond this time.
 	WantedBack bool `json:"wanted_back,omitzero"`
+	// With snoozed: whether a pause for pause_key is in force. It is not if the queue has too many pauses.
+	Paused bool `json:"paused,omitzero"`
 }
 
 // SettleStatus is the outcome of a delivery.
@@ -2769,6 +3115,7 @@ const (
 	SettleStatusReleased   SettleStatus = "released"
 	SettleStatusExtended   SettleStatus = "extended"
 	SettleStatusCancelled  SettleStatus = "cancelled"
+	SettleStatusSnoozed    SettleStatus = "snoozed"
 )
 
 // Settlement says what to do with one delivery.
@@ -2781,7 +3128,7 @@ type Settlement struct {
 	Action SettleAction `json:"action"`
 	// With ack: the item is delivered again after this delay, in ms. Earlier failures no longer count.
 	AgainIn *Millis `json:"again_in_ms,omitzero"`
-	// With nack: the retry delay, in ms. It replaces the backoff.
+	// With nack: the retry delay, in ms. It replaces the backoff. With snooze: the delay, which is required.
 	Delay *Millis `json:"delay_ms,omitzero"`
 	// With nack: its new position in the channel. It replaces retry_position.
 	Position Position `json:"position,omitzero"`
@@ -2791,14 +3138,23 @@ type Settlement struct {
 	Lease Millis `json:"lease_ms,omitzero"`
 	// With nack: the item is not retried, and is dead-lettered immediately.
 	GiveUp bool `json:"give_up,omitzero"`
-	// With ack or nack: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
-	// history keeps it.
+	// With ack or nack: the result of the work, any JSON of at most 1 MiB. The queue keeps it for its keep_results_ms.
 	Output any `json:"output,omitzero"`
-	// With extend: the progress of the work, as human-readable text, such as 40%, or a link to its log. At most 256
-	// bytes.
+	// The progress of the work, as human-readable text, such as 40%, or a link to its log. At most 256 bytes. The next
+	// attempt gets it.
 	Progress string `json:"progress,omitzero"`
 	// With release: the work has not started, so rate limits do not count this delivery.
 	Unstarted bool `json:"unstarted,omitzero"`
+	// State for the next attempt: any JSON of at most 64 KiB. It replaces the last one. Not with ack.
+	Checkpoint any `json:"checkpoint,omitzero"`
+	// With snooze: a key of the item, such as tenant. All items of the queue with the same value are paused for
+	// delay_ms, too.
+	PauseKey string `json:"pause_key,omitzero"`
+	// With nack: the stack trace or the last lines of the log. At most 16 KiB.
+	Traceback string `json:"traceback,omitzero"`
+	// What the work has really used, such as {"tokens": 212}. The difference to its costs is refunded to, or charged
+	// against, the windows in which it started. weight corrects the rules without a unit. Not with extend or unstarted.
+	Used map[string]uint64 `json:"used,omitzero"`
 }
 
 // SourceResult is the outcome for one item of a source.
@@ -2866,6 +3222,8 @@ type StandingPause struct {
 	Kind PauseKind `json:"kind"`
 	// The channels that it applies to. Absent for the whole queue.
 	Query *Search `json:"query,omitzero"`
+	// When it ends by itself, such as 2026-12-24T08:00:00Z.
+	EndsAt string `json:"ends_at,omitzero"`
 }
 
 // StartEstimate when a worker gets an item, in ms from now.
@@ -2974,6 +3332,8 @@ type UnsavedRule struct {
 	Mode RuleMode `json:"mode,omitzero"`
 	// Its calendar window, instead of per_ms, in UTC.
 	Each CalendarPeriod `json:"each,omitzero"`
+	// The unit that it counts. By default, this is that of the stored rule that it replaces, or none.
+	Unit string `json:"unit,omitzero"`
 }
 
 // UpdateIdentityRequest changes an identity. Omitted fields are unchanged.
@@ -3002,6 +3362,8 @@ type UpdateOverrideRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 	// What a share guarantees from now on. Leave it out to keep the old value.
 	Guarantee *uint64 `json:"guarantee,omitzero"`
+	// The anchor date. It cannot change, so if you give it, it must be the current one.
+	AnchorDate string `json:"anchor_date,omitzero"`
 }
 
 // UpdateQueueRequest replaces all settings of a queue. Those that you leave out get their default.
@@ -3022,6 +3384,9 @@ type UpdateQueueRequest struct {
 	// Backpressure: the maximum number of bytes of data in its items and dead letters, or "unlimited". If you leave it
 	// out, it stays as it is, because older clients do not know it.
 	MaxBytes Limit `json:"max_bytes,omitzero"`
+	// How long finished items are kept, in ms. If you leave it out, it stays as it is, because older clients do not know
+	// it.
+	KeepResults *Millis `json:"keep_results_ms,omitzero"`
 }
 
 // UpdateRuleRequest replaces a rule's limit and mode, and its name if given.
@@ -3042,6 +3407,10 @@ type UpdateRuleRequest struct {
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The new time zone of the calendar, such as Europe/Berlin. Leave it out to keep the old one.
 	TimeZone string `json:"time_zone,omitzero"`
+	// The anchor date. It cannot change, so if you give it, it must be the current one.
+	AnchorDate string `json:"anchor_date,omitzero"`
+	// The unit. It cannot change, so if you give it, it must be the current one.
+	Unit string `json:"unit,omitzero"`
 }
 
 // ValidateReply says whether a fencing token is valid.

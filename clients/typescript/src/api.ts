@@ -745,6 +745,99 @@ export class DeadLetters extends Part {
   }
 }
 
+/** The calls for finished items. */
+export class FinishedItems extends Part {
+  /**
+   * Returns its data, its result, its failed attempts and its last traceback. The queue keeps it for its
+   * `keep_results_ms`.
+   */
+  get(item: string, options: CallOptions = {}): Promise<t.FinishedItem> {
+    return this.core.read("GET /v1/queues/{queue}/finished-items/{item}", [...this.scope, item], undefined, options);
+  }
+
+  /**
+   * Finds the finished items that the queue keeps, by their key values, and by `_willow_result`, `_willow_attempts`,
+   * `_willow_output_bytes` and `_willow_ended_ago_ms`. By default, the latest come first.
+   */
+  find(query: string | t.Query = "", options: CallOptions & { data?: boolean; } = {}): Results<t.FinishedItem> {
+    return new Results<t.FinishedItem>(this.core, query, "POST /v1/queues/{queue}/finished-items/query", [...this.scope], options);
+  }
+
+  /**
+   * Enqueues a new item with the same key values, data, costs and options. It is in no group, but depends on the same
+   * groups.
+   */
+  rerun(item: string, options: CallOptions = {}): Promise<t.EnqueueReply> {
+    return this.core.change("POST /v1/queues/{queue}/finished-items/{item}/rerun", [...this.scope, item], undefined, options);
+  }
+}
+
+/** The calls for item groups. */
+export class ItemGroups extends Part {
+  /**
+   * Fan-out and fan-in: items of any queue of the space join the group with `group`, and others wait for all of them
+   * with `after`. If the group exists with the same settings, this returns it.
+   */
+  create(request: t.CreateItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.change("POST /v1/item-groups", [], request, options);
+  }
+
+  /**
+   * The group has all its members. It ends when they have.
+   */
+  seal(request: t.SealItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.change("POST /v1/item-groups/seal", [], request, options);
+  }
+
+  /**
+   * Returns its state and its counts, in constant time. With `wait_ms`, the request waits for its end. You need
+   * `queues.read`, `items.add` or `items.take`.
+   */
+  get(request: t.GetItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.repeatable("POST /v1/item-groups/get", [], request, options);
+  }
+
+  /**
+   * Returns a page of its members with their results, in the order of their indexes. You need `queues.read`,
+   * `items.add` or `items.take`.
+   */
+  results(request: t.ItemGroupResultsRequest, options: CallOptions = {}): Promise<t.ItemGroupResults> {
+    return this.core.repeatable("POST /v1/item-groups/results", [], request, options);
+  }
+
+  /**
+   * Finds groups by their key values, and by `_willow_state`, `_willow_total`, `_willow_pending`, `_willow_done`,
+   * `_willow_failed`, `_willow_cancelled` and `_willow_age_ms`. By default, the newest come first.
+   */
+  find(query: string | t.Query = "", options: CallOptions = {}): Results<t.ItemGroup> {
+    return new Results<t.ItemGroup>(this.core, query, "POST /v1/item-groups/query", [], options);
+  }
+
+  /**
+   * Cancels its unfinished members, and those that are added later. A large group is cancelled in the background. A
+   * group that has ended stays as it is.
+   */
+  cancel(request: t.ItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.change("POST /v1/item-groups/cancel", [], request, options);
+  }
+
+  /**
+   * Runs its failed and cancelled members again, and redrives the items that were dead-lettered because of the group.
+   * A member stays as it is if its queue is full, or if a dependency of it has failed.
+   */
+  retry(request: t.ItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.change("POST /v1/item-groups/retry", [], request, options);
+  }
+
+  /**
+   * Deletes a group without unfinished members. Items that still wait for it fail. The results of its members stay
+   * for the `keep_results_ms` of their queues.
+   */
+  delete(request: t.ItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.change("POST /v1/item-groups/delete", [], request, options);
+  }
+}
+
 /** The calls for history. */
 export class History extends Part {
   /**
@@ -786,6 +879,20 @@ export class Schedules extends Part {
    */
   run(request: t.ScheduleActionRequest, options: CallOptions = {}): Promise<t.EnqueueReply> {
     return this.core.change("POST /v1/queues/{queue}/schedules/run", [...this.scope], request, options);
+  }
+
+  /**
+   * Its due times are skipped until it is resumed. Setting it again does not resume it.
+   */
+  pause(request: t.ScheduleActionRequest, options: CallOptions = {}): Promise<t.Schedule> {
+    return this.core.change("POST /v1/queues/{queue}/schedules/pause", [...this.scope], request, options);
+  }
+
+  /**
+   * Its item is added again from the next due time on.
+   */
+  resume(request: t.ScheduleActionRequest, options: CallOptions = {}): Promise<t.Schedule> {
+    return this.core.change("POST /v1/queues/{queue}/schedules/resume", [...this.scope], request, options);
   }
 
   /**

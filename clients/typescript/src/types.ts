@@ -196,6 +196,8 @@ export interface Blocking {
   rule_name: string;
   /** The share that guarantees capacity to you, if others use this capacity now. */
   share?: string;
+  /** The unit that the rule counts. Absent if it counts weights and amounts. */
+  unit?: string;
   /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
   /** How many callers wait for this bucket, and go first. */
@@ -231,6 +233,8 @@ export interface Bucket {
   rule: Id;
   /** The rule's name. */
   rule_name: string;
+  /** The unit that the rule counts. Absent if it counts weights and amounts. */
+  unit?: string;
   /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
   /** How many callers and items wait for capacity in this bucket. */
@@ -238,7 +242,7 @@ export interface Bucket {
 }
 
 /** A calendar period. */
-export type CalendarPeriod = "hour" | "day" | "week" | "month";
+export type CalendarPeriod = "hour" | "day" | "week" | "month" | "year";
 
 /** The responses to a batch of requests. */
 export interface CallsReply {
@@ -453,6 +457,8 @@ export interface Channel {
 
 /** Why workers get no items from a channel. It lists all reasons. */
 export interface ChannelExplanation {
+  /** With the reason `after`: the item groups among the dependencies. */
+  after_groups?: ItemGroup[];
   /** How many items are delivered before its next one. Absent if none waits. */
   ahead?: ItemsAhead;
   /** The channel. */
@@ -464,6 +470,10 @@ export interface ChannelExplanation {
    * queries.
    */
   matching_consumers: number;
+  /**
+   * With the reason `paused`: the time until the last pause ends, in ms. Absent unless all of them end by themselves.
+   */
+  pause_ends_in_ms?: number;
   /** The reasons, and other facts that matter. */
   reasons: Reason[];
   /** The revision of the data behind this response. */
@@ -554,6 +564,8 @@ export interface CountHistoryRequest {
 export interface Counter {
   /** The whole amount. */
   amount: Integer;
+  /** Its costs by unit, with those of holds and items in flight. */
+  costs?: Record<string, number>;
   /** The part of the amount that belongs to holds and to items in flight. */
   held: Integer;
   /** Its id. */
@@ -585,8 +597,31 @@ export interface CreateIdentityRequest {
   token_expires_in_ms?: number;
 }
 
+/** Creates an item group. */
+export interface CreateItemGroupRequest {
+  /**
+   * How long the group and its results are kept after its last change, in ms. The default is a day. It never expires
+   * while it has unfinished members or dependents.
+   */
+  keep_ms?: number;
+  /** The key values of the group. */
+  key_values: KeyValues;
+  /** What happens if a member is dead-lettered or cancelled. The default is `fail`. */
+  on_failure?: OnFailure;
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
+   */
+  request_id?: string;
+}
+
 /** Adds an override to a rule. */
 export interface CreateOverrideRequest {
+  /**
+   * A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
+   * month, the last day counts. The override then counts from its own creation.
+   */
+  anchor_date?: string;
   /**
    * Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
    * while it is idle. The keys of the rule can be left out.
@@ -617,6 +652,12 @@ export interface CreateQueueRequest {
    * With 0, the queue has no history, and does not count its activity.
    */
   history_bytes?: number;
+  /**
+   * How long finished items are kept with their data and results, in ms. Of those without a result, only the last 200
+   * are kept. Under `max_bytes`, the oldest make room for new items. The default is a day. With 0, only the history
+   * has results.
+   */
+  keep_results_ms?: number;
   /** Labels by which queries find the queue. They never change. */
   key_values?: KeyValues;
   /**
@@ -645,6 +686,11 @@ export interface CreateQueueRequest {
 
 /** Adds a rule: a concurrency limit, or a rate limit if it has a window. */
 export interface CreateRuleRequest {
+  /**
+   * A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
+   * month, the last day counts.
+   */
+  anchor_date?: string;
   /**
    * Whether other rules may have the same key values, if they have another window, or none. The default is `true`.
    * All of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can
@@ -681,6 +727,11 @@ export interface CreateRuleRequest {
   request_id?: string;
   /** The time zone of `each`, such as `Europe/Berlin`. The default is `UTC`. */
   time_zone?: string;
+  /**
+   * The unit that it counts, such as `tokens`. It then limits only what has a cost in this unit. By default, it
+   * counts the weights of items and the amounts of increments.
+   */
+  unit?: string;
 }
 
 /** Starts a session. It does not hold any lock yet. */
@@ -754,6 +805,8 @@ export type Death = "attempts_exhausted" | "expired" | "given_up";
 export interface DecrementRequest {
   /** The amount, at least 1. The default is 1. */
   amount?: Integer;
+  /** The costs to subtract. With the last of the amount, all costs that are left go. */
+  costs?: Record<string, number>;
   /** Which counter. */
   key_values: KeyValues;
   /**
@@ -785,30 +838,44 @@ export interface Delivered {
 
 /** An item that was handed to a worker. */
 export interface Delivery {
+  /** The item groups that it depends on. Their results are kept until it has finished. */
+  after_groups?: KeyValues[];
   /** The time since it was enqueued, in ms. */
   age_ms: number;
   /** How many times it was delivered, including this time. */
   attempt: number;
   /** Its channel. */
   channel: Id;
+  /** The last state that an earlier attempt has saved. */
+  checkpoint?: any;
   /** The content type of the data. */
   content_type: string;
+  /** What it counts under rules with a unit. */
+  costs?: Record<string, number>;
   /** Its data, if it is JSON. */
   data?: any;
   /** Its data in base64, if it is not JSON. */
   data_base64?: string;
   /** The time left until the lease expires, in ms. */
   expires_in_ms: number;
+  /** The key values of its item group. */
+  group?: KeyValues;
+  /** Its index in that group. */
+  group_index?: number;
   /** The item. */
   item: Id;
   /** The channel's key values. */
   key_values: KeyValues;
+  /** The last progress that an earlier attempt has reported. */
+  last_progress?: string;
   /** Needed to ack, nack, release or extend the delivery. The number before the hyphen is a fencing token. */
   lease_token: LeaseToken;
   /** Its priority. */
   priority: number;
   /** The revision of the item's data. Newer data has a larger one. */
   revision: number;
+  /** The time that this attempt has left, in ms, if the item has a `max_runtime_ms`. Stop the work then. */
+  timeout_in_ms?: number;
   /** The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context. */
   traceparent?: string;
 }
@@ -870,6 +937,13 @@ export interface DequeueReply {
 
 /** Takes items of the channels that match. */
 export interface DequeueRequest {
+  /** Batching: all items have the same value for this key as the first one, or lack it alike. */
+  batch_key?: string;
+  /**
+   * Batching: after the first item, wait up to this long for `max_items` items, in ms. This comes on top of
+   * `wait_ms`. The leases start with the response.
+   */
+  batch_wait_ms?: number;
   /**
    * The name of the worker's process, at most 256 bytes. Willow displays it, and uses it to keep apart items that may
    * have crashed a worker.
@@ -930,12 +1004,19 @@ export interface Disk {
 /** An empty response. The request has succeeded. */
 export type DoneReply = Record<string, any>;
 
-/** A dependency of an item. Give either `item` or `key_values`. */
+/** A dependency of an item. Give one of `item`, `key_values` and `group`. */
 export interface Earlier {
-  /** This item. If it no longer exists, it counts as finished. */
+  /** The item group with these key values. */
+  group?: KeyValues;
+  /** This item, in any queue of the space. If it has finished, it must still be known to have succeeded. */
   item?: Id;
   /** All items that the channel with these key values has now. */
   key_values?: KeyValues;
+  /**
+   * The name of the queue of `item` or `key_values`, if that is another one. An item needs it only if just the
+   * history of its queue still has it.
+   */
+  queue?: string;
 }
 
 /** A session ended. */
@@ -968,6 +1049,8 @@ export interface EnqueueBatchRequest {
 export interface EnqueueReply {
   /** Its channel. */
   channel: Id;
+  /** Whether one of its costs is more than a limit allows at all. It then waits until that limit is raised. */
+  cost_exceeds_limit?: boolean;
   /** The item. */
   item: Id;
   /** Only if the item's weight exceeds a limit: that limit. The item cannot start until the limit is raised. */
@@ -988,13 +1071,17 @@ export interface EnqueueReply {
 /** Adds one item. Options that you leave out come from the queue's defaults. */
 export interface EnqueueRequest {
   /**
-   * Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
+   * Dependencies: the item is not delivered until these items and item groups have finished. At most 100.
    */
   after?: Earlier[];
   /** The retry backoff: the delay between two attempts. */
   backoff?: Backoff;
   /** The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`. */
   content_type?: string;
+  /**
+   * What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12.
+   */
+  costs?: Record<string, number>;
   /**
    * Its data: any JSON, which is kept as you write it. The content type is then `application/json`. Give either this
    * or `data_base64`, or neither for an item without data.
@@ -1011,6 +1098,13 @@ export interface EnqueueRequest {
    * it is due.
    */
   expires_in_ms?: number;
+  /** The key values of the item group that it joins. The group must exist, and must not be sealed. */
+  group?: KeyValues;
+  /**
+   * Its position among the results of its group. If the group has the same item at this index, nothing is added, so a
+   * fan-out can be repeated. By default, it is one more than the highest index so far.
+   */
+  group_index?: number;
   /**
    * Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
    * nothing is added. With other key values or data, the item is refused. At most 256 bytes.
@@ -1029,6 +1123,11 @@ export interface EnqueueRequest {
   lease_ms?: number;
   /** The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`. */
   max_attempts?: Limit;
+  /**
+   * Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+   * limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+   */
+  max_runtime_ms?: number;
   /**
    * Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
    * has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
@@ -1142,6 +1241,9 @@ export type ErrorCode =
   | "BACKLOG_FULL"
   | "QUEUE_DRAINING"
   | "CHANNEL_NOT_FOUND"
+  | "ITEM_GROUP_NOT_FOUND"
+  | "ITEM_GROUP_CONFLICT"
+  | "QUEUE_HAS_DEPENDENCIES"
   | "SCHEDULE_NOT_FOUND"
   | "TOO_MANY_SCHEDULES"
   | "ALREADY_ADDED"
@@ -1188,6 +1290,8 @@ export type ErrorCode =
 export interface ExplainRequest {
   /** The amount, at least 1. The default is 1. */
   amount?: Integer;
+  /** The costs of the increment, by unit. */
+  costs?: Record<string, number>;
   /**
    * The counter. It may have the key `_willow_queue_name`, to ask about the items of a queue. With
    * `_willow_queue_waiting`, the question is whether another item may wait.
@@ -1327,6 +1431,22 @@ export interface Facts {
   retry_after_ms?: number;
 }
 
+/** An attempt that has failed. */
+export interface FailedAttempt {
+  /** Its number. Numbers start again after a redrive. */
+  attempt: number;
+  /** The name of its worker. */
+  consumer?: string;
+  /** When it failed, such as `2026-12-24T08:00:00Z`. */
+  ended_at: string;
+  /** Why it failed. */
+  reason?: string;
+  /** Its traceback. Only the latest one is kept. It comes with the data of the item. */
+  traceback?: string;
+  /** How long it took, in ms. */
+  worked_ms: number;
+}
+
 /** A key, or `metadata.` and a metadata key. Use an object to give weights to some of its values. */
 export type Fair = string | WeightedFair;
 
@@ -1358,10 +1478,70 @@ export interface FinishLoginRequest {
   attempt: string;
 }
 
+/** An item that has ended, with its input and its result. */
+export interface FinishedItem {
+  /** The item groups that it depends on. Their results are kept until it has finished. */
+  after_groups?: KeyValues[];
+  /** The time from its enqueue to its end, in ms. */
+  age_ms: number;
+  /** The number of its attempts. */
+  attempts: number;
+  /** The worker of its last attempt. */
+  consumer?: string;
+  /** The content type of its data. */
+  content_type: string;
+  /** What it counts under rules with a unit. */
+  costs?: Record<string, number>;
+  /** Its data, if that is JSON. */
+  data?: any;
+  /** Its data otherwise. */
+  data_base64?: string;
+  /** The length of its data. */
+  data_bytes: number;
+  /** Why its data or its traceback cannot be read. */
+  data_error?: string;
+  /** The time since its end, in ms. */
+  ended_ago_ms: number;
+  /** Its last 10 failed attempts, oldest first. */
+  failed_attempts?: FailedAttempt[];
+  /** The key values of its item group. */
+  group?: KeyValues;
+  /** Its index in that group. */
+  group_index?: number;
+  /** Its id. */
+  id: Id;
+  /** Its key values. */
+  key_values: KeyValues;
+  /** Its result. */
+  output?: any;
+  /** The length of its result. */
+  output_bytes: number;
+  /** Why its result is missing, although it had one. */
+  output_error?: string;
+  /** The last progress that a worker has reported. */
+  progress?: string;
+  /** Why it was dead-lettered. */
+  reason?: string;
+  /** How it ended: `done`, `dead` or `cancelled`. */
+  result: WorkResult;
+  /** What its last attempt has reported as used. */
+  used?: Record<string, number>;
+  /** How long its last attempt took, in ms. */
+  worked_ms: number;
+}
+
 /** A lock was force-released. */
 export interface ForceReleaseReply {
   /** How many sessions have lost it. */
   holders: number;
+}
+
+/** Reads an item group. */
+export interface GetItemGroupRequest {
+  /** The key values of the group. */
+  key_values: KeyValues;
+  /** How long to wait for its end, in ms, at most 60000. With 0, the default, the request does not wait. */
+  wait_ms?: number;
 }
 
 /** A set of permissions. Grants are additive, and nothing is allowed without one. */
@@ -1407,6 +1587,36 @@ export interface ClusterGroup {
    * The nodes that vote in it, according to its leader. If there is none, according to the node with the newest term.
    */
   voters?: number[];
+}
+
+/** An item that depends on an item group. */
+export interface GroupDependent {
+  /** Its id. */
+  item: Id;
+  /** The name of its queue. */
+  queue: string;
+}
+
+/** A member of an item group. It has either `result` or `state`. */
+export interface GroupMember {
+  /** Its index. */
+  index: number;
+  /** Its id. */
+  item: Id;
+  /** Its key values. */
+  key_values: KeyValues;
+  /** Its result. */
+  output?: any;
+  /** Why its result is missing, although it had one. */
+  output_error?: string;
+  /** The name of its queue. */
+  queue: string;
+  /** Why it last failed, unless it has succeeded since. */
+  reason?: string;
+  /** How it has ended: `done`, `dead` or `cancelled`. */
+  result?: WorkResult;
+  /** Its state, if it has not ended. */
+  state?: ItemState;
 }
 
 /** The response of `/livez` and `/readyz`. */
@@ -1465,6 +1675,8 @@ export interface HistoryEntry {
   attempt: number;
   /** The name of the worker, if it gave one. */
   consumer?: string;
+  /** The costs of the item. */
+  costs?: Record<string, number>;
   /** When the work ended, in ms before now. */
   ended_ago_ms: number;
   /** The item. */
@@ -1479,6 +1691,8 @@ export interface HistoryEntry {
   reason?: string;
   /** How the work ended. */
   result: WorkResult;
+  /** What its worker has reported as used. */
+  used?: Record<string, number>;
   /** How long the item had waited since it was due, in ms. */
   waited_ms: number;
   /** How long the worker had the item, in ms. */
@@ -1589,6 +1803,8 @@ export interface IncrementReply {
 export interface IncrementRequest {
   /** The amount, at least 1. The default is 1. */
   amount?: Integer;
+  /** What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12. */
+  costs?: Record<string, number>;
   /** Binds the amount to a lease. When the lease expires, the amount is released. */
   hold?: HoldSpec;
   /** Which counter. */
@@ -1672,6 +1888,8 @@ export interface Issuer {
 export interface ItemInfo {
   /** Its dependencies: the items that must finish before it is due. */
   after?: Id[];
+  /** The item groups that it depends on. Their results are kept until it has finished. */
+  after_groups?: KeyValues[];
   /** The time since it was enqueued, in ms. */
   age_ms: number;
   /** How many times it was delivered. */
@@ -1685,10 +1903,14 @@ export interface ItemInfo {
   cancelled?: boolean;
   /** Its channel. */
   channel: Id;
+  /** The last state that a worker has saved. It comes with the data. */
+  checkpoint?: any;
   /** The worker that holds it. */
   consumer?: string;
   /** The content type of the data. */
   content_type: string;
+  /** What it counts under rules with a unit. */
+  costs?: Record<string, number>;
   /** Its data, if it is JSON. Lists contain data only if you ask for it by `data=true`. */
   data?: any;
   /** Its data in base64, if it is not JSON. */
@@ -1705,8 +1927,14 @@ export interface ItemInfo {
   due_in_ms?: number;
   /** The time until it expires, in ms. */
   expires_in_ms?: number;
+  /** Its last 10 failed attempts, oldest first. */
+  failed_attempts?: FailedAttempt[];
   /** True if it was moved to the front of its queue, and waits there. */
   front?: boolean;
+  /** The key values of its item group. */
+  group?: KeyValues;
+  /** Its index in that group. */
+  group_index?: number;
   /** Its id. */
   id: Id;
   /** What happens if a dependency fails. Absent for `give_up`. */
@@ -1715,16 +1943,22 @@ export interface ItemInfo {
   in_order?: boolean;
   /** The channel's key values. */
   key_values: KeyValues;
+  /** The last progress that an earlier attempt has reported. */
+  last_progress?: string;
   /** The time left until its lease expires, in ms. */
   lease_expires_in_ms?: number;
   /** The lease of a delivery (visibility timeout), in ms. */
   lease_ms: number;
   /** After this many deliveries, it is dead-lettered. */
   max_attempts: Limit;
+  /** The longest time that one attempt may take, in ms. */
+  max_runtime_ms?: number;
   /** Its priority. */
   priority: number;
   /** The progress that the worker reported. */
   progress?: string;
+  /** The name of its queue. Only where it is named as a dependency. */
+  queue?: string;
   /** The reason for its last failure. */
   reason?: string;
   /** Its new position in the channel if an attempt fails. */
@@ -1772,6 +2006,11 @@ export interface ItemDefaults {
   lease_ms?: number;
   /** The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`. */
   max_attempts?: Limit;
+  /**
+   * Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+   * limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+   */
+  max_runtime_ms?: number;
   /** Items with a larger priority go first. */
   priority?: number;
   /** Its new position in the channel if an attempt fails. */
@@ -1799,6 +2038,72 @@ export interface ItemExplanation {
   /** The item, without its data. */
   item: ItemInfo;
 }
+
+/** An item group. */
+export interface ItemGroup {
+  /** The time since its creation, in ms. */
+  age_ms: number;
+  /** Members that were cancelled or purged, or whose queue was deleted. */
+  cancelled: number;
+  /** Up to 10 of the unfinished items and dead letters that depend on it. Empty if you may not see all items. */
+  dependents?: GroupDependent[];
+  /** Members that have succeeded. */
+  done: number;
+  /** The time since its end, in ms. */
+  ended_ago_ms?: number;
+  /** Members that were dead-lettered. */
+  failed: number;
+  /** Its id. */
+  id: Id;
+  /** How long it is kept after its last change, in ms. */
+  keep_ms: number;
+  /** Its key values. */
+  key_values: KeyValues;
+  /** What happens if a member is dead-lettered or cancelled. */
+  on_failure: OnFailure;
+  /** Members that have not ended. */
+  pending: number;
+  /** Whether it accepts no more members. */
+  sealed: boolean;
+  /** Its state. */
+  state: ItemGroupState;
+  /** The number of its members. */
+  total: number;
+}
+
+/** Names the item group to cancel, to retry or to delete. */
+export interface ItemGroupRequest {
+  /** The key values of the group. */
+  key_values: KeyValues;
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
+   */
+  request_id?: string;
+}
+
+/** A page of the members of an item group, in the order of their indexes. */
+export interface ItemGroupResults {
+  /** The members. */
+  items: GroupMember[];
+  /** Pass it as `page_token` for the next page. Absent on the last one. */
+  next_page_token?: string;
+}
+
+/** Reads a page of the members of an item group. */
+export interface ItemGroupResultsRequest {
+  /** The key values of the group. */
+  key_values: KeyValues;
+  /** The most members. The default is 100. With large results, a page has fewer. */
+  limit?: Integer;
+  /** The `next_page_token` of the previous page. */
+  page_token?: string;
+  /** Only the members that have ended in this way. `failed` means `dead` here. */
+  result?: WorkResult;
+}
+
+/** The state of an item group. */
+export type ItemGroupState = "open" | "running" | "cancelling" | "done" | "failed" | "cancelled" | "deleting";
 
 /** The result of an item, or its progress. */
 export interface ItemResult {
@@ -1953,6 +2258,8 @@ export interface LimitExplanation {
   per_ms?: number;
   /** The amount that you ask for. */
   requested: Integer;
+  /** The unit that the rule counts. Absent if it counts weights and amounts. */
+  unit?: string;
   /** The amount in use. If there is a window, this has started within it. */
   used: Integer;
   /** How many callers wait for this bucket, and go first. */
@@ -1989,6 +2296,8 @@ export type LimitHolderKind = "item" | "hold" | "counter";
 export interface ListedHold {
   /** How much it holds. */
   amount: Integer;
+  /** Its costs by unit. */
+  costs?: Record<string, number>;
   /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
   /**
@@ -2178,13 +2487,17 @@ export type NackStatus = "retry" | "dead_letter" | "superseded" | "cancelled";
 /** An item of a batch. Options that you leave out come from the queue's defaults. */
 export interface NewItem {
   /**
-   * Dependencies: the item is not delivered until these items of the same queue have finished. At most 100.
+   * Dependencies: the item is not delivered until these items and item groups have finished. At most 100.
    */
   after?: Earlier[];
   /** The retry backoff: the delay between two attempts. */
   backoff?: Backoff;
   /** The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`. */
   content_type?: string;
+  /**
+   * What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12.
+   */
+  costs?: Record<string, number>;
   /**
    * Its data: any JSON, which is kept as you write it. The content type is then `application/json`. Give either this
    * or `data_base64`, or neither for an item without data.
@@ -2201,6 +2514,13 @@ export interface NewItem {
    * it is due.
    */
   expires_in_ms?: number;
+  /** The key values of the item group that it joins. The group must exist, and must not be sealed. */
+  group?: KeyValues;
+  /**
+   * Its position among the results of its group. If the group has the same item at this index, nothing is added, so a
+   * fan-out can be repeated. By default, it is one more than the highest index so far.
+   */
+  group_index?: number;
   /**
    * Deduplication: if you enqueue with the same key again within ten minutes, the response has the first item, and
    * nothing is added. With other key values or data, the item is refused. At most 256 bytes.
@@ -2219,6 +2539,11 @@ export interface NewItem {
   lease_ms?: number;
   /** The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`. */
   max_attempts?: Limit;
+  /**
+   * Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+   * limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+   */
+  max_runtime_ms?: number;
   /**
    * Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
    * has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
@@ -2313,6 +2638,9 @@ export interface NodeGroup {
 /** Whether a node belongs to the cluster, or is leaving it. */
 export type NodeState = "active" | "leaving" | "removed";
 
+/** What happens to an item group if one of its members is dead-lettered or cancelled. */
+export type OnFailure = "fail" | "cancel" | "continue";
+
 /** One key to order by. */
 export interface OrderBy {
   /** The direction. The default is `asc`. */
@@ -2325,6 +2653,8 @@ export interface OrderBy {
 
 /** An override of a rule. */
 export interface Override {
+  /** A date on which its calendar period starts. Absent if it has the periods of its rule. */
+  anchor_date?: string;
   /** How much of this is beyond its guarantee, and so borrowed. */
   borrowed?: number;
   /** The calendar period that is the window, instead of `per_ms`. */
@@ -2473,6 +2803,8 @@ export interface PatchQueueRequest {
   defaults?: ItemDefaults;
   /** The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity. */
   history_bytes?: number;
+  /** How long finished items are kept, in ms. This also applies to those that have finished already. */
+  keep_results_ms?: number;
   /** Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. */
   max_bytes?: Limit;
   /**
@@ -2757,10 +3089,18 @@ export interface QueueInfo {
   dead_letters: number;
   /** Options for items that do not set them. */
   defaults: ItemDefaults;
+  /** How many results it has removed before their time, because of `max_bytes`. */
+  evicted_results?: number;
+  /** The bytes of their data, results and tracebacks. */
+  finished_bytes?: number;
+  /** The number of finished items that it keeps. */
+  finished_items?: number;
   /** The maximum number of bytes of its history. Only in responses about a single queue. */
   history_bytes?: number;
   /** Its id. */
   id: Id;
+  /** How long it keeps finished items, in ms. */
+  keep_results_ms?: number;
   /** Its labels. */
   key_values?: KeyValues;
   /** The maximum number of bytes of data in its items and dead letters. Absent if there is no such limit. */
@@ -2788,6 +3128,11 @@ export interface QueueInfo {
 
 /** Pauses, drains or resumes the whole queue, or the channels that match. */
 export interface QueueActionRequest {
+  /**
+   * With `pause` or `drain`: it ends by itself after this time, in ms. If the same pause exists, this replaces its
+   * end.
+   */
+  for_ms?: number;
   /**
    * Selects channels. Leave it out for the whole queue. Only the filter of the query matters here. A pause also
    * applies to channels that are created later. To end it, send the same query again.
@@ -2933,6 +3278,11 @@ export interface ReleaseHoldRequest {
    * Key` does the same.
    */
   request_id?: string;
+  /**
+   * What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
+   * against, the windows in which it started. `weight` corrects the rules without a unit.
+   */
+  used?: Record<string, number>;
 }
 
 /** A lock was released. */
@@ -3038,6 +3388,8 @@ export interface RoundRobin {
 
 /** A rule: a concurrency limit, or a rate limit if it has a window. */
 export interface Rule {
+  /** A date on which its calendar period starts. */
+  anchor_date?: string;
   /** How many of its buckets count work in progress. A rate limit can have further ones, whose work has ended. */
   buckets: number;
   /** The calendar period that is the window, instead of `per_ms`. */
@@ -3074,6 +3426,8 @@ export interface Rule {
   state: RuleState;
   /** The time zone of `each`. */
   time_zone?: string;
+  /** The unit that the rule counts. Absent if it counts weights and amounts. */
+  unit?: string;
 }
 
 /** Whether a rule applies, and why. */
@@ -3116,6 +3470,8 @@ export interface Schedule {
   last?: LastDue;
   /** When the item is added next, in this time zone. Absent if the expressions match no time in the coming years. */
   next_at?: string;
+  /** Whether its due times are skipped. */
+  paused?: boolean;
   /** The revision of its last change. */
   revision: number;
   /** The time zone of these expressions. */
@@ -3131,6 +3487,19 @@ export interface ScheduleActionRequest {
    * Key` does the same.
    */
   request_id?: string;
+}
+
+/** Seals an item group. */
+export interface SealItemGroupRequest {
+  /** The key values of the group. */
+  key_values: KeyValues;
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
+   */
+  request_id?: string;
+  /** If you give it, the group must have exactly so many members. So a refused item cannot go unnoticed. */
+  total?: number;
 }
 
 /** An item of a source, as it was sent. */
@@ -3190,6 +3559,8 @@ export interface SetCounterRequest {
    * Key` does the same.
    */
   request_id?: string;
+  /** With `only_begun`: sets the windows that count this unit, instead of those without one. */
+  unit?: string;
 }
 
 /** Adds an item on a cron schedule. */
@@ -3213,7 +3584,7 @@ export interface SetScheduleRequest {
 }
 
 /** What to do with a delivery. */
-export type SettleAction = "ack" | "nack" | "release" | "extend";
+export type SettleAction = "ack" | "nack" | "release" | "extend" | "snooze";
 
 /** The outcomes of the deliveries, and the next items. */
 export interface SettleReply {
@@ -3249,6 +3620,8 @@ export interface SettleResult {
   expires_in_ms?: number;
   /** The item. */
   item: Id;
+  /** With `snoozed`: whether a pause for `pause_key` is in force. It is not if the queue has too many pauses. */
+  paused?: boolean;
   /** What happened. */
   status?: SettleStatus;
   /** With `extended`: whether a newer item waits in its place. Then you may stop early. */
@@ -3261,7 +3634,16 @@ export interface SettleResult {
 }
 
 /** The outcome of a delivery. */
-export type SettleStatus = "done" | "again" | "retry" | "dead_letter" | "superseded" | "released" | "extended" | "cancelled";
+export type SettleStatus =
+  | "done"
+  | "again"
+  | "retry"
+  | "dead_letter"
+  | "superseded"
+  | "released"
+  | "extended"
+  | "cancelled"
+  | "snoozed";
 
 /** What to do with one delivery. */
 export interface Settlement {
@@ -3269,7 +3651,9 @@ export interface Settlement {
   action: SettleAction;
   /** With `ack`: the item is delivered again after this delay, in ms. Earlier failures no longer count. */
   again_in_ms?: number;
-  /** With `nack`: the retry delay, in ms. It replaces the backoff. */
+  /** State for the next attempt: any JSON of at most 64 KiB. It replaces the last one. Not with `ack`. */
+  checkpoint?: any;
+  /** With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay, which is required. */
   delay_ms?: number;
   /** With `nack`: the item is not retried, and is dead-lettered immediately. */
   give_up?: boolean;
@@ -3280,21 +3664,34 @@ export interface Settlement {
   /** The lease token of the delivery. */
   lease_token: LeaseToken;
   /**
-   * With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
-   * history keeps it.
+   * With `ack` or `nack`: the result of the work, any JSON of at most 1 MiB. The queue keeps it for its
+   * `keep_results_ms`.
    */
   output?: any;
+  /**
+   * With `snooze`: a key of the item, such as `tenant`. All items of the queue with the same value are paused for
+   * `delay_ms`, too.
+   */
+  pause_key?: string;
   /** With `nack`: its new position in the channel. It replaces `retry_position`. */
   position?: Position;
   /**
-   * With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most 256
-   * bytes.
+   * The progress of the work, as human-readable text, such as `40%`, or a link to its log. At most 256 bytes. The
+   * next attempt gets it.
    */
   progress?: string;
   /** With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
+  /** With `nack`: the stack trace or the last lines of the log. At most 16 KiB. */
+  traceback?: string;
   /** With `release`: the work has not started, so rate limits do not count this delivery. */
   unstarted?: boolean;
+  /**
+   * What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
+   * against, the windows in which it started. `weight` corrects the rules without a unit. Not with `extend` or
+   * `unstarted`.
+   */
+  used?: Record<string, number>;
 }
 
 /** The outcome for one item of a source. */
@@ -3346,6 +3743,8 @@ export interface SpaceList {
 
 /** A pause or a drain of a queue. */
 export interface StandingPause {
+  /** When it ends by itself, such as `2026-12-24T08:00:00Z`. */
+  ends_at?: string;
   /** What stops. */
   kind: PauseKind;
   /** The channels that it applies to. Absent for the whole queue. */
@@ -3484,6 +3883,8 @@ export interface UnsavedRule {
    * key values, the response is as if that rule were changed: leave this out to keep its window, and 0 removes it.
    */
   per_ms?: number;
+  /** The unit that it counts. By default, this is that of the stored rule that it replaces, or none. */
+  unit?: string;
 }
 
 /** Changes an identity. Omitted fields are unchanged. */
@@ -3502,6 +3903,8 @@ export interface UpdateIdentityRequest {
 
 /** Replaces an override's limit, and its name if given. */
 export interface UpdateOverrideRequest {
+  /** The anchor date. It cannot change, so if you give it, it must be the current one. */
+  anchor_date?: string;
   /** What a share guarantees from now on. Leave it out to keep the old value. */
   guarantee?: number;
   /** Must be the key values of the override, because these never change. */
@@ -3527,6 +3930,11 @@ export interface UpdateQueueRequest {
    */
   history_bytes?: number;
   /**
+   * How long finished items are kept, in ms. If you leave it out, it stays as it is, because older clients do not
+   * know it.
+   */
+  keep_results_ms?: number;
+  /**
    * Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. If you leave
    * it out, it stays as it is, because older clients do not know it.
    */
@@ -3550,6 +3958,8 @@ export interface UpdateQueueRequest {
 
 /** Replaces a rule's limit and mode, and its name if given. */
 export interface UpdateRuleRequest {
+  /** The anchor date. It cannot change, so if you give it, it must be the current one. */
+  anchor_date?: string;
   /** New calendar window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** Must be the key values of the rule, because these never change. */
@@ -3569,6 +3979,8 @@ export interface UpdateRuleRequest {
   request_id?: string;
   /** The new time zone of the calendar, such as `Europe/Berlin`. Leave it out to keep the old one. */
   time_zone?: string;
+  /** The unit. It cannot change, so if you give it, it must be the current one. */
+  unit?: string;
 }
 
 /** Whether a fencing token is valid. */
@@ -3841,4 +4253,4 @@ export const repeats: Record<string, string> = {
 };
 
 /** How the paths of calls about a part of a space begin. */
-export const inSpace = ["/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];
+export const inSpace = ["/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];

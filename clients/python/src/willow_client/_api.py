@@ -202,12 +202,15 @@ class Rules(Part[R]):
                 values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among rules.
+            anchor_date (str): A date on which the week, month or year of the quota starts, such as the billing day
+                `2026-03-15`.
             beside (bool): Whether other rules may have the same key values, if they have another window, or none.
             each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
             per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of `each`, such as `Europe/Berlin`.
+            unit (str): The unit that it counts, such as `tokens`.
         """
         return await self._core.change("POST /v1/limiter/rules", body=request)
 
@@ -224,12 +227,15 @@ class Rules(Part[R]):
                 values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among rules.
+            anchor_date (str): A date on which the week, month or year of the quota starts, such as the billing day
+                `2026-03-15`.
             beside (bool): Whether other rules may have the same key values, if they have another window, or none.
             each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
             per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of `each`, such as `Europe/Berlin`.
+            unit (str): The unit that it counts, such as `tokens`.
         """
         return await ensure_rule(self._core, request)
 
@@ -249,12 +255,14 @@ class Rules(Part[R]):
         Arguments:
             limit (Limit, required): New limit.
             mode (RuleMode, required): New mode.
+            anchor_date (str): The anchor date.
             each (CalendarPeriod): New calendar window, instead of `per_ms`.
             key_values (KeyValues): Must be the key values of the rule, because these never change.
             name (str): The new name.
             per_ms (int): New length of the window, in ms.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The new time zone of the calendar, such as `Europe/Berlin`.
+            unit (str): The unit.
         """
         return await self._core.change("PUT /v1/limiter/rules/{rule}", rule, body=request, if_revision=if_revision)
 
@@ -275,6 +283,7 @@ class Rules(Part[R]):
         Arguments:
             key_values (KeyValues, required): The counter.
             amount (int): The amount, at least 1.
+            costs (Mapping[str, int]): The costs of the increment, by unit.
             rules (list[UnsavedRule]): Rules that you want to try out, at most 100.
         """
         return await self._core.read("POST /v1/limiter/explain", body=request)
@@ -307,6 +316,8 @@ class Overrides(Part[R]):
             key_values (KeyValues, required): The override applies to counters with these key values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among the rule's overrides.
+            anchor_date (str): A date on which the week, month or year of the quota starts, such as the billing day
+                `2026-03-15`.
             guarantee (int): Makes this a share: this much of the rule's limit is guaranteed to counters with these
                 key values.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
@@ -324,6 +335,7 @@ class Overrides(Part[R]):
 
         Arguments:
             limit (Limit, required): New limit.
+            anchor_date (str): The anchor date.
             guarantee (int): What a share guarantees from now on.
             key_values (KeyValues): Must be the key values of the override, because these never change.
             name (str): The new name.
@@ -353,6 +365,7 @@ class Counters(Part[R]):
         Arguments:
             key_values (KeyValues, required): Which counter.
             amount (int): The amount, at least 1.
+            costs (Mapping[str, int]): What it counts under rules with a unit, such as `{"tokens": 1500}`.
             hold (HoldSpec): Binds the amount to a lease.
             owner (str): With `hold`: a name for the holder, shown to others.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
@@ -368,6 +381,7 @@ class Counters(Part[R]):
         Arguments:
             key_values (KeyValues, required): Which counter.
             amount (int): The amount, at least 1.
+            costs (Mapping[str, int]): The costs to subtract.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/limiter/counters/decrement", body=request)
@@ -383,6 +397,7 @@ class Counters(Part[R]):
             only_begun (bool): With `true`, the counter stays as it is, and `amount` is what has started in the
                 windows that count only these key values.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            unit (str): With `only_begun`: sets the windows that count this unit, instead of those without one.
         """
         return await self._core.change("PUT /v1/limiter/counters", body=request)
 
@@ -429,6 +444,7 @@ class Holds(Part[R]):
         Arguments:
             hold (Id, required): Which hold.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            used (Mapping[str, int]): What the work has really used, such as `{"tokens": 212}`.
         """
         return await self._core.change("POST /v1/limiter/holds/release", body=request)
 
@@ -460,6 +476,7 @@ class Queues(Part[R]):
             name (str, required): Unique among queues.
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
+            keep_results_ms (int): How long finished items are kept with their data and results, in ms.
             key_values (KeyValues): Labels by which queries find the queue.
             max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
                 `"unlimited"`, which is the default.
@@ -481,6 +498,7 @@ class Queues(Part[R]):
             name (str, required): Unique among queues.
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
+            keep_results_ms (int): How long finished items are kept with their data and results, in ms.
             key_values (KeyValues): Labels by which queries find the queue.
             max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
                 `"unlimited"`, which is the default.
@@ -540,6 +558,7 @@ class Queue(Part[R]):
         Arguments:
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
+            keep_results_ms (int): How long finished items are kept, in ms.
             max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
                 `"unlimited"`.
             max_dead_letters (int): The maximum number of dead letters that it keeps.
@@ -557,6 +576,7 @@ class Queue(Part[R]):
         Arguments:
             defaults (ItemDefaults): Options for items that do not set them.
             history_bytes (int): The maximum number of bytes of its history.
+            keep_results_ms (int): How long finished items are kept, in ms.
             max_bytes (Limit): Backpressure: the maximum number of bytes of data in its items and dead letters, or
                 `"unlimited"`.
             max_dead_letters (int): The maximum number of dead letters that it keeps.
@@ -602,6 +622,7 @@ class Queue(Part[R]):
         created later.
 
         Arguments:
+            for_ms (int): With `pause` or `drain`: it ends by itself after this time, in ms.
             query (Query | str): Selects channels.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
@@ -612,6 +633,7 @@ class Queue(Part[R]):
         """Refuses new items for the whole queue, or for the channels that match, so that they become empty.
 
         Arguments:
+            for_ms (int): With `pause` or `drain`: it ends by itself after this time, in ms.
             query (Query | str): Selects channels.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
@@ -622,6 +644,7 @@ class Queue(Part[R]):
         """Ends the pause and the drain that have exactly this query. Without a query, it ends those of the whole queue.
 
         Arguments:
+            for_ms (int): With `pause` or `drain`: it ends by itself after this time, in ms.
             query (Query | str): Selects channels.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
@@ -667,16 +690,19 @@ class Queue(Part[R]):
 
         Arguments:
             key_values (KeyValues, required): The key values of its channel.
-            after (list[Earlier]): Dependencies: the item is not delivered until these items of the same queue have
+            after (list[Earlier]): Dependencies: the item is not delivered until these items and item groups have
                 finished.
             backoff (Backoff): The retry backoff: the delay between two attempts.
             content_type (str): The content type of `data_base64`, at most 256 bytes.
+            costs (Mapping[str, int]): What it counts under rules with a unit, such as `{"tokens": 1500}`.
             data (Any): Its data: any JSON, which is kept as you write it.
             data_base64 (str): Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4).
             delay_ms (int): The item is not delivered before this time has passed, in ms.
             due_at (str): The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`.
             expires_in_ms (int): Time to live: if the item is not completed within this time, in ms, it is dead-
                 lettered.
+            group (KeyValues): The key values of the item group that it joins.
+            group_index (int): Its position among the results of its group.
             idempotency_key (str): Deduplication: if you enqueue with the same key again within ten minutes, the
                 response has the first item, and nothing is added.
             if_failed (IfFailed): What happens if a dependency fails.
@@ -685,6 +711,8 @@ class Queue(Part[R]):
             lease_ms (int): The lease of a delivery (visibility timeout), in ms.
             max_attempts (Limit): The retry limit: the number of deliveries before it is dead-lettered, at least 1, or
                 `"unlimited"`.
+            max_runtime_ms (int): Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats
+                say.
             once_per (CalendarPeriod): Deduplication by period: adds the item only once in this period, however many
                 callers enqueue it.
             postpone_max_ms (int): Debounce: if this updates a delayed item, that item is postponed until this one
@@ -723,6 +751,8 @@ class Queue(Part[R]):
         lease.
 
         Arguments:
+            batch_key (str): Batching: all items have the same value for this key as the first one, or lack it alike.
+            batch_wait_ms (int): Batching: after the first item, wait up to this long for `max_items` items, in ms.
             consumer (str): The name of the worker's process, at most 256 bytes.
             lease_ms (int): The lease (visibility timeout), in ms.
             max_items (int): The batch size: the maximum number of items to take, 1 to 1000.
@@ -1066,6 +1096,123 @@ class DeadLetters(Part[R]):
         return await self._core.read("POST /v1/queues/{queue}/dead-letters/query/facets", *self._scope, body=request)
 
 
+class FinishedItems(Part[R]):
+    """The calls for finished items."""
+
+    @both
+    async def get(self, item: str, /) -> t.FinishedItem:
+        """Returns its data, its result, its failed attempts and its last traceback. The queue keeps it for its
+        `keep_results_ms`.
+        """
+        return await self._core.read("GET /v1/queues/{queue}/finished-items/{item}", *self._scope, item)
+
+    def find(self, query: str | t.Query = "", *, data: bool | None = None) -> Results[R, t.FinishedItem]:
+        """Finds the finished items that the queue keeps, by their key values, and by `_willow_result`,
+        `_willow_attempts`, `_willow_output_bytes` and `_willow_ended_ago_ms`. By default, the latest come first.
+        """
+        return Results(self, query, "POST /v1/queues/{queue}/finished-items/query", *self._scope, data=flag(data))
+
+    @adding
+    async def rerun(self, item: str, /) -> t.EnqueueReply:
+        """Enqueues a new item with the same key values, data, costs and options. It is in no group, but depends on the
+        same groups.
+
+        The `result` of the answer waits for the end of the work.
+        """
+        return await self._core.change("POST /v1/queues/{queue}/finished-items/{item}/rerun", *self._scope, item)
+
+
+class ItemGroups(Part[R]):
+    """The calls for item groups."""
+
+    @both
+    async def create(self, **request: Unpack[t.CreateItemGroupRequest]) -> t.ItemGroup:
+        """Fan-out and fan-in: items of any queue of the space join the group with `group`, and others wait for all of
+        them with `after`. If the group exists with the same settings, this returns it.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            keep_ms (int): How long the group and its results are kept after its last change, in ms.
+            on_failure (OnFailure): What happens if a member is dead-lettered or cancelled.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/item-groups", body=request)
+
+    @both
+    async def seal(self, **request: Unpack[t.SealItemGroupRequest]) -> t.ItemGroup:
+        """The group has all its members. It ends when they have.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            total (int): If you give it, the group must have exactly so many members.
+        """
+        return await self._core.change("POST /v1/item-groups/seal", body=request)
+
+    @both
+    async def get(self, **request: Unpack[t.GetItemGroupRequest]) -> t.ItemGroup:
+        """Returns its state and its counts, in constant time. With `wait_ms`, the request waits for its end. You need
+        `queues.read`, `items.add` or `items.take`.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            wait_ms (int): How long to wait for its end, in ms, at most 60000.
+        """
+        return await self._core.repeatable("POST /v1/item-groups/get", body=request)
+
+    @both
+    async def results(self, **request: Unpack[t.ItemGroupResultsRequest]) -> t.ItemGroupResults:
+        """Returns a page of its members with their results, in the order of their indexes. You need `queues.read`,
+        `items.add` or `items.take`.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            limit (int): The most members.
+            page_token (str): The `next_page_token` of the previous page.
+            result (WorkResult): Only the members that have ended in this way.
+        """
+        return await self._core.repeatable("POST /v1/item-groups/results", body=request)
+
+    def find(self, query: str | t.Query = "") -> Results[R, t.ItemGroup]:
+        """Finds groups by their key values, and by `_willow_state`, `_willow_total`, `_willow_pending`, `_willow_done`,
+        `_willow_failed`, `_willow_cancelled` and `_willow_age_ms`. By default, the newest come first.
+        """
+        return Results(self, query, "POST /v1/item-groups/query")
+
+    @both
+    async def cancel(self, **request: Unpack[t.ItemGroupRequest]) -> t.ItemGroup:
+        """Cancels its unfinished members, and those that are added later. A large group is cancelled in the background.
+        A group that has ended stays as it is.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/item-groups/cancel", body=request)
+
+    @both
+    async def retry(self, **request: Unpack[t.ItemGroupRequest]) -> t.ItemGroup:
+        """Runs its failed and cancelled members again, and redrives the items that were dead-lettered because of the
+        group. A member stays as it is if its queue is full, or if a dependency of it has failed.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/item-groups/retry", body=request)
+
+    @both
+    async def delete(self, **request: Unpack[t.ItemGroupRequest]) -> t.ItemGroup:
+        """Deletes a group without unfinished members. Items that still wait for it fail. The results of its members stay
+        for the `keep_results_ms` of their queues.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the group.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/item-groups/delete", body=request)
+
+
 class History(Part[R]):
     """The calls for history."""
 
@@ -1126,6 +1273,26 @@ class Schedules(Part[R]):
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues/{queue}/schedules/run", *self._scope, body=request)
+
+    @both
+    async def pause(self, **request: Unpack[t.ScheduleActionRequest]) -> t.Schedule:
+        """Its due times are skipped until it is resumed. Setting it again does not resume it.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the item.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/queues/{queue}/schedules/pause", *self._scope, body=request)
+
+    @both
+    async def resume(self, **request: Unpack[t.ScheduleActionRequest]) -> t.Schedule:
+        """Its item is added again from the next due time on.
+
+        Arguments:
+            key_values (KeyValues, required): The key values of the item.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/queues/{queue}/schedules/resume", *self._scope, body=request)
 
     def find(self, query: str | t.Query = "") -> Results[R, t.Schedule]:
         """Finds schedules by the key values of their items."""

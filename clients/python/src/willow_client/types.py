@@ -255,6 +255,9 @@ class Blocking(TypedDict):
     share: NotRequired[str]
     """The share that guarantees capacity to you, if others use this capacity now."""
 
+    unit: NotRequired[str]
+    """The unit that the rule counts. Absent if it counts weights and amounts."""
+
     used: int
     """The amount in use. If there is a window, this has started within it."""
 
@@ -303,6 +306,9 @@ class Bucket(TypedDict):
     rule_name: str
     """The rule's name."""
 
+    unit: NotRequired[str]
+    """The unit that the rule counts. Absent if it counts weights and amounts."""
+
     used: int
     """The amount in use. If there is a window, this has started within it."""
 
@@ -310,7 +316,7 @@ class Bucket(TypedDict):
     """How many callers and items wait for capacity in this bucket."""
 
 
-CalendarPeriod: TypeAlias = Literal["hour", "day", "week", "month"]
+CalendarPeriod: TypeAlias = Literal["hour", "day", "week", "month", "year"]
 """A calendar period."""
 
 
@@ -581,6 +587,9 @@ class Channel(TypedDict):
 class ChannelExplanation(TypedDict):
     """Why workers get no items from a channel. It lists all reasons."""
 
+    after_groups: NotRequired[list[ItemGroup]]
+    """With the reason `after`: the item groups among the dependencies."""
+
     ahead: NotRequired[ItemsAhead]
     """How many items are delivered before its next one. Absent if none waits."""
 
@@ -594,6 +603,9 @@ class ChannelExplanation(TypedDict):
     """How many waiting workers match, by their query and their tolerations. Willow checks at most 5,000 different
     queries.
     """
+
+    pause_ends_in_ms: NotRequired[int]
+    """With the reason `paused`: the time until the last pause ends, in ms. Absent unless all of them end by themselves."""
 
     reasons: list[Reason]
     """The reasons, and other facts that matter."""
@@ -701,6 +713,9 @@ class Counter(TypedDict):
     amount: int
     """The whole amount."""
 
+    costs: NotRequired[Mapping[str, int]]
+    """Its costs by unit, with those of holds and items in flight."""
+
     held: int
     """The part of the amount that belongs to holds and to items in flight."""
 
@@ -741,8 +756,33 @@ class CreateIdentityRequest(TypedDict):
     """
 
 
+class CreateItemGroupRequest(TypedDict):
+    """Creates an item group."""
+
+    keep_ms: NotRequired[int]
+    """How long the group and its results are kept after its last change, in ms. The default is a day. It never expires
+    while it has unfinished members or dependents.
+    """
+
+    key_values: KeyValues
+    """The key values of the group."""
+
+    on_failure: NotRequired[OnFailure]
+    """What happens if a member is dead-lettered or cancelled. The default is `fail`."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
+
+
 class CreateOverrideRequest(TypedDict):
     """Adds an override to a rule."""
+
+    anchor_date: NotRequired[str]
+    """A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
+    month, the last day counts. The override then counts from its own creation.
+    """
 
     guarantee: NotRequired[int]
     """Makes this a share: this much of the rule's limit is guaranteed to counters with these key values. Others use it
@@ -777,6 +817,12 @@ class CreateQueueRequest(TypedDict):
     With 0, the queue has no history, and does not count its activity.
     """
 
+    keep_results_ms: NotRequired[int]
+    """How long finished items are kept with their data and results, in ms. Of those without a result, only the last 200
+    are kept. Under `max_bytes`, the oldest make room for new items. The default is a day. With 0, only the history
+    has results.
+    """
+
     key_values: NotRequired[KeyValues]
     """Labels by which queries find the queue. They never change."""
 
@@ -806,6 +852,11 @@ class CreateQueueRequest(TypedDict):
 
 class CreateRuleRequest(TypedDict):
     """Adds a rule: a concurrency limit, or a rate limit if it has a window."""
+
+    anchor_date: NotRequired[str]
+    """A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
+    month, the last day counts.
+    """
 
     beside: NotRequired[bool]
     """Whether other rules may have the same key values, if they have another window, or none. The default is `true`. All
@@ -846,6 +897,11 @@ class CreateRuleRequest(TypedDict):
 
     time_zone: NotRequired[str]
     """The time zone of `each`, such as `Europe/Berlin`. The default is `UTC`."""
+
+    unit: NotRequired[str]
+    """The unit that it counts, such as `tokens`. It then limits only what has a cost in this unit. By default, it counts
+    the weights of items and the amounts of increments.
+    """
 
 
 class CreateSessionRequest(TypedDict):
@@ -929,6 +985,9 @@ class DecrementRequest(TypedDict):
     amount: NotRequired[int]
     """The amount, at least 1. The default is 1."""
 
+    costs: NotRequired[Mapping[str, int]]
+    """The costs to subtract. With the last of the amount, all costs that are left go."""
+
     key_values: KeyValues
     """Which counter."""
 
@@ -965,6 +1024,9 @@ class Delivered(TypedDict):
 class Delivery(TypedDict):
     """An item that was handed to a worker."""
 
+    after_groups: NotRequired[list[KeyValues]]
+    """The item groups that it depends on. Their results are kept until it has finished."""
+
     age_ms: int
     """The time since it was enqueued, in ms."""
 
@@ -974,8 +1036,14 @@ class Delivery(TypedDict):
     channel: Id
     """Its channel."""
 
+    checkpoint: NotRequired[Any]
+    """The last state that an earlier attempt has saved."""
+
     content_type: str
     """The content type of the data."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """What it counts under rules with a unit."""
 
     data: NotRequired[Any]
     """Its data, if it is JSON."""
@@ -986,11 +1054,20 @@ class Delivery(TypedDict):
     expires_in_ms: int
     """The time left until the lease expires, in ms."""
 
+    group: NotRequired[KeyValues]
+    """The key values of its item group."""
+
+    group_index: NotRequired[int]
+    """Its index in that group."""
+
     item: Id
     """The item."""
 
     key_values: KeyValues
     """The channel's key values."""
+
+    last_progress: NotRequired[str]
+    """The last progress that an earlier attempt has reported."""
 
     lease_token: LeaseToken
     """Needed to ack, nack, release or extend the delivery. The number before the hyphen is a fencing token."""
@@ -1000,6 +1077,9 @@ class Delivery(TypedDict):
 
     revision: int
     """The revision of the item's data. Newer data has a larger one."""
+
+    timeout_in_ms: NotRequired[int]
+    """The time that this attempt has left, in ms, if the item has a `max_runtime_ms`. Stop the work then."""
 
     traceparent: NotRequired[str]
     """The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context."""
@@ -1057,6 +1137,14 @@ class DequeueReply(TypedDict):
 
 class DequeueRequest(TypedDict):
     """Takes items of the channels that match."""
+
+    batch_key: NotRequired[str]
+    """Batching: all items have the same value for this key as the first one, or lack it alike."""
+
+    batch_wait_ms: NotRequired[int]
+    """Batching: after the first item, wait up to this long for `max_items` items, in ms. This comes on top of `wait_ms`.
+    The leases start with the response.
+    """
 
     consumer: NotRequired[str]
     """The name of the worker's process, at most 256 bytes. Willow displays it, and uses it to keep apart items that may
@@ -1124,13 +1212,21 @@ DoneReply: TypeAlias = 'Mapping[str, Any]'
 
 
 class Earlier(TypedDict):
-    """A dependency of an item. Give either `item` or `key_values`."""
+    """A dependency of an item. Give one of `item`, `key_values` and `group`."""
+
+    group: NotRequired[KeyValues]
+    """The item group with these key values."""
 
     item: NotRequired[Id]
-    """This item. If it no longer exists, it counts as finished."""
+    """This item, in any queue of the space. If it has finished, it must still be known to have succeeded."""
 
     key_values: NotRequired[KeyValues]
     """All items that the channel with these key values has now."""
+
+    queue: NotRequired[str]
+    """The name of the queue of `item` or `key_values`, if that is another one. An item needs it only if just the history
+    of its queue still has it.
+    """
 
 
 class EndSessionReply(TypedDict):
@@ -1167,6 +1263,9 @@ class EnqueueReply(TypedDict):
     channel: Id
     """Its channel."""
 
+    cost_exceeds_limit: NotRequired[bool]
+    """Whether one of its costs is more than a limit allows at all. It then waits until that limit is raised."""
+
     item: Id
     """The item."""
 
@@ -1192,13 +1291,16 @@ class EnqueueRequest(TypedDict):
     """Adds one item. Options that you leave out come from the queue's defaults."""
 
     after: NotRequired[list[Earlier]]
-    """Dependencies: the item is not delivered until these items of the same queue have finished. At most 100."""
+    """Dependencies: the item is not delivered until these items and item groups have finished. At most 100."""
 
     backoff: NotRequired[Backoff]
     """The retry backoff: the delay between two attempts."""
 
     content_type: NotRequired[str]
     """The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12."""
 
     data: NotRequired[Any]
     """Its data: any JSON, which is kept as you write it. The content type is then `application/json`. Give either this
@@ -1217,6 +1319,14 @@ class EnqueueRequest(TypedDict):
     expires_in_ms: NotRequired[int]
     """Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
     it is due.
+    """
+
+    group: NotRequired[KeyValues]
+    """The key values of the item group that it joins. The group must exist, and must not be sealed."""
+
+    group_index: NotRequired[int]
+    """Its position among the results of its group. If the group has the same item at this index, nothing is added, so a
+    fan-out can be repeated. By default, it is one more than the highest index so far.
     """
 
     idempotency_key: NotRequired[str]
@@ -1240,6 +1350,11 @@ class EnqueueRequest(TypedDict):
 
     max_attempts: NotRequired[Limit]
     """The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`."""
+
+    max_runtime_ms: NotRequired[int]
+    """Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+    limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+    """
 
     once_per: NotRequired[CalendarPeriod]
     """Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
@@ -1357,6 +1472,9 @@ ErrorCode: TypeAlias = Literal[
     "BACKLOG_FULL",
     "QUEUE_DRAINING",
     "CHANNEL_NOT_FOUND",
+    "ITEM_GROUP_NOT_FOUND",
+    "ITEM_GROUP_CONFLICT",
+    "QUEUE_HAS_DEPENDENCIES",
     "SCHEDULE_NOT_FOUND",
     "TOO_MANY_SCHEDULES",
     "ALREADY_ADDED",
@@ -1407,6 +1525,9 @@ class ExplainRequest(TypedDict):
 
     amount: NotRequired[int]
     """The amount, at least 1. The default is 1."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """The costs of the increment, by unit."""
 
     key_values: KeyValues
     """The counter. It may have the key `_willow_queue_name`, to ask about the items of a queue. With
@@ -1578,6 +1699,28 @@ class Facts(TypedDict):
     """
 
 
+class FailedAttempt(TypedDict):
+    """An attempt that has failed."""
+
+    attempt: int
+    """Its number. Numbers start again after a redrive."""
+
+    consumer: NotRequired[str]
+    """The name of its worker."""
+
+    ended_at: str
+    """When it failed, such as `2026-12-24T08:00:00Z`."""
+
+    reason: NotRequired[str]
+    """Why it failed."""
+
+    traceback: NotRequired[str]
+    """Its traceback. Only the latest one is kept. It comes with the data of the item."""
+
+    worked_ms: int
+    """How long it took, in ms."""
+
+
 Fair: TypeAlias = 'str | WeightedFair'
 """A key, or `metadata.` and a metadata key. Use an object to give weights to some of its values."""
 
@@ -1618,11 +1761,97 @@ class FinishLoginRequest(TypedDict):
     """The value that was returned when the login started."""
 
 
+class FinishedItem(TypedDict):
+    """An item that has ended, with its input and its result."""
+
+    after_groups: NotRequired[list[KeyValues]]
+    """The item groups that it depends on. Their results are kept until it has finished."""
+
+    age_ms: int
+    """The time from its enqueue to its end, in ms."""
+
+    attempts: int
+    """The number of its attempts."""
+
+    consumer: NotRequired[str]
+    """The worker of its last attempt."""
+
+    content_type: str
+    """The content type of its data."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """What it counts under rules with a unit."""
+
+    data: NotRequired[Any]
+    """Its data, if that is JSON."""
+
+    data_base64: NotRequired[str]
+    """Its data otherwise."""
+
+    data_bytes: int
+    """The length of its data."""
+
+    data_error: NotRequired[str]
+    """Why its data or its traceback cannot be read."""
+
+    ended_ago_ms: int
+    """The time since its end, in ms."""
+
+    failed_attempts: NotRequired[list[FailedAttempt]]
+    """Its last 10 failed attempts, oldest first."""
+
+    group: NotRequired[KeyValues]
+    """The key values of its item group."""
+
+    group_index: NotRequired[int]
+    """Its index in that group."""
+
+    id: Id
+    """Its id."""
+
+    key_values: KeyValues
+    """Its key values."""
+
+    output: NotRequired[Any]
+    """Its result."""
+
+    output_bytes: int
+    """The length of its result."""
+
+    output_error: NotRequired[str]
+    """Why its result is missing, although it had one."""
+
+    progress: NotRequired[str]
+    """The last progress that a worker has reported."""
+
+    reason: NotRequired[str]
+    """Why it was dead-lettered."""
+
+    result: WorkResult
+    """How it ended: `done`, `dead` or `cancelled`."""
+
+    used: NotRequired[Mapping[str, int]]
+    """What its last attempt has reported as used."""
+
+    worked_ms: int
+    """How long its last attempt took, in ms."""
+
+
 class ForceReleaseReply(TypedDict):
     """A lock was force-released."""
 
     holders: int
     """How many sessions have lost it."""
+
+
+class GetItemGroupRequest(TypedDict):
+    """Reads an item group."""
+
+    key_values: KeyValues
+    """The key values of the group."""
+
+    wait_ms: NotRequired[int]
+    """How long to wait for its end, in ms, at most 60000. With 0, the default, the request does not wait."""
 
 
 class Grant(TypedDict):
@@ -1675,6 +1904,47 @@ class ClusterGroup(TypedDict):
 
     voters: NotRequired[list[int]]
     """The nodes that vote in it, according to its leader. If there is none, according to the node with the newest term."""
+
+
+class GroupDependent(TypedDict):
+    """An item that depends on an item group."""
+
+    item: Id
+    """Its id."""
+
+    queue: str
+    """The name of its queue."""
+
+
+class GroupMember(TypedDict):
+    """A member of an item group. It has either `result` or `state`."""
+
+    index: int
+    """Its index."""
+
+    item: Id
+    """Its id."""
+
+    key_values: KeyValues
+    """Its key values."""
+
+    output: NotRequired[Any]
+    """Its result."""
+
+    output_error: NotRequired[str]
+    """Why its result is missing, although it had one."""
+
+    queue: str
+    """The name of its queue."""
+
+    reason: NotRequired[str]
+    """Why it last failed, unless it has succeeded since."""
+
+    result: NotRequired[WorkResult]
+    """How it has ended: `done`, `dead` or `cancelled`."""
+
+    state: NotRequired[ItemState]
+    """Its state, if it has not ended."""
 
 
 class HealthReply(TypedDict):
@@ -1745,6 +2015,9 @@ class HistoryEntry(TypedDict):
     consumer: NotRequired[str]
     """The name of the worker, if it gave one."""
 
+    costs: NotRequired[Mapping[str, int]]
+    """The costs of the item."""
+
     ended_ago_ms: int
     """When the work ended, in ms before now."""
 
@@ -1765,6 +2038,9 @@ class HistoryEntry(TypedDict):
 
     result: WorkResult
     """How the work ended."""
+
+    used: NotRequired[Mapping[str, int]]
+    """What its worker has reported as used."""
 
     waited_ms: int
     """How long the item had waited since it was due, in ms."""
@@ -1908,6 +2184,9 @@ class IncrementRequest(TypedDict):
     amount: NotRequired[int]
     """The amount, at least 1. The default is 1."""
 
+    costs: NotRequired[Mapping[str, int]]
+    """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12."""
+
     hold: NotRequired[HoldSpec]
     """Binds the amount to a lease. When the lease expires, the amount is released."""
 
@@ -2008,6 +2287,9 @@ class ItemInfo(TypedDict):
     after: NotRequired[list[Id]]
     """Its dependencies: the items that must finish before it is due."""
 
+    after_groups: NotRequired[list[KeyValues]]
+    """The item groups that it depends on. Their results are kept until it has finished."""
+
     age_ms: int
     """The time since it was enqueued, in ms."""
 
@@ -2025,11 +2307,17 @@ class ItemInfo(TypedDict):
     channel: Id
     """Its channel."""
 
+    checkpoint: NotRequired[Any]
+    """The last state that a worker has saved. It comes with the data."""
+
     consumer: NotRequired[str]
     """The worker that holds it."""
 
     content_type: str
     """The content type of the data."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """What it counts under rules with a unit."""
 
     data: NotRequired[Any]
     """Its data, if it is JSON. Lists contain data only if you ask for it by `data=true`."""
@@ -2052,8 +2340,17 @@ class ItemInfo(TypedDict):
     expires_in_ms: NotRequired[int]
     """The time until it expires, in ms."""
 
+    failed_attempts: NotRequired[list[FailedAttempt]]
+    """Its last 10 failed attempts, oldest first."""
+
     front: NotRequired[bool]
     """True if it was moved to the front of its queue, and waits there."""
+
+    group: NotRequired[KeyValues]
+    """The key values of its item group."""
+
+    group_index: NotRequired[int]
+    """Its index in that group."""
 
     id: Id
     """Its id."""
@@ -2067,6 +2364,9 @@ class ItemInfo(TypedDict):
     key_values: KeyValues
     """The channel's key values."""
 
+    last_progress: NotRequired[str]
+    """The last progress that an earlier attempt has reported."""
+
     lease_expires_in_ms: NotRequired[int]
     """The time left until its lease expires, in ms."""
 
@@ -2076,11 +2376,17 @@ class ItemInfo(TypedDict):
     max_attempts: Limit
     """After this many deliveries, it is dead-lettered."""
 
+    max_runtime_ms: NotRequired[int]
+    """The longest time that one attempt may take, in ms."""
+
     priority: int
     """Its priority."""
 
     progress: NotRequired[str]
     """The progress that the worker reported."""
+
+    queue: NotRequired[str]
+    """The name of its queue. Only where it is named as a dependency."""
 
     reason: NotRequired[str]
     """The reason for its last failure."""
@@ -2143,6 +2449,11 @@ class ItemDefaults(TypedDict):
     max_attempts: NotRequired[Limit]
     """The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`."""
 
+    max_runtime_ms: NotRequired[int]
+    """Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+    limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+    """
+
     priority: NotRequired[int]
     """Items with a larger priority go first."""
 
@@ -2174,6 +2485,94 @@ class ItemExplanation(TypedDict):
 
     item: ItemInfo
     """The item, without its data."""
+
+
+class ItemGroup(TypedDict):
+    """An item group."""
+
+    age_ms: int
+    """The time since its creation, in ms."""
+
+    cancelled: int
+    """Members that were cancelled or purged, or whose queue was deleted."""
+
+    dependents: NotRequired[list[GroupDependent]]
+    """Up to 10 of the unfinished items and dead letters that depend on it. Empty if you may not see all items."""
+
+    done: int
+    """Members that have succeeded."""
+
+    ended_ago_ms: NotRequired[int]
+    """The time since its end, in ms."""
+
+    failed: int
+    """Members that were dead-lettered."""
+
+    id: Id
+    """Its id."""
+
+    keep_ms: int
+    """How long it is kept after its last change, in ms."""
+
+    key_values: KeyValues
+    """Its key values."""
+
+    on_failure: OnFailure
+    """What happens if a member is dead-lettered or cancelled."""
+
+    pending: int
+    """Members that have not ended."""
+
+    sealed: bool
+    """Whether it accepts no more members."""
+
+    state: ItemGroupState
+    """Its state."""
+
+    total: int
+    """The number of its members."""
+
+
+class ItemGroupRequest(TypedDict):
+    """Names the item group to cancel, to retry or to delete."""
+
+    key_values: KeyValues
+    """The key values of the group."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
+
+
+class ItemGroupResults(TypedDict):
+    """A page of the members of an item group, in the order of their indexes."""
+
+    items: list[GroupMember]
+    """The members."""
+
+    next_page_token: NotRequired[str]
+    """Pass it as `page_token` for the next page. Absent on the last one."""
+
+
+class ItemGroupResultsRequest(TypedDict):
+    """Reads a page of the members of an item group."""
+
+    key_values: KeyValues
+    """The key values of the group."""
+
+    limit: NotRequired[int]
+    """The most members. The default is 100. With large results, a page has fewer."""
+
+    page_token: NotRequired[str]
+    """The `next_page_token` of the previous page."""
+
+    result: NotRequired[WorkResult]
+    """Only the members that have ended in this way. `failed` means `dead` here."""
+
+
+ItemGroupState: TypeAlias = Literal["open", "running", "cancelling", "done", "failed", "cancelled", "deleting"]
+"""The state of an item group."""
 
 
 class ItemResult(TypedDict):
@@ -2366,6 +2765,9 @@ class LimitExplanation(TypedDict):
     requested: int
     """The amount that you ask for."""
 
+    unit: NotRequired[str]
+    """The unit that the rule counts. Absent if it counts weights and amounts."""
+
     used: int
     """The amount in use. If there is a window, this has started within it."""
 
@@ -2412,6 +2814,9 @@ class ListedHold(TypedDict):
 
     amount: int
     """How much it holds."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """Its costs by unit."""
 
     expires_in_ms: int
     """The time left until its lease expires, in ms."""
@@ -2661,13 +3066,16 @@ class NewItem(TypedDict):
     """An item of a batch. Options that you leave out come from the queue's defaults."""
 
     after: NotRequired[list[Earlier]]
-    """Dependencies: the item is not delivered until these items of the same queue have finished. At most 100."""
+    """Dependencies: the item is not delivered until these items and item groups have finished. At most 100."""
 
     backoff: NotRequired[Backoff]
     """The retry backoff: the delay between two attempts."""
 
     content_type: NotRequired[str]
     """The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`."""
+
+    costs: NotRequired[Mapping[str, int]]
+    """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12."""
 
     data: NotRequired[Any]
     """Its data: any JSON, which is kept as you write it. The content type is then `application/json`. Give either this
@@ -2686,6 +3094,14 @@ class NewItem(TypedDict):
     expires_in_ms: NotRequired[int]
     """Time to live: if the item is not completed within this time, in ms, it is dead-lettered. This must be later than
     it is due.
+    """
+
+    group: NotRequired[KeyValues]
+    """The key values of the item group that it joins. The group must exist, and must not be sealed."""
+
+    group_index: NotRequired[int]
+    """Its position among the results of its group. If the group has the same item at this index, nothing is added, so a
+    fan-out can be repeated. By default, it is one more than the highest index so far.
     """
 
     idempotency_key: NotRequired[str]
@@ -2709,6 +3125,11 @@ class NewItem(TypedDict):
 
     max_attempts: NotRequired[Limit]
     """The retry limit: the number of deliveries before it is dead-lettered, at least 1, or `"unlimited"`."""
+
+    max_runtime_ms: NotRequired[int]
+    """Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
+    limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
+    """
 
     once_per: NotRequired[CalendarPeriod]
     """Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
@@ -2825,6 +3246,10 @@ NodeState: TypeAlias = Literal["active", "leaving", "removed"]
 """Whether a node belongs to the cluster, or is leaving it."""
 
 
+OnFailure: TypeAlias = Literal["fail", "cancel", "continue"]
+"""What happens to an item group if one of its members is dead-lettered or cancelled."""
+
+
 class OrderBy(TypedDict):
     """One key to order by."""
 
@@ -2840,6 +3265,9 @@ class OrderBy(TypedDict):
 
 class Override(TypedDict):
     """An override of a rule."""
+
+    anchor_date: NotRequired[str]
+    """A date on which its calendar period starts. Absent if it has the periods of its rule."""
 
     borrowed: NotRequired[int]
     """How much of this is beyond its guarantee, and so borrowed."""
@@ -3029,6 +3457,9 @@ class PatchQueueRequest(TypedDict):
 
     history_bytes: NotRequired[int]
     """The maximum number of bytes of its history. With 0, the queue has none, and does not count its activity."""
+
+    keep_results_ms: NotRequired[int]
+    """How long finished items are kept, in ms. This also applies to those that have finished already."""
 
     max_bytes: NotRequired[Limit]
     """Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`."""
@@ -3373,11 +3804,23 @@ class QueueInfo(TypedDict):
     defaults: ItemDefaults
     """Options for items that do not set them."""
 
+    evicted_results: NotRequired[int]
+    """How many results it has removed before their time, because of `max_bytes`."""
+
+    finished_bytes: NotRequired[int]
+    """The bytes of their data, results and tracebacks."""
+
+    finished_items: NotRequired[int]
+    """The number of finished items that it keeps."""
+
     history_bytes: NotRequired[int]
     """The maximum number of bytes of its history. Only in responses about a single queue."""
 
     id: Id
     """Its id."""
+
+    keep_results_ms: NotRequired[int]
+    """How long it keeps finished items, in ms."""
 
     key_values: NotRequired[KeyValues]
     """Its labels."""
@@ -3414,6 +3857,11 @@ class QueueInfo(TypedDict):
 
 class QueueActionRequest(TypedDict):
     """Pauses, drains or resumes the whole queue, or the channels that match."""
+
+    for_ms: NotRequired[int]
+    """With `pause` or `drain`: it ends by itself after this time, in ms. If the same pause exists, this replaces its
+    end.
+    """
 
     query: NotRequired[Query | str]
     """Selects channels. Leave it out for the whole queue. Only the filter of the query matters here. A pause also
@@ -3583,6 +4031,11 @@ class ReleaseHoldRequest(TypedDict):
     Key` does the same.
     """
 
+    used: NotRequired[Mapping[str, int]]
+    """What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
+    against, the windows in which it started. `weight` corrects the rules without a unit.
+    """
+
 
 class ReleaseReply(TypedDict):
     """A lock was released."""
@@ -3702,6 +4155,9 @@ class RoundRobin(TypedDict):
 class Rule(TypedDict):
     """A rule: a concurrency limit, or a rate limit if it has a window."""
 
+    anchor_date: NotRequired[str]
+    """A date on which its calendar period starts."""
+
     buckets: int
     """How many of its buckets count work in progress. A rate limit can have further ones, whose work has ended."""
 
@@ -3750,6 +4206,9 @@ class Rule(TypedDict):
 
     time_zone: NotRequired[str]
     """The time zone of `each`."""
+
+    unit: NotRequired[str]
+    """The unit that the rule counts. Absent if it counts weights and amounts."""
 
 
 class RuleExplanation(TypedDict):
@@ -3809,6 +4268,9 @@ class Schedule(TypedDict):
     next_at: NotRequired[str]
     """When the item is added next, in this time zone. Absent if the expressions match no time in the coming years."""
 
+    paused: NotRequired[bool]
+    """Whether its due times are skipped."""
+
     revision: int
     """The revision of its last change."""
 
@@ -3826,6 +4288,21 @@ class ScheduleActionRequest(TypedDict):
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
     Key` does the same.
     """
+
+
+class SealItemGroupRequest(TypedDict):
+    """Seals an item group."""
+
+    key_values: KeyValues
+    """The key values of the group."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
+
+    total: NotRequired[int]
+    """If you give it, the group must have exactly so many members. So a refused item cannot go unnoticed."""
 
 
 class SentItem(TypedDict):
@@ -3892,6 +4369,9 @@ class SetCounterRequest(TypedDict):
     Key` does the same.
     """
 
+    unit: NotRequired[str]
+    """With `only_begun`: sets the windows that count this unit, instead of those without one."""
+
 
 class SetScheduleRequest(TypedDict):
     """Adds an item on a cron schedule."""
@@ -3916,7 +4396,7 @@ class SetScheduleRequest(TypedDict):
     """The time zone of these expressions, by its IANA name. The default is `UTC`."""
 
 
-SettleAction: TypeAlias = Literal["ack", "nack", "release", "extend"]
+SettleAction: TypeAlias = Literal["ack", "nack", "release", "extend", "snooze"]
 """What to do with a delivery."""
 
 
@@ -3962,6 +4442,9 @@ class SettleResult(TypedDict):
     item: Id
     """The item."""
 
+    paused: NotRequired[bool]
+    """With `snoozed`: whether a pause for `pause_key` is in force. It is not if the queue has too many pauses."""
+
     status: NotRequired[SettleStatus]
     """What happened."""
 
@@ -3983,6 +4466,7 @@ SettleStatus: TypeAlias = Literal[
     "released",
     "extended",
     "cancelled",
+    "snoozed",
 ]
 """The outcome of a delivery."""
 
@@ -3996,8 +4480,11 @@ class Settlement(TypedDict):
     again_in_ms: NotRequired[int]
     """With `ack`: the item is delivered again after this delay, in ms. Earlier failures no longer count."""
 
+    checkpoint: NotRequired[Any]
+    """State for the next attempt: any JSON of at most 64 KiB. It replaces the last one. Not with `ack`."""
+
     delay_ms: NotRequired[int]
-    """With `nack`: the retry delay, in ms. It replaces the backoff."""
+    """With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay, which is required."""
 
     give_up: NotRequired[bool]
     """With `nack`: the item is not retried, and is dead-lettered immediately."""
@@ -4012,23 +4499,37 @@ class Settlement(TypedDict):
     """The lease token of the delivery."""
 
     output: NotRequired[Any]
-    """With `ack` or `nack`: the result of the work, any JSON of at most 16 KiB. The producer can retrieve it, and the
-    history keeps it.
+    """With `ack` or `nack`: the result of the work, any JSON of at most 1 MiB. The queue keeps it for its
+    `keep_results_ms`.
+    """
+
+    pause_key: NotRequired[str]
+    """With `snooze`: a key of the item, such as `tenant`. All items of the queue with the same value are paused for
+    `delay_ms`, too.
     """
 
     position: NotRequired[Position]
     """With `nack`: its new position in the channel. It replaces `retry_position`."""
 
     progress: NotRequired[str]
-    """With `extend`: the progress of the work, as human-readable text, such as `40%`, or a link to its log. At most 256
-    bytes.
+    """The progress of the work, as human-readable text, such as `40%`, or a link to its log. At most 256 bytes. The next
+    attempt gets it.
     """
 
     reason: NotRequired[str]
     """With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes."""
 
+    traceback: NotRequired[str]
+    """With `nack`: the stack trace or the last lines of the log. At most 16 KiB."""
+
     unstarted: NotRequired[bool]
     """With `release`: the work has not started, so rate limits do not count this delivery."""
+
+    used: NotRequired[Mapping[str, int]]
+    """What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
+    against, the windows in which it started. `weight` corrects the rules without a unit. Not with `extend` or
+    `unstarted`.
+    """
 
 
 class SourceResult(TypedDict):
@@ -4094,6 +4595,9 @@ class SpaceList(TypedDict):
 
 class StandingPause(TypedDict):
     """A pause or a drain of a queue."""
+
+    ends_at: NotRequired[str]
+    """When it ends by itself, such as `2026-12-24T08:00:00Z`."""
 
     kind: PauseKind
     """What stops."""
@@ -4261,6 +4765,9 @@ class UnsavedRule(TypedDict):
     key values, the response is as if that rule were changed: leave this out to keep its window, and 0 removes it.
     """
 
+    unit: NotRequired[str]
+    """The unit that it counts. By default, this is that of the stored rule that it replaces, or none."""
+
 
 class UpdateIdentityRequest(TypedDict):
     """Changes an identity. Omitted fields are unchanged."""
@@ -4283,6 +4790,9 @@ class UpdateIdentityRequest(TypedDict):
 
 class UpdateOverrideRequest(TypedDict):
     """Replaces an override's limit, and its name if given."""
+
+    anchor_date: NotRequired[str]
+    """The anchor date. It cannot change, so if you give it, it must be the current one."""
 
     guarantee: NotRequired[int]
     """What a share guarantees from now on. Leave it out to keep the old value."""
@@ -4313,6 +4823,11 @@ class UpdateQueueRequest(TypedDict):
     know it.
     """
 
+    keep_results_ms: NotRequired[int]
+    """How long finished items are kept, in ms. If you leave it out, it stays as it is, because older clients do not know
+    it.
+    """
+
     max_bytes: NotRequired[Limit]
     """Backpressure: the maximum number of bytes of data in its items and dead letters, or `"unlimited"`. If you leave it
     out, it stays as it is, because older clients do not know it.
@@ -4336,6 +4851,9 @@ class UpdateQueueRequest(TypedDict):
 
 class UpdateRuleRequest(TypedDict):
     """Replaces a rule's limit and mode, and its name if given."""
+
+    anchor_date: NotRequired[str]
+    """The anchor date. It cannot change, so if you give it, it must be the current one."""
 
     each: NotRequired[CalendarPeriod]
     """New calendar window, instead of `per_ms`."""
@@ -4362,6 +4880,9 @@ class UpdateRuleRequest(TypedDict):
 
     time_zone: NotRequired[str]
     """The new time zone of the calendar, such as `Europe/Berlin`. Leave it out to keep the old one."""
+
+    unit: NotRequired[str]
+    """The unit. It cannot change, so if you give it, it must be the current one."""
 
 
 class ValidateReply(TypedDict):
@@ -4698,5 +5219,5 @@ REPEATS: Final[dict[str, str]] = {
 """When a refused call may succeed if it is sent again."""
 
 
-IN_SPACE: Final = ("/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
+IN_SPACE: Final = ("/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
 """How the paths of calls about a part of a space begin."""
