@@ -6,6 +6,7 @@ mod costs;
 mod dependencies;
 mod failures;
 mod fair;
+mod finished;
 mod group_cycles;
 mod history;
 mod in_steps;

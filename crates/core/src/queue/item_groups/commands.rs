@@ -136,7 +136,10 @@ fn check(group: &ItemGroup, change: GroupChange) -> Result<(), Error> {
     match change {
         GroupChange::Seal { total: Some(total) } if total != counts.total => Err(validate::out_of_bounds(
             "total",
-            format!("{}, which is how many items the group has; add those that are missing first", counts.total),
+            format!(
+                "{}, which is how many items the group has; correct the total, or add any missing items",
+                counts.total
+            ),
         )),
         GroupChange::Retry if group.state() == ItemGroupState::Cancelling => {
             Err(group.refuse(GroupConflict::Cancelling))

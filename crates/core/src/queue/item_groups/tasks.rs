@@ -1,6 +1,6 @@
 //! Goes through the members of a group in steps, to cancel them, to retry them, or to delete the group.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use willow_model::Id;
 
@@ -106,7 +106,7 @@ impl Queues {
     pub(super) fn redrive_dependents(&mut self, dependency: Id, limiter: &mut Limiter, cx: &mut Context) {
         let (mut running, mut left) = (VecDeque::from([dependency]), limits::WAITING_FOR_ONE);
         while let Some(id) = running.pop_front() {
-            for slot in self.dependents.dead_letters_of(id).take(left).collect::<Vec<_>>() {
+            for slot in self.dead_dependents(id).into_iter().take(left) {
                 left -= 1;
                 cx.work.spend(CHANNEL_REMOVED);
                 let DeadLetter { queue, item, .. } = self.dead_letter(slot);
@@ -123,6 +123,14 @@ impl Queues {
                 }
             }
         }
+    }
+
+    /// A dead letter no longer depends on a group that has succeeded since, but it is still one of its readers.
+    fn dead_dependents(&self, id: Id) -> BTreeSet<Slot<DeadLetter>> {
+        let readers =
+            self.ties.readers_of(id).take(limits::WAITING_FOR_ONE).filter_map(|it| self.dead_letters.slot(&it));
+        let cause = |slot| self.dead_letter(slot).item.after.as_ref().and_then(|held| held.failed);
+        readers.filter(|slot| cause(*slot) == Some(id)).chain(self.dependents.dead_letters_of(id)).collect()
     }
 
     /// The item goes on without its group, in whichever state it is.

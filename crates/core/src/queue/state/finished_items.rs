@@ -221,11 +221,24 @@ impl Queues {
         }
         // Only a member can come back.
         let added_by = membership.and_then(|_| self.extra(slot).added_by);
-        self.finished.insert(FinishedItem { queue, channel, key_values, item, ending, added_by });
+        let row = FinishedItem { queue, channel, key_values, item, ending, added_by };
+        if row.class() == Class::WithResult && !self.could_keep(&row) {
+            self.queue_mut(queue).evicted_results += 1;
+            return;
+        }
+        self.finished.insert(row);
         if let Some(membership) = membership {
             self.member_ended(membership, result, cx);
         }
         self.trim_finished(queue, cx);
+    }
+
+    /// Whether evicting all others would make enough room for it.
+    fn could_keep(&self, row: &FinishedItem) -> bool {
+        let (pinned, pinned_in_space) = self.finished.pinned_bytes(row.queue);
+        let fits = |max: Option<u64>, stored: u64| max.is_none_or(|max| stored + row.bytes() <= max);
+        fits(self.queue_row(row.queue).config.max_bytes, self.state(row.queue).data_bytes + pinned)
+            && fits(self.max_bytes, self.data_bytes + pinned_in_space)
     }
 
     /// An item that no worker has is cancelled, without an entry in the history. It is still stored.

@@ -35,6 +35,8 @@ pub use willow_model::words::WorkResult;
 
 /// Memory of an entry besides its texts.
 const ENTRY_BYTES: usize = 160;
+/// Readers of the history see this at once, and readers of the result only after the finished item is gone.
+const NOT_IN_HISTORY: &str = "a large result is kept only until it expires (keep_results_ms) or is evicted (max_bytes)";
 /// Memory of a cost besides its unit.
 const COST_BYTES: usize = 64;
 /// A part that has so many bytes gets no more entries. A snapshot copies a part before it changes, so parts are small.
@@ -119,8 +121,7 @@ impl HistoryEntry {
         let output = self.output.take().map(|output| cx.store_blob(output));
         match &output {
             Some(large) if large.size() > limits::HISTORY_OUTPUT_BYTES => {
-                self.output =
-                    Some(dropped_output("it is too large for the history, and was only kept with its finished item"));
+                self.output = Some(dropped_output(NOT_IN_HISTORY));
             }
             Some(Blob::Inline(data)) => self.output = Some(data.clone()),
             Some(Blob::Stored(payload)) => self.payload = Some(Box::new(*payload)),

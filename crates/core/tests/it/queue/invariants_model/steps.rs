@@ -240,7 +240,8 @@ impl Model {
             let fits = self.blocking_limits(item.id).is_empty();
             // Of the items that have exceeded a limit, only the smallest is tried again, whatever their units are.
             let is_heavy = item.options.weight > 1 || !item.options.costs.is_empty();
-            let is_behind = is_heavy
+            // A limit of 0 sets no item aside, so the first one with a cost holds back its channel.
+            let is_behind = (is_heavy || self.limits.tokens == 0)
                 && self.items_of(channel).any(|other| {
                     other.state == ItemState::Waiting
                         && other.options.costs != item.options.costs
