@@ -68,7 +68,7 @@ pub struct Config {
     /// The most bytes in the headers of a request.
     pub max_header_bytes: usize,
     /// The most bytes in the body of a request. If you enqueue, a body may have 2 MiB for one item, and 16 MiB for a
-    /// batch.
+    /// batch. A settlement may have 1.25 MiB more than this, for its result.
     pub max_body_bytes: usize,
     /// The most bytes of all bodies that are being read at the same time. Further requests get a 503, before the
     /// memory is full. The last fifth is for callers that use little.
@@ -130,6 +130,8 @@ pub enum LogFormat {
 
 /// The most bytes in the body of an enqueue: 1 MiB of data in base64, and the options.
 pub(crate) const ENQUEUE_BYTES: usize = 2 * 1024 * 1024;
+/// What the body of a settlement may have beyond `max_body_bytes`: the largest result, checkpoint and traceback.
+pub(crate) const SETTLE_EXTRA_BYTES: usize = 1280 * 1024;
 /// Largest body of a dequeue. Thousands of them may wait, and the machine keeps the query of each.
 pub(crate) const DEQUEUE_BYTES: usize = 64 * 1024;
 /// The most bytes in the body of a batch: what fits into one log entry.

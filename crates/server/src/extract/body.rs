@@ -26,6 +26,9 @@ pub(crate) trait Wire: DeserializeOwned {
     /// The most bytes in a body, if the normal setting does not apply.
     const MAX_BYTES: Option<usize> = None;
 
+    /// Bytes that a body may have beyond the normal setting.
+    const EXTRA_BYTES: usize = 0;
+
     /// How deep its JSON may be.
     const MAX_DEPTH: usize = config::JSON_DEPTH;
 
@@ -153,7 +156,9 @@ wire! {
     item::AckBatchRequest;
     item::NackRequest;
     item::ExtendRequest;
-    item::SettleRequest;
+    item::SettleRequest {
+        const EXTRA_BYTES: usize = config::SETTLE_EXTRA_BYTES;
+    };
     channel::PatchMetadataRequest;
     channel::PrepareChannelRequest {
         fn subject(&self) -> Option<String> {
@@ -248,7 +253,8 @@ impl Wire for page::QueryInput {}
 // This is compiled for each type of request. So everything that does not depend on the type is in the functions below.
 impl<T: Wire + Send> Extract for Body<T> {
     async fn extract(context: &mut RequestContext) -> Result<Self, Failure> {
-        let bytes = receive(context, T::MAX_BYTES).await?;
+        let raised = (T::EXTRA_BYTES > 0).then(|| context.gate.config().max_body_bytes.saturating_add(T::EXTRA_BYTES));
+        let bytes = receive(context, T::MAX_BYTES.or(raised)).await?;
         Self::read(context, &bytes)
     }
 }
