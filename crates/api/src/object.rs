@@ -165,7 +165,8 @@ mod tests {
             history_bytes: None,
             max_bytes: None,
             defaults: Some(ItemDefaults { priority: Some(-1), ..Default::default() }),
-            request_id: None, keep_results_ms: None
+            request_id: None,
+            keep_results_ms: None,
         };
         let json = serde_json::to_string(&request).unwrap();
         assert_eq!(json, r#"{"name":"q","max_items":1,"defaults":{"priority":-1}}"#);

@@ -49,6 +49,7 @@ async fn every_code_is_produced() {
     locks(&mut seen).await;
     limits(&mut seen).await;
     queues(&mut seen).await;
+    item_groups(&mut seen).await;
     cluster(&mut seen).await;
     refusals(&mut seen);
     access(&mut seen).await;
@@ -172,6 +173,15 @@ async fn queues(seen: &mut Seen) {
     seen.refused(queue::Error::NoSuchQueryTaints, C::TaintNotFound);
     seen.server.post("/v1/queues/q/drain", &json!({})).await.ok(200);
     seen.post("/v1/queues/q/items", &item, C::QueueDraining).await;
+}
+
+async fn item_groups(seen: &mut Seen) {
+    let group = json!({"key_values": {"doc": 1}});
+    seen.post("/v1/item-groups/get", &group, C::ItemGroupNotFound).await;
+    seen.server.post("/v1/item-groups", &group).await.ok(200);
+    seen.server.post("/v1/queues/other/items", &json!({"key_values": {"a": 1}, "group": {"doc": 1}})).await.ok(201);
+    seen.post("/v1/item-groups/delete", &group, C::ItemGroupConflict).await;
+    seen.post("/v1/queues/other/isolate", &json!({}), C::QueueHasDependencies).await;
 }
 
 async fn cluster(seen: &mut Seen) {

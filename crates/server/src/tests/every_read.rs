@@ -76,8 +76,11 @@ impl Scene {
         let lock = post("/v1/locks", json!({"key_values": key_values, "owner": name})).await["locks"][0].clone();
         post("/v1/limiter/counters/increment", json!({"key_values": key_values, "hold": {"ttl_ms": HOUR_MS}})).await;
         let counters = post("/v1/limiter/counters/query", json!({"where": {"_willow_queue_name": {"eq": name}}})).await;
+        post("/v1/item-groups", json!({"key_values": key_values})).await;
+        let finished = post(&format!("{queue}/finished-items/query"), json!({})).await;
         let ids = [
             ("{item}", &waiting["item"]),
+            ("{finished}", &finished["items"][0]["id"]),
             ("{channel}", &waiting["channel"]),
             ("{lock}", &lock["lock"]),
             ("{counter}", &counters["items"][0]["id"]),
@@ -101,6 +104,7 @@ impl Scene {
             "/v1/queues/{queue}/deliveries/watch" => {
                 vec![json!({"items": [{"item": self.running["item"], "lease_token": self.running["lease_token"]}]})]
             }
+            "/v1/item-groups/get" | "/v1/item-groups/results" => vec![json!({"key_values": self.key_values})],
             "/v1/queues/query" => vec![by_key, by_field("_willow_waiting")],
             "/v1/queues/query/facets" => vec![json!({}), json!({"key": "_willow_waiting"})],
             "/v1/limiter/buckets/query" => vec![json!({}), by_key, by_field("_willow_used")],
@@ -125,7 +129,9 @@ impl Scene {
             let fill = |path: String, (argument, value): (&&str, &String)| path.replace(argument, value);
             let path = match endpoint.path {
                 "/v1/overview" => format!("/v1/overview?consistency={of_overview}"),
-                path => self.arguments.iter().fold(path.to_owned(), fill),
+                path => {
+                    self.arguments.iter().fold(path.replace("finished-items/{item}", "finished-items/{finished}"), fill)
+                }
             };
             for (number, body) in self.bodies(endpoint.path).iter().enumerate() {
                 let reply = match endpoint.method {

@@ -87,6 +87,7 @@ async fn every_request_example_succeeds() {
     locks(&mut walk).await;
     limits(&mut walk).await;
     queues(&mut walk).await;
+    item_groups(&mut walk).await;
     // They take several nodes, or answer with a file: the command line's tests call them.
     // A stream of events does not end: `events` reads some.
     for id in ["remove_node", "transfer_leader", "backup_cluster", "follow_locks", "follow_items"] {
@@ -235,7 +236,9 @@ async fn queues(walk: &mut Walk) {
     for action in ["taint_channels", "get_query_taints"] {
         walk.call(action, &["builds"], as_it_is).await;
     }
-    for action in ["set_schedule", "query_schedules", "run_schedule", "delete_schedule"] {
+    for action in
+        ["set_schedule", "query_schedules", "pause_schedule", "resume_schedule", "run_schedule", "delete_schedule"]
+    {
         walk.call(action, &["builds"], as_it_is).await;
     }
     walk.call("reschedule_items", &["builds"], as_it_is).await;
@@ -285,5 +288,31 @@ async fn deliveries(walk: &mut Walk) {
         if action == "extend_item" {
             walk.call("release_item", &["builds", &item], |body| body["lease_token"] = token).await;
         }
+    }
+}
+
+/// A group with one member, which then is a finished item.
+async fn item_groups(walk: &mut Walk) {
+    walk.server.post("/v1/queues", &json!({"name": "pages"})).await.ok(201);
+    let group = walk.call("create_item_group", &[], as_it_is).await;
+    let page = json!({"key_values": {"tenant": "acme"}, "group": group["key_values"]});
+    let item = text(&walk.server.post("/v1/queues/pages/items", &page).await.ok(201)["item"]);
+    walk.call("seal_item_group", &[], |body| body["total"] = json!(1)).await;
+    let taken = walk.server.post("/v1/queues/pages/dequeue", &json!({})).await.ok(200);
+    walk.call("ack_item", &["pages", &item], |body| body["lease_token"] = taken["items"][0]["lease_token"].clone())
+        .await;
+    walk.call("query_finished_items", &["pages"], as_it_is).await;
+    for id in ["get_finished_item", "rerun_item"] {
+        walk.call(id, &["pages", &item], as_it_is).await;
+    }
+    for id in [
+        "get_item_group",
+        "get_item_group_results",
+        "query_item_groups",
+        "cancel_item_group",
+        "retry_item_group",
+        "delete_item_group",
+    ] {
+        walk.call(id, &[], as_it_is).await;
     }
 }

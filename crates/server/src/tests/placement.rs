@@ -95,6 +95,8 @@ fn the_api_is_the_same_with_isolated_queues() {
         // These list spaces, or the rules of all spaces.
         "every_cell_of_the_table_of_resources_is_true",
         "pages_of_spaces_and_changes",
+        // Groups and dependencies do not reach into an isolated queue.
+        "jobs::groups::",
         // A rule that is created after the isolation does not apply to the queue.
         "a_producer_does_not_see_the_rules",
         "a_rule_limits_how_many_items_wait",

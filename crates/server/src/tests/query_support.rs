@@ -317,6 +317,8 @@ fn a_field_takes_every_value_that_the_api_shows() {
         (fields::RULES, "mode", "RuleMode"),
         (fields::BUCKETS, "mode", "RuleMode"),
         (fields::PAST_HOLDERS, "end", "GrantEnd"),
+        (fields::ITEM_GROUPS, "state", "ItemGroupState"),
+        (fields::FINISHED_ITEMS, "result", "WorkResult"),
     ];
     let declared = include_str!("../../../model/src/fields.rs").matches("Takes::OneOf(").count();
     assert_eq!(enums.len(), declared, "add the new field to this test");
@@ -326,6 +328,8 @@ fn a_field_takes_every_value_that_the_api_shows() {
         // Dead letters are a resource of their own.
         let shown =
             shown.map(|value| value.as_str().unwrap()).filter(|value| (schema, *value) != ("ItemState", "dead"));
+        // After a failed attempt, an item is retried, so it has not finished.
+        let shown = shown.filter(|value| fields.of != fields::FINISHED_ITEMS.of || *value != "failed");
         assert_eq!(taken, shown.collect::<Vec<_>>(), "{field} of {}", fields.of);
         let listed: Vec<String> = taken.iter().map(|value| format!("`{value:?}`")).collect();
         assert!(PAGE.contains(&format!("`{field}` ({})", listed.join(", "))), "the page lacks values of {field}");

@@ -4,6 +4,7 @@ pub(super) mod enqueue;
 pub(super) mod forecast;
 pub(super) mod history;
 pub(super) mod items;
+mod jobs;
 pub(super) mod prefetch;
 pub(super) mod producers;
 pub(super) mod settings;

@@ -65,7 +65,7 @@ async fn a_result_that_could_not_be_shown_is_refused() {
     add(&server, &json!({"key_values": {"job": "report"}})).await;
     let delivery = take(&server).await;
     let deep = (0..40).fold(json!(1), |inner, _| json!([inner]));
-    for output in [json!("x".repeat(17_000)), deep] {
+    for output in [json!("x".repeat(1 << 20)), deep] {
         let ack = settled(&delivery, &json!({"action": "ack", "output": output}));
         server.post("/v1/queues/q/settle", &ack).await.problem(ErrorCode::OutOfBounds);
     }
@@ -266,7 +266,7 @@ async fn an_idempotency_key_stands_for_one_piece_of_work() {
 #[tokio::test]
 async fn failure_76_a_result_that_the_history_has_no_space_for_is_an_error() {
     let server = Harness::start().await;
-    server.post("/v1/queues", &json!({"name": "q", "history_bytes": 1000})).await.ok(201);
+    server.post("/v1/queues", &json!({"name": "q", "history_bytes": 1000, "keep_results_ms": 0})).await.ok(201);
     let item = add(&server, &json!({"key_values": {"n": 1}})).await;
     let ack = settled(&take(&server).await, &json!({"action": "ack", "output": "x".repeat(2000)}));
     server.post("/v1/queues/q/settle", &ack).await.ok(200);
