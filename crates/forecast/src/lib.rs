@@ -14,11 +14,13 @@
 //! **Architecture invariants.** This crate is pure: the same workload gives the same result. All work is bounded by counts.
 #![warn(missing_docs)]
 
+mod dependencies;
 mod durations;
 mod keys;
 mod player;
 mod random;
 mod stage;
+mod usage;
 pub mod what_if;
 pub mod when;
 mod workers;

@@ -11,10 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::{
     Operation, Outcome, WaiterId,
+    limiter::Costs,
     limits::{BATCH_ITEMS, LEASE_MAX_MS},
     queue::{
-        Ack, After, Data, Delivered, Delivery, Dequeue, Enqueue, Extend, ItemOptions, Nack, NewItem, Other, Release,
-        SomeBackoff, SomeItemOptions, Timing,
+        After, Data, Delivered, Delivery, Dequeue, Enqueue, Extend, ItemOptions, Member, NewItem, Other, Release,
+        Report, Settle, Settlement, Settling, SomeBackoff, SomeItemOptions, Timing,
     },
 };
 use willow_model::{Id, KeyValues};
@@ -57,7 +58,20 @@ pub(crate) struct ItemDetails<'a> {
     pub(crate) expires_in_ms: Option<u64>,
     /// Earlier tasks that it depends on.
     pub(crate) after: Vec<usize>,
+    pub(crate) after_groups: &'a [KeyValues],
+    /// Its group, if another task waits for it.
+    pub(crate) group: Option<&'a KeyValues>,
     pub(crate) ignores_failures: bool,
+}
+
+/// Work that started before a simulation.
+#[derive(Clone, Debug)]
+pub(crate) struct PastStart {
+    at_ms: u64,
+    counter: KeyValues,
+    weight: u32,
+    costs: Costs,
+    used: Costs,
 }
 
 /// The input of a simulation.
@@ -69,8 +83,8 @@ pub(crate) struct Script<'a> {
     pub(crate) pools: &'a [Vec<Pool>],
     /// In the order in which they are enqueued.
     pub(crate) tasks: &'a [Task<'a>],
-    /// Work that started before the simulation, oldest first: its time, its counter and its weight.
-    pub(crate) begun: &'a [(u64, KeyValues, u32)],
+    /// Oldest first.
+    pub(crate) begun: &'a [PastStart],
     pub(crate) from_ms: u64,
     pub(crate) until_ms: u64,
     /// Whether the simulation starts at the present. Only then are pauses, taints and other usage known.
@@ -133,7 +147,7 @@ pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Wo
     let mut player = Player {
         script,
         work,
-        stage: Stage::new(script.begun.first().map_or(script.from_ms, |(at_ms, ..)| script.from_ms.min(*at_ms))),
+        stage: Stage::new(script.begun.first().map_or(script.from_ms, |start| script.from_ms.min(start.at_ms))),
         places: script.pools.iter().map(|pools| vec![Places::default(); pools.len()]).collect(),
         to_ask: script
             .pools
@@ -158,7 +172,7 @@ pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Wo
 }
 
 /// The starts before `before_ms` that still count against rate limits at that time.
-pub(crate) fn begun(workload: &Workload, attempts: &[Vec<Attempt<'_>>], before_ms: u64) -> Vec<(u64, KeyValues, u32)> {
+pub(crate) fn begun(workload: &Workload, attempts: &[Vec<Attempt<'_>>], before_ms: u64) -> Vec<PastStart> {
     let Some(window_ms) = workload.rules.iter().filter_map(|rule| rule.view.limit.per_ms()).max() else {
         return Vec::new();
     };
@@ -167,10 +181,16 @@ pub(crate) fn begun(workload: &Workload, attempts: &[Vec<Attempt<'_>>], before_m
         for attempt in attempts {
             let started_ms =
                 attempt.started_ms.filter(|at_ms| (before_ms.saturating_sub(window_ms)..before_ms).contains(at_ms));
-            begun.extend(started_ms.map(|at_ms| (at_ms, queue.counter_of(attempt.key_values), attempt.weight)));
+            begun.extend(started_ms.map(|at_ms| PastStart {
+                at_ms,
+                counter: queue.counter_of(attempt.key_values),
+                weight: attempt.weight,
+                costs: attempt.costs.clone(),
+                used: queue.usage_of(attempt),
+            }));
         }
     }
-    begun.sort_by_key(|(at_ms, ..)| *at_ms);
+    begun.sort_by_key(|start| start.at_ms);
     begun.split_off(begun.len().saturating_sub(BEGUN_MAX))
 }
 
@@ -180,6 +200,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
     fn set_up(&mut self) {
         let Script { workload, rules, tasks, begun, from_ms, is_future, .. } = self.script;
         workload.queues.iter().for_each(|queue| self.stage.add_queue(queue));
+        self.stage.add_groups(workload);
         let in_flight: Vec<usize> = (0..tasks.len()).filter(|task| tasks[*task].pool.is_some()).collect();
         self.enqueue(&in_flight);
         for queue in &workload.queues {
@@ -197,9 +218,9 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         }
         let (windows, others): (Vec<_>, Vec<_>) = rules.iter().partition(|rule| rule.view.limit.per_ms().is_some());
         windows.iter().for_each(|rule| drop(self.stage.add_rule(rule)));
-        for (at_ms, counter, weight) in begun {
+        for PastStart { at_ms, counter, weight, costs, used } in begun {
             self.stage.advance_to(*at_ms);
-            self.stage.begin(counter.clone(), (*weight).into());
+            self.stage.begin(counter.clone(), ((*weight).into(), costs.clone()), used.clone());
         }
         self.stage.advance_to(from_ms);
         if is_future && !windows.is_empty() {
@@ -212,10 +233,14 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
     fn run(&mut self) -> bool {
         let Script { tasks, until_ms, budget, .. } = self.script;
         let mut to_come = (0..tasks.len()).filter(|task| tasks[*task].pool.is_none()).peekable();
+        let mut is_first = true;
         loop {
             let now_ms = self.stage.now_ms;
             let due: Vec<usize> = std::iter::from_fn(|| to_come.next_if(|task| tasks[*task].at_ms <= now_ms)).collect();
             self.enqueue(&due);
+            if std::mem::take(&mut is_first) {
+                self.stage.seal_groups(self.script.workload);
+            }
             self.serve();
             if self.stage.work > budget {
                 return self.wanted > 0;
@@ -279,9 +304,13 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
             in_order: Some(attempt.runs_alone),
             priority: Some(attempt.priority),
             weight: Some(attempt.weight),
+            // `start` applies it, because an attempt may have started before the simulation.
+            max_runtime_ms: Some(0),
             ..SomeItemOptions::default()
         };
+        new.costs = attempt.costs.clone();
         let Some(item) = item else { return new };
+        new.member = item.group.map(|group| Box::new(Member { group: group.clone(), index: None }));
         let backoff = item.options.backoff;
         new.options.max_attempts = Some(item.attempts_left);
         new.options.retry_position = Some(item.options.retry_position);
@@ -292,7 +321,8 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
             jitter_milli: Some(backoff.jitter_milli),
         };
         (new.delay_ms, new.expires_in_ms) = (item.delay_ms, item.expires_in_ms);
-        let others: Vec<Other> = item.after.iter().filter_map(|task| self.ids[*task]).map(Other::Item).collect();
+        let items = item.after.iter().filter_map(|task| self.ids[*task]).map(Other::Item);
+        let others: Vec<Other> = items.chain(item.after_groups.iter().cloned().map(Other::Group)).collect();
         if !others.is_empty() {
             let after = Some(After { others, ignores_failures: item.ignores_failures });
             new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
@@ -341,7 +371,11 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
             self.started_ms[task] = Some(at_ms);
             self.wanted -= usize::from(self.script.tasks[task].is_wanted);
         }
-        let work = (self.work)(task, delivery.attempt);
+        let max_runtime_ms = self.script.tasks[task].item.as_ref().and_then(|item| item.options.max_runtime_ms);
+        let work = (self.work)(task, delivery.attempt).map(|work| match max_runtime_ms {
+            Some(ms) if (1..work.ms).contains(&ms) => Work { ms, fails: true },
+            _ => work,
+        });
         let ends_ms = work.map_or(u64::MAX, |work| at_ms.saturating_add(work.ms));
         let ends_ms = ends_ms.clamp(self.script.from_ms.min(self.stage.now_ms), self.stage.now_ms + LONGEST_MS + 1);
         let delivered = Delivered { item: delivery.item, token: delivery.token };
@@ -350,13 +384,17 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
     }
 
     fn end(&mut self, running: &Running) {
-        let (queue, delivered) =
-            (selector(&self.script.workload.queues[self.script.tasks[running.task].queue]), running.delivered);
-        if running.fails {
-            self.stage.ask(Nack { queue, delivered, delay_ms: None, position: None, reason: None });
+        let task = &self.script.tasks[running.task];
+        let queue = &self.script.workload.queues[task.queue];
+        let how = if running.fails {
+            Settling::Nack { delay_ms: None, position: None, reason: None, gives_up: false, output: None }
         } else {
-            self.stage.ask(Ack { queue, items: vec![delivered] });
-        }
+            Settling::Ack { again_in_ms: None, output: None }
+        };
+        let used = queue.usage_of(&task.attempt);
+        let report = (!used.is_empty()).then(|| Box::new(Report { used, ..Report::default() }));
+        let settlements = vec![Settlement { delivered: running.delivered, how, report }];
+        self.stage.ask(Settle { queue: selector(queue), settlements, next: None });
         self.free(running);
     }
 

@@ -2,13 +2,22 @@
 
 use willow_core::{
     Batch, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, Refusal, Reply, SpaceNumber, WaiterId,
-    limiter::{CreateOverride, CreateRule, Increment, Limit, QueryBuckets, Selector, SetCounter},
-    limits::LEASE_MIN_MS,
+    limiter::{
+        BucketView, Costs, CreateOverride, CreateRule, Increment, Limit, QueryBuckets, ReleaseHold, Selector,
+        SetCounter,
+    },
+    limits::{ITEM_DELAY_MAX_MS, LEASE_MIN_MS},
     machine,
-    queue::{ConfigureQueue, CreateQueue, Pause, PauseKind, PrepareChannel, QueueChange, QueueConfig, TaintChannels},
+    queue::{
+        ChangeItemGroup, ConfigureQueue, CreateItemGroup, CreateQueue, GroupChange, OnFailure, Pause, PauseKind,
+        PrepareChannel, QueueChange, QueueConfig, TaintChannels,
+    },
 };
-use willow_model::{Key, KeyValues, limits::PAGE_LIMIT};
-use willow_query::{Filter, Query};
+use willow_model::{
+    Key, KeyValues,
+    limits::{PAGE_LIMIT, WEIGHT_UNIT},
+};
+use willow_query::{Filter, Query, eval::pattern_matches};
 
 use crate::workload::{QueueCopy, RuleCopy, Workload};
 
@@ -80,7 +89,8 @@ impl Stage {
 
     /// Adds an empty queue, with the metadata of its channels.
     pub(crate) fn add_queue(&mut self, queue: &QueueCopy) {
-        let config = QueueConfig { max_items: None, max_bytes: None, ..queue.view.config.clone() };
+        let config =
+            QueueConfig { max_items: None, max_bytes: None, keep_results_ms: Some(0), ..queue.view.config.clone() };
         let create = CreateQueue { name: queue.view.name.clone(), key_values: None, config };
         self.ask(ConfigureQueue { change: QueueChange::Create(create), history_bytes: 0 });
         for channel in &queue.channels {
@@ -93,8 +103,9 @@ impl Stage {
 
     /// Adds the pauses and the taints for queries that the queue has now.
     pub(crate) fn add_obstacles(&mut self, queue: &QueueCopy) {
-        for (kind, query) in queue.view.pauses.iter().filter(|(kind, _)| *kind == PauseKind::Dequeue) {
-            self.ask(Pause { queue: selector(queue), query: query.clone(), kind: *kind, for_ms: None });
+        for (query, ends_ms) in queue.pauses() {
+            let for_ms = ends_ms.map(|ends_ms| ends_ms.saturating_sub(self.now_ms).clamp(1, ITEM_DELAY_MAX_MS));
+            self.ask(Pause { queue: selector(queue), query: query.cloned(), kind: PauseKind::Dequeue, for_ms });
         }
         for one in &queue.taints {
             self.ask(TaintChannels { queue: selector(queue), filter: one.filter.clone(), taints: one.taints.clone() });
@@ -104,11 +115,27 @@ impl Stage {
     /// Adds the current usage of holds, counters and other queues. When it will end is unknown, so it stays.
     pub(crate) fn add_others(&mut self, workload: &Workload) {
         for counter in &workload.others {
-            self.ask(SetCounter {
-                key_values: counter.key_values.clone(),
-                amount: counter.amount,
-                only_begun: false,
-                unit: None,
+            self.ask(increment(counter.key_values.clone(), counter.amount, counter.costs.clone()));
+        }
+    }
+
+    /// Adds the groups that items wait for. An estimate says when an item starts if it does, so they ignore failures.
+    pub(crate) fn add_groups(&mut self, workload: &Workload) {
+        for group in &workload.groups {
+            self.ask(CreateItemGroup {
+                key_values: group.key_values.clone(),
+                on_failure: OnFailure::Continue,
+                keep_ms: ITEM_DELAY_MAX_MS,
+            });
+        }
+    }
+
+    /// Seals these groups, once their members are enqueued.
+    pub(crate) fn seal_groups(&mut self, workload: &Workload) {
+        for group in &workload.groups {
+            self.ask(ChangeItemGroup {
+                key_values: group.key_values.clone(),
+                change: GroupChange::Seal { total: None },
             });
         }
     }
@@ -124,8 +151,8 @@ impl Stage {
             mode: view.mode,
             zone,
             beside: true,
-            anchor: None,
-            unit: None,
+            anchor: view.anchor,
+            unit: view.unit.clone(),
         })?;
         let mut result = Ok(());
         for one in &rule.overrides {
@@ -133,36 +160,51 @@ impl Stage {
             let (name, key_values, rule) =
                 (one.name.clone(), one.key_values.clone(), Selector::Name(view.name.clone()));
             let added = self
-                .send(CreateOverride { rule, name, key_values, limit, guarantee: one.guarantee, anchor: None })
+                .send(CreateOverride { rule, name, key_values, limit, guarantee: one.guarantee, anchor: one.anchor })
                 .map(drop);
             result = result.and(added);
         }
         result
     }
 
-    /// Records a start at the current time, under the existing rules.
-    pub(crate) fn begin(&mut self, key_values: KeyValues, amount: u64) {
-        self.ask(Increment {
-            key_values,
-            amount,
-            hold_ttl_ms: Some(LEASE_MIN_MS),
-            wait_ms: 0,
-            owner: None,
-            within: Box::default(),
-            costs: Default::default(),
-        });
+    /// Records a start at the current time, under the existing rules. Returns whether they allow it.
+    pub(crate) fn begin(&mut self, key_values: KeyValues, (weight, costs): (u64, Costs), used: Costs) -> bool {
+        let is_plain = costs.is_empty() && used.is_empty();
+        // The estimate may not fit beside the final usage of earlier work.
+        let costs = costs.iter().map(|(unit, cost)| (unit, cost.min(used.get(unit).unwrap_or(cost).max(1)))).collect();
+        let request = Increment { hold_ttl_ms: Some(LEASE_MIN_MS), ..increment(key_values, weight, costs) };
+        let Some(hold) = self.ask(request).and_then(|counted| counted.hold) else { return false };
+        if !is_plain {
+            self.ask(ReleaseHold { hold: hold.id, used });
+        }
+        true
     }
 
     /// Adds usage of rate limits that is not in the history: older work, and that of other programs.
     pub(crate) fn fill_windows(&mut self, workload: &Workload) {
         let query = Query { limit: PAGE_LIMIT, ..Query::default() };
         let Ok(played) = self.machine.read(&QueryBuckets { query, of_rules: Filter::all() }) else { return };
-        for real in &workload.windows {
+        // Units come first, because a start needs some weight.
+        let (with_unit, plain): (Vec<_>, Vec<_>) = workload.windows.iter().partition(|real| real.unit.is_some());
+        let refunds = pending_refunds(workload);
+        for real in with_unit.into_iter().chain(plain) {
             let same =
                 played.items.iter().find(|one| one.rule_name == real.rule_name && one.key_values == real.key_values);
-            let missing = real.used.saturating_sub(same.map_or(0, |one| one.used));
-            if missing > 0 {
-                self.begin(real.key_values.clone(), missing);
+            let amount = after_refunds(real, &refunds);
+            let missing = amount.saturating_sub(same.map_or(0, |one| one.used));
+            let (demand, used) = match real.unit.as_deref() {
+                Some(unit) => {
+                    ((1, Costs::from_iter([(unit, 1)])), Costs::from_iter([(unit, missing), (WEIGHT_UNIT, 0)]))
+                }
+                None => ((missing, Costs::NONE), Costs::NONE),
+            };
+            if missing > 0 && !self.begin(real.key_values.clone(), demand, used) && real.unit.is_some() {
+                self.ask(SetCounter {
+                    key_values: real.key_values.clone(),
+                    amount,
+                    only_begun: true,
+                    unit: real.unit.clone(),
+                });
             }
         }
     }
@@ -170,4 +212,29 @@ impl Stage {
 
 pub(crate) fn selector(queue: &QueueCopy) -> Selector {
     Selector::Name(queue.view.name.clone())
+}
+
+fn increment(key_values: KeyValues, amount: u64, costs: Costs) -> Increment {
+    Increment { key_values, amount, hold_ttl_ms: None, wait_ms: 0, owner: None, within: Box::default(), costs }
+}
+
+/// The refunds that work in flight will probably get, each with its counter.
+fn pending_refunds(workload: &Workload) -> Vec<(KeyValues, Costs)> {
+    let mut refunds = Vec::new();
+    for queue in &workload.queues {
+        for item in &queue.in_flight {
+            let estimate = |unit: &str| item.options.costs.get(unit).unwrap_or(item.options.weight.into());
+            let used = queue.usage_of(&queue.attempt_of(item));
+            let refund: Costs = used.iter().map(|(unit, used)| (unit, estimate(unit).saturating_sub(used))).collect();
+            refunds.extend((!refund.is_empty()).then(|| (queue.counter_of(&item.key_values), refund)));
+        }
+    }
+    refunds
+}
+
+/// The usage of a window after these refunds. Work in flight starts before the rules are added, so it gets its refund in advance.
+fn after_refunds(window: &BucketView, refunds: &[(KeyValues, Costs)]) -> u64 {
+    let own = refunds.iter().filter(|(counter, _)| pattern_matches(&window.key_values, counter));
+    let unit = window.unit.as_deref().unwrap_or(WEIGHT_UNIT);
+    window.used.saturating_sub(own.filter_map(|(_, refund)| refund.get(unit)).sum())
 }

@@ -259,7 +259,7 @@ struct Past<'a> {
     pools: Vec<Vec<Pool>>,
     tasks: Vec<Task<'a>>,
     work: Vec<Option<Work>>,
-    begun: Vec<(u64, KeyValues, u32)>,
+    begun: Vec<player::PastStart>,
 }
 
 impl<'a> Past<'a> {
@@ -354,7 +354,7 @@ impl<'a> Past<'a> {
     }
 }
 
-/// The same pools, but the chosen ones have a slot forevery item.
+/// The same pools, but the chosen ones have a slot for every item.
 fn without_bounds(pools: &[Vec<Pool>], chosen: &[(usize, usize)]) -> Vec<Vec<Pool>> {
     let mut pools = pools.to_vec();
     chosen.iter().for_each(|(queue, pool)| pools[*queue][*pool].places_now = u32::MAX);

@@ -9,11 +9,12 @@ use willow_core::queue::{ItemState, ItemView, Order};
 use willow_model::{Id, KeyValues};
 
 use crate::{
+    dependencies::Dependencies,
     durations::{Durations, Kind},
     player::{self, ItemDetails, LONGEST_MS, Script, Task},
     random::Random,
     workers::{Pool, Workers},
-    workload::{Attempt, QueueCopy, Workload},
+    workload::{Attempt, QueueCopy, Workload, awaited_groups},
 };
 
 /// Entries of each history that an estimate needs.
@@ -76,7 +77,7 @@ pub struct Times {
 pub enum Unknown {
     /// No work has finished yet, so no durations are known.
     NoHistory,
-    /// Its channel is paused.
+    /// Its channel is paused indefinitely.
     Paused,
     /// No active worker would take it.
     NoWorker,
@@ -121,6 +122,7 @@ struct Future<'a> {
     workload: &'a Workload,
     attempts: &'a [Vec<Attempt<'a>>],
     durations: Vec<Durations<'a>>,
+    dependencies: Dependencies<'a>,
     pools: Vec<Vec<Pool>>,
     /// The items that are there now, and a task for each.
     items: Vec<&'a ItemView>,
@@ -142,7 +144,15 @@ impl<'a> Future<'a> {
             Durations::new(attempts, queue.known_since_ms(), workload.now_ms)
         };
         let durations = workload.queues.iter().zip(attempts).map(learn).collect();
-        let mut this = Self { workload, attempts, durations, pools: Vec::new(), items: Vec::new(), tasks: Vec::new() };
+        let mut this = Self {
+            workload,
+            attempts,
+            durations,
+            dependencies: Dependencies::new(workload),
+            pools: Vec::new(),
+            items: Vec::new(),
+            tasks: Vec::new(),
+        };
         let mut live: Vec<(usize, &ItemView, Option<usize>)> = Vec::new();
         for (number, (queue, attempts)) in workload.queues.iter().zip(attempts).enumerate() {
             let workers = Workers::new(queue, attempts);
@@ -157,12 +167,15 @@ impl<'a> Future<'a> {
         let mut numbers: BTreeMap<Id, usize> = BTreeMap::new();
         for (queue, item, pool) in live {
             let used = item.attempts.saturating_sub(u32::from(pool.is_some()));
+            let is_stuck = this.dependencies.are_unknown(item);
             let details = ItemDetails {
                 options: &item.options,
                 attempts_left: item.options.max_attempts.map(|most| most.saturating_sub(used).max(1)),
-                delay_ms: item.due_in_ms.unwrap_or_default(),
+                delay_ms: if is_stuck { LONGEST_MS + 1 } else { item.due_in_ms.unwrap_or_default() },
                 expires_in_ms: item.expires_in_ms.filter(|_| pool.is_none()).map(|ms| ms.max(1)),
                 after: item.after.iter().filter_map(|other| numbers.get(other).copied()).collect(),
+                after_groups: if is_stuck { &[] } else { awaited_groups(item) },
+                group: this.dependencies.awaited_group_of(item),
                 ignores_failures: item.ignores_failures,
             };
             let attempt = workload.queues[queue].attempt_of(item);
@@ -177,13 +190,13 @@ impl<'a> Future<'a> {
     /// What prevents an item of the first queue from starting, regardless of other work.
     fn obstacle(&self, item: &ItemView) -> Option<Unknown> {
         let queue = &self.workload.queues[0];
-        if queue.is_paused(item) {
+        if queue.paused_until_ms(item) > Some(self.workload.now_ms + LONGEST_MS) {
             Some(Unknown::Paused)
         } else if queue.lacks_in_flight || self.workload.lacks_rules {
             Some(Unknown::TooFar)
         } else if !self.pools[0].iter().any(|pool| pool.places_now > 0 && pool.may_take(&item.key_values)) {
             Some(Unknown::NoWorker)
-        } else if queue.lacks_waiting && !item.after.is_empty() {
+        } else if self.dependencies.are_unknown(item) || (queue.lacks_waiting && !item.after.is_empty()) {
             Some(Unknown::AfterOthers)
         } else {
             None
@@ -195,7 +208,7 @@ impl<'a> Future<'a> {
         let has_no_history = |(queue, durations): (&QueueCopy, &Durations<'a>)| {
             queue.in_flight.iter().chain(&queue.waiting).next().is_some() && durations.of(&item.key_values).is_none()
         };
-        if !item.after.is_empty() {
+        if !item.after.is_empty() || !awaited_groups(item).is_empty() {
             Unknown::AfterOthers
         } else if self.workload.queues.iter().zip(&self.durations).any(has_no_history) && self.tasks.len() > 1 {
             Unknown::NoHistory
@@ -259,6 +272,7 @@ impl<'a> Future<'a> {
         let lowest = waiting().map(|task| task.attempt.priority).min().unwrap_or_default();
         let is_in_order = |pool: &Pool| matches!(pool.request.order, Order::Priority | Order::Oldest);
         let is_plain = self.workload.rules.is_empty()
+            && self.workload.groups.is_empty()
             && self.pools.iter().flatten().all(is_in_order)
             && waiting().all(|task| task.item.as_ref().is_some_and(|item| item.after.is_empty() && item.delay_ms == 0));
         let mut past = Vec::new();

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use willow_core::{
     Listing, ReadOperation,
     limiter::{
-        BucketView, CounterView, OverrideView, QueryBuckets, QueryCounters, QueryOverrides, QueryRules, RuleMode,
-        RuleView, Selector, State, Zone,
+        BucketView, Costs, CounterView, OverrideView, QueryBuckets, QueryCounters, QueryOverrides, QueryRules,
+        RuleMode, RuleView, Selector, State, Zone,
     },
     queue::{
-        ChannelView, GetQueryTaints, GetQueue, GetRecentConsumers, HistoryEntry, ItemState, ItemView, PauseKind,
-        QueryChannels, QueryConsumers, QueryHistory, QueryItems, QueryTaints, QueueView, RecentRequest,
-        WaitingConsumer, WorkResult,
+        ChannelView, GetItemGroup, GetQueryTaints, GetQueue, GetRecentConsumers, HistoryEntry, ItemGroupView,
+        ItemState, ItemView, PauseKind, QueryChannels, QueryConsumers, QueryHistory, QueryItems, QueryQueues,
+        QueryTaints, QueueView, RecentRequest, WaitingConsumer, WorkResult,
     },
 };
 use willow_model::{
@@ -22,6 +22,8 @@ use willow_model::{
 };
 use willow_query::{Filter, Query, eval::pattern_matches};
 
+use crate::usage::UsageRatios;
+
 const PAGE: usize = PAGE_LIMIT as usize;
 /// Waiting items of a queue that are copied, and as many in flight. The highest-priority ones come first.
 pub const WAITING_MAX: usize = 2 * PAGE;
@@ -29,6 +31,8 @@ pub const WAITING_MAX: usize = 2 * PAGE;
 pub const QUEUES_MAX: usize = 5;
 /// The maximum number of rules that are examined, and of overrides of all rules together.
 const RULES_MAX: usize = 2 * PAGE;
+/// Item groups that are copied because items wait for them.
+const GROUPS_MAX: usize = 200;
 
 /// Serves the reads of one space.
 pub trait Source: Sync {
@@ -58,6 +62,8 @@ pub struct Workload {
     pub(crate) windows: Vec<BucketView>,
     /// Whether there were too many rules or overrides to copy.
     pub(crate) lacks_rules: bool,
+    /// The item groups that items wait for.
+    pub(crate) groups: Vec<ItemGroupView>,
 }
 
 #[derive(Clone, Debug)]
@@ -85,6 +91,7 @@ pub(crate) struct QueueCopy {
     pub(crate) consumers: Vec<WaitingConsumer>,
     /// The time to which the ages of its items refer.
     pub(crate) now_ms: u64,
+    usage: UsageRatios,
 }
 
 /// The work on an item: finished, in flight or not yet started.
@@ -98,6 +105,9 @@ pub(crate) struct Attempt<'a> {
     pub(crate) ended_ms: Option<u64>,
     pub(crate) priority: i32,
     pub(crate) weight: u32,
+    pub(crate) costs: &'a Costs,
+    /// What it has reported, if it has ended.
+    pub(crate) used: Option<&'a Costs>,
     pub(crate) runs_alone: bool,
     pub(crate) is_retry: bool,
     pub(crate) has_failed: bool,
@@ -106,7 +116,8 @@ pub(crate) struct Attempt<'a> {
 }
 
 impl Workload {
-    /// Copies these queues, and those that use the same limits now. `entries` is how much of each history is copied.
+    /// Copies these queues, those that use the same limits now, and those that their items may depend on. `entries` is how much of
+    /// each history is copied.
     ///
     /// # Errors
     /// If a read of one of these queues fails.
@@ -125,7 +136,9 @@ impl Workload {
         let mut others = users_of(source, &applied, &copies).await?;
         let names: BTreeSet<&str> = others.iter().filter_map(queue_of).collect();
         let asked_for = copies.len();
-        for name in names.into_iter().take(QUEUES_MAX - asked_for) {
+        let tied = tied_queues(source, &copies).await;
+        let tied = tied.iter().map(|name| &**name).filter(|name| !names.contains(name));
+        for name in names.iter().copied().chain(tied).collect::<Vec<_>>().into_iter().take(QUEUES_MAX - asked_for) {
             // Any program can count under the name of a queue, even if there is none.
             copies.extend(QueueCopy::read(source, &Selector::Name(name.into()), entries).await.ok());
         }
@@ -134,7 +147,9 @@ impl Workload {
             others = users_of(source, &applied, &copies).await?;
         }
         let now_ms = copies.iter().map(|queue| queue.now_ms).max().unwrap_or_default();
-        let mut workload = Self { now_ms, queues: copies, rules: Vec::new(), others, windows: Vec::new(), lacks_rules };
+        let groups = groups_of(source, &copies).await;
+        let mut workload =
+            Self { now_ms, queues: copies, rules: Vec::new(), others, windows: Vec::new(), lacks_rules, groups };
         workload.add_rules(source, applied).await?;
         Ok(workload)
     }
@@ -208,8 +223,10 @@ impl QueueCopy {
             requests: recent.requests,
             consumers,
             now_ms: recent.now_ms,
+            usage: UsageRatios::default(),
         };
         copy.remove_outdated();
+        copy.usage = UsageRatios::new(copy.history.iter().rev().filter(|entry| was_worked_on(entry)));
         let ids: BTreeSet<Id> = copy.waiting.iter().chain(&copy.in_flight).map(|item| item.channel).collect();
         for ids in Vec::from_iter(ids).chunks(PAGE) {
             let query = Query { ids: Some(ids.to_vec()), ..all() };
@@ -249,6 +266,8 @@ impl QueueCopy {
                 ended_ms: Some(entry.ended_ms),
                 priority: if has_options { entry.priority } else { defaults.priority },
                 weight: if has_options { entry.weight } else { defaults.weight },
+                costs: &entry.costs,
+                used: Some(&entry.used),
                 runs_alone: if has_options { entry.runs_alone } else { defaults.in_order || defaults.updatable },
                 is_retry: entry.attempt > 1,
                 has_failed: matches!(entry.result, WorkResult::Failed | WorkResult::Dead),
@@ -256,13 +275,27 @@ impl QueueCopy {
             }
         });
         // A replay of the past has no pauses. Paused items would start in it, and seem to benefit from every change.
-        let due = self.waiting.iter().filter(|item| item.state == ItemState::Waiting && !self.is_paused(item));
+        let due =
+            self.waiting.iter().filter(|item| item.state == ItemState::Waiting && self.paused_until_ms(item).is_none());
         ended.chain(self.in_flight.iter().chain(due).map(|item| self.attempt_of(item))).collect()
     }
 
-    pub(crate) fn is_paused(&self, item: &ItemView) -> bool {
-        let mut pauses = self.view.pauses.iter().filter(|(kind, _)| *kind == PauseKind::Dequeue);
-        pauses.any(|(_, query)| query.as_ref().is_none_or(|query| query.selects(item.channel, &item.key_values)))
+    /// The pauses of dequeues, each with its end, if it has one.
+    pub(crate) fn pauses(&self) -> impl Iterator<Item = (Option<&Query>, Option<u64>)> {
+        let pauses = self.view.pauses.iter().enumerate().filter(|(_, (kind, _))| *kind == PauseKind::Dequeue);
+        pauses.map(|(at, (_, query))| (query.as_ref(), self.view.pause_ends_ms.get(at).copied().flatten()))
+    }
+
+    /// When the last pause of the item ends. `u64::MAX` if one has no end.
+    pub(crate) fn paused_until_ms(&self, item: &ItemView) -> Option<u64> {
+        let own =
+            self.pauses().filter(|(query, _)| query.is_none_or(|query| query.selects(item.channel, &item.key_values)));
+        own.map(|(_, ends_ms)| ends_ms.unwrap_or(u64::MAX)).max()
+    }
+
+    /// The usage that an attempt has reported, or will probably report.
+    pub(crate) fn usage_of(&self, attempt: &Attempt<'_>) -> Costs {
+        attempt.used.cloned().unwrap_or_else(|| self.usage.predict(attempt.weight, attempt.costs))
     }
 
     /// The time from which the history is complete. Earlier entries were evicted, or were not copied.
@@ -281,6 +314,8 @@ impl QueueCopy {
             ended_ms: None,
             priority: if item.turn.0 == 0 && item.turn.1 > 0 { i32::MAX } else { item.options.priority },
             weight: item.options.weight,
+            costs: &item.options.costs,
+            used: None,
             runs_alone: item.options.in_order || item.options.updatable,
             is_retry: item.attempts > u32::from(started_ms.is_some()),
             has_failed: false,
@@ -309,6 +344,34 @@ fn in_turns(mut items: Vec<ItemView>, are_in_channel_order: bool) -> Vec<ItemVie
         }
     }
     items
+}
+
+/// The groups that an item may still wait for.
+pub(crate) fn awaited_groups(item: &ItemView) -> &[KeyValues] {
+    let details = item.details.as_ref().filter(|_| item.state == ItemState::Delayed);
+    details.map_or(&[], |details| &details.after_groups)
+}
+
+/// The groups that items wait for. Items have no estimate if theirs is missing here, for example because the caller may not see it.
+async fn groups_of<S: Source>(source: &S, queues: &[QueueCopy]) -> Vec<ItemGroupView> {
+    let awaited: BTreeSet<&KeyValues> =
+        queues.iter().flat_map(|queue| &queue.waiting).flat_map(awaited_groups).collect();
+    let mut groups = Vec::new();
+    for key_values in awaited.into_iter().take(GROUPS_MAX) {
+        groups.extend(source.read(GetItemGroup { key_values: key_values.clone(), wait_ms: 0 }).await.ok());
+    }
+    groups
+}
+
+/// The other queues that may have work that items of these ones wait for.
+async fn tied_queues<S: Source>(source: &S, queues: &[QueueCopy]) -> Vec<Box<str>> {
+    let has_dependencies = |item: &ItemView| !item.after.is_empty() || !awaited_groups(item).is_empty();
+    if !queues.iter().any(|queue| queue.view.ties > 0 && queue.waiting.iter().any(has_dependencies)) {
+        return Vec::new();
+    }
+    let (mut found, _) = pages(source, all(), PAGE, |query| QueryQueues { query }).await.unwrap_or_default();
+    found.retain(|view| view.ties > 0 && view.counts.waiting + view.counts.delayed + view.counts.in_flight > 0);
+    found.into_iter().map(|view| view.name).filter(|name| queues.iter().all(|queue| queue.view.name != *name)).collect()
 }
 
 fn counters_of(queues: &[QueueCopy]) -> Vec<KeyValues> {
@@ -344,16 +407,21 @@ async fn users_of<S: Source>(
     }
     let query = parsed(&format!("not {QUEUE_WAITING} = true"));
     let (mut counters, _) = pages(source, query, 2 * WAITING_MAX, |query| QueryCounters { query }).await?;
-    let mut of_items: BTreeMap<KeyValues, u64> = BTreeMap::new();
+    let mut of_items: BTreeMap<KeyValues, Vec<&ItemView>> = BTreeMap::new();
     for queue in queues {
         // Items that started after the copy are already in the counters. Those that are counted twice would block slots
         // permanently.
         for item in queue.in_flight.iter().chain(&queue.waiting) {
-            *of_items.entry(queue.counter_of(&item.key_values)).or_default() += u64::from(item.options.weight);
+            of_items.entry(queue.counter_of(&item.key_values)).or_default().push(item);
         }
     }
     for counter in &mut counters {
-        counter.amount = counter.amount.saturating_sub(of_items.get(&counter.key_values).copied().unwrap_or_default());
+        let Some(items) = of_items.get(&counter.key_values) else { continue };
+        let sum = |unit: Option<&str>| {
+            items.iter().map(|item| item.options.costs.counted(unit, item.options.weight.into())).sum()
+        };
+        counter.amount = counter.amount.saturating_sub(sum(None));
+        counter.costs = counter.costs.iter().map(|(unit, cost)| (unit, cost.saturating_sub(sum(Some(unit))))).collect();
     }
     let is_limited =
         |counter: &CounterView| rules.iter().any(|rule| pattern_matches(&rule.key_values, &counter.key_values));

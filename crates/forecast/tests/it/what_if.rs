@@ -149,3 +149,16 @@ fn paused_work_gains_nothing() {
     let total = world.what_if("q", None, vec![Change::Limit { rule, override_: None, limit: Some(2) }]).total;
     assert_eq!((total.count, total.changed), (1, total.real));
 }
+
+#[test]
+fn a_token_limit_is_replayed_with_the_reported_usage() {
+    let [(tight, rule), (wide, _)] = [4000, 8000].map(|limit| {
+        let (mut world, rule) = World::with_token_limit(limit);
+        world.run_until(200 * MINUTE);
+        (world, rule)
+    });
+    let total = tight.what_if("q", None, vec![Change::Limit { rule, override_: None, limit: Some(8000) }]).total;
+    assert_near(total.unchanged, total.real);
+    assert_near(total.changed, real(&wide));
+    assert!(total.changed.mean_ms < total.real.mean_ms / 2, "{total:?}");
+}

@@ -2,7 +2,10 @@
 
 use willow_core::{
     limiter::{Limit, Selector, SetCounter},
-    queue::{After, GetRecentConsumers, Order, Other, Pause, PauseKind, Taint, TaintChannels, TaintEffect, Timing},
+    queue::{
+        After, ChangeItemGroup, CreateItemGroup, GetRecentConsumers, GroupChange, Member, OnFailure, Order, Other,
+        Pause, PauseKind, Taint, TaintChannels, TaintEffect, Timing,
+    },
 };
 use willow_forecast::when::{Start, Unknown};
 use willow_model::{Key, KeyValues, Origin};
@@ -238,4 +241,47 @@ fn a_node_remembers_the_newest_consumers_in_bounded_memory() {
     let requests = world.machine.read(&GetRecentConsumers { queue: Selector::Name("q".into()) }).unwrap().requests;
     let knows = |name: &str| requests.iter().any(|request| request.dequeue.consumer.as_deref() == Some(name));
     assert!(knows("w-2999") && knows("w-2000") && !knows("w-0"), "{} requests", requests.len());
+}
+
+#[test]
+fn an_estimate_counts_tokens_and_expects_refunds() {
+    let (mut world, _) = World::with_token_limit(4000);
+    world.run_until(25 * MINUTE);
+    for job in [30, 59] {
+        let likely_ms = start_of(&world, job).times.unwrap().likely_ms - START_MS;
+        let (mut later, _) = World::with_token_limit(4000);
+        later.run_until(200 * MINUTE);
+        let real_ms = later.started_ms[&later.items[job]];
+        assert!(likely_ms.abs_diff(real_ms) < 2 * MINUTE, "{job}: {likely_ms} instead of {real_ms}");
+    }
+}
+
+#[test]
+fn an_item_starts_after_a_timed_pause() {
+    let mut world = World::new();
+    world.workers(1, "w", "");
+    world.plan(jobs(20, "tenant=a"));
+    world.run_until(10 * MINUTE + SECOND);
+    let query = Some(r#"tenant = "a""#.parse().unwrap());
+    world.ask(Pause { queue: Selector::Name("q".into()), query, kind: PauseKind::Dequeue, for_ms: Some(30 * MINUTE) });
+    check(world, &[11, 19]);
+}
+
+#[test]
+fn an_item_starts_after_its_group_in_another_queue_once_that_is_sealed() {
+    let (mut world, group) = (World::new(), KeyValues::parse(Origin::User, "doc=7").unwrap());
+    world.queue("pages", 1 << 20);
+    world.ask(CreateItemGroup { key_values: group.clone(), on_failure: OnFailure::Fail, keep_ms: 600 * MINUTE });
+    world.workers(1, "w", "");
+    world.workers_with(2, "pages", |request| request.queue = Selector::Name("pages".into()));
+    let (mut summary, mut page) =
+        (Job::new(0, "tenant=a", MINUTE), Job { queue: "pages", ..Job::new(0, "tenant=a", MINUTE) });
+    let after = Some(After { others: vec![Other::Group(group.clone())], ignores_failures: false });
+    summary.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+    page.item.member = Some(Box::new(Member { group: group.clone(), index: None }));
+    world.plan([vec![summary], vec![page; 60]].concat());
+    world.run_until(10 * MINUTE + SECOND);
+    assert_eq!(start_of(&world, 0).times, Err(Unknown::AfterOthers));
+    world.ask(ChangeItemGroup { key_values: group, change: GroupChange::Seal { total: Some(60) } });
+    check(world, &[0]);
 }

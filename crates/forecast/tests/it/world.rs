@@ -8,12 +8,12 @@ use std::{
 use willow_core::{
     Batch, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, ReadOperation, Refusal, Reply,
     SpaceNumber, WaiterId,
-    limiter::{CreateOverride, CreateRule, Limit, RuleMode, Selector, Zone},
+    limiter::{Costs, CreateOverride, CreateRule, Limit, RuleMode, Selector, Zone},
     limits::{HISTORY_BYTES_OF_QUEUE, LEASE_MAX_MS, WAIT_MAX_MS},
     machine,
     queue::{
-        Ack, Backoff, ConfigureQueue, CreateQueue, Delivered, Dequeue, Enqueue, ItemOptions, NewItem, Order, Position,
-        QueueChange, QueueConfig,
+        Backoff, ConfigureQueue, CreateQueue, Delivered, Dequeue, Enqueue, ItemOptions, NewItem, Order, Position,
+        QueueChange, QueueConfig, Report, Settle, Settlement, Settling,
     },
 };
 use willow_forecast::{
@@ -58,6 +58,8 @@ pub(crate) struct World {
     asking: BTreeMap<WaiterId, Dequeue>,
     running: BTreeMap<(u64, Id), (Delivered, Dequeue)>,
     answered: VecDeque<(Dequeue, Outcome)>,
+    /// The usage that workers report for each item.
+    pub(crate) used: Costs,
 }
 
 impl World {
@@ -88,6 +90,27 @@ impl World {
     pub(crate) fn rule(&mut self, name: &str, key_values: &str, limit: Limit) -> Id {
         let (name, key_values) = (name.into(), pattern(key_values));
         self.ask(CreateRule { name, key_values, limit, mode: RuleMode::Enforce, zone: None, beside: true }).id
+    }
+
+    /// A world with ten workers, a limit of tokens for ten minutes, and 60 jobs of a minute that use half of their estimate.
+    pub(crate) fn with_token_limit(limit: u64) -> (Self, Id) {
+        let mut world = Self { used: Costs::from_iter([("tokens", 500)]), ..Self::new() };
+        let limit = Limit::new(Some(limit), Some(10 * MINUTE));
+        let rule = world.ask(CreateRule {
+            name: "tokens".into(),
+            key_values: pattern("tenant=*"),
+            limit,
+            mode: RuleMode::Enforce,
+            zone: None,
+            beside: true,
+            unit: Some("tokens".into()),
+            anchor: None,
+        });
+        world.workers(10, "w", "");
+        let mut job = Job::new(0, "tenant=a", MINUTE);
+        job.item.costs = Costs::from_iter([("tokens", 1000)]);
+        world.plan(vec![job; 60]);
+        (world, rule.id)
     }
 
     pub(crate) fn override_(&mut self, rule: Id, key_values: &str, limit: Limit) -> Id {
@@ -143,7 +166,10 @@ impl World {
             self.serve();
             while let Some(first) = self.running.first_entry().filter(|first| first.key().0 <= at_ms) {
                 let (delivered, request) = first.remove();
-                self.ask(Ack { queue: request.queue.clone(), items: vec![delivered] });
+                let report = Some(Box::new(Report { used: self.used.clone(), ..Report::default() }));
+                let settlements =
+                    vec![Settlement { delivered, how: Settling::Ack { again_in_ms: None, output: None }, report }];
+                self.ask(Settle { queue: request.queue.clone(), settlements, next: None });
                 self.dequeue(request);
                 self.serve();
             }
