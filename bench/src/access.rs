@@ -98,7 +98,12 @@ struct Count {
 impl Count {
     fn new(client: &Client, number: usize) -> anyhow::Result<Self> {
         let counter = willow::key_values(&format!("client={number}"))?;
-        let decrement = DecrementRequest { key_values: counter.clone().into(), amount: None, request_id: None };
+        let decrement = DecrementRequest {
+            key_values: counter.clone().into(),
+            amount: None,
+            request_id: None,
+            costs: Default::default(),
+        };
         Ok(Self { client: client.clone(), increment: increment(&counter), decrement })
     }
 }

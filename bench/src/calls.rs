@@ -18,7 +18,15 @@ use crate::willow;
 /// Increments the counter.
 pub(crate) fn increment(key_values: &KeyValues) -> IncrementRequest {
     let key_values = key_values.clone().into();
-    IncrementRequest { key_values, amount: None, hold: None, wait_ms: None, request_id: None, owner: None }
+    IncrementRequest {
+        key_values,
+        amount: None,
+        hold: None,
+        wait_ms: None,
+        request_id: None,
+        owner: None,
+        costs: Default::default(),
+    }
 }
 
 /// A request: its start time and its latency.

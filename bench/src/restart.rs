@@ -24,7 +24,10 @@ pub(crate) async fn run(program: &str, counters: u64) -> anyhow::Result<()> {
     let mut server = Server::willow(program)?;
     fill(&server, counters, "counters", |client, index| async move {
         let key_values = willow::key_values(&counter(index))?.into();
-        client.counters().set(&SetCounterRequest { key_values, amount: 1, only_begun: None, request_id: None }).await?;
+        client
+            .counters()
+            .set(&SetCounterRequest { key_values, amount: 1, only_begun: None, request_id: None, unit: None })
+            .await?;
         Ok(())
     })
     .await?;
@@ -71,7 +74,13 @@ pub(crate) async fn memory(program: &str, count: u64) -> anyhow::Result<()> {
                     let key_values = willow::key_values(&counter(index))?.into();
                     client
                         .counters()
-                        .set(&SetCounterRequest { key_values, amount: 1, only_begun: None, request_id: None })
+                        .set(&SetCounterRequest {
+                            key_values,
+                            amount: 1,
+                            only_begun: None,
+                            request_id: None,
+                            unit: None,
+                        })
                         .await?;
                     Ok(())
                 })

@@ -235,8 +235,10 @@ impl Counters {
             wait_ms: None,
             request_id: None,
             owner: None,
+            costs: Default::default(),
         };
-        let decrement = DecrementRequest { key_values: counter, amount: None, request_id: None };
+        let decrement =
+            DecrementRequest { key_values: counter, amount: None, request_id: None, costs: Default::default() };
         Ok(Self {
             connection: Connection::open(server.address()).await?,
             increment: http_post("/v1/limiter/counters/increment", &increment)?,

@@ -10,6 +10,7 @@
 //! on other machines, and take no CPU time from them.
 
 mod caller;
+mod groups;
 mod light;
 mod limits;
 mod locks;
@@ -155,8 +156,9 @@ pub fn run(program: &Path, options: &Options) -> anyhow::Result<Vec<Row>> {
     allow_many_files()?;
     let backup = stage::fill(program, options.resources)?;
     let wanted = |neighbour: &&Neighbour| options.only.as_ref().is_none_or(|only| neighbour.name.contains(only));
-    let neighbours =
-        [queues::NEIGHBOURS, reads::NEIGHBOURS, limits::NEIGHBOURS, locks::NEIGHBOURS].into_iter().flatten();
+    let neighbours = [queues::NEIGHBOURS, groups::NEIGHBOURS, reads::NEIGHBOURS, limits::NEIGHBOURS, locks::NEIGHBOURS]
+        .into_iter()
+        .flatten();
     let alone = |name| Neighbour::new(name, |_, _| Ok(())).at_most(0);
     let (first, last) = (alone("nobody"), alone("nobody, again"));
     let mut rows = Vec::new();
