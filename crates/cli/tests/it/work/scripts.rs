@@ -71,6 +71,15 @@ fn a_command_is_stopped_at_the_maximum_runtime() {
 }
 
 #[test]
+fn a_misspelt_pause_key_or_unit_gets_a_note_and_costs_no_attempt() {
+    let script = r"
+        willow item enqueue q tenant=a --cost tokens=5 --max-attempts 1
+        work -- willow item snooze --for 1h --pause-key tennant --used token=0
+    ";
+    check(script, &["no cost in \"token\"", "no key \"tennant\"", "is snoozed for", "0 done, 0 failed"]);
+}
+
+#[test]
 fn a_snooze_pauses_the_tenant_and_the_next_run_gets_the_checkpoint() {
     let script = r#"
         willow item enqueue q tenant=a n=1
