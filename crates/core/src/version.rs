@@ -213,6 +213,8 @@ features! {
     KeptResults = 14,
     /// Items can belong to groups. Dependencies work across queues, and ten times as many items can wait for one.
     ItemGroups = 14,
+    /// The dequeue that finds an oversized item within its limits again also gets it.
+    RestoredItemsAreReady = 14,
 }
 
 /// This build is too old for the log.

@@ -187,6 +187,10 @@ impl Queues {
         };
         self.set_oversized(slot, false, cx);
         self.update_channel(channel, limiter, cx);
+        if cx.has(Feature::RestoredItemsAreReady) {
+            // If the channel was alone in an open set, that has closed now, and this dequeue would miss it.
+            self.unblock_channel(channel, limiter);
+        }
         true
     }
 
