@@ -10,7 +10,7 @@ use willow_api::{
     Costs,
     item::{NackReply, NackStatus, RawJson, SettleAction, SettleResult, SettleStatus, Settlement},
 };
-use willow_model::limits::TRACEBACK_BYTES;
+use willow_model::limits::{COST_MAX, TRACEBACK_BYTES, UNIT_BYTES, UNITS};
 
 use super::{DeliveryGuard, millis};
 use crate::Error;
@@ -58,9 +58,17 @@ impl DeliveryGuard {
     }
 
     /// Sets how much of a unit this attempt has used in total. When the item is settled, its rate limits are corrected by the
-    /// difference to its cost.
+    /// difference to its cost. Invalid usage is logged and ignored.
     pub fn report_usage(&self, unit: impl Into<String>, amount: u64) {
-        self.pending().used.insert(unit.into(), amount);
+        let (unit, mut report): (String, _) = (unit.into(), self.pending());
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "_-./".contains(letter);
+        let is_name = (1..=UNIT_BYTES).contains(&unit.len()) && unit.chars().all(is_allowed);
+        if is_name && amount <= COST_MAX && (report.used.len() < UNITS || report.used.contains_key(&unit)) {
+            report.used.insert(unit, amount);
+        } else {
+            // The server would reject the settlement, and the finished work would run again.
+            tracing::warn!(%unit, amount, "usage is ignored: invalid unit name, too many units, or too large an amount");
+        }
     }
 
     /// Sets what the work returns if it fails, as JSON of at most 1 MiB. The producer of the item can get it. This is for items
