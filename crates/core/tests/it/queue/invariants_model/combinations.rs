@@ -20,10 +20,7 @@ const RUNS_MAX: u64 = 300;
 const RUNS_OF_EXCEPTION: u64 = 10;
 
 /// The pairs that do not meet in the model: why they cannot, or the test that covers them.
-const EXCEPTIONS: &[(Pair, &str)] = &[(
-    (Feature::Override, Feature::Share),
-    "they do not meet on one item in this model. `limiter/tests/model.rs` in `crates/core/src` combines them for counters and holds.",
-)];
+const EXCEPTIONS: &[(Pair, &str)] = &[];
 
 fn exception(pair: Pair) -> Option<usize> {
     EXCEPTIONS.iter().position(|(listed, _)| *listed == pair)
