@@ -157,14 +157,6 @@ fn replies() {
         limiter::LimitHolder,
         limiter::Bucket,
         limiter::ListedHold,
-        item::FinishedItem,
-        willow_api::item_group::CreateItemGroupRequest,
-        willow_api::item_group::SealItemGroupRequest,
-        willow_api::item_group::ItemGroupRequest,
-        willow_api::item_group::GetItemGroupRequest,
-        willow_api::item_group::ItemGroupResultsRequest,
-        willow_api::item_group::ItemGroup,
-        willow_api::item_group::ItemGroupResults,
         lock::ListedSession,
         queue::WaitingConsumer,
         overview::Overview,
@@ -223,4 +215,18 @@ fn replies_of_a_newer_server_are_read() {
     let mut request = example::<lock::AcquireRequest>("AcquireRequest");
     request["from_the_future"] = Value::Bool(true);
     assert!(serde_json::from_value::<lock::AcquireRequest>(request).is_err());
+}
+
+#[test]
+fn item_groups_and_finished_items() {
+    check!(
+        item::FinishedItem,
+        willow_api::item_group::CreateItemGroupRequest,
+        willow_api::item_group::SealItemGroupRequest,
+        willow_api::item_group::ItemGroupRequest,
+        willow_api::item_group::GetItemGroupRequest,
+        willow_api::item_group::ItemGroupResultsRequest,
+        willow_api::item_group::ItemGroup,
+        willow_api::item_group::ItemGroupResults,
+    );
 }

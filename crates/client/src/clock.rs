@@ -186,3 +186,7 @@ pub(crate) mod sleep {
         TOTAL.with(watch::Sender::subscribe)
     }
 }
+
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}

@@ -25,7 +25,7 @@ use willow_api::{
 use crate::{
     Client, Error, Items,
     cancel::ReleaseOnDrop,
-    clock::{Moment, sleep_until, timeout_at},
+    clock::{Moment, millis, sleep_until, timeout_at},
     lease::{Lease, Renewed, may_succeed_later, pause},
 };
 
@@ -549,8 +549,4 @@ impl Drop for DeliveryGuard {
             });
         }
     }
-}
-
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

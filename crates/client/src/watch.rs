@@ -21,7 +21,7 @@ use willow_api::{
     item::{Delivered, WatchReply, WatchRequest},
 };
 
-use crate::{Error, Items, guard::millis, lease::Hint};
+use crate::{Error, Items, clock::millis, lease::Hint};
 
 /// How long one call waits.
 const WAIT: Duration = Duration::from_secs(20);

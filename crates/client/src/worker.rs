@@ -28,7 +28,7 @@ use crate::{
     DeliveryGuard, Error, Items, Token,
     cancel::{CancelOnDrop, ReleaseOnDrop},
     clock::Moment,
-    guard::millis,
+    clock::millis,
     transport::{Call, decode},
 };
 

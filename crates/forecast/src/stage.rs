@@ -223,7 +223,7 @@ fn pending_refunds(workload: &Workload) -> Vec<(KeyValues, Costs)> {
     let mut refunds = Vec::new();
     for queue in &workload.queues {
         for item in &queue.in_flight {
-            let estimate = |unit: &str| item.options.costs.get(unit).unwrap_or(item.options.weight.into());
+            let estimate = |unit: &str| item.options.costs.get(unit).unwrap_or_else(|| item.options.weight.into());
             let used = queue.usage_of(&queue.attempt_of(item));
             let refund: Costs = used.iter().map(|(unit, used)| (unit, estimate(unit).saturating_sub(used))).collect();
             refunds.extend((!refund.is_empty()).then(|| (queue.counter_of(&item.key_values), refund)));

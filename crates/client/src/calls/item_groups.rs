@@ -15,7 +15,7 @@ use willow_api::{
 };
 use willow_model::words::WorkResult;
 
-use crate::{Client, Error, Pages, guard::millis, transport::Call};
+use crate::{Client, Error, Pages, clock::millis, transport::Call};
 
 /// The most members in one request.
 const CHUNK_ITEMS: usize = 1000;

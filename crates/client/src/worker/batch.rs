@@ -13,7 +13,7 @@ use super::{
     settling::{Fetched, Finished, is_valid, log_redelivery},
     tasks::{Signals, failure, joined},
 };
-use crate::{Error, clock::Moment, guard::millis};
+use crate::{Error, clock::Moment, clock::millis};
 
 /// How a batch is collected.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +72,8 @@ impl BatchWorker {
         let task = tokio::spawn(async move {
             let mut result = Ok(());
             while let Some(ended) = slots.join_next().await {
-                result = result.and(joined(ended).unwrap_or(Ok(())));
+                let outcome = joined(ended).unwrap_or(Ok(()));
+                result = result.and(outcome);
             }
             result
         });

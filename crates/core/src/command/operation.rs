@@ -81,9 +81,9 @@ operations! {
     Cancel -> Removed, Outcome::Removed(removed) => removed;
     CancelItem -> ItemCancelled, Outcome::ItemCancelled(cancelled) => cancelled;
     ChangeItemGroup -> ItemGroupView, Outcome::ItemGroup(group) => group;
-    ConfigureQueue -> QueueView, Outcome::Queue(queue) => queue;
+    ConfigureQueue -> QueueView, Outcome::Queue(queue) => *queue;
     CreateItemGroup -> ItemGroupView, Outcome::ItemGroup(group) => group;
-    CreateQueue -> QueueView, Outcome::Queue(queue) => queue;
+    CreateQueue -> QueueView, Outcome::Queue(queue) => *queue;
     DeleteChannel -> Removed, Outcome::Removed(removed) => removed;
     DeleteQueue -> (), Outcome::Deleting => ();
     DeleteSchedule -> (), Outcome::Scheduled => ();
@@ -93,7 +93,7 @@ operations! {
         Outcome::Extended { expires_in_ms, is_wanted_back } => limiter::Renewal { expires_in_ms, is_wanted_back };
     Nack -> Nacked, Outcome::Nacked(nacked) => nacked;
     PatchMetadata -> Option<ChannelView>, Outcome::Channel(channel) => channel;
-    PatchQueue -> QueueView, Outcome::Queue(queue) => queue;
+    PatchQueue -> QueueView, Outcome::Queue(queue) => *queue;
     Pause -> (), Outcome::Paused => ();
     PauseSchedule -> (), Outcome::Scheduled => ();
     PrepareChannel -> Option<ChannelView>, Outcome::Channel(channel) => channel;
@@ -107,7 +107,7 @@ operations! {
     SetSchedule -> (), Outcome::Scheduled => ();
     Settle -> SettleReply, Outcome::Settled(reply) => reply;
     TaintChannels -> (), Outcome::ChannelsTainted => ();
-    UpdateQueue -> QueueView, Outcome::Queue(queue) => queue;
+    UpdateQueue -> QueueView, Outcome::Queue(queue) => *queue;
 }
 
 impl From<AdvanceCursor> for Command {

@@ -174,7 +174,7 @@ impl Space {
             }
             (RecordedAnswer::Rule(id), _) => Some(limiter::Outcome::Rule(limiter.rule_now(id)?).into()),
             (RecordedAnswer::Override(id), _) => Some(limiter::Outcome::Override(limiter.override_now(id)?).into()),
-            (RecordedAnswer::Queue(id), _) => Some(queue::Outcome::Queue(queues.queue_now(id)?).into()),
+            (RecordedAnswer::Queue(id), _) => Some(queue::Outcome::Queue(Box::new(queues.queue_now(id)?)).into()),
             (RecordedAnswer::Channel, Command::Queue(queue::Command::PatchMetadata(command))) => {
                 let channel = queues.channel_now(&command.queue, command.channel, cx);
                 Some(queue::Outcome::Channel(channel).into())

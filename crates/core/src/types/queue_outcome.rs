@@ -19,7 +19,7 @@ use super::{
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum Outcome {
     /// A queue was created or changed.
-    Queue(QueueView),
+    Queue(Box<QueueView>),
     /// A queue is being deleted.
     Deleting,
     /// A result for each item, in order.

@@ -1,5 +1,7 @@
 //! A queue leaves its space, and goes on in a space and a machine of its own.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use willow_core::{
     Command, LogVersion, Outcome, Refusal, Reply, SpaceNumber,
     catalogue::{self, AddNode, GroupCommand, GroupError, GroupMembers, NodeFacts},

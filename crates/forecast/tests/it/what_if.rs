@@ -142,7 +142,7 @@ fn paused_work_gains_nothing() {
     let mut world = World::new();
     let rule = world.rule("gpu", "team=*", Limit::At(1));
     let query = r#"team = "paused""#.parse().ok();
-    world.ask(Pause { queue: Selector::Name("q".into()), query, kind: PauseKind::Dequeue });
+    world.ask(Pause { queue: Selector::Name("q".into()), query, kind: PauseKind::Dequeue, for_ms: None });
     world.workers(2, "w", "");
     world.plan([Job::new(0, "team=paused", MINUTE), Job::new(0, "team=ads", MINUTE)]);
     world.run_until(60 * MINUTE);

@@ -192,12 +192,17 @@ fn without_a_ground_there_is_no_estimate() {
     let mut world = World::new();
     let queue = || Selector::Name("q".into());
     world.rule("one", "repo=*", Limit::At(1));
-    world.ask(Pause { queue: queue(), query: r#"repo = "paused""#.parse().ok(), kind: PauseKind::Dequeue });
+    world.ask(Pause {
+        queue: queue(),
+        query: r#"repo = "paused""#.parse().ok(),
+        kind: PauseKind::Dequeue,
+        for_ms: None,
+    });
     let taints = vec![Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule }];
     let filter = r#"repo = "frozen""#.parse::<willow_query::Query>().unwrap().filter;
     world.ask(TaintChannels { queue: queue(), filter, taints });
     let key_values = KeyValues::parse(Origin::User, "repo=held").unwrap();
-    world.ask(SetCounter { key_values, amount: 1, only_begun: false });
+    world.ask(SetCounter { key_values, amount: 1, only_begun: false, unit: None });
     world.workers(2, "w", "");
     world.plan([jobs(1, "repo=paused"), jobs(1, "repo=frozen"), jobs(1, "repo=held"), jobs(4, "repo=a")].concat());
     world.run_until(SECOND);

@@ -81,15 +81,28 @@ impl World {
             priority: 0,
             weight: 1,
             in_order: false,
+            costs: Default::default(),
+            max_runtime_ms: None,
         };
-        let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 10, defaults };
+        let config =
+            QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 10, defaults, keep_results_ms: None };
         let change = QueueChange::Create(CreateQueue { name: name.into(), key_values: None, config });
         self.ask(ConfigureQueue { change, history_bytes });
     }
 
     pub(crate) fn rule(&mut self, name: &str, key_values: &str, limit: Limit) -> Id {
         let (name, key_values) = (name.into(), pattern(key_values));
-        self.ask(CreateRule { name, key_values, limit, mode: RuleMode::Enforce, zone: None, beside: true }).id
+        self.ask(CreateRule {
+            name,
+            key_values,
+            limit,
+            mode: RuleMode::Enforce,
+            zone: None,
+            beside: true,
+            anchor: None,
+            unit: None,
+        })
+        .id
     }
 
     /// A world with ten workers, a limit of tokens for ten minutes, and 60 jobs of a minute that use half of their estimate.
@@ -115,7 +128,7 @@ impl World {
 
     pub(crate) fn override_(&mut self, rule: Id, key_values: &str, limit: Limit) -> Id {
         let (rule, key_values) = (Selector::Id(rule), pattern(key_values));
-        self.ask(CreateOverride { rule, name: "other".into(), key_values, limit, guarantee: None }).id
+        self.ask(CreateOverride { rule, name: "other".into(), key_values, limit, guarantee: None, anchor: None }).id
     }
 
     /// Adds workers of `q` that take one item at a time.
@@ -135,6 +148,7 @@ impl World {
                 wait_ms: WAIT_MAX_MS,
                 consumer: Some(format!("{name}-{number}").into()),
                 is_prefetch: false,
+                batch: None,
             };
             change(&mut request);
             self.dequeue(request);

@@ -26,8 +26,11 @@ pub(crate) fn create() -> CreateQueue {
         priority: 0,
         weight: 1,
         in_order: false,
+        costs: Default::default(),
+        max_runtime_ms: None,
     };
-    let config = QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 10, defaults };
+    let config =
+        QueueConfig { max_bytes: None, max_items: None, max_dead_letters: 10, defaults, keep_results_ms: None };
     CreateQueue { name: "builds".into(), key_values: None, config }
 }
 
@@ -56,6 +59,7 @@ pub(crate) fn dequeue(wait_ms: u64) -> Dequeue {
         wait_ms,
         consumer: None,
         is_prefetch: false,
+        batch: None,
     }
 }
 

@@ -333,23 +333,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 mode: Some(mode.into()),
                 ..request
             };
-            if if_missing {
-                let is_new_name = rules.get(&request.name).await.is_err();
-                let before = if is_new_name { with_key_values(client, &request).await } else { Vec::new() };
-                let rule = rules.ensure(&request).await?;
-                if let Some(old) = before.iter().find(|old| old.id == rule.id && old.name != rule.name) {
-                    eprintln!("note: the rule {:?} had these key values and this window, so it was replaced", old.name);
-                }
-                return show_changed(&rule, output);
-            }
-            let made = match rules.create(&request).await {
-                // Older servers let rules with different windows coexist only on request.
-                Err(error) if error.code() == Some(ErrorCode::AlreadyExists) => {
-                    rules.create(&CreateRuleRequest { beside: Some(true), ..request }).await
-                }
-                made => made,
-            };
-            show_changed(&made?, output)
+            create(client, request, if_missing, output).await
         }
         Verb::Get { which } => output.one(&rules.get(&which.rule(client).await?).await?),
         Verb::Update { which, limit, per, time_zone, mode, name, if_match } => {
@@ -384,6 +368,27 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             print_query(&query, |query| rules.query_all(query), output, ("rule", &fields::RULES), RULES).await
         }
     }
+}
+
+async fn create(client: &Client, request: CreateRuleRequest, if_missing: bool, output: &Output) -> Result<(), Failure> {
+    let rules = client.rules();
+    if if_missing {
+        let is_new_name = rules.get(&request.name).await.is_err();
+        let before = if is_new_name { with_key_values(client, &request).await } else { Vec::new() };
+        let rule = rules.ensure(&request).await?;
+        if let Some(old) = before.iter().find(|old| old.id == rule.id && old.name != rule.name) {
+            eprintln!("note: the rule {:?} had these key values and this window, so it was replaced", old.name);
+        }
+        return show_changed(&rule, output);
+    }
+    let made = match rules.create(&request).await {
+        // Older servers let rules with different windows coexist only on request.
+        Err(error) if error.code() == Some(ErrorCode::AlreadyExists) => {
+            rules.create(&CreateRuleRequest { beside: Some(true), ..request }).await
+        }
+        made => made,
+    };
+    show_changed(&made?, output)
 }
 
 /// The rules that have the key values of this request, as far as the caller may list them.

@@ -39,6 +39,7 @@ pub struct DetachedQueue {
 
 /// What the new space is made of.
 #[derive(Debug)]
+#[allow(clippy::large_enum_variant, reason = "there is one per isolation")]
 pub(crate) enum Source {
     Rows(Box<RowCopy>),
     /// A mirror, and its last turns. If it was prepared, the node has it: see [`DetachedQueue::use_mirror`].

@@ -64,6 +64,6 @@ impl Queues {
             evicted_results: 0,
         });
         self.link_queue(slot, cx);
-        Ok(Outcome::Queue(self.queue_view(slot)).into())
+        Ok(Outcome::Queue(Box::new(self.queue_view(slot))).into())
     }
 }

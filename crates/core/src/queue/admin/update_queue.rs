@@ -52,7 +52,7 @@ impl Queues {
         row.revision = revision;
         self.trim_dead_letters(slot, max_dead_letters, cx);
         self.trim_finished(slot, cx);
-        Ok(Outcome::Queue(self.queue_view(slot)).into())
+        Ok(Outcome::Queue(Box::new(self.queue_view(slot))).into())
     }
 
     pub(in crate::queue) fn check_revision(

@@ -89,7 +89,7 @@ impl Inner {
         if !known.has_given_up() {
             match self.bring_up_to_date(record, &mut current).await {
                 Ok(false) => return,
-                Ok(true) => drop(known.ready_ms.get_or_insert(self.catalogue.clock.monotonic_ms())),
+                Ok(true) => drop(known.ready_ms.get_or_insert_with(|| self.catalogue.clock.monotonic_ms())),
                 Err(error) => {
                     (known.ready_ms, known.interruptions) = (None, known.interruptions + 1);
                     let next = if known.has_given_up() { "its pause will grow with its size" } else { "retrying" };

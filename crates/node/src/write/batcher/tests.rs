@@ -31,8 +31,12 @@ fn gone_caller(call: u128) -> GoneCaller {
 
 /// A command that is known by its name.
 fn command(name: &str) -> EncodedCommand {
-    let set =
-        limiter::SetCounter { key_values: KeyValues::user([("name", name)]).unwrap(), amount: 1, only_begun: false };
+    let set = limiter::SetCounter {
+        key_values: KeyValues::user([("name", name)]).unwrap(),
+        amount: 1,
+        only_begun: false,
+        unit: None,
+    };
     let command = Command::from(set);
     EncodedCommand::new(
         Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: 0, command },

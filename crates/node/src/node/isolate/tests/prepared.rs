@@ -1,5 +1,7 @@
 //! Moves that are prepared while the space or the queue serves.
 
+#![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+
 use willow_core::queue::Enqueue;
 use willow_model::bugs::Bug;
 
