@@ -255,7 +255,8 @@ def test_the_reply_is_still_a_dictionary(client: Client) -> None:
         plain: dict[str, Any] = dict(added)
         # `Reply` in `_enqueued.py` names the type of each field.
         assert plain.keys() == {"channel", "item", "revision", "status"}
-        assert types.EnqueueReply.__annotations__.keys() == plain.keys() | {"max_weight", "unknown_after", "waits_for"}
+        optional = {"cost_exceeds_limit", "max_weight", "unknown_after", "waits_for"}
+        assert types.EnqueueReply.__annotations__.keys() == plain.keys() | optional
         assert added == plain and repr(added) == repr(plain) and json.loads(json.dumps(added)) == plain
         for made in (pickle.loads(pickle.dumps(added)), copy.copy(added), copy.deepcopy(added), added | {}):
             assert made == plain and type(made) is dict

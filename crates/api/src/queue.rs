@@ -217,7 +217,8 @@ pub struct PatchQueueRequest {
                  "backoff": {"initial_ms": 1000, "factor": 2.0, "max_ms": 60000, "jitter": 0.1},
                  "retry_position": "back", "lease_ms": 60000, "priority": 0, "weight": 1},
     "revision": 5, "state": "active", "pauses": [], "counts": {"waiting": 12, "delayed": 1, "in_flight": 3},
-    "channels": 4, "dead_letters": 0, "data_bytes": 5120, "consumers_waiting": 0
+    "channels": 4, "dead_letters": 0, "data_bytes": 5120, "consumers_waiting": 0,
+    "keep_results_ms": 86400000, "finished_items": 2, "finished_bytes": 640, "evicted_results": 0
 })))]
 pub struct Queue {
     /// Its id.
