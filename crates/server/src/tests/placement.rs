@@ -12,8 +12,18 @@ use super::harness::{PATIENCE, POLL_INTERVAL};
 const VARIABLE: &str = "WILLOW_TEST_PLACEMENT";
 pub(super) const OTHER_SPACE: &str = "other";
 /// The parts of the API that belong to a space.
-const IN_SPACE: [&str; 9] =
-    ["changes", "deadlocks", "limiter", "locks", "overview", "queues", "requests", "sessions", "what-if"];
+const IN_SPACE: [&str; 10] = [
+    "item-groups",
+    "changes",
+    "deadlocks",
+    "limiter",
+    "locks",
+    "overview",
+    "queues",
+    "requests",
+    "sessions",
+    "what-if",
+];
 /// The modules whose tests use queues.
 const WITH_QUEUES: [&str; 7] = ["queue", "chains", "events", "facets", "in_use", "other_values", "query_support"];
 
