@@ -68,6 +68,10 @@ impl Add<Duration> for Moment {
     }
 }
 
+pub(crate) fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Waits until this moment. If the machine sleeps in the meantime, this ends right after it has woken up.
 pub(crate) async fn sleep_until(moment: Moment) {
     let mut slept = sleep::follow();
@@ -185,8 +189,4 @@ pub(crate) mod sleep {
     pub(super) fn follow() -> watch::Receiver<Duration> {
         TOTAL.with(watch::Sender::subscribe)
     }
-}
-
-pub(crate) fn millis(duration: Duration) -> u64 {
-    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -9,7 +9,6 @@ use crate::ProposeError;
 
 /// The first answer to a command.
 #[derive(Debug)]
-#[expect(clippy::large_enum_variant, reason = "it is moved once and matched at once; most are outcomes")]
 pub(crate) enum CommandAnswer {
     /// The machine has executed the command.
     Done(Outcome),
