@@ -57,6 +57,11 @@ async fn fill(server: &Arc<Harness>) {
         let (id, token) = (taken["items"][0]["item"].as_str().unwrap(), &taken["items"][0]["lease_token"]);
         post(&format!("/v1/queues/of-2/items/{id}/nack"), json!({"lease_token": token})).await;
         post("/v1/queues/of-2/items", item.clone()).await;
+        post("/v1/item-groups", item.clone()).await;
+        post("/v1/queues/of-0/items", item.clone()).await;
+        let taken = &post("/v1/queues/of-0/dequeue", json!({})).await["items"][0];
+        let ack = json!({"item": taken["item"], "lease_token": taken["lease_token"], "action": "ack", "output": n});
+        post("/v1/queues/of-0/settle", json!({"items": [ack]})).await;
         let schedule = json!({"item": item, "cron": ["0 0 29 2 *"]});
         assert!(server.put("/v1/queues/of-2/schedules", &schedule).await.status.is_success());
         let wait = json!({"query": {"where": {"n": {"eq": "none"}}}, "wait_ms": 3_600_000, "consumer": n});
@@ -220,7 +225,8 @@ async fn every_cell_of_the_table_of_resources_is_true() {
     let table = table();
     for row in &table[1..] {
         let (method, path) = row[1].split_once(' ').unwrap();
-        let path = path.replace("{queue}", "of-2").replace("{rule}", "r");
+        let queue = if row[0] == "finished items" { "of-0" } else { "of-2" };
+        let path = path.replace("{queue}", queue).replace("{rule}", "r");
         let kind = Kind { server: &server, name: row[0], endpoint: (method, path) };
         assert_eq!(row.len(), table[0].len(), "{}", kind.name);
         for (column, cell) in table[0].iter().zip(row).skip(2) {
