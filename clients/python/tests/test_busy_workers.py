@@ -373,7 +373,7 @@ def test_a_result_is_late_only_if_its_item_was_not_cancelled(
     id, _ = fill(direct, 2)
     work.run(until_empty=True)
     late = [f"the result of the item {id} came too late"] if end == "done by somebody else" else []
-    assert [message.split(":")[0] for message in caplog.messages] == late
+    assert [message.split(" (queue jobs, key values {")[0] for message in caplog.messages] == late
     assert reasons == ["another client may have taken over" if late else "it was cancelled"]
 
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import os
+import socket
 import subprocess
 from collections.abc import Iterator
 from pathlib import Path
@@ -10,7 +11,7 @@ import httpx
 import pytest
 from fakes import answers
 
-from willow_client import AsyncClient, Client, ServerError, testing
+from willow_client import AsyncClient, Client, RetryPolicy, ServerError, testing
 
 
 @pytest.fixture(scope="module")
@@ -43,14 +44,32 @@ def no_variables(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def test_a_ca_file_decides_whom_to_trust(address: str, certs: Path) -> None:
-    with Client(address) as client, pytest.raises(ServerError, match=r"CERTIFICATE_VERIFY_FAILED.*ca_file=…"):
-        client.spaces.list()
-
     async def main() -> None:
         async with AsyncClient(address, ca_file=str(certs / "tls-ca.pem")) as client:
             assert (await client.spaces.list())["spaces"]
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("is_async", [False, True], ids=["blocking", "async"])
+def test_the_certificate_must_be_trusted_and_name_the_server(
+    address: str, certs: Path, monkeypatch: pytest.MonkeyPatch, is_async: bool
+) -> None:
+    def ask(url: str) -> object:
+        if is_async:
+            return asyncio.run(AsyncClient(url, retry=RetryPolicy(attempts=1)).spaces.list())
+        with Client(url, retry=RetryPolicy(attempts=1)) as client:
+            return client.spaces.list()
+
+    with pytest.raises(ServerError, match=r"CERTIFICATE_VERIFY_FAILED.*ca_file=…"):
+        ask(address)
+    monkeypatch.setenv("SSL_CERT_FILE", str(certs / "tls-ca.pem"))
+    assert ask(address)
+    resolve = socket.getaddrinfo
+    monkeypatch.setattr(socket, "getaddrinfo", lambda _, *rest: resolve("127.0.0.1", *rest))
+    monkeypatch.setenv("no_proxy", "*")
+    with pytest.raises(ServerError, match="Hostname mismatch"):
+        ask(address.replace("localhost", "other.localhost"))
 
 
 def test_the_environment_says_where_and_who(address: str, certs: Path, monkeypatch: pytest.MonkeyPatch) -> None:

@@ -51,6 +51,8 @@ def test_no_error_ends_a_worker(
     assert all(reason.endswith("in work)") for reason in reasons)
     assert added[-1].result(timeout=60) is None
     assert caplog.messages[0].endswith("has failed (queue jobs, key values {'a': 1}, attempt 1)")
+    fields = vars(caplog.records[0])
+    assert [fields[f"willow_{name}"] for name in ("queue", "key_values", "attempt")] == ["jobs", {"a": 1}, 1]
 
 
 def test_a_signal_handler_still_ends_the_program(direct: Client, server: testing.Server) -> None:

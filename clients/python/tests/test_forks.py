@@ -4,6 +4,7 @@ import asyncio
 import os
 import pickle
 import signal
+import socket
 import subprocess
 import sys
 from collections.abc import Callable
@@ -73,6 +74,18 @@ def test_a_forked_process_can_begin_an_event_loop_beside_that_of_its_parent(conn
         await client.aclose()
 
     asyncio.run(main())
+
+
+def test_a_forked_event_loop_does_not_read_the_responses_of_its_parent() -> None:
+    with socket.create_server(("127.0.0.1", 0)) as listener, asyncio.Runner() as runner:
+        listener.setblocking(False)
+        client, loop = AsyncClient(f"http://127.0.0.1:{listener.getsockname()[1]}"), runner.get_loop()
+        call: Any = loop.create_task(client.queue("a").get())
+        with runner.run(loop.sock_accept(listener))[0] as accepted:
+            runner.run(loop.sock_recv(accepted, 4096))
+            accepted.sendall(b"HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n7")
+            in_child(lambda: runner.run(asyncio.sleep(0.01)))
+            assert loop.run_until_complete(call) == 7
 
 
 def test_a_lock_that_another_thread_had_during_the_fork_blocks_nobody(connections: ConnectionServer) -> None:

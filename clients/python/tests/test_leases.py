@@ -159,3 +159,27 @@ def test_a_long_lease_is_renewed_every_minute(clock: Clock) -> None:
         server.heartbeat = refuses("LOCK_NOT_HELD", 409, retryable=False)
         clock.slept += 61
         assert lock.wait_until_lost(60)
+
+
+def test_locks_that_are_released_quickly_share_one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("willow_client._new_leases.PERIOD", 600)
+    monkeypatch.setattr("willow_client._leases.PACE", 86_400)
+    fake, before = Fake(LockServer(86_400_000)), set(threading.enumerate())
+    with fake.client() as client:
+        released, *held = [client.lock({"n": n}) for n in range(3)]
+        released.release()
+        assert [thread.name for thread in set(threading.enumerate()) - before].count("willow") == 1
+    testing.wait_until(lambda: len(fake.seen) == 6, "the releases")
+    assert all(lock.is_lost for lock in held) and not released.is_lost
+
+
+def test_a_lock_is_renewed_after_the_shared_thread_has_ended(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("willow_client._new_leases.IDLE_PERIODS", 1)
+    fake = Fake(LockServer(600_000))
+    with fake.client() as client:
+        runtime: Any = client._core.runtime
+        client.lock({"n": 1}).release()
+        testing.wait_until(lambda: not runtime._endless, "the end of the thread")
+        with client.lock({"n": 2}):
+            clock.slept += 60
+            testing.wait_until(lambda: fake.seen[-1].url.path.endswith("heartbeat"), "a heartbeat")

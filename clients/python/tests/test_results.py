@@ -28,7 +28,6 @@ from willow_client import (
     testing,
     types,
 )
-from willow_client._connections import pools
 
 SITE: types.KeyValues = {"site": "a"}
 DELIVERY = {"item": "i", "lease_token": "7-0", "key_values": {}, "attempt": 1, "expires_in_ms": 600_000}
@@ -243,8 +242,8 @@ def test_many_waits_leave_few_connections(server: testing.Server) -> None:
             await work.run(until_empty=True)
             assert await waits == [one["item"] for one in added]
             runtime: Any = client._core.runtime
-            (pool,) = pools(await runtime._open())
-            assert len(pool.connections) <= 64
+            pool = runtime._here().router.pool
+            assert 0 < len(pool.connections) <= 64
 
     asyncio.run(main())
 

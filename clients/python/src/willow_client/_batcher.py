@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import math
 import threading
-from collections import Counter
 from collections.abc import Callable, Hashable, Iterable, Iterator
 from dataclasses import dataclass, field
 from typing import Generic, TypeVar
@@ -42,16 +41,20 @@ class Batcher(Generic[M]):
     """Gives `send` the members that have come together.
 
     A member that is alone is sent at once, by its caller. A batch is sent in the background, so that it does not depend
-    on any of its callers, who may be interrupted.
+    on any of its callers, who may be interrupted. If they cannot be (`is_interruptible`), the first caller sends it.
     """
 
-    def __init__(self, runtime: Runtime, bounds: Bounds, send: Callable[[list[M]], Work[None]]) -> None:
+    def __init__(
+        self, runtime: Runtime, bounds: Bounds, send: Callable[[list[M]], Work[None]], *, is_interruptible: bool = True
+    ) -> None:
+        self._is_interruptible = is_interruptible
         self._runtime, self._bounds, self._send = runtime, bounds, send
         # A signal handler may make a call while its thread has the lock.
         self._lock = threading.RLock()
         self._open: dict[Hashable, Batch[M]] = {}
-        self._in_flight: Counter[Hashable] = Counter()
-        self._answered = Event()
+        self._in_flight: dict[Hashable, int] = {}
+        self._answered: Event | None = None
+        """Exists while a batch waits for a request in flight."""
 
     async def add(
         self, member: M, size: int, key: Hashable = None, *, in_background: bool = False, max_size: float = math.inf
@@ -61,6 +64,8 @@ class Batcher(Generic[M]):
         if batch is None:
             return
         if not in_background:
+            if not self._is_interruptible:
+                return await self._deliver_soon(batch)
             try:
                 await self._runtime.let_others_run()
             except BaseException:
@@ -86,11 +91,12 @@ class Batcher(Generic[M]):
     def _close(self, batch: Batch[M], *, is_late: bool = False) -> bool:
         """Returns whether a batch may leave now. Then it takes no more members."""
         with self._lock:
-            if self._in_flight[batch.key] >= self._bounds.max_in_flight and not is_late:
+            in_flight = self._in_flight.get(batch.key, 0)
+            if in_flight >= self._bounds.max_in_flight and not is_late:
                 return False
             if self._open.get(batch.key) is batch:
                 del self._open[batch.key]
-            self._in_flight[batch.key] += 1
+            self._in_flight[batch.key] = in_flight + 1
             return True
 
     async def _hand_over(self, batch: Batch[M]) -> None:
@@ -106,7 +112,9 @@ class Batcher(Generic[M]):
     async def _deliver_soon(self, batch: Batch[M]) -> None:
         latest = now() + self._bounds.delay
         while True:
-            answered, left = self._answered, latest - now()
+            with self._lock:
+                answered = self._answered = self._answered or Event()
+            left = latest - now()
             if self._close(batch, is_late=left <= 0):
                 return await self._deliver(batch)
             await self._runtime.wait(answered, None if left == math.inf else left)
@@ -116,11 +124,22 @@ class Batcher(Generic[M]):
             if batch.members:
                 await self._send(batch.members)
         finally:
-            with self._lock:
-                self._in_flight[batch.key] -= 1
-                if not self._in_flight[batch.key]:
-                    del self._in_flight[batch.key]
-                answered, self._answered = self._answered, Event()
+            self.end_request(batch.key)
+
+    def begin_alone(self, key: Hashable) -> bool:
+        """Returns whether a caller may send its request itself, now. Then it must call `end_request` afterwards."""
+        with self._lock:
+            if key in self._in_flight or key in self._open:
+                return False
+            self._in_flight[key] = 1
+            return True
+
+    def end_request(self, key: Hashable) -> None:
+        with self._lock:
+            if others := self._in_flight.pop(key) - 1:
+                self._in_flight[key] = others
+            answered, self._answered = self._answered, None
+        if answered:
             answered.set()
 
 

@@ -28,6 +28,9 @@ BATCH = f"POST {BATCH_PATH}"
 MAX_IN_FLIGHT = 2
 """How many calls of threads can be in flight before the next ones are collected."""
 
+CALL_FIELDS = {"Idempotency-Key": "request_id", "traceparent": "traceparent"}
+"""The headers that each call of a batch has for itself, with their names there."""
+
 REFUSALS = (400, 403, 404, 405, 413)
 """With these statuses, a server or a proxy has rejected the whole batch and executed none of its calls."""
 
@@ -43,7 +46,7 @@ class ServerSupport:
         self._until[url, operation] = now() + BATCH_PAUSE
 
     def is_unsupported(self, url: str, operation: str) -> bool:
-        return now() < self._until.get((url, operation), 0)
+        return bool(self._until) and now() < self._until.get((url, operation), 0)
 
     def max_bytes(self, url: str) -> int:
         """Returns the size limit of batches for this server."""
@@ -65,11 +68,8 @@ class Attempt:
     """How it goes alone."""
     part: bytes
     """How it goes in a batch."""
-    server: str
-    address: str
+    batch_target: str
     """Where batches of its space go."""
-    queue: str
-    """It is empty if the call is about none."""
     end: float
     """When its caller gives up."""
     outcome: Reply | Exception | None = None
@@ -85,11 +85,18 @@ class CallBatcher:
         bounds = Bounds(BATCH_MAX_CALLS, BATCH_MAX_BYTES, math.inf if runtime.has_turns else MAX_IN_FLIGHT, MAX_DELAY)
         self._batcher: Batcher[Attempt] = Batcher(runtime, bounds, self._send)
 
-    async def send(self, attempt: Attempt) -> Reply:
-        """Like `Runtime.send`."""
+    async def send(self, request: Request, path: str, limit: float) -> Reply:
+        """Like `Runtime.send`. The path is without the space."""
+        space = request.target.removesuffix(path)
+        key = request.server, space, queue_of(path), request.headers.get("Willow-Client")
+        if not self._runtime.are_others_ready() and self._batcher.begin_alone(key):
+            try:
+                return await self._runtime.send(request, limit)
+            finally:
+                self._batcher.end_request(key)
+        attempt = Attempt(request, part(request, path), space + BATCH_PATH, now() + limit)
         try:
-            key = attempt.address, attempt.queue, attempt.request.headers.get("Willow-Client")
-            max_size = self._support.max_bytes(attempt.server) - len(b'{"calls":[]}')
+            max_size = self._support.max_bytes(request.server) - len(b'{"calls":[]}')
             await self._batcher.add(attempt, len(attempt.part) + 1, key, max_size=max_size)
             if not (attempt.ended.is_set() or await self._runtime.wait(attempt.ended, attempt.end - now())):
                 raise TimeoutError
@@ -118,15 +125,16 @@ class CallBatcher:
         newest, limit = attempts[-1], max(max(attempt.end for attempt in attempts) - now(), 0.001)
         if len(attempts) == 1:
             return [await self._runtime.send(newest.request, limit)]
-        headers = {name: value for name, value in newest.request.headers.items() if name != "Idempotency-Key"}
+        headers = {name: value for name, value in newest.request.headers.items() if name not in CALL_FIELDS}
         body = b'{"calls":[%b]}' % b",".join(attempt.part for attempt in attempts)
-        reply = await self._runtime.send(Request("POST", newest.address, headers, body), limit)
+        server, target = newest.request.server, newest.batch_target
+        reply = await self._runtime.send(Request("POST", server, target, headers, body), limit)
         if 200 <= reply.status < 300:
             return [alone(*answer) for answer in answers(reply.body, len(attempts))]
         if reply.status not in REFUSALS:
             return [reply] * len(attempts)
         # Nothing was done. The cause may be the batch, or one of its calls.
-        self._support.note_reply(newest.server, reply, len(body))
+        self._support.note_reply(server, reply, len(body))
         return [None] * len(attempts)
 
 
@@ -135,10 +143,11 @@ def queue_of(path: str) -> str:
     return path.split("/")[3] if path.startswith("/v1/queues/") else ""
 
 
-def part(path: str, body: bytes, request_id: str) -> bytes:
-    """Returns a call as an element of `calls`. The path is without the space."""
-    known_as = b',"request_id":%b' % json.dumps(request_id).encode() if request_id else b""
-    return b'{"path":%b,"body":%b%b}' % (json.dumps(path).encode(), body, known_as)
+def part(request: Request, path: str) -> bytes:
+    """Returns a call as an element of `calls`. Its encoded path and its hexadecimal ids need no escapes."""
+    headers = request.headers
+    fields = "".join([f',"{name}":"{headers[header]}"' for header, name in CALL_FIELDS.items() if header in headers])
+    return b'{"path":"%b","body":%b%b}' % (path.encode(), request.body, fields.encode())
 
 
 def answers(body: bytes, count: int) -> list[tuple[int, Any]]:
@@ -156,7 +165,7 @@ def alone(status: int, body: Any) -> Reply | None:
     """Returns a response as if it had come alone. There is none if the server does not allow the call in a batch."""
     if status == 400 and isinstance(body, dict) and body.get("field") == "calls":
         return None
-    return Reply(status, {}, json.dumps(body).encode())
+    return Reply(status, (), json.dumps(body).encode())
 
 
 def code(reply: Reply) -> object:

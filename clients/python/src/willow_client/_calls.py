@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import functools
-import inspect
 import json
 import math
 from collections.abc import AsyncIterator, Callable, Coroutine, Generator, Iterator
+from types import MethodType
 from typing import Any, Concatenate, Generic, Literal, NotRequired, ParamSpec, TypedDict, TypeVar, cast, overload
 
 import httpx
@@ -62,21 +62,16 @@ class both(Generic[P, T]):
     def __get__(self, part: Part[Tasks], owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
 
     def __get__(self, part: Part[Any] | None, owner: Any) -> Any:
-        if part is None:
-            return self
-
-        @functools.wraps(self._method)
-        def method(*arguments: P.args, **named: P.kwargs) -> Any:
-            return part._core.runtime.finish(self._method(part, *arguments, **named))
-
-        cast(Any, method).__signature__ = self._signature
-        return method
+        return self if part is None else MethodType(self._function, part)
 
     @functools.cached_property
-    def _signature(self) -> inspect.Signature:
-        found = signature(self._method)
-        # The method that people get is bound already.
-        return found.replace(parameters=list(found.parameters.values())[1:])
+    def _function(self) -> Callable[..., Any]:
+        @functools.wraps(self._method)
+        def function(part: Part[Any], /, *arguments: P.args, **named: P.kwargs) -> Any:
+            return part._core.runtime.finish(self._method(part, *arguments, **named))
+
+        cast(Any, function).__signature__ = signature(self._method)
+        return function
 
 
 class Page(TypedDict, Generic[T]):
@@ -237,12 +232,12 @@ class opening(Generic[P, T]):
     def __get__(self, part: Part[Any] | None, owner: Any) -> Any:
         if part is None:
             return self
-        method: Any = self._method.__get__(part, owner)
-        if isinstance(part._core.runtime, Threads):
-            return method
+        return MethodType(self._open if part._core.runtime.has_turns else self._method._function, part)
 
-        @functools.wraps(method)
-        def open(*arguments: P.args, **named: P.kwargs) -> Opening[T]:
-            return Opening(method(*arguments, **named))
+    @functools.cached_property
+    def _open(self) -> Callable[..., Opening[T]]:
+        @functools.wraps(self._method._function)
+        def open(*arguments: Any, **named: Any) -> Opening[T]:
+            return Opening(self._method._function(*arguments, **named))
 
         return open

@@ -32,17 +32,6 @@ def pools(http: httpx.Client | httpx.AsyncClient) -> list[Pool]:
     return found
 
 
-def is_patched(http: httpx.Client | httpx.AsyncClient) -> bool:
-    """Returns whether a library has put itself between a client and the network, as those for traces and mocks do."""
-    name = "handle_request" if isinstance(http, httpx.Client) else "handle_async_request"
-    transport = getattr(http, "_transport", None)
-    for method in (http.send, getattr(transport, name, None), getattr(getattr(transport, "_pool", None), name, None)):
-        module = getattr(method, "__module__", None) or ""
-        if hasattr(method, "__wrapped__") or not module.startswith(("httpx.", "httpcore.")):
-            return True
-    return False
-
-
 def forget(http: httpx.Client | httpx.AsyncClient) -> bool:
     """Lets a client open new connections. Returns whether this worked."""
     try:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import contextlib
 import copy
+import functools
 import ipaddress
 import json
 import logging
@@ -20,10 +21,11 @@ from urllib.parse import quote, urlencode, urlsplit
 import httpx
 
 from . import _within
-from ._batching import BATCH, BATCH_PATH, Attempt, CallBatcher, ServerSupport, part, queue_of
+from ._batching import BATCH, CallBatcher, ServerSupport
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
+from ._http.tracing import traceparent
 from ._names import process
 from ._policy import BATCH_MAX_CALL_BYTES, BATCHED
 from ._retries import Attempts, Failure, RetryPolicy, is_answer, is_servers_fault, refused
@@ -57,6 +59,11 @@ UNKNOWN_CA = re.compile("local issuer|self.signed")
 OWNED = ("POST /v1/locks", "POST /v1/sessions")
 """Calls that begin a session. By default, it has the name of this process."""
 
+ENQUEUES = ("POST /v1/queues/{queue}/items", "POST /v1/queues/{queue}/items/batch")
+"""Calls whose items store the trace of the caller."""
+
+ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
+
 
 class Options(TypedDict, total=False):
     """The options of both clients."""
@@ -76,7 +83,7 @@ class Options(TypedDict, total=False):
     """When calls are retried."""
 
 
-@dataclass
+@dataclass(slots=True)
 class Call:
     """A request that can be sent any number of times."""
 
@@ -99,26 +106,25 @@ class Call:
     last_event_id: str = ""
     sent: float = 0
     """When it was sent the last time, by the clock for leases."""
-    stopping: Event = field(default_factory=Event)
+    stopping: Event | None = None
     """After this, it is not sent again."""
+    wait: float = field(init=False, default=0)
+    """How long the call asks the server to wait, in seconds."""
 
-    @property
-    def wait(self) -> float:
-        """How long the call asks the server to wait, in seconds."""
-        if not isinstance(self.body, dict):
-            return 0
-        return (float(self.body.get("wait_ms", 0)) + float(self.body.get("batch_wait_ms") or 0)) / 1000
+    def __post_init__(self) -> None:
+        body = self.body
+        if isinstance(body, dict) and ("wait_ms" in body or "batch_wait_ms" in body):
+            self.wait = (float(body.get("wait_ms", 0)) + float(body.get("batch_wait_ms") or 0)) / 1000
 
     def path(self) -> str:
-        path = self.operation.split(" ")[1]
-        for argument in self.arguments:
-            before, rest = path.split("{", 1)
-            path = before + quote(str(argument), safe="") + rest.split("}", 1)[1]
-        return path
+        return path_of(self.operation, *map(str, self.arguments))
+
+    def query(self) -> str:
+        return urlencode({name: value for name, value in self.parameters.items() if value is not None})
 
     def fits_batch(self, body: bytes) -> bool:
         """Whether it is small, never waits, and has nothing that a batch cannot carry."""
-        is_plain = self.if_revision is None and all(value is None for value in self.parameters.values())
+        is_plain = self.if_revision is None and not (self.parameters and self.query())
         return self.operation in BATCHED and 0 < len(body) <= BATCH_MAX_CALL_BYTES and is_plain and not self.wait
 
     def asked(self) -> Asked:
@@ -127,6 +133,15 @@ class Call:
         locks = self.body.get("locks", [self.body]) if self.operation == "POST /v1/locks" else []
         locks = [lock["key_values"] for lock in locks if "key_values" in lock]
         return Asked(self.operation, names, locks, self.wait > 0, self.has_own_id)
+
+
+@functools.lru_cache(maxsize=256)
+def path_of(operation: str, *arguments: str) -> str:
+    path = operation.split(" ")[1]
+    for argument in arguments:
+        before, rest = path.split("{", 1)
+        path = before + quote(argument, safe="") + rest.split("}", 1)[1]
+    return path
 
 
 class Token:
@@ -220,6 +235,7 @@ class Core:
         self.retry = retry or RetryPolicy()
         self.space = ""
         self.is_stale = False
+        self.is_traced = True
         self.uses_side_loop = False
         self.lease_end: float | None = None
         self.texts: dict[str, Query] = {}
@@ -231,6 +247,10 @@ class Core:
         other = copy.copy(self)
         vars(other).update(fields)
         return other
+
+    def untraced(self) -> Core:
+        """Returns a copy for polling, heartbeats and settlements, each of which would otherwise start a trace."""
+        return self.changed(is_traced=False)
 
     async def read(self, operation: str, *arguments: object, body: Any = None, **parameters: str | None) -> Any:
         """Reads something in a space."""
@@ -271,8 +291,7 @@ class Core:
         After `stopping`, it is not sent again.
         """
         own = "request_id" in (body or {})
-        call = Call(operation, arguments, body, key=new_id(body), has_own_id=own, is_grant=True)
-        call.stopping = stopping or call.stopping
+        call = Call(operation, arguments, body, key=new_id(body), has_own_id=own, is_grant=True, stopping=stopping)
         return await self.call(call), call.sent
 
     async def call(self, call: Call) -> Any:
@@ -280,7 +299,7 @@ class Core:
         try:
             reply = await self.send(call)
             try:
-                return json.loads(reply.body)
+                return json.loads(reply.body.decode())
             except ValueError as error:
                 raise ReplyError(
                     f"unexpected answer: {error}; check that this is a Willow server of the same version"
@@ -307,7 +326,7 @@ class Core:
         """Replaces the texts of queries by what a server reads in them."""
         if isinstance(body, str):
             return await self.parse(body) if body else None
-        if isinstance(body, dict):
+        if isinstance(body, dict) and ("query" in body or "next" in body):
             return body | {name: await self.with_queries(body[name]) for name in ("query", "next") if name in body}
         return body
 
@@ -341,7 +360,7 @@ class Core:
             return await self.runtime.on_side_loop(self.changed(uses_side_loop=False).send(call))
         began, total = now(), self.timeout + call.wait
         attempts = Attempts(self.retry, len(self.servers.urls), call.wait)
-        body = b"" if call.body is None else json.dumps(call.body, ensure_ascii=False, allow_nan=False).encode()
+        body = b"" if call.body is None else ENCODER.encode(call.body).encode()
         # The last error of a server that received the call. It says more than that another server is down.
         received: WillowError | None = None
         while True:
@@ -359,7 +378,8 @@ class Core:
                 goes_elsewhere = is_servers_fault(failure) and self.servers.leave(url)
                 next = attempts.failed(failure, now() - call.sent, goes_elsewhere)
                 call.has_lost_answer |= not (failure.is_unsent or is_answer(failure.error))
-                if next is None or now() - began + next >= total or await self.runtime.wait(call.stopping, next):
+                stopping = call.stopping or Event()
+                if next is None or now() - began + next >= total or await self.runtime.wait(stopping, next):
                     raise (received if received and failure.is_unsent else failure.error) from None
                 if not failure.is_unsent:
                     received = failure.error
@@ -397,39 +417,45 @@ class Core:
 
     async def transmit(self, url: str, call: Call, body: bytes, limit: float) -> Reply:
         """Sends a call alone, or with others that are ready at the same moment."""
-        request = self.request(url, call, body)
+        path = call.path()
+        request = self.request(url, path, call, body)
         if not (call.fits_batch(body) and self.can_batch()):
             reply = await self.runtime.send(request, limit)
             if call.operation == BATCH:
                 # A round of heartbeats.
                 self.support.note_reply(url, reply, len(body))
             return reply
-        address, path = url + self.in_space(BATCH_PATH), call.path()
-        attempt = Attempt(request, part(path, body, call.key), url, address, queue_of(path), now() + limit)
-        return await self.runtime.local(CallBatcher, self.runtime, self.support).send(attempt)
+        return await self.runtime.local(CallBatcher, self.runtime, self.support).send(request, path, limit)
 
     def in_space(self, path: str) -> str:
         if self.space and path.startswith(IN_SPACE):
             return f"/v1/spaces/{quote(self.space, safe='')}{path}"
         return path
 
-    def request(self, url: str, call: Call, body: bytes) -> Request:
-        path = self.in_space(call.path())
-        parameters = {name: value for name, value in call.parameters.items() if value is not None}
-        headers = {
-            "Content-Type": "application/json" if body else "",
-            "Idempotency-Key": call.key,
-            "If-Match": "" if call.if_revision is None else f'"{call.if_revision}"',
-            "Last-Event-ID": call.last_event_id,
-            "Prefer": f"wait={WAIT_PART}" if call.wait else "",
+    def request(self, url: str, path: str, call: Call, body: bytes) -> Request:
+        headers = {"Content-Type": "application/json"} if body else {}
+        if call.key:
+            headers["Idempotency-Key"] = call.key
+        if call.if_revision is not None:
+            headers["If-Match"] = f'"{call.if_revision}"'
+        if call.last_event_id:
+            headers["Last-Event-ID"] = call.last_event_id
+        if call.wait:
+            headers["Prefer"] = f"wait={WAIT_PART}"
+        if self.name or not call.has_own_id:
             # The server keeps the request ids of each name apart. A forked process is another client.
-            "Willow-Client": self.name or ("" if call.has_own_id else f"{self.random_name}-{os.getpid()}"),
-            "Willow-Within": self.within(call) if call.wait or call.operation == GET_RESULT else "",
-            "Authorization": self.token.header() if self.token else "",
-        }
-        address = f"{url}{path}" + (f"?{urlencode(parameters)}" if parameters else "")
-        headers = {name: value for name, value in headers.items() if value}
-        return Request(call.operation.split(" ")[0], address, headers, body, call.is_stream, self.lease_end)
+            headers["Willow-Client"] = self.name or f"{self.random_name}-{os.getpid()}"
+        if (call.wait or call.operation == GET_RESULT) and (within := self.within(call)):
+            headers["Willow-Within"] = within
+        if self.token:
+            headers["Authorization"] = self.token.header()
+        if call.operation in ENQUEUES and (parent := traceparent()):
+            headers["traceparent"] = parent
+        target = self.in_space(path)
+        if call.parameters and (query := call.query()):
+            target += f"?{query}"
+        method = call.operation.partition(" ")[0]
+        return Request(method, url, target, headers, body, call.is_stream, self.lease_end, self.is_traced)
 
     def within(self, call: Call) -> str:
         """Returns what the caller does not give back before this call has ended."""
@@ -442,7 +468,7 @@ def with_base64(body: Any) -> Any:
     """Replaces bytes as the data of items, because JSON has none."""
     if not isinstance(body, dict):
         return body
-    if isinstance(data := body.get("data"), bytes | bytearray | memoryview):
+    if isinstance(data := body.get("data"), (bytes, bytearray, memoryview)):
         if body.get("data_base64") is not None:
             raise TypeError("give either data=… or data_base64=…, not both")
         body = {name: value for name, value in body.items() if name != "data"}
@@ -456,4 +482,8 @@ def with_base64(body: Any) -> Any:
 
 def new_id(body: Any) -> str:
     """Returns a request id, unless the body has one."""
-    return "" if body and "request_id" in body else str(uuid.uuid4())
+    return "" if body and "request_id" in body else random_id()
+
+
+def random_id() -> str:
+    return os.urandom(16).hex()

@@ -86,7 +86,7 @@ class adding(Generic[P]):
     def __init__(self, method: Callable[Concatenate[Any, P], Coroutine[Any, Any, EnqueueReply]]) -> None:
         @functools.wraps(method)
         async def add(part: Part[Any], *arguments: P.args, **named: P.kwargs) -> Reply:
-            kind = Enqueued if isinstance(part._core.runtime, Threads) else AsyncEnqueued
+            kind = AsyncEnqueued if part._core.runtime.has_turns else Enqueued
             return kind(part._core, part._scope[0], await method(part, *arguments, **named))
 
         self._method: both[P, Reply] = both(cast(Any, add))
@@ -111,7 +111,7 @@ async def result(core: Core, queue: str, item: Id, timeout: float | None, *, is_
     while True:
         sent = now()
         part = min(max(end - sent, 0), _core.WAIT_PART)
-        patient = core.changed(timeout=core.timeout + part, attempt_timeout=core.attempt_timeout + part)
+        patient = core.untraced().changed(timeout=core.timeout + part, attempt_timeout=core.attempt_timeout + part)
         wait: dict[str, str | None] = {"wait_ms": str(milliseconds(part))}
         trouble = None
         try:

@@ -1,7 +1,8 @@
 """An event for threads, event loops and signal handlers."""
 
-import contextlib
-from collections.abc import Callable, Iterator
+from __future__ import annotations
+
+from collections.abc import Callable
 
 
 class Event:
@@ -23,11 +24,19 @@ class Event:
         for wake in list(self._wakers):
             wake()
 
-    @contextlib.contextmanager
-    def waking(self, wake: Callable[[], object]) -> Iterator[None]:
-        """Calls a function when the event happens, in any thread, and perhaps twice."""
-        self._wakers.add(wake)
-        try:
-            yield
-        finally:
-            self._wakers.discard(wake)
+    def waking(self, wake: Callable[[], object]) -> Subscription:
+        """During a `with` block, calls a function when the event happens, in any thread, and perhaps twice."""
+        return Subscription(self._wakers, wake)
+
+
+class Subscription:
+    """Every wait needs one, and a class costs a third of `contextlib.contextmanager`."""
+
+    def __init__(self, wakers: set[Callable[[], object]], wake: Callable[[], object]) -> None:
+        self._wakers, self._wake = wakers, wake
+
+    def __enter__(self) -> None:
+        self._wakers.add(self._wake)
+
+    def __exit__(self, *_: object) -> None:
+        self._wakers.discard(self._wake)

@@ -15,6 +15,7 @@ from ._clock import now
 from ._core import Call, Core
 from ._event import Event
 from ._heartbeats import Heartbeats, may_renew_later
+from ._new_leases import NewLeases
 from ._retries import QUEUED_PAUSE
 from ._runtime import GIVE_BACK_TIMEOUT, run
 from ._tasks import Tasks
@@ -141,7 +142,11 @@ class Lease(Part[R]):
     def _keep_in_background(self) -> None:
         """Renews it from now on. Only the first call counts."""
         if self._keeper.acquire(blocking=False):
-            self._core.runtime.start(self._keep(), must_end=False)
+            try:
+                self._core.runtime.start(self._keep(), must_end=False)
+            except RuntimeError:
+                self._keeper.release()
+                raise
 
     async def _renew_first(self, left: float) -> tuple[float, float]:
         """Returns when the heartbeat was sent, and how long the lease lasts from then on."""
@@ -150,7 +155,7 @@ class Lease(Part[R]):
             sent = now()
             try:
                 core = self._core.changed(lease_end=sent + left) if self._stays_on_loop else self._core
-                return sent, await self._renew(core)
+                return sent, await self._renew(core.untraced())
             except WillowError as error:
                 # The server may just restart.
                 may_try_again = may_renew_later(error) and now() < until
@@ -232,7 +237,7 @@ class Lease(Part[R]):
 
     def _heartbeat_core(self, sent: float, interval: float) -> Core:
         """Returns the client for a heartbeat. A connection can hang for ever, so there must be time for another one."""
-        core, delay = self._core, LAGS_PER_CALL * self._lag
+        core, delay = self._core.untraced(), LAGS_PER_CALL * self._lag
         attempt_timeout = min(3 * interval / TRIES, core.attempt_timeout)
         if self._stays_on_loop:
             core, delay = core.changed(lease_end=self._until), 0
@@ -339,7 +344,11 @@ class Held(Lease[R]):
     async def _start(self, sent: float, left: float) -> None:
         try:
             await self._begin(sent, left)
-            self._keep_in_background()
+            runtime = self._core.runtime
+            if runtime.has_turns:
+                self._keep_in_background()
+            else:
+                runtime.local(NewLeases, runtime).add(self)
         except BaseException:
             self._core.in_background(self._end(self._core))
             raise
@@ -348,11 +357,18 @@ class Held(Lease[R]):
         try:
             await super()._keep()
         except asyncio.CancelledError:
-            # The client, the event loop or the program ends. Others need not wait until the lease does, too.
-            if not self._stopped.is_set() and not self._is_of_parent:
-                with contextlib.suppress(Exception):
-                    await self._end(self._core.changed(timeout=GIVE_BACK_TIMEOUT))
+            await self._give_back()
             raise
+
+    def _note_closed(self) -> None:
+        if not self._stopped.is_set():
+            self._interrupt(lost(CLOSED))
+
+    async def _give_back(self) -> None:
+        """The client, the event loop or the program ends. Others need not wait until the lease does, too."""
+        if not self._stopped.is_set() and not self._is_of_parent:
+            with contextlib.suppress(Exception):
+                await self._end(self._core.changed(timeout=GIVE_BACK_TIMEOUT))
 
     async def _release(self) -> None:
         if self._is_of_parent:

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from ._batcher import MAX_DELAY, Batcher, Bounds
 from ._clock import now
-from ._core import Core, log
+from ._core import Core
 from ._event import Event
 from ._policy import (
     PREFETCH_HOLD,
@@ -47,7 +47,8 @@ class Prefetcher:
         # Responses to calls that overlap can overtake each other, and a single slot gets its items in order.
         max_in_flight, delay = (1, math.inf) if slots == 1 else (MAX_IN_FLIGHT, MAX_DELAY)
         bounds = Bounds(SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES, max_in_flight, delay)
-        self._batcher: Batcher[Ending] = Batcher(core.runtime, bounds, self._send)
+        # Signals never interrupt the thread of a slot.
+        self._batcher = Batcher[Ending](core.runtime, bounds, self._send, is_interruptible=core.runtime.has_turns)
         self._lock = threading.Lock()
         self._ready: deque[tuple[Taken, float]] = deque()
         """Items that wait for a slot, and since when."""
@@ -152,7 +153,7 @@ class Prefetcher:
             is_refused = len(endings) > 1 and not error.is_retryable
             for ending in [] if is_refused else endings:
                 if ending.item and not ending.item._is_cancelled:
-                    log.warning("the item %s is lost, so it will be redelivered: %s", ending.item.id, error)
+                    ending.item._warn_lost(error)
         except Exception as error:
             self._owner.fail(error)
         finally:

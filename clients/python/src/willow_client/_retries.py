@@ -165,6 +165,6 @@ def refused(url: str, reply: Reply) -> Failure:
     about = f"{url}: status {reply.status} without a Willow error code"
     if reply.status in (429, 500, 502, 503, 504):
         # A proxy answers like this while the server behind it is away. With HTTP/2, Apache answers 500.
-        seconds = reply.headers.get("Retry-After", "")
+        seconds = reply.header(b"retry-after")
         return Failure(ServerError(about), retry_after=int(seconds) if seconds.isdecimal() else 0)
     return Failure(ReplyError(f"{about}; check that this is a Willow server of the same version"))

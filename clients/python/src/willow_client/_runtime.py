@@ -11,7 +11,7 @@ import contextlib
 import os
 import weakref
 from abc import ABC, abstractmethod
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, ClassVar, ParamSpec, TypeVar, cast
 
@@ -37,33 +37,53 @@ CLOSE_TIMEOUT = 15.0
 GIVE_BACK_TIMEOUT = 2.0
 """How long to wait at the end until everything that is still held has been given back, in seconds."""
 
-LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=64, keepalive_expiry=60)
+MAX_IDLE = 64
+"""How many idle connections are kept."""
+
+KEEPALIVE = 60.0
+"""How long an idle connection can be reused, in seconds."""
+
+LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=MAX_IDLE, keepalive_expiry=KEEPALIVE)
 """Each call has a connection of its own while it waits. So there must be no maximum. But only a few may be idle: for
 each call, httpx compares all idle ones with all others.
 """
 
 
-@dataclass
+@dataclass(slots=True)
 class Request:
     method: str
-    url: str
+    server: str
+    target: str
+    """Path and query, percent-encoded."""
     headers: Mapping[str, str]
     body: bytes
     is_stream: bool = False
     lease_end: float | None = None
     """Only for a heartbeat that cannot leave its event loop: when its response is no longer of use."""
+    is_traced: bool = True
+
+    @property
+    def url(self) -> str:
+        return self.server + self.target
 
     def options(self, limit: float) -> dict[str, Any]:
         timeout = httpx.Timeout(limit, connect=limit if self.lease_end else min(limit, CONNECT_TIMEOUT))
         return {"headers": self.headers, "content": self.body, "timeout": timeout}
 
 
-@dataclass
+@dataclass(slots=True)
 class Reply:
     status: int
-    headers: Mapping[str, str]
+    headers: Sequence[tuple[bytes, bytes]]
     body: bytes = b""
     stream: httpx.Response | None = None
+
+    def header(self, name: bytes) -> str:
+        """Returns the value of a header, or an empty string. The name is in lower case."""
+        for found, value in self.headers:
+            if found.lower() == name:
+                return value.decode("latin-1").strip()
+        return ""
 
 
 class Runtime(ABC):
@@ -104,6 +124,10 @@ class Runtime(ABC):
     @abstractmethod
     async def let_others_run(self) -> None:
         """Waits for one turn of the event loop, if there is one."""
+
+    def are_others_ready(self) -> bool:
+        """Returns whether `let_others_run` may run anything."""
+        return False
 
     def measuring_lag(self, note: Callable[[float], None]) -> contextlib.AbstractContextManager[None]:
         """Reports by how many seconds the timers of the event loop are late, if there is one."""

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 import contextlib
 import json
-import uuid
-from collections.abc import Callable
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, Protocol, cast
 
 from ._clock import now
-from ._core import Core, log
+from ._core import Core, log, random_id
 from ._event import Event
 from ._failures import shortened
 from ._policy import SETTLE_ITEM_BYTES
@@ -44,7 +42,7 @@ class Owner(Protocol):
     """The run of a worker."""
 
     def forget(self, item: Item[Any]) -> None: ...
-    def complain(self, error: Exception) -> None: ...
+    def complain(self, item: Item[Any], error: Exception) -> None: ...
     def fail(self, error: Exception) -> None: ...
 
 
@@ -68,7 +66,7 @@ class Settler:
     async def settle(self, endings: list[Ending], wanted: int) -> list[Taken]:
         """Sends settlements until a server answers, or until they no longer count. Returns the next items."""
         # With a request id of our own, a retry gets the recorded response, however late it comes.
-        body: dict[str, Any] = {"items": [ending.settlement for ending in endings], "request_id": str(uuid.uuid4())}
+        body: dict[str, Any] = {"items": [ending.settlement for ending in endings], "request_id": random_id()}
         if wanted:
             body["next"] = self._request | ({"max_items": wanted} if wanted > 1 else {})
         while True:
@@ -77,11 +75,13 @@ class Settler:
                 break
             except WillowError as error:
                 if older := for_older_server(body["items"], error):
-                    body |= {"items": older, "request_id": str(uuid.uuid4())}
+                    body |= {"items": older, "request_id": random_id()}
                 elif supported := without_hints(body, error):
                     body = supported
-                elif len(endings) == 1 and (plain := without_newer(body["items"][0], error, self._owner.complain)):
-                    body |= {"items": [plain], "request_id": str(uuid.uuid4())}
+                elif len(endings) == 1 and (
+                    plain := without_newer(body["items"][0], error, endings[0].item, self._owner)
+                ):
+                    body |= {"items": [plain], "request_id": random_id()}
                 elif not error.is_retryable or not await self._pause(endings):
                     if wanted and not is_answer(error):
                         self._core.give_back(body["request_id"], has_own_id=True)
@@ -98,13 +98,13 @@ class Settler:
         if not item or item._is_cancelled or item._has_timed_out:
             return
         if error.code != "OUT_OF_BOUNDS":
-            log.warning("the result of the item %s came too late: %s", item.id, error)
-        elif field_of(error) == "output" and (plain := without_newer(ending.settlement, error, self._owner.complain)):
+            item._warn("the result of the item %s came too late (%s): %s", error)
+        elif field_of(error) == "output" and (plain := without_newer(ending.settlement, error, item, self._owner)):
             # During an upgrade, a cluster still has the smaller bound. A failure here must not lose the next items.
             with contextlib.suppress(WillowError):
                 await self.settle([Ending(plain, item)], 0)
         else:
-            log.warning("the item %s cannot be settled, so it will be redelivered: %s", item.id, error)
+            item._warn("the item %s cannot be settled, so it will be redelivered (%s): %s", error)
 
     async def _pause(self, endings: list[Ending]) -> bool:
         """Waits before the next try. Returns whether there is one: a result counts as long as its lease lasts."""
@@ -169,7 +169,7 @@ def without(fields: dict[str, Any], *omitted: str) -> dict[str, Any]:
 
 
 def without_newer(
-    settlement: Settlement, error: WillowError, complain: Callable[[Exception], None]
+    settlement: Settlement, error: WillowError, item: Item[Any] | None, owner: Owner
 ) -> Settlement | None:
     """Returns what to send after a refusal, if the server does not know a part, or the output is nested too deeply. The
     work still counts.
@@ -179,7 +179,7 @@ def without_newer(
     if not is_refused or error.is_retryable or not settlement.keys() & NEWER:
         return None
     output = settlement.get("output")
-    if "output" in settlement and not (isinstance(output, dict) and OUTPUT_ERROR in output):
-        complain(error)
+    if item and "output" in settlement and not (isinstance(output, dict) and OUTPUT_ERROR in output):
+        owner.complain(item, error)
         return {**settlement, "output": output_error(error)}
     return cast(Settlement, {name: value for name, value in settlement.items() if name not in NEWER})

@@ -5,6 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import os
+import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable
 from dataclasses import dataclass, field
 from typing import Any, cast
@@ -14,8 +15,11 @@ import httpx
 from ._busy_loop import eagerly, ticking, timeout_unless_blocked
 from ._certificates import Certificates
 from ._clock import now
-from ._connections import close, forget, is_patched, pools
+from ._connections import close, forget, pools
 from ._event import Event
+from ._http.asynchronous import AsyncPool
+from ._http.routing import Router
+from ._http.tracing import instrumentation_for
 from ._runtime import CLOSE_TIMEOUT, GIVE_BACK_TIMEOUT, LIMITS, Reply, Request, Runtime, T, Work, check_size
 from ._side_loop import SideLoop
 
@@ -28,6 +32,7 @@ class LoopState:
     """What a client has in one event loop."""
 
     http: httpx.AsyncClient | None = None
+    router: Router | None = None
     closing: AsyncGenerator[None] | None = None
     """Closes the connections. asyncio ends such generators together with their loop."""
     ending: set[asyncio.Task[None]] = field(default_factory=set)
@@ -50,6 +55,9 @@ class Tasks(Runtime):
         """Must stay as they are. To close their connections would change the selector that both processes share."""
 
     def begin_child(self) -> None:
+        for state in self._loops.values():
+            if state.router:
+                state.router.pool.disown()
         self._of_parent += self._loops.values()
         self._loops = {loop: LoopState(is_of_parent=True) for loop in self._loops if loop.is_running()}
         self._context = None
@@ -61,24 +69,25 @@ class Tasks(Runtime):
             self._loops[loop] = LoopState()
         return self._loops[loop]
 
-    async def _open(self) -> httpx.AsyncClient:
+    async def _open(self, here: LoopState) -> httpx.AsyncClient:
         """Returns the connections of the running event loop."""
-        here = self._here()
         if here.is_of_parent:
             raise RuntimeError("this event loop runs in the parent process; start a new one after the fork")
         if here.http is None or here.closing is None:
             ended = [loop for loop in list(self._loops) if loop.is_closed()]
             for loop in ended:
                 self._loops.pop(loop, None)
-            here.http = self._take_given(self._given, bool(ended)) if self._given else here.http or self._new()
-            here.closing = close_at_end(here.http, is_given=self._given is not None)
+            here.http = self._take_given(self._given, bool(ended)) if self._given else here.http or self._new(here)
+            here.closing = close_at_end(here.http, here.router)
             await anext(here.closing)
         return here.http
 
-    def _new(self) -> httpx.AsyncClient:
+    def _new(self, here: LoopState) -> httpx.AsyncClient:
         # To read the certificates takes longer than a call.
         self._context = self._context or self.certificates.context()
-        return httpx.AsyncClient(verify=self._context, limits=LIMITS)
+        http = httpx.AsyncClient(verify=self._context, limits=LIMITS)
+        here.router = Router(http, AsyncPool(self._context))
+        return http
 
     def _take_given(self, given: httpx.AsyncClient, has_old_connections: bool) -> httpx.AsyncClient:
         """Lets the running event loop have the only client."""
@@ -94,7 +103,10 @@ class Tasks(Runtime):
         return work
 
     async def send(self, request: Request, limit: float) -> Reply:
-        http = await self._open()
+        here = self._here()
+        http = await self._open(here)
+        if here.router and (reply := await here.router.send(request, limit)):
+            return reply
         if request.lease_end is None:
             async with asyncio.timeout(limit):
                 return await exchange(http, request, limit)
@@ -108,8 +120,8 @@ class Tasks(Runtime):
             return False
         here = self._here()
         if here.http is None and not here.is_of_parent:
-            here.http = self._new()
-        return here.http is not None and not is_patched(here.http)
+            here.http = self._new(here)
+        return here.router is not None and not here.router.patches.packages()
 
     def local(self, kind: type[T], *arguments: Any) -> T:
         found = self._here().locals
@@ -119,6 +131,10 @@ class Tasks(Runtime):
 
     async def let_others_run(self) -> None:
         await asyncio.sleep(0)
+
+    def are_others_ready(self) -> bool:
+        # asyncio has no public API for this, and uvloop none at all.
+        return bool(getattr(asyncio.get_running_loop(), "_ready", True))
 
     def measuring_lag(self, note: Callable[[float], None]) -> contextlib.AbstractContextManager[None]:
         return ticking(LAG_PERIOD, note)
@@ -138,20 +154,29 @@ class Tasks(Runtime):
 
     async def wait(self, event: Event, seconds: float | None) -> bool:
         loop = asyncio.get_running_loop()
-        woken = loop.create_future()
+        woken, thread = loop.create_future(), threading.get_ident()
 
         def end() -> None:
             if not woken.done():
                 woken.set_result(None)
 
         def wake() -> None:
+            if threading.get_ident() == thread and asyncio.current_task(loop):
+                # The loop is awake, so it needs no system call.
+                loop.call_soon(end)
+                return
             # The loop may have ended in the meantime.
             with contextlib.suppress(RuntimeError):
                 loop.call_soon_threadsafe(end)
 
         with event.waking(wake):
             if not event.is_set():
-                await asyncio.wait([woken], timeout=seconds)
+                timer = None if seconds is None else loop.call_later(seconds, end)
+                try:
+                    await woken
+                finally:
+                    if timer:
+                        timer.cancel()
         return event.is_set()
 
     def start(self, work: Work[None], *, must_end: bool) -> None:
@@ -200,15 +225,16 @@ class Tasks(Runtime):
 
 async def exchange(http: httpx.AsyncClient, request: Request, limit: float) -> Reply:
     sent = http.build_request(request.method, request.url, **request.options(limit))
-    response = await http.send(sent, stream=True, follow_redirects=False)
+    with instrumentation_for(request):
+        response = await http.send(sent, stream=True, follow_redirects=False)
     if request.is_stream and response.status_code == 200:
-        return Reply(response.status_code, response.headers, stream=response)
+        return Reply(response.status_code, response.headers.raw, stream=response)
     async with contextlib.aclosing(response):
         body = bytearray()
         async for part in response.aiter_bytes():
             body += part
             check_size(len(body))
-    return Reply(response.status_code, response.headers, bytes(body))
+    return Reply(response.status_code, response.headers.raw, bytes(body))
 
 
 def begin(work: Work[None], tasks: set[asyncio.Task[None]]) -> asyncio.Task[None]:
@@ -219,7 +245,7 @@ def begin(work: Work[None], tasks: set[asyncio.Task[None]]) -> asyncio.Task[None
     return task
 
 
-async def close_at_end(http: httpx.AsyncClient, *, is_given: bool) -> AsyncGenerator[None]:
+async def close_at_end(http: httpx.AsyncClient, router: Router | None) -> AsyncGenerator[None]:
     """Closes connections when this is closed. asyncio does so with all such generators at the end of their loop."""
     process = os.getpid()
     try:
@@ -227,5 +253,11 @@ async def close_at_end(http: httpx.AsyncClient, *, is_given: bool) -> AsyncGener
     finally:
         # If a function forks and ends the program, the loop also ends in the child.
         if os.getpid() == process:
-            # Another loop can then use a client of yours.
-            await (close(http) if is_given else http.aclose())
+            if router:
+                await http.aclose()
+                router.pool.close()
+                # A transport closes its socket in the next iteration.
+                await asyncio.sleep(0)
+            else:
+                # Another loop can then use a client of yours.
+                await close(http)

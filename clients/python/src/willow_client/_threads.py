@@ -8,14 +8,17 @@ import os
 import threading
 import time
 from asyncio import CancelledError
-from collections.abc import AsyncIterator, Callable, Iterable
+from collections.abc import AsyncIterator, Callable
 from typing import Any, cast
 
 import httpx
 
 from ._certificates import Certificates
-from ._connections import forget, is_patched
+from ._connections import forget
 from ._event import Event
+from ._http.blocking import BlockingPool
+from ._http.routing import Router
+from ._http.tracing import instrumentation_for
 from ._runtime import (
     CLOSE_TIMEOUT,
     GIVE_BACK_TIMEOUT,
@@ -56,15 +59,19 @@ class Threads(Runtime):
     def __init__(self, http: httpx.Client | None, certificates: Certificates) -> None:
         super().__init__(certificates, is_given=http is not None)
         self._is_given = http is not None
+        self._router: Router | None = None
         self._http: httpx.Client | None = http or self._new()
         self._opening = threading.Lock()
         self._ending: set[Background] = set()
         self._endless: set[Background] = set()
         self._locals: dict[type, object] = {}
+        self._is_cancelled = False
 
     def begin_child(self) -> None:
         self._opening, self._ending, self._endless = threading.Lock(), set(), set()
-        self._locals = {}
+        self._locals, self._is_cancelled = {}, False
+        if self._router:
+            self._router.pool.disown()
         is_usable = self._http is not None and forget(self._http)
         if not (self._is_given and is_usable):
             self._http = None
@@ -79,17 +86,24 @@ class Threads(Runtime):
             return self._http
 
     def _new(self) -> httpx.Client:
-        return httpx.Client(verify=self.certificates.context(), limits=LIMITS)
+        tls = self.certificates.context()
+        http = httpx.Client(verify=tls, limits=LIMITS)
+        self._router = Router(http, BlockingPool(tls))
+        return http
 
     def finish(self, work: Work[T]) -> T:
         return run(work)
 
     async def send(self, request: Request, limit: float) -> Reply:
-        end, http = time.monotonic() + limit, self._open()
+        http = self._open()
+        if self._router and (reply := await self._router.send(request, limit)):
+            return reply
+        end = time.monotonic() + limit
         sent = http.build_request(request.method, request.url, **request.options(limit))
-        response = http.send(sent, stream=True, follow_redirects=False)
+        with instrumentation_for(request):
+            response = http.send(sent, stream=True, follow_redirects=False)
         if request.is_stream and response.status_code == 200:
-            return Reply(response.status_code, response.headers, stream=response)
+            return Reply(response.status_code, response.headers.raw, stream=response)
         with contextlib.closing(response):
             body = bytearray()
             for part in response.iter_bytes():
@@ -97,10 +111,11 @@ class Threads(Runtime):
                 check_size(len(body))
                 if time.monotonic() > end:
                     raise TimeoutError
-        return Reply(response.status_code, response.headers, bytes(body))
+        return Reply(response.status_code, response.headers.raw, bytes(body))
 
     def hides_requests(self) -> bool:
-        return not self._is_given and not is_patched(self._open())
+        self._open()
+        return self._router is not None and not self._router.patches.packages()
 
     def local(self, kind: type[T], *arguments: Any) -> T:
         return cast(T, self._locals.get(kind) or self._locals.setdefault(kind, kind(*arguments)))
@@ -153,6 +168,9 @@ class Threads(Runtime):
         whole = body()
         thread = Background(whole)
         threads.add(thread)
+        if self._is_cancelled and not must_end and isinstance(threading.current_thread(), Background):
+            # `cancel` has come just before the work that it cancels started this.
+            thread.cancelled.set()
         try:
             thread.start()
         except RuntimeError:
@@ -181,16 +199,20 @@ class Threads(Runtime):
         await self.wait_for(self._ending, time.monotonic() + CLOSE_TIMEOUT - GIVE_BACK_TIMEOUT)
         if self._http:
             self._http.close()
+        if self._router:
+            self._router.pool.close()
 
     def cancel(self) -> None:
         """Ends what would go on for ever."""
+        self._is_cancelled = True
         for thread in list(self._endless):
             thread.cancelled.set()
 
-    async def wait_for(self, threads: Iterable[Background], latest: float) -> None:
-        """Waits until these threads have ended, but not for longer than until this time."""
-        for thread in list(threads):
-            await self.wait(thread.ended, latest - time.monotonic())
+    async def wait_for(self, threads: set[Background], latest: float) -> None:
+        """Waits until these threads and those that they start have ended, but at most until this time."""
+        while (running := list(threads)) and time.monotonic() < latest:
+            for thread in running:
+                await self.wait(thread.ended, latest - time.monotonic())
 
 
 def give_back() -> None:
@@ -200,7 +222,10 @@ def give_back() -> None:
         runtime.cancel()
     latest = time.monotonic() + GIVE_BACK_TIMEOUT
     for runtime in runtimes:
-        run(runtime.wait_for([*runtime._endless, *runtime._ending], latest))
+        run(runtime.wait_for(runtime._endless, latest))
+        run(runtime.wait_for(runtime._ending, latest))
+        # Later exit handlers may still use the client.
+        runtime._is_cancelled = False
 
 
 atexit.register(give_back)

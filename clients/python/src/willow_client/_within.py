@@ -57,6 +57,9 @@ class Surroundings(NamedTuple):
     of_program: tuple[str, ...] = ()
     scopes: tuple[Scope, ...] = ()
 
+    def live_scopes(self) -> tuple[Scope, ...]:
+        return tuple([scope for scope in self.scopes if scope.is_live])
+
 
 def read(text: str) -> tuple[str, ...]:
     """Returns the parts of a list with commas. If one of them is no holding, the server would refuse each call."""
@@ -69,10 +72,8 @@ CURRENT = ContextVar("willow_within", default=AT_START)
 
 
 def runner() -> object:
-    with contextlib.suppress(RuntimeError):
-        if task := asyncio.current_task():
-            return task
-    return threading.current_thread()
+    loop = asyncio._get_running_loop()
+    return (loop and asyncio.current_task(loop)) or threading.current_thread()
 
 
 def have_a_pair_in_common(some: KeyValues, others: KeyValues) -> bool:
@@ -87,16 +88,15 @@ def have_a_pair_in_common(some: KeyValues, others: KeyValues) -> bool:
 def enter(lease: Lease[Any]) -> Scope:
     """Lets the running code be within a lease, until this is released or the scope is closed."""
     scope = Scope(lease, runner())
-    forget_ended()
     current = CURRENT.get()
-    CURRENT.set(current._replace(scopes=(*current.scopes, scope)))
+    CURRENT.set(Surroundings(current.of_program, (*current.live_scopes(), scope)))
     return scope
 
 
 def forget_ended() -> None:
     """Blocks can end in any order, and in another context than they began in. So `ContextVar.reset` would not do."""
     current = CURRENT.get()
-    CURRENT.set(current._replace(scopes=tuple(scope for scope in current.scopes if scope.is_live)))
+    CURRENT.set(Surroundings(current.of_program, current.live_scopes()))
 
 
 @contextlib.contextmanager
@@ -112,11 +112,12 @@ def surrounded_by(surroundings: Surroundings) -> Iterator[None]:
 @contextlib.contextmanager
 def working_on(items: Sequence[Lease[Any]]) -> Iterator[None]:
     """A worker often outlives the block that has started it, so this block does not count."""
-    scopes = tuple(Scope(item, runner()) for item in items[:MOST])
+    before, scopes = CURRENT.get(), tuple([Scope(item, runner()) for item in items[:MOST]])
+    CURRENT.set(Surroundings(before.of_program, scopes))
     try:
-        with surrounded_by(CURRENT.get()._replace(scopes=scopes)):
-            yield
+        yield
     finally:
+        CURRENT.set(before)
         for scope in scopes:
             scope.is_open = False
 

@@ -6,13 +6,12 @@ import asyncio
 import contextlib
 import functools
 import os
-import uuid
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from ._calls import Part, R, both
 from ._clock import now
-from ._core import Core, log
+from ._core import Core, log, random_id
 from ._drain import NOT_YET, DrainTracker
 from ._event import Event
 from ._failures import ExitOfWork, ends_event_loop
@@ -84,7 +83,7 @@ class Worker(Part[R]):
         await run_together([self], self.stop, signals, until_empty)
 
     async def _work(self, drain: DrainTracker | None) -> None:
-        request = await self._core.with_queries(self._request)
+        request = await self._core.untraced().with_queries(self._request)
         await Run(self, request, drain).work()
 
 
@@ -150,7 +149,9 @@ class Run(Part[R]):
     """One run of a worker. If it is interrupted, its threads may outlive it, but they take nothing new."""
 
     def __init__(self, worker: Worker[R], request: dict[str, Any], drain: DrainTracker | None) -> None:
-        super().__init__(worker._core)
+        super().__init__(worker._core.untraced())
+        self._item_core = worker._core
+        """What the function does with its item is part of its trace."""
         self._queue, self._grace, self._request = worker._queue, worker._grace, request
         self._function = worker._function
         self._slots, self._prefetch = worker._concurrency, worker._prefetch
@@ -225,7 +226,7 @@ class Run(Part[R]):
     async def _take(self) -> list[Taken]:
         """Waits for an item or a batch. There is none if the worker was stopped."""
         while not self._stopping.is_set():
-            key, ended = str(uuid.uuid4()), self._drain.ended if self._drain else 0
+            key, ended = random_id(), self._drain.ended if self._drain else 0
             self._waiting.add(key)
             try:
                 items, sent = await self._dequeue_with_retries(key)
@@ -318,12 +319,12 @@ class Run(Part[R]):
                     self._core.in_background(self._release(delivery))
             if not isinstance(error, WillowError):
                 raise
-            log.warning("the item %s is lost, so it will be redelivered: %s", item.id, error)
+            item._warn_lost(error)
             return None
 
     def _track(self, delivery: Delivery) -> Item[R]:
         """Counts an item as in work, until `forget`."""
-        item: Item[R] = Item(self._core, self._queue, delivery)
+        item: Item[R] = Item(self._item_core, self._queue, delivery)
         self._items.add(item)
         if self._drain:
             self._drain.begin_work()
@@ -335,7 +336,7 @@ class Run(Part[R]):
             raise SystemExit
         self._watch.end_work(item)
         if now() >= item._until and not item._is_cancelled:
-            log.warning("the item %s has lost its lease (%s): %s", item.id, item._context(), item._loss())
+            item._warn("the item %s has lost its lease (%s): %s", item._loss())
 
     def forget(self, item: Item[Any]) -> None:
         """Ends everything about an item that is settled or lost."""
@@ -356,13 +357,13 @@ class Run(Part[R]):
 
     def _failure_of_work(self, error: BaseException, is_interrupted: bool) -> BaseException:
         """Returns what the function has raised, or raises it if it is meant for the whole worker."""
-        if isinstance(self._core.runtime, Tasks) and ends_event_loop(error, is_interrupted):
+        if self._core.runtime.has_turns and ends_event_loop(error, is_interrupted):
             raise error
         return error.exit if isinstance(error, ExitOfWork) else error
 
     async def _call(self, argument: object, items: list[Item[R]], interrupts: list[Callable[[], object]]) -> object:
         """Calls the function, which works on these items."""
-        call = self._await_function if isinstance(self._core.runtime, Tasks) else self._call_function
+        call = self._await_function if self._core.runtime.has_turns else self._call_function
         return await self._core.runtime.call(functools.partial(call, items), argument, interrupts)
 
     def _call_function(self, items: list[Item[R]], argument: object) -> object:
@@ -385,8 +386,8 @@ class Run(Part[R]):
                     raise
                 raise ExitOfWork(error) from None
 
-    def complain(self, error: Exception) -> None:
+    def complain(self, item: Item[Any], error: Exception) -> None:
         """Logs once why what the function returns is lost."""
         if not self._has_complained:
-            log.warning("cannot store the output of the worker of the queue %s: %s", self._queue, error)
+            item._warn("cannot store the output of the worker for the item %s (%s): %s", error)
         self._has_complained = True

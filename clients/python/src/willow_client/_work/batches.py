@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterator
 from .._batcher import chunked
 from .._calls import R
 from .._clock import now
-from .._core import log
 from .._drain import DrainTracker
 from .._policy import SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS
 from .._returns import mistake_in
@@ -21,7 +20,7 @@ from .outcomes import Again, GiveUp, Release, Retry, Snooze, raised, returned
 
 class BatchWorker(Worker[R]):
     async def _work(self, drain: DrainTracker | None) -> None:
-        await BatchRun(self, await self._core.with_queries(self._request), drain).work()
+        await BatchRun(self, await self._core.untraced().with_queries(self._request), drain).work()
 
 
 class BatchRun(Run[R]):
@@ -37,7 +36,7 @@ class BatchRun(Run[R]):
                 for part in parts([Ending(*pair) for pair in zip(settlements, held, strict=True)]):
                     await self._settle(part)
         except WillowError as error:
-            log.warning("a batch of the queue %s is lost, so it will be redelivered: %s", self._queue, error)
+            items[0]._warn("the batch of the item %s is lost, so it will be redelivered (%s): %s", error)
         finally:
             # In a forked process, threads that no longer exist may have the locks.
             if not items[0]._is_of_parent:
@@ -87,7 +86,8 @@ class BatchRun(Run[R]):
             if error.is_retryable:
                 raise
             if len(endings) == 1:
-                log.warning("the item %s is lost, so it will be redelivered: %s", endings[0].settlement["item"], error)
+                if item := endings[0].item:
+                    item._warn_lost(error)
                 return
             # The cause may be one of the settlements, which must not fail the others.
             for ending in endings:

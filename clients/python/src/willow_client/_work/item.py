@@ -8,7 +8,7 @@ from typing import Any
 
 from .._calls import R, both
 from .._clock import now
-from .._core import Call, Core
+from .._core import Call, Core, log
 from .._failures import shortened
 from .._leases import CANCELLED, PACE, Lease
 from .._outputs import as_output
@@ -188,6 +188,19 @@ class Item(Lease[R]):
     def _context(self) -> str:
         """Describes it for the log."""
         return f"queue {self._queue}, key values {self.key_values}, attempt {self.attempt}"
+
+    def _warn(self, message: str, *arguments: object, error: BaseException | None = None) -> None:
+        """Logs a message whose first two placeholders are the id and the context, which are also structured fields."""
+        fields = {
+            "willow_queue": self._queue,
+            "willow_item": self.id,
+            "willow_key_values": self.key_values,
+            "willow_attempt": self.attempt,
+        }
+        log.warning(message, self.id, self._context(), *arguments, exc_info=error, extra=fields, stacklevel=2)
+
+    def _warn_lost(self, error: Exception) -> None:
+        self._warn("the item %s is lost, so it will be redelivered (%s): %s", error)
 
     def _holdings(self) -> list[str]:
         return [f"item:{self.id}"]

@@ -122,7 +122,8 @@ class ItemGroup(Part[R]):
 
     async def _get(self, wait: float) -> t.ItemGroup:
         body = self._body(wait_ms=milliseconds(wait))
-        return cast(t.ItemGroup, await self._core.repeatable("POST /v1/item-groups/get", body=body))
+        core = self._core.untraced() if wait else self._core
+        return cast(t.ItemGroup, await core.repeatable("POST /v1/item-groups/get", body=body))
 
     async def _change(self, operation: str, **fields: object) -> t.ItemGroup:
         return cast(t.ItemGroup, await self._core.change(operation, body=self._body(**fields)))

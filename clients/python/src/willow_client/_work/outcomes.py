@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from .._calls import milliseconds
-from .._core import log
 from .._failures import (
     MAX_HISTORY_TRACEBACK,
     MAX_TRACEBACK,
@@ -77,6 +76,8 @@ def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
     """Returns the settlement of an item whose function has returned this."""
     if item._snooze:
         return raised(item, item._snooze)
+    if result is None:
+        return item._settlement("ack")
     if isinstance(result, Retry | GiveUp | Release | Snooze):
         return raised(item, result)
     if result is Again:
@@ -88,11 +89,11 @@ def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
         if not is_duration(result.seconds):
             return raised(item, ValueError(f"Again({result.seconds!r}) is not valid; give a finite number of seconds"))
         end["again_in_ms"] = milliseconds(result.seconds)
-    elif result is not None:
+    else:
         try:
             end["output"] = as_output(result)
         except Exception as error:
-            owner.complain(error)
+            owner.complain(item, error)
             end["output"] = output_error(error)
     return end
 
@@ -123,5 +124,5 @@ def raised(item: Item[Any], error: BaseException) -> Settlement:
         text = traceback_of(error)
         end["reason"] = shortened(reason(error))
         end["traceback"], end["output"] = both_ends(text, MAX_TRACEBACK), both_ends(text, MAX_HISTORY_TRACEBACK)
-        log.warning("the work on the item %s has failed (%s)", item.id, item._context(), exc_info=error)
+        item._warn("the work on the item %s has failed (%s)", error=error)
     return end
