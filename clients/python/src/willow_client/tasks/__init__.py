@@ -1,0 +1,39 @@
+"""Background jobs as typed functions. Start with `App`."""
+
+from importlib.util import find_spec
+
+if find_spec("pydantic") is None:
+    raise ModuleNotFoundError('tasks need Pydantic; run: pip install "willow-client[tasks]"', name="pydantic")
+
+from .._work.outcomes import GiveUp
+from ._app import App
+from ._codec import InvalidInputError, InvalidResultError
+from ._durations import Duration
+from ._handles import Handle, MapHandle, Status
+from ._job import Job, JobLogFilter, current_job
+from ._limits import Concurrency, Rate
+from ._map import Map, Merge
+from ._producer import NewJob
+from ._task import AsyncTask, SyncTask, Task
+
+__all__ = [
+    "App",
+    "AsyncTask",
+    "Concurrency",
+    "Duration",
+    "GiveUp",
+    "Handle",
+    "InvalidInputError",
+    "InvalidResultError",
+    "Job",
+    "JobLogFilter",
+    "Map",
+    "MapHandle",
+    "Merge",
+    "NewJob",
+    "Rate",
+    "Status",
+    "SyncTask",
+    "Task",
+    "current_job",
+]

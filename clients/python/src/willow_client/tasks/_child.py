@@ -1,0 +1,119 @@
+"""A child process of the pool. It runs the jobs that arrive through its pipe, and reports back through it."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import contextvars
+import multiprocessing
+import os
+import signal
+import sys
+import threading
+from collections.abc import Callable, Mapping
+from datetime import timedelta
+from multiprocessing.connection import Connection
+
+from .._clock import now
+from .._failures import is_duration, message, reason, traceback_of
+from .._runtime import run
+from .._within import Surroundings, read, surrounded_by
+from .._work.outcomes import GiveUp, Release, Retry, Snooze
+from ..errors import LeaseLostError
+from ._app import App
+from ._delivery import ProcessFailure
+from ._execution import execute
+from ._job import Attempt, Job
+
+
+class PipeJob(Job):
+    """`check` never raises here, because the parent kills the process instead."""
+
+    def __init__(self, attempt: Attempt, time_left: float | None, pipe: Connection) -> None:
+        super().__init__(attempt)
+        self._deadline = None if time_left is None else now() + time_left
+        self._pipe, self._lock = pipe, threading.RLock()
+        self._has_ended = False
+
+    @property
+    def time_left(self) -> timedelta | None:
+        return None if self._deadline is None else timedelta(seconds=max(self._deadline - now(), 0))
+
+    def _send_progress(self, text: str) -> None:
+        self._send("progress", text)
+
+    def _send_usage(self, usage: Mapping[str, int]) -> None:
+        self._send("usage", usage)
+
+    def _save(self, checkpoint: object) -> None:
+        with self._lock:
+            self._send("checkpoint", checkpoint)
+            if error := self._pipe.recv():
+                raise error
+
+    async def _asave(self, checkpoint: object) -> None:
+        await asyncio.to_thread(self._save, checkpoint)
+
+    def _send(self, kind: str, value: object) -> None:
+        with self._lock:
+            # The parent would take a late report for one of the next job.
+            if self._has_ended:
+                raise LeaseLostError("the job has ended; wait for its threads before the task returns")
+            self._has_ended = kind == "end"
+            self._pipe.send((kind, value))
+
+
+def serve(load: Callable[[], App], pipe: Connection) -> None:
+    detach()
+    app = load()
+    # One event loop for all jobs, because connection pools belong to their loop.
+    with contextlib.closing(asyncio.Runner()) as loop, contextlib.suppress(EOFError, ConnectionError):
+        pipe.send("ready")
+        while True:
+            attempt, time_left, within = pipe.recv()
+            job = PipeJob(attempt, time_left, pipe)
+            try:
+                task = app.tasks[job.task]
+                with surrounded_by(Surroundings(read(within))):
+                    work = execute(task, job)
+                    outcome = loop.run(work, context=contextvars.copy_context()) if task._is_async else run(work)
+            except BaseException as error:
+                outcome = portable(error)
+            # A later kill would lose what is still in the buffer.
+            sys.stdout.flush()
+            job._send("end", outcome)
+
+
+def portable(error: BaseException) -> Exception:
+    """Returns an equivalent error that the parent can certainly unpickle."""
+    match error:
+        case Snooze():
+            return Snooze(error.seconds, pause_key=error.pause_key)
+        case Retry() if is_duration(error.seconds):
+            return Retry(error.seconds, message(error))
+        case GiveUp():
+            return GiveUp(message(error))
+        case Release():
+            return Release()
+    return ProcessFailure(reason(error), traceback_of(error))
+
+
+def detach() -> None:
+    """Leaves it to the parent when this process ends, even if a terminal or systemd signals all processes."""
+    for number in (signal.SIGINT, signal.SIGTERM):
+        # Unlike SIG_IGN, a handler is not inherited by the programs that a job starts.
+        signal.signal(number, lambda *_: None)
+    if sys.platform != "win32":
+        os.setsid()
+        os.register_at_fork(after_in_child=lambda: signal.signal(signal.SIGTERM, signal.SIG_DFL))
+    threading.Thread(target=end_with_parent, name="willow parent watch", daemon=True).start()
+
+
+def end_with_parent() -> None:
+    """Without the parent, nothing renews the lease, so another worker will get the job."""
+    parent = multiprocessing.parent_process()
+    assert parent is not None
+    parent.join()
+    if sys.platform != "win32":
+        os.killpg(os.getpid(), signal.SIGKILL)
+    os._exit(1)

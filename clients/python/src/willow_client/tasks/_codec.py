@@ -1,0 +1,124 @@
+"""Converts typed values to plain JSON and back, with Pydantic."""
+
+import base64
+import json
+from collections.abc import Iterator
+from typing import Any
+
+from pydantic import TypeAdapter, ValidationError
+from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
+
+from ..errors import WillowError
+
+NOT_SCHEMAS = ("default", "metadata", "config", "expected", "members")
+"""The fields of a core schema that hold values of the user."""
+
+
+class InvalidInputError(WillowError, ValueError):
+    """The arguments of a job do not fit its task."""
+
+
+class InvalidResultError(WillowError, ValueError):
+    """The result of a job does not fit the return type of its task."""
+
+
+class Codec:
+    """The wire format of one type. Its methods raise `error`, with a message that starts with `subject`."""
+
+    def __init__(self, annotation: Any, subject: str, error: type[ValueError]) -> None:
+        self._subject, self._error = subject, error
+        self._adapter: TypeAdapter[Any] = TypeAdapter(annotation)
+        self._adapter.rebuild()
+        self._decoder = self._adapter.validator
+        schema = self._adapter.core_schema
+        check_lossless(schema, subject)
+        if has_bytes(schema):
+            # Pydantic's own base64 has the URL alphabet, and each nested model would have to opt in.
+            schema = with_base64(schema)
+            self._decoder = SchemaValidator(schema, _use_prebuilt=False)
+        # By default, a NaN of the type `Any` would become null instead of being refused.
+        self._encoder = SchemaSerializer(schema, {"ser_json_inf_nan": "constants"}, _use_prebuilt=False)
+
+    def encode(self, value: object) -> tuple[Any, Any]:
+        """Returns the JSON value, and what a reader decodes from it."""
+        try:
+            valid = self._adapter.validate_python(value, by_name=True)
+            data = self._encoder.to_python(valid, mode="json", round_trip=True, warnings="error")
+        except ValueError as error:
+            raise self._invalid(error) from error
+        # Pydantic trusts instances of models and dataclasses, so only this checks their fields.
+        return data, self.decode(data)
+
+    def decode(self, data: object) -> Any:
+        try:
+            # Strict models accept a string for a date only in JSON mode.
+            return self._decoder.validate_json(json.dumps(data, allow_nan=False), by_name=True)
+        except ValueError as error:
+            raise self._invalid(error) from error
+
+    def _invalid(self, error: ValueError) -> ValueError:
+        if isinstance(error, ValidationError):
+            faults = [f"{'.'.join(map(str, fault['loc']))}: {fault['msg']}" for fault in error.errors()]
+            reason = "; ".join(fault.removeprefix(": ") for fault in faults)
+        else:
+            reason = " ".join(str(error).split())
+        return self._error(f"invalid {self._subject}: {reason}")
+
+
+def check_lossless(schema: object, subject: str) -> None:
+    """Rejects the types whose values would change on their way without an error."""
+    for node in nodes(schema):
+        if getattr(node.get("function"), "__name__", "").startswith("_serialize_secret"):
+            raise TypeError(f"the {subject} has a secret, which Pydantic encodes as asterisks; pass its name instead")
+        if node.get("custom_init") and has_bytes(node):
+            name = node["cls"].__name__
+            raise TypeError(f"the {subject}: {name}.__init__ would get its bytes undecoded; use model_post_init")
+
+
+def is_node(part: object) -> bool:
+    """Tells a schema from a dictionary of fields, one of which may be called `type`."""
+    return isinstance(part, dict) and isinstance(part.get("type"), str)
+
+
+def nodes(part: Any) -> Iterator[dict[str, Any]]:
+    if is_node(part):
+        yield part
+        yield from nodes([value for key, value in part.items() if key not in NOT_SCHEMAS])
+    elif isinstance(part, dict | list | tuple):
+        for child in part.values() if isinstance(part, dict) else part:
+            yield from nodes(child)
+
+
+def has_bytes(schema: object) -> bool:
+    return any(node["type"] == "bytes" for node in nodes(schema))
+
+
+def with_base64(part: Any) -> Any:
+    """Copies a core schema, so that its bytes are standard, padded base64."""
+    if isinstance(part, list | tuple):
+        return type(part)(map(with_base64, part))
+    if not is_node(part):
+        return {key: with_base64(value) for key, value in part.items()} if isinstance(part, dict) else part
+    if has_own_encoding(part):
+        return part
+    if part["type"] != "bytes":
+        return {key: value if key in NOT_SCHEMAS else with_base64(value) for key, value in part.items()}
+    inner = {key: value for key, value in part.items() if key != "ref"}
+    encoder = core_schema.plain_serializer_function_ser_schema(to_base64)
+    return core_schema.no_info_before_validator_function(from_base64, inner, ref=part.get("ref"), serialization=encoder)
+
+
+def has_own_encoding(node: dict[str, Any]) -> bool:
+    """Whether these are bytes with a serializer, such as `pydantic.Base64Bytes`."""
+    inner = node
+    while inner["type"].startswith("function-") and "schema" in inner:
+        inner = inner["schema"]
+    return "serialization" in node and inner["type"] == "bytes"
+
+
+def to_base64(value: bytes) -> str:
+    return base64.b64encode(value).decode()
+
+
+def from_base64(value: object) -> object:
+    return base64.b64decode(value, validate=True) if isinstance(value, str) else value

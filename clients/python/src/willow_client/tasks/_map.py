@@ -1,0 +1,135 @@
+"""Fan-out and fan-in, on item groups."""
+
+from __future__ import annotations
+
+import uuid
+from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
+
+from .._client import AsyncClient
+from .._runtime import run
+from .._work.item_group import chunks
+from ..errors import WillowError, refusal
+from ..types import ItemGroup
+from . import _tracing
+from ._codec import InvalidInputError
+from ._connection import either
+from ._handles import Handle, MapHandle
+from ._producer import RECORDERS, NewJob, in_queue, prepared, send, warn_of_cost
+
+if TYPE_CHECKING:
+    from ._task import Task
+
+R = TypeVar("R", covariant=True)
+T = TypeVar("T")
+Parts = TypeVar("Parts", contravariant=True)
+
+DEDUPLICATION_MS = 5 * 60_000
+"""The server remembers an idempotency key for ten minutes. This leaves five for adding the members."""
+
+
+class Merger(Protocol[Parts, R]):
+    def enqueue(self, parts: Parts, /) -> Handle[R]: ...
+
+
+class Map(Generic[R]):
+    """Validated jobs of one task, which are not enqueued yet."""
+
+    def __init__(self, task: Task[..., R], jobs: list[NewJob]) -> None:
+        self._task, self._jobs = task, jobs
+
+    def then(self, merge: Merger[list[R], T]) -> Merge[T]:
+        """Adds a task that gets all results, in the order of the inputs. Its keys come from the first input."""
+        task = cast("Task[..., T]", merge)
+        task._signature.check_merge()
+        if task._keys and not self._jobs:
+            raise InvalidInputError(f"the merge {task.name} takes its keys from the first input; give at least one")
+        first = self._jobs[0].item["data"] if self._jobs else None
+        return Merge(self, NewJob(task, {}, task._item(None, first, None)))
+
+    def enqueue(self, *, id: str | None = None) -> MapHandle[R]:
+        """Enqueues the jobs. A repeat with the same `id` and inputs adds only what is missing."""
+        return run(self._send(self._task.app._blocking, id, None))[0]
+
+    async def aenqueue(self, *, id: str | None = None) -> MapHandle[R]:
+        """Like `enqueue`, for async callers."""
+        return (await self._send(self._task.app.async_client, id, None))[0]
+
+    async def _send(self, client: AsyncClient, id: str | None, merge: NewJob | None) -> tuple[MapHandle[R], str]:
+        """Also returns the id of the merge."""
+        task = self._task
+        handle: MapHandle[R] = MapHandle(task, id or str(uuid.uuid4()))
+        with _tracing.sending(task.queue, task.name) as traceparent:
+            jobs = [prepared(job, traceparent) for job in self._jobs]
+            if merge:
+                merge = prepared(merge, traceparent)
+                merge.item["after"] = [{"group": handle.key_values}]
+            if RECORDERS:
+                RECORDERS[-1].extend(jobs)
+                return handle, await send(client, merge) if merge else ""
+            group = client.item_group(handle.key_values)
+            created = await either(group.create())
+            try:
+                await in_queue(client, task, lambda: send_members(client, created, jobs))
+                merge_id = await send_merge(client, created, merge) if merge else ""
+                await either(group.seal(len(jobs)))
+            except WillowError as error:
+                if not created["sealed"]:
+                    error.add_note(f"The map is incomplete. To resume it, enqueue it again with id={handle.id!r}.")
+                raise
+        return handle, merge_id
+
+
+class Merge(Generic[R]):
+    """A map and its merge, which are not enqueued yet."""
+
+    def __init__(self, map: Map[Any], job: NewJob) -> None:
+        self._map, self._job = map, job
+
+    def enqueue(self, *, id: str | None = None) -> Handle[R]:
+        """Like `Map.enqueue`, but returns the handle of the merge."""
+        task = self._job.task
+        return Handle(task, run(self._map._send(task.app._blocking, id, self._job))[1])
+
+    async def aenqueue(self, *, id: str | None = None) -> Handle[R]:
+        """Like `enqueue`, for async callers."""
+        task = self._job.task
+        return Handle(task, (await self._map._send(task.app.async_client, id, self._job))[1])
+
+
+async def send_members(client: AsyncClient, group: ItemGroup, jobs: list[NewJob]) -> None:
+    """Unlike `ItemGroup.add`, this sees the note of each reply. One oversized member would hold up the merge."""
+    members = ({**job.item, "group": group["key_values"], "group_index": index} for index, job in enumerate(jobs))
+    for chunk in chunks(members):
+        queue = jobs[0].task.queue
+        reply = await client._core.change("POST /v1/queues/{queue}/items/batch", queue, body={"items": chunk})
+        for member, result in zip(chunk, reply["results"], strict=True):
+            if "error" in result:
+                error = refusal(result["error"])
+                error.add_note(f"This is input {member['group_index']} of the map.")
+                raise error
+            warn_of_cost(jobs[member["group_index"]], result)
+
+
+async def send_merge(client: AsyncClient, group: ItemGroup, merge: NewJob) -> str:
+    merge.item.setdefault("idempotency_key", f"map:{group['id']}")
+    return await earlier_merge(client, group, merge) or await send(client, merge)
+
+
+async def earlier_merge(client: AsyncClient, group: ItemGroup, merge: NewJob) -> str | None:
+    """Finds the merge of a repeated map whose idempotency key may have expired."""
+    if group["age_ms"] < DEDUPLICATION_MS:
+        return None
+    queue = client.queue(merge.task.queue)
+    await in_queue(client, merge.task, queue.get)
+    query: Any = {"where": {key: {"eq": value} for key, value in merge.item["key_values"].items()}}
+    # In the order in which an item moves, so that the search cannot miss it.
+    for results in (queue.find(query), queue.dead_letters.find(query), queue.finished_items.find(query)):
+        async for item in results._all():
+            if group["key_values"] in item.get("after_groups", ()):
+                return item["id"]
+    if group["sealed"]:
+        raise WillowError(
+            f"the map {group['key_values']['map']} was enqueued earlier, and the queue no longer keeps its merge; "
+            "to run it again, use another id"
+        )
+    return None

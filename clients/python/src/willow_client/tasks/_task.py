@@ -1,0 +1,177 @@
+"""A task: a function with its settings."""
+
+from __future__ import annotations
+
+import contextlib
+import copy
+import functools
+import inspect
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast
+
+from .._runtime import run
+from ..types import NewItem, Value
+from ._codec import InvalidInputError
+from ._execution import Wrapper
+from ._handles import Handle
+from ._job import Attempt, Job
+from ._limits import count, names
+from ._map import Map
+from ._producer import NewJob, enqueue
+from ._settings import JobOptions, TaskSettings, check_names, item_fields
+from ._signature import Arguments, Signature
+
+if TYPE_CHECKING:
+    from ._app import App
+
+P = ParamSpec("P")
+Rest = ParamSpec("Rest")
+R = TypeVar("R", covariant=True)
+T = TypeVar("T")
+First = TypeVar("First", contravariant=True)
+
+
+class Mappable(Protocol[First, Rest]):
+    """Lets a type checker split the parameters of a task into the first and the others."""
+
+    def enqueue(self, first: First, /, *args: Rest.args, **kwargs: Rest.kwargs) -> object: ...
+
+
+class Task(Generic[P, R]):
+    """What `@app.task` makes of a function with the parameters `P` and the result `R`."""
+
+    def __init__(self, app: App, function: Callable[..., Any], settings: TaskSettings) -> None:
+        functools.update_wrapper(cast(Any, self), function, updated=())
+        self.app = app
+        self.name = settings.get("name") or function.__name__
+        self.queue = settings.get("queue") or app.queue
+        self._function, self._is_async = function, isinstance(self, AsyncTask)
+        self._settings, self._fields = settings, item_fields(settings)
+        self._middleware = [Wrapper(middleware) for middleware in settings.get("middleware", ())]
+        self._limits = list(settings.get("limits", ()))
+        self._rules = [limit._rule(self.queue, self.name) for limit in self._limits]
+        self._cost_units = sorted({limit._unit for limit in self._limits if limit._unit and limit._cost})
+        self._keys = {*names(settings.get("keys", ())), *names(settings.get("fair", ()))}
+        self._keys.update(*(limit._per for limit in self._limits))
+        self._check()
+
+    def _check(self) -> None:
+        if inspect.isgeneratorfunction(self._function) or inspect.isasyncgenfunction(self._function):
+            raise TypeError(f"the task {self.name} is a generator function, which a call does not run; remove `yield`")
+        if reserved := self._keys & {"task", "schedule"}:
+            raise ValueError(f"the task {self.name} cannot have the reserved key {min(reserved)!r}; rename that field")
+        if "time_zone" in self._settings and "schedule" not in self._settings:
+            raise ValueError(f"the task {self.name} has a time_zone without a schedule; add schedule=")
+        # A type that is defined further down in the module is resolved on first use.
+        with contextlib.suppress(NameError):
+            _ = self._signature
+
+    @functools.cached_property
+    def _signature(self) -> Signature:
+        try:
+            return Signature(self.name, self._function)
+        except NameError as error:
+            error.add_note(f"The task {self.name} needs its types at run time. Import them at the top of its module.")
+            raise
+
+    def __repr__(self) -> str:
+        return f"<task {self.name} in the queue {self.queue}>"
+
+    def enqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
+        """Validates the arguments, and returns when the server has stored the job."""
+        return Handle(self, run(enqueue(self.app._blocking, self._new_job(args, kwargs))))
+
+    async def aenqueue(self, /, *args: P.args, **kwargs: P.kwargs) -> Handle[R]:
+        """Like `enqueue`, for async callers."""
+        return Handle(self, await enqueue(self.app.async_client, self._new_job(args, kwargs)))
+
+    def options(self, **options: Unpack[JobOptions]) -> Self:
+        """Returns a copy whose jobs have these options, as in `send.options(delay="5m").enqueue(mail)`."""
+        check_names(options, JobOptions)
+        _ = self._signature
+        other = copy.copy(self)
+        other._settings = cast(TaskSettings, {**self._settings, **options})
+        other._fields = item_fields(other._settings)
+        return other
+
+    def map(self: Mappable[T, Rest], inputs: Iterable[T], /, *args: Rest.args, **kwargs: Rest.kwargs) -> Map[R]:
+        """Prepares one job for each input, which is its first argument. The other arguments are the same for all."""
+        task = cast("Task[..., R]", self)
+        if "idempotency_key" in task._fields:
+            raise ValueError("the jobs of a map cannot share an idempotency_key; use .map(…).enqueue(id=…)")
+        jobs = []
+        for index, first in enumerate(inputs):
+            try:
+                jobs.append(task._new_job((first, *args), kwargs))
+            except InvalidInputError as error:
+                raise InvalidInputError(f"{error} (input {index} of the map)") from error
+        return Map(task, jobs)
+
+    def handle(self, id: str) -> Handle[R]:
+        """Returns the handle of a job that was enqueued earlier, or by another process."""
+        return Handle(self, id)
+
+    def _new_job(self, args: Sequence[object], kwargs: Mapping[str, object]) -> NewJob:
+        data, arguments = self._signature.encode(args, kwargs)
+        return NewJob(self, arguments.arguments, self._item(data, data, arguments))
+
+    def _item(self, data: object, keys_from: object, arguments: Arguments | None) -> NewItem:
+        item = cast(NewItem, {**self._fields, "key_values": self._key_values(keys_from), "data": data})
+        if costs := self._costs(arguments):
+            item["costs"] = costs
+        return item
+
+    def _key_values(self, data: object) -> dict[str, Value]:
+        fields = data if isinstance(data, dict) else {}
+        for key in self._keys:
+            if key not in fields:
+                raise InvalidInputError(
+                    f"the task {self.name} has the key {key!r}, but the input has no such field; "
+                    f"its fields are: {', '.join(fields) or 'none'}"
+                )
+            if not isinstance(fields[key], str | int | float):
+                raise InvalidInputError(
+                    f"the key {key!r} of the task {self.name} is {fields[key]!r}; give a string, number or boolean"
+                )
+        return {"task": self.name, **{key: fields[key] for key in self._keys}}
+
+    def _costs(self, arguments: Arguments | None) -> dict[str, int]:
+        """A merge has no arguments yet."""
+        costs: dict[str, int] = {}
+        for limit in self._limits:
+            amount = 1
+            if limit._cost:
+                if arguments is None:
+                    raise TypeError(
+                        f"the input of the merge {self.name} is unknown at enqueue; remove its cost function"
+                    )
+                amount = count(limit._cost(*arguments.args, **arguments.kwargs), f"the task {self.name}: cost")
+            if limit._unit and costs.setdefault(limit._unit, amount) != amount:
+                raise ValueError(
+                    f"the task {self.name} has different costs in {limit._unit!r}; give each limit its own unit="
+                )
+        return costs
+
+    def _call(self, job: Job, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
+        job.task, job.queue, job._units = self.name, self.queue, self._cost_units
+        return self._function(job, *args, **kwargs) if self._signature.takes_job else self._function(*args, **kwargs)
+
+
+class SyncTask(Task[P, R]):
+    def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls the function here and now, without server, validation or middleware."""
+        return self.call(Job(Attempt()), *args, **kwargs)
+
+    def call(self, job: Job, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls the function with a job from `testing.job`."""
+        return cast(R, self._call(job, args, kwargs))
+
+
+class AsyncTask(Task[P, R]):
+    async def __call__(self, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls the function here and now, without server, validation or middleware."""
+        return await self.call(Job(Attempt()), *args, **kwargs)
+
+    async def call(self, job: Job, /, *args: P.args, **kwargs: P.kwargs) -> R:
+        """Calls the function with a job from `testing.job`."""
+        return cast(R, await self._call(job, args, kwargs))

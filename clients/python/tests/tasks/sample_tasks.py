@@ -1,0 +1,46 @@
+"""The tasks for the tests of the command."""
+
+import asyncio
+import logging
+import os
+import re
+import subprocess
+import sys
+import time
+from pathlib import Path
+
+from willow_client.tasks import App, Job
+
+app = App()
+
+
+@app.task(keys="tenant", retries=1, backoff="0s")
+async def resume(job: Job, tenant: str) -> int:
+    await job.asave_checkpoint((job.checkpoint or 0) + 1)
+    if job.checkpoint == 1:
+        job.snooze("0s")
+    if job.checkpoint == 2:
+        raise KeyError("subject")
+    logging.getLogger("shop").info("resumed")
+    job.used(tokens=7)
+    job.progress("all")
+    return await asyncio.to_thread(os.getpid)
+
+
+@app.task(retries=0)
+def crash() -> None:
+    os._exit(3)
+
+
+@app.task(retries=0)
+def spin() -> None:
+    """Starts a program that keeps the worker's output open, and then holds the GIL."""
+    subprocess.Popen(["sleep", "600"])
+    re.match("(a+)+b", "a" * 36)
+
+
+@app.task
+def wait_for(path: Path) -> None:
+    print("waiting in", os.getpid(), file=sys.stderr)
+    while not path.exists():
+        time.sleep(0.01)

@@ -1,0 +1,115 @@
+"""The command `willow-worker`, as real processes."""
+
+import contextlib
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+from sample_tasks import crash, resume, spin, wait_for
+
+from willow_client import Client, NotDoneError, testing
+from willow_client.tasks import _command
+
+pytestmark = pytest.mark.usefixtures("willow")
+
+
+@contextlib.contextmanager
+def worker(*arguments: str, folder: Path = Path(__file__).parent) -> Iterator[subprocess.Popen[str]]:
+    command = [str(Path(sys.executable).with_name("willow-worker")), *arguments]
+    with subprocess.Popen(command, cwd=folder, stderr=subprocess.PIPE, text=True) as process:
+        try:
+            yield process
+        finally:
+            process.terminate()
+            process.wait(120)
+
+
+def read_until(process: subprocess.Popen[str], wanted: str) -> str:
+    assert process.stderr
+    log = ""
+    while wanted not in log:
+        line = process.stderr.readline()
+        assert line, log
+        log += line
+    return log
+
+
+def test_processes_are_killed_and_replaced(willow: Client) -> None:
+    crashed, hung, resumed = crash.enqueue(), spin.options(timeout="300ms").enqueue(), resume.enqueue("acme")
+    with worker("sample_tasks", "--processes=1", "--until-empty") as process:
+        # The output ends only when all descendants have ended.
+        log = process.communicate(timeout=120)[1]
+    assert process.returncode == 0, log
+    for handle, reason in [(crashed, "exited with code 3"), (hung, "timed out")]:
+        with pytest.raises(NotDoneError, match=reason):
+            handle.result("0s")
+    assert resumed.result("0s") != process.pid
+    [done] = willow.queue("tasks").finished_items.find('task = "resume"', data=True)
+    [failed] = done["failed_attempts"]
+    assert (done["used"], done["progress"]) == ({"tokens": 7}, "all")
+    assert failed["reason"].startswith("KeyError: 'subject' (sample_tasks.py:") and "in resume" in failed["traceback"]
+    assert f"shop: resumed [queue=tasks, task=resume, tenant=acme, attempt=2, job={resumed.id}]" in log
+
+
+def test_a_signal_to_all_processes_lets_the_job_finish(tmp_path: Path) -> None:
+    handle = wait_for.enqueue(tmp_path / "go")
+    with worker("sample_tasks:app", "--processes=1", "--grace=5m") as process:
+        os.kill(int(read_until(process, "waiting in").split()[-1]), signal.SIGTERM)
+        process.terminate()
+        (tmp_path / "go").touch()
+        assert process.wait() == 0
+    assert handle.status().state == "done"
+
+
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+def test_no_process_outlives_the_worker(willow: Client, tmp_path: Path, number: int) -> None:
+    handle = wait_for.enqueue(tmp_path / "never")
+    with worker("sample_tasks.py", "--processes=1", "--grace=0s") as process:
+        read_until(process, "waiting in")
+        process.send_signal(number)
+        process.communicate(timeout=120)
+    assert willow.queue("tasks").get_item(handle.id)["attempts"] == (0 if number == signal.SIGTERM else 1)
+
+
+def test_a_worker_waits_for_its_server(willow_server: testing.Server) -> None:
+    willow_server.kill()
+    with worker("sample_tasks") as process:
+        try:
+            read_until(process, "cannot start; retrying")
+        finally:
+            willow_server.restart()
+        assert resume.enqueue("acme").result() == process.pid
+    assert process.returncode == 0
+
+
+def test_reload_survives_a_mistake(tmp_path: Path) -> None:
+    module, code = tmp_path / "shop.py", "from willow_client.tasks import App\n@App().task\ndef {}(): pass\n"
+    module.write_text(code.format("first"))
+    with worker("shop", "--reload", folder=tmp_path) as process:
+        read_until(process, "slots: first")
+        module.write_text("def (")
+        read_until(process, "SyntaxError")
+        module.write_text(code.format("second"))
+        read_until(process, "slots: second")
+        process.terminate()
+        process.communicate(timeout=120)
+
+
+@pytest.mark.parametrize(
+    ("arguments", "message"),
+    [
+        ("no_such.tasks", "there is no module"),
+        ("json", "found 0 apps"),
+        ("sample_tasks:os", "not an App"),
+        ("sample_tasks --queue=mails", "use one of: tasks"),
+    ],
+)
+def test_mistakes_are_named(arguments: str, message: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(sys, "argv", ["willow-worker", *arguments.split()])
+    monkeypatch.setattr(sys, "path", sys.path.copy())
+    with pytest.raises(SystemExit, match=message):
+        _command.main()

@@ -1,0 +1,205 @@
+"""Jobs on a real server, with the worker in the process of the test."""
+
+import asyncio
+import threading
+import time
+from collections.abc import AsyncIterator, Iterator
+from decimal import Decimal
+from typing import Any
+
+import pytest
+
+from willow_client import Client, NotDoneError, RefusedError
+from willow_client.tasks import App, Concurrency, GiveUp, InvalidInputError, Job, Rate, _map, current_job, testing
+
+pytestmark = pytest.mark.usefixtures("willow")
+
+
+@pytest.mark.parametrize("has_event_loop", [False, True])
+def test_drain_skips_delays_backoffs_and_snoozes(has_event_loop: bool) -> None:
+    app = App()
+
+    @app.task(keys="tenant", retries=2, backoff="61s")
+    def flaky(job: Job, tenant: str) -> tuple[int, bytes]:
+        assert current_job() is job
+        job.save_checkpoint((job.checkpoint or 0) + 1)
+        if job.checkpoint == 1:
+            job.snooze("1h", pause="tenant")
+        if job.checkpoint == 2:
+            job.retry("1h")
+        if job.checkpoint == 3:
+            raise OSError
+        return job.attempt, b"\xff"
+
+    handle = flaky.options(delay="1h").enqueue("a")
+    assert handle.status().state == "delayed"
+    assert (asyncio.run(testing.adrain(app)) if has_event_loop else testing.drain(app)) == []
+    assert (flaky.handle(handle.id).result(), handle.status().state) == ((3, b"\xff"), "done")
+
+
+def test_invalid_input_and_results_are_dead_letters_at_once(willow: Client) -> None:
+    app = App()
+
+    @app.task
+    def wrong(number: int) -> int:
+        return "seven"  # type: ignore[return-value]
+
+    handle, queue = wrong.enqueue(1), willow.queue("tasks")
+    for data in ({"number": "x"}, {"number": 1, "extra": 2}, None, b"\xff"):
+        queue.enqueue(key_values={"task": "wrong"}, data=data)
+    other = queue.enqueue(key_values={"task": "of another worker"})
+    dead = testing.drain(app, allow_dead=True)
+    assert [item["attempts"] for item in dead] == [1] * 5
+    for reason in ("number: Input should be", "no parameter extra", "number: Field required", "enqueue JSON"):
+        assert any(reason in item["reason"] for item in dead)
+    with pytest.raises(NotDoneError, match="invalid result of the task wrong"):
+        handle.result()
+    assert queue.get_item(other["item"])["attempts"] == 0
+    wrong.enqueue(2)
+    with pytest.raises(AssertionError, match="task=wrong: invalid result"):
+        testing.drain(app)
+
+
+def test_real_costs_make_room_under_a_limit(caplog: pytest.LogCaptureFixture) -> None:
+    app = App()
+
+    @app.task(limits=[Rate(10, "1h", cost=lambda estimate: estimate)])
+    def call(job: Job, estimate: int) -> None:
+        job.used(1)
+
+    call.map([8, 8, 8]).enqueue()
+    testing.drain(app)
+    blocked = call.enqueue(8)
+    with pytest.raises(TimeoutError, match="task=call"):
+        testing.drain(app, timeout="200ms")
+    blocked.cancel()
+    assert blocked.status().state == "cancelled"
+    call.enqueue(11)
+    assert "costs more than a limit allows" in caplog.text
+    caplog.clear()
+    call.map([1, 11]).enqueue()
+    assert "costs more than a limit allows" in caplog.text
+
+
+@pytest.mark.parametrize("has_event_loop", [False, True])
+def test_a_thread_notices_its_timeout(has_event_loop: bool) -> None:
+    app = App()
+
+    @app.task(timeout="100ms", retries=1)
+    def slow(job: Job) -> None:
+        while job.time_left is not None:
+            job.check()
+            time.sleep(0.01)
+
+    slow.enqueue()
+    [dead] = (
+        asyncio.run(testing.adrain(app, allow_dead=True)) if has_event_loop else testing.drain(app, allow_dead=True)
+    )
+    assert dead["attempts"] == 2 and dead["reason"].startswith("timed out")
+
+
+def test_tenants_take_turns() -> None:
+    app, order = App(), []
+
+    @app.task(fair="tenant", limits=[Concurrency(1)])
+    def note(tenant: str) -> None:
+        order.append(tenant)
+
+    note.map("aaabb").enqueue()
+    testing.drain(app, concurrency=3)
+    assert "".join(order) in ("ababa", "babaa")
+
+
+def test_map_and_merge(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    app, merges = App(), []
+
+    @app.task(backoff="1h")
+    async def price(job: Job, cents: int, tenant: str) -> Decimal:
+        if cents < 0:
+            raise GiveUp("negative")
+        assert cents != 1 or job.attempt == 2
+        return Decimal(cents) / 100
+
+    @app.task(queue="totals", keys="tenant")
+    def total(job: Job, prices: list[Decimal]) -> list[Decimal]:
+        merges.append(job.keys["tenant"])
+        return prices
+
+    flow = price.map(range(1001), "a").then(total.options(delay="1h"))
+    handle = flow.enqueue(id="one")
+    assert flow.enqueue(id="one").id == handle.id
+    plain, empty = price.map([1, 2], "a").enqueue(), price.map([], "a").enqueue()
+    failed = price.map([2, -1], "b").then(total).enqueue()
+    assert len(testing.drain(app, concurrency=32, allow_dead=True)) == 2
+    assert handle.result() == [Decimal(cents) / 100 for cents in range(1001)]
+    assert (plain.result(), empty.result(), merges) == ([Decimal("0.01"), Decimal("0.02")], [], ["a"])
+    assert failed.status().state == "dead"
+
+    # As if the idempotency key of the merge had expired.
+    monkeypatch.setattr(_map, "DEDUPLICATION_MS", 0)
+    assert price.map(range(1001), "a").then(total.options(idempotency_key="new")).enqueue(id="one").id == handle.id
+    with pytest.raises(RefusedError, match="ITEM_GROUP_CONFLICT"):
+        price.map([5], "a").enqueue(id="one")
+    inputs: Any = [1, "x"]
+    with pytest.raises(InvalidInputError, match="input 1 of the map"):
+        price.map(inputs, "a")
+
+
+def test_middleware_wraps_each_attempt_in_its_thread() -> None:
+    app, seen = App(), list[object]()
+
+    @app.middleware
+    def outer(job: Job) -> Iterator[None]:
+        try:
+            yield
+            seen.append(job.result == threading.get_ident())
+        except KeyError:
+            raise GiveUp(f"no {job.arguments['key']}") from None
+
+    async def inner(job: Job) -> AsyncIterator[None]:
+        seen.append("inner")
+        yield
+
+    @app.task
+    def thread() -> int:
+        return threading.get_ident()
+
+    @app.task(middleware=[inner])
+    async def look_up(key: str) -> None:
+        raise KeyError(key)
+
+    thread.enqueue()
+    look_up.enqueue("x")
+    assert [item["reason"] for item in testing.drain(app, allow_dead=True)] == ["no x"]
+    assert seen == [True, "inner"]
+    app.middleware(inner)
+    with pytest.raises(TypeError, match="cannot wrap the sync task thread"):
+        testing.drain(app)
+
+
+@pytest.mark.asyncio
+@pytest.mark.parametrize("is_cancelled", [False, True])
+async def test_a_worker_in_the_event_loop_of_the_application(is_cancelled: bool) -> None:
+    app, started, interrupted = App(), asyncio.Event(), asyncio.Event()
+
+    @app.task(retries=0)
+    async def hang(job: Job) -> None:
+        job.progress("half")
+        await job.asave_checkpoint(1)
+        started.set()
+        try:
+            await asyncio.Event().wait()
+        finally:
+            interrupted.set()
+
+    worker = asyncio.create_task(app.arun(signals=False))
+    handle = await hang.aenqueue()
+    await started.wait()
+    assert (await handle.astatus()).progress == "half"
+    await handle.acancel()
+    await interrupted.wait()
+    with pytest.raises(NotDoneError, match="timed out"):
+        await (await hang.options(timeout="100ms").aenqueue()).aresult()
+    (worker.cancel if is_cancelled else app.stop)()
+    await asyncio.wait([worker])
+    assert worker.cancelled() if is_cancelled else worker.exception() is None

@@ -1,0 +1,202 @@
+"""Declarations, validation and the wire format. None of this needs a server."""
+
+import json
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from pathlib import Path
+from typing import Annotated, Any
+from uuid import UUID
+
+import pytest
+from pydantic import Base64Bytes, BaseModel, ConfigDict, Field, SecretStr
+from typing_extensions import TypedDict
+
+from willow_client import Snooze
+from willow_client.tasks import App, Concurrency, InvalidInputError, Job, NewJob, Rate, testing
+from willow_client.tasks._codec import Codec
+from willow_client.tasks.testing import Captured
+
+VECTORS = json.loads((Path(__file__).parents[3] / "conformance/tasks/vectors.json").read_text("utf-8"))
+RAW, BASE64 = b"\xfb\xff\x00\xfe", "+/8A/g=="
+
+
+class File(BaseModel):
+    model_config = ConfigDict(strict=True)
+    type: str = "file"
+    metadata: Annotated[bytes, Field(max_length=4)]
+    day: date = Field(default=date(2026, 3, 1), alias="Day")
+    parts: list["File"] = []
+
+
+FILE = {"type": "file", "metadata": BASE64, "day": "2026-03-01", "parts": []}
+
+
+@dataclass
+class Page:
+    tenant: str
+    number: int
+
+
+class Row(TypedDict):
+    blob: bytes
+
+
+class Encoded(BaseModel):
+    blob: Base64Bytes
+
+
+class WithInit(BaseModel):
+    blob: bytes
+
+    def __init__(self, **fields: Any) -> None:
+        super().__init__(**fields)
+
+
+def echo(hint: object) -> Callable[..., None]:
+    def function(value: object) -> None: ...
+
+    function.__annotations__["value"] = hint
+    return function
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "data"),
+    [
+        (File, File(metadata=RAW, parts=[File(metadata=RAW)]), FILE | {"parts": [FILE]}),
+        (Page, Page("a", 1), {"tenant": "a", "number": 1}),
+        (Row, {"blob": RAW}, {"blob": BASE64}),
+        (Encoded, Encoded(blob=BASE64.encode()), {"blob": BASE64}),
+        (list[File], [File(metadata=RAW)], {"value": [FILE]}),
+        (Sequence[bytes | int | None], [RAW, 1, None], {"value": [BASE64, 1, None]}),
+        (dict[int, tuple[bytes, set[str]]], {1: (RAW, {"a"})}, {"value": {"1": [BASE64, ["a"]]}}),
+        (datetime, datetime(2026, 3, 1, tzinfo=UTC), {"value": "2026-03-01T00:00:00Z"}),
+    ],
+)
+def test_values_are_plain_json(willow_jobs: Captured, hint: object, value: object, data: object) -> None:
+    App().task(echo(hint)).enqueue(value)
+    assert (willow_jobs[0].item["data"], willow_jobs[0].arguments) == (data, {"value": value})
+
+
+def test_values_agree_with_the_other_languages() -> None:
+    types = {"timestamp": datetime, "date": date, "uuid": UUID, "decimal": Decimal, "bytes": bytes}
+    for vector in VECTORS["values"]:
+        codec = Codec(types[vector["type"]], "value", ValueError)
+        value = codec.decode(vector["json"])
+        if "unix_ms" in vector:
+            assert round(value.timestamp() * 1000) == vector["unix_ms"]
+        else:
+            assert codec.encode(value) == (vector["json"], value)
+        assert "hex" not in vector or value.hex() == vector["hex"]
+
+
+def test_rules_agree_with_the_other_languages() -> None:
+    for vector in VECTORS["rules"]:
+        given: Any = dict(vector["limit"], cost=len if vector["limit"].get("cost") else None)
+        window = given.pop("window_ms", None)
+        limit = Rate(window=f"{window}ms", **given) if window else Concurrency(**given)
+        expected = vector["rule"] | {"limit": given["limit"]} | ({"per_ms": window} if window else {})
+        assert limit._rule(vector["queue"], vector["task"]).request() == expected
+
+
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (int, "seven"),
+        (Page, Page("a", "seven")),  # type: ignore[arg-type]
+        (File, File.model_construct(metadata=b"too long")),
+        (float, float("nan")),
+        (Any, {"share": float("inf")}),
+        (Any, object()),
+    ],
+)
+def test_invalid_input_is_not_enqueued(willow_jobs: Captured, hint: object, value: object) -> None:
+    with pytest.raises(InvalidInputError, match="invalid input of the task function"):
+        App().task(echo(hint)).enqueue(value)
+    assert not willow_jobs
+
+
+def test_settings_options_and_hooks_shape_the_item(willow_jobs: Captured) -> None:
+    app = App()
+    limits = [Rate(9, "1m", per="tenant", cost=lambda tenant, size: 2 * size), Concurrency(1, name="api")]
+
+    @app.task(keys="size", retries=2, timeout="1m 0.5s", backoff=timedelta(seconds=2), limits=limits)
+    def send(tenant: str, *, size: int = 3) -> None: ...
+
+    @app.on_enqueue
+    def prioritize(job: NewJob) -> None:
+        job.item["priority"] = job.arguments["size"]
+
+    send.options(delay="1.1s", max_backoff="1h").enqueue("a")
+    handle = send.enqueue("b")
+    assert willow_jobs.assert_enqueued(send, tenant="a", size=3).item == {
+        "key_values": {"task": "send", "tenant": "a", "size": 3},
+        "data": {"tenant": "a", "size": 3},
+        "costs": {"cost": 6, "api": 1},
+        "backoff": {"initial_ms": 2000, "max_ms": 3_600_000},
+        "max_attempts": 3,
+        "max_runtime_ms": 60_500,
+        "delay_ms": 1100,
+        "priority": 3,
+    }
+    assert "delay_ms" not in willow_jobs.assert_enqueued(send, "b").item
+    with pytest.raises(AssertionError, match="found 0"):
+        willow_jobs.assert_enqueued(send, "c")
+    with pytest.raises(RuntimeError, match="captured"):
+        handle.result()
+
+
+@pytest.mark.parametrize(
+    ("settings", "message"),
+    [
+        ({"timeout": 30}, "has no unit"),
+        ({"timeout": "30"}, "not a duration"),
+        ({"timeout": "-1s"}, "not a duration"),
+        ({"timeout": "5M"}, "not a duration"),
+        ({"retries": -1}, "at least 0"),
+        ({"max_retries": 1}, "no setting 'max_retries'"),
+        ({"keys": "task"}, "reserved"),
+        ({"fair": "tennant"}, "its fields are: tenant, number"),
+        ({"limits": [Concurrency(1), Concurrency(2)]}, "same rule"),
+        ({"limits": [Concurrency(1, cost=lambda _: 1), Rate(1, "1s", cost=lambda _: 2)]}, "different costs"),
+        ({"limits": [Concurrency(1, cost=lambda _: -1)]}, "cost=-1"),
+    ],
+)
+def test_wrong_settings_are_refused(willow_jobs: Captured, settings: Any, message: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=message):
+        App().task(**settings)(echo(Page)).enqueue(Page("a", 1))
+
+
+def test_wrong_declarations_are_refused() -> None:
+    def late(page: Page, job: Job) -> None: ...
+
+    app: Any = App()
+    app.task(echo(int))
+    for function, message in [
+        (late, "first parameter"),
+        (lambda *rest: None, "name each parameter"),
+        (lambda: (yield), "generator"),
+        (echo(SecretStr), "asterisks"),
+        (echo(WithInit), "undecoded"),
+        (echo(int), "already"),
+    ]:
+        with pytest.raises((TypeError, ValueError), match=message):
+            app.task(function)
+
+
+def test_a_task_can_be_called_directly() -> None:
+    @App().task(limits=[Rate(9, "1s", unit="tokens", cost=lambda page: 1)])
+    def count(job: Job, page: Page) -> int:
+        job.used(7)
+        job.progress("half")
+        job.save_checkpoint((job.checkpoint or 0) + 1)
+        if job.attempt > 1:
+            job.snooze("1m")
+        return page.number
+
+    assert count(Page("a", 3)) == 3
+    job = testing.job(attempt=2, checkpoint=4)
+    with pytest.raises(Snooze, match="60"):
+        count.call(job, Page("a", 3))
+    assert (job.usage, job.last_progress, job.checkpoint) == ({"tokens": 7}, "half", 5)
