@@ -20,7 +20,8 @@ jobs:
           grep --quiet "^## \[\?$version" CHANGELOG.md
       - run: rustup target add x86_64-unknown-linux-gnu aarch64-unknown-linux-gnu
       - run: sudo apt-get update && sudo apt-get install --yes --no-install-recommends lintian mmdebstrap systemd-container debian-archive-keyring
-      - run: cargo xtask release
+      - name: Build the archives, Debian packages, wheels and npm packages
+        run: cargo xtask release
       - name: The package can be installed, upgraded and removed
         run: sudo --preserve-env=PATH packaging/try-package.sh target/dist
       - uses: docker/setup-buildx-action@v3

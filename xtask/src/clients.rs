@@ -4,10 +4,17 @@ use anyhow::Context as _;
 use willow_harness::promises;
 use xshell::{Shell, cmd};
 
-use crate::{demo, installs, setup, skip};
+use crate::{demo, installs, packages, setup, skip};
 
 /// The folder of the Python tools for the client.
-const VENV: &str = "target/venv-clients";
+pub(crate) const VENV: &str = "target/venv-clients";
+
+/// Python code outside the client, which follows the client's rules. mypy gets the examples from the client's settings.
+const PYTHON_EXAMPLES: &str = "../../examples";
+const PYTHON_TOOLS: [&str; 2] = ["../../bench/clients/python", "../../packaging/server"];
+
+/// JavaScript with types in comments.
+const JAVASCRIPT: [&str; 2] = ["../../bench/clients/typescript/main.mjs", "../../packaging/server/npm/willow.cjs"];
 
 /// Needs the `willow` binary, which the other tests have built.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
@@ -26,12 +33,21 @@ fn python(sh: &Shell) -> anyhow::Result<()> {
     installs::python(sh)?;
     setup::venv(sh, VENV)?;
     let tools = sh.current_dir().join(VENV).join("bin");
+    let others = ["-r", packages::REQUIREMENTS, "-r", "bench/clients/python/requirements.txt"];
+    // Most modules are never imported, and to compile them would take longer than to install them.
+    let install = cmd!(sh, "{tools}/pip install --quiet --no-compile --editable clients/python[test] {others...}");
+    install.run().context("pip install")?;
     let _client = sh.push_dir("clients/python");
-    cmd!(sh, "{tools}/pip install --quiet --editable .[test]").run().context("pip install")?;
-    cmd!(sh, "{tools}/ruff check --quiet").run().context("run `ruff check --fix` in clients/python")?;
-    cmd!(sh, "{tools}/ruff format --quiet --check").run().context("run `ruff format` in clients/python")?;
+    cmd!(sh, "{tools}/ruff check --quiet . {PYTHON_EXAMPLES} {PYTHON_TOOLS...}")
+        .run()
+        .context("run `ruff check --fix` on these files, from clients/python")?;
+    cmd!(sh, "{tools}/ruff format --quiet --check . {PYTHON_EXAMPLES} {PYTHON_TOOLS...}")
+        .run()
+        .context("run `ruff format` on these files, from clients/python")?;
     cmd!(sh, "{tools}/mypy").run()?;
+    cmd!(sh, "{tools}/mypy {PYTHON_TOOLS...}").run()?;
     cmd!(sh, "{tools}/pytest --quiet").run()?;
+    cmd!(sh, "{tools}/pytest --quiet -p no:asyncio ../../packaging/server").run()?;
     promises::check("python.txt", &cmd!(sh, "{tools}/python ../promises/python.py").quiet().read()?)
 }
 
@@ -44,5 +60,8 @@ fn typescript(sh: &Shell) -> anyhow::Result<()> {
     let _client = sh.push_dir("clients/typescript");
     cmd!(sh, "npm ci --no-audit --no-fund --ignore-scripts").run()?;
     cmd!(sh, "npm test").run()?;
+    setup::node_modules(sh, "../../bench/clients/typescript")?;
+    let options = ["--strict", "--skipLibCheck", "--target", "es2022", "--module", "nodenext", "--types", "node"];
+    cmd!(sh, "node node_modules/typescript/bin/tsc --noEmit --checkJs {options...} {JAVASCRIPT...}").run()?;
     promises::check("typescript.txt", &cmd!(sh, "node ../promises/typescript.mjs .").quiet().read()?)
 }

@@ -1,6 +1,9 @@
 //! Runs the examples: a CI over a git history, and a cluster trace.
 
-use std::{ffi::OsStr, path::PathBuf};
+use std::{
+    ffi::OsStr,
+    path::{Path, PathBuf},
+};
 
 use xshell::{Shell, cmd};
 
@@ -67,6 +70,20 @@ fn run_example(sh: &Shell, around: &[String], program: &str, arguments: &[&OsStr
 /// The folder with cargo's build results.
 pub(crate) fn target(sh: &Shell) -> String {
     sh.var("CARGO_TARGET_DIR").unwrap_or_else(|_| "target".into())
+}
+
+/// The absolute path of the program that `--willow` names. Without that option, this builds an optimized one.
+pub(crate) fn release_willow(sh: &Shell, given: Option<&Path>) -> anyhow::Result<PathBuf> {
+    if let Some(given) = given {
+        anyhow::ensure!(
+            given.is_file(),
+            "--willow: {} is not a file; pass the path of a `willow` program",
+            given.display()
+        );
+        return Ok(given.canonicalize()?);
+    }
+    cmd!(sh, "cargo build --release --package willow").run()?;
+    Ok(sh.current_dir().join(target(sh)).join("release/willow"))
 }
 
 /// The program that `cargo build` makes.

@@ -2,6 +2,8 @@
 //!
 //! Git is told to get the repository from a copy on this machine instead of its public address, and nothing from
 //! anywhere else. Everything is in a folder of its own, also what the tools would otherwise keep for later.
+//!
+//! The pages in docs/start install the packages with the server, and run a job: see `site/installed.rs`.
 
 use std::{env, path::PathBuf};
 
@@ -26,6 +28,7 @@ pub(crate) fn python(sh: &Shell) -> anyhow::Result<()> {
     let tools = place.path("venv");
     setup::venv(&place.sh, &tools.to_string_lossy())?;
     place.sh.set_var("PATH", format!("{}/bin:{}", tools.display(), sh.var("PATH")?));
+    place.sh.set_var("PIP_COMPILE", "0");
     place.install("clients/python/README.md")?;
     let program = "import willow_client; willow_client.Client('http://127.0.0.1:7070')";
     Ok(cmd!(place.sh, "python -c {program}").run()?)
@@ -86,7 +89,7 @@ pub(crate) fn go(sh: &Shell) -> anyhow::Result<()> {
     cmd!(place.sh, "go list -mod=mod -m all").ignore_stdout().run().context("the modules of a release")
 }
 
-/// A folder foreverything that a test makes, which is deleted in the end.
+/// A folder for everything that a test makes, which is deleted in the end.
 struct Place {
     /// In the folder of the program that needs the client.
     sh: Shell,

@@ -106,8 +106,12 @@ enum Task {
     },
     /// Make the programs, packages and documents of a release, in target/dist
     Release(release::Arguments),
-    /// Make only the packages of the Python and the TypeScript client, in target/dist
-    Packages,
+    /// Make the pip and npm packages of the clients and of the server for this machine, in target/packages
+    Packages {
+        /// Pack this `willow` program instead of building one
+        #[arg(long, value_name = "PROGRAM")]
+        willow: Option<std::path::PathBuf>,
+    },
     /// Install, upgrade and remove the Debian package of a release in an empty Debian. Run `cargo xtask release` first
     TryPackage {
         /// The package of the previous version
@@ -154,7 +158,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::SoakOutage => test::soak(&sh, "willow", "it", "soak_outage"),
         Task::Version { version } => version::set(&sh, &version),
         Task::Release(arguments) => release::run(&sh, &arguments),
-        Task::Packages => packages::run(&sh, &sh.create_dir(release::FOLDER)?),
+        Task::Packages { willow } => packages::run(&sh, willow.as_deref()),
         Task::TryPackage { old } => release::try_package(&sh, old.as_deref()),
         Task::TryUpgrade { old } => try_upgrade::run(&sh, &old),
         Task::Test(arguments) => test::run(&sh, &arguments),

@@ -16,7 +16,7 @@ const GLIBC: &str = "2.17";
 const PROCESSORS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
 const TOOLS: &str = "target/venv-release";
 /// The folder for all files of a release.
-pub(crate) const FOLDER: &str = "target/dist";
+const FOLDER: &str = "target/dist";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -59,7 +59,8 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     for file in cmd!(sh, "git ls-files --others --exclude-standard -- *.cdx.json").read()?.lines() {
         sh.remove_path(file)?;
     }
-    packages::run(sh, &dist)?;
+    let programs: Vec<_> = programs.into_iter().map(|(_, program)| program).collect();
+    packages::build(sh, &dist, &programs, &["--glibc", GLIBC])?;
     check_package(sh, &dist)?;
     checksums(sh, &dist)?;
     eprintln!("everything is in {}", dist.display());
@@ -103,7 +104,7 @@ fn build(sh: &Shell, processor: &str) -> anyhow::Result<PathBuf> {
     Ok(sh.current_dir().join(demo::target(sh)).join(target).join("release/willow"))
 }
 
-/// Man pages, completion, and what has changed. All of it is the same forevery processor.
+/// Man pages, completion, and what has changed. All of it is the same for every processor.
 fn documents(sh: &Shell, dist: &Path, version: &str, willow: &Path) -> anyhow::Result<()> {
     let man = dist.join("man");
     cmd!(sh, "{willow} man {man}").run()?;

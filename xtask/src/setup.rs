@@ -48,6 +48,24 @@ pub(crate) fn postgres(sh: &Shell) -> anyhow::Result<()> {
     apt(sh, &["postgresql"])
 }
 
+/// Installs Redis, unless it is installed already.
+pub(crate) fn redis(sh: &Shell) -> anyhow::Result<()> {
+    if cmd!(sh, "redis-server --version").quiet().ignore_stderr().read().is_ok() {
+        return Ok(());
+    }
+    apt(sh, &["redis-server"])
+}
+
+/// Installs the locked dependencies of an npm project, unless they were installed after its last change.
+pub(crate) fn node_modules(sh: &Shell, project: &str) -> anyhow::Result<()> {
+    let _project = sh.push_dir(project);
+    let modified = |file: &str| sh.current_dir().join(file).metadata().and_then(|file| file.modified()).ok();
+    if modified("node_modules/.package-lock.json") < modified("package-lock.json").max(modified("package.json")) {
+        cmd!(sh, "npm ci --no-audit --no-fund --ignore-scripts").run()?;
+    }
+    Ok(())
+}
+
 /// Installs what makes and starts an empty Debian.
 pub(crate) fn debian(sh: &Shell) -> anyhow::Result<()> {
     apt(sh, &["mmdebstrap", "systemd-container", "debian-archive-keyring"])

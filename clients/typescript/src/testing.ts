@@ -1,13 +1,14 @@
 // Starts real Willow servers for tests, with Node.js. It runs the program in the environment variable WILLOW_BIN, or
-// else the `willow` in the PATH.
+// else that of the package willow-server, or else the `willow` in the PATH.
 
 import { type ChildProcess, spawn } from "node:child_process";
 import { randomInt } from "node:crypto";
 import { createSocket, type Socket } from "node:dgram";
 import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { createRequire } from "node:module";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
+import { join, resolve as resolvePath } from "node:path";
 
 import type { ClusterInfo } from "./types.js";
 
@@ -28,6 +29,7 @@ const [firstPort, lastPort] = [10_000, 32_767];
 
 /** A running server with data of its own. */
 export class Server {
+  private readonly program = findProgram();
   private readonly folder = mkdtempSync(join(tmpdir(), "willow-"));
   private process!: ChildProcess;
 
@@ -60,7 +62,7 @@ export class Server {
   private run(): void {
     const log = openSync(join(this.folder, "log"), "a");
     const common = ["server", "--data-dir", join(this.folder, "data")];
-    this.process = spawn(process.env.WILLOW_BIN || "willow", [...common, ...this.options], {
+    this.process = spawn(this.program.path, [...common, ...this.options], {
       stdio: ["ignore", log, log],
     });
     this.process.on("error", () => {
@@ -81,7 +83,10 @@ export class Server {
 
   /** Waits until the server works. */
   async wait(): Promise<void> {
-    if (!this.process.pid) throw new Error("the willow binary was not found; install it, or set WILLOW_BIN to its path");
+    if (!this.process.pid) {
+      const cure = "install the package willow-server, or set WILLOW_BIN to the binary's path";
+      throw new Error(`the willow binary was not found; ${cure}`, { cause: this.program.failure });
+    }
     await waitUntil(async () => {
       if (!this.isRunning) throw new Error(`the server has ended:\n${this.log}`);
       if (this.url.endsWith(":0") && !this.readAddress()) return false;
@@ -188,6 +193,23 @@ export async function waitUntil(isTrue: () => boolean | Promise<boolean>, what: 
     await new Promise((resolve) => setTimeout(resolve, pollInterval));
   }
   throw new Error(`timed out waiting for ${what}`);
+}
+
+/** Returns the program to start. `failure` says why the package willow-server did not supply it. */
+function findProgram(): { path: string; failure?: unknown } {
+  if (process.env.WILLOW_BIN) return { path: process.env.WILLOW_BIN };
+  let failure: unknown;
+  // The package is a dependency of the application, not of this client.
+  for (const origin of ["package.json", ...process.argv.slice(1, 2)]) {
+    try {
+      const server: { program(): string } = createRequire(resolvePath(origin))("willow-server");
+      return { path: server.program() };
+    } catch (error) {
+      failure ??= error;
+    }
+  }
+  // On a platform without a package, the user may have built the program.
+  return { path: "willow", failure };
 }
 
 function hasAddress(options: string[]): boolean {

@@ -3,7 +3,8 @@
     with testing.server() as server, Client(server.url) as client:
         ...
 
-This runs the program in the environment variable WILLOW_BIN, or else the `willow` in the PATH.
+This runs the program in the environment variable WILLOW_BIN, or else that of the package willow-server, or else the
+`willow` in the PATH.
 """
 
 from __future__ import annotations
@@ -11,6 +12,7 @@ from __future__ import annotations
 import collections
 import contextlib
 import ctypes
+import importlib
 import os
 import random
 import re
@@ -211,10 +213,20 @@ def wait_until(is_true: Callable[[], bool], what: str) -> None:
 
 def program() -> str:
     """Returns the program to start."""
-    found = os.environ.get("WILLOW_BIN") or shutil.which("willow")
+    found = os.environ.get("WILLOW_BIN") or _packaged_program() or shutil.which("willow")
     if not found:
-        raise FileNotFoundError("the willow binary was not found; install it, or set WILLOW_BIN to its path")
+        raise FileNotFoundError(
+            "the willow binary was not found; install the willow-server wheel, or set WILLOW_BIN to the binary's path"
+        )
     return found
+
+
+def _packaged_program() -> str | None:
+    """Finds the program even if its virtual environment is not activated, as in an IDE."""
+    try:
+        return str(importlib.import_module("willow_server").program())
+    except ModuleNotFoundError:
+        return None
 
 
 _LOCALHOST = "127.0.0.1"

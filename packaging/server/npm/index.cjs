@@ -1,0 +1,17 @@
+// Locates the `willow` program. npm installs only the optional dependency that fits the platform.
+
+"use strict";
+
+/** Returns the absolute path of the program. */
+exports.program = function program() {
+  const name = `willow-server-${process.platform}-${process.arch}`;
+  try {
+    return require.resolve(`${name}/bin/willow`);
+  } catch (cause) {
+    throw new Error(
+      `the package ${name}, which contains the willow program, is not installed. On Linux with glibc (x64 or arm64), ` +
+        "install it beside willow-server, without --omit=optional. On other platforms, build Willow from source",
+      { cause },
+    );
+  }
+};
