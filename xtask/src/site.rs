@@ -7,6 +7,7 @@
 //! ```
 //! On the site, a link to a file that is not a page leads to the repository.
 
+mod installed;
 mod markdown;
 mod programs;
 mod readers;
@@ -53,7 +54,9 @@ pub(crate) fn read(sh: &Shell, files: &[PathBuf]) -> anyhow::Result<()> {
     let debug = sh.current_dir().join(demo::target(sh)).join("debug");
     let pages: Vec<_> =
         files.iter().map(|file| Ok((file.clone(), sh.read_file(file)?))).collect::<anyhow::Result<_>>()?;
-    readers::read(&programs::Programs::new(sh, &debug, &pages)?, &demo::willow(sh)?, &pages)
+    let willow = demo::willow(sh)?;
+    let packages = installed::Packages::build(sh, &willow, &pages)?;
+    readers::read(&programs::Programs::new(sh, &debug, &pages)?, packages.as_ref(), &willow, &pages)
 }
 
 /// The commands that a page starts with.

@@ -3,6 +3,7 @@
 use std::{
     collections::{BTreeMap, VecDeque},
     fs::File,
+    io::Write as _,
     path::{Path, PathBuf},
     process::{Child, Command, Stdio},
     sync::{Mutex, PoisonError},
@@ -14,9 +15,10 @@ use anyhow::{Context, bail, ensure};
 use willow_harness::{Server, free_address};
 
 use super::{
+    installed::{EMPTY_PROJECT, Packages},
     programs::{Programs, started},
     shell::{self, Outcome, Shell},
-    steps::{DEV, Language, Step, before_names, is_alike, needs_server, steps},
+    steps::{DEV, Language, NPX_DEV, Step, before_names, installs_packages, is_alike, needs_server, steps},
 };
 
 /// How many readers there are at the same time. They wait most of the time.
@@ -28,15 +30,22 @@ const PAUSE: Duration = Duration::from_millis(100);
 const PORT: &str = "7070";
 /// The ports of other servers on the pages, and those between the nodes of a cluster.
 const MORE_PORTS: [&str; 6] = ["7080", "7090", "7171", "7181", "7191", "7999"];
+/// The port of the web application, on pages that install the packages.
+const WEB_PORT: &str = "8000";
 /// Where servers listen if others can reach them.
 const ALL_ADDRESSES: &str = "0.0.0.0";
 /// Only this machine can reach it. But a server treats it as a public address, so it needs an administrator.
 const LOCAL_ADDRESS: &str = "[::ffff:127.0.0.1]";
 
 /// Reads all pages. `pages` has the path and the text of each.
-pub(super) fn read(programs: &Programs, willow: &Path, pages: &[(PathBuf, String)]) -> anyhow::Result<()> {
+pub(super) fn read(
+    programs: &Programs,
+    packages: Option<&Packages>,
+    willow: &Path,
+    pages: &[(PathBuf, String)],
+) -> anyhow::Result<()> {
     let mut visits = VecDeque::new();
-    for (page, text) in pages {
+    for (page, text) in pages.iter().filter(|(_, text)| packages.is_some() || !installs_packages(text)) {
         let all: Vec<Language> = steps(text).into_iter().filter_map(started).flatten().map(|(it, _)| it).collect();
         let languages = programs.languages.iter().filter(|language| all.is_empty() || all.contains(language));
         let languages = languages.take(if all.is_empty() { 1 } else { usize::MAX });
@@ -48,7 +57,7 @@ pub(super) fn read(programs: &Programs, willow: &Path, pages: &[(PathBuf, String
         for _ in 0..READERS {
             scope.spawn(|| {
                 while let Some((page, text, language)) = next() {
-                    if let Err(fault) = visit(programs, willow, page, text, language) {
+                    if let Err(fault) = visit(programs, packages, willow, page, text, language) {
                         let fault = format!("{}, {language:?}: {fault:#}", page.display());
                         faults.lock().unwrap_or_else(PoisonError::into_inner).push(fault);
                     }
@@ -61,14 +70,22 @@ pub(super) fn read(programs: &Programs, willow: &Path, pages: &[(PathBuf, String
     Ok(())
 }
 
-fn visit(programs: &Programs, willow: &Path, page: &Path, text: &str, language: Language) -> anyhow::Result<()> {
-    let mut reader = Reader::new(willow, needs_server(text))?;
+fn visit(
+    programs: &Programs,
+    packages: Option<&Packages>,
+    willow: &Path,
+    page: &Path,
+    text: &str,
+    language: Language,
+) -> anyhow::Result<()> {
+    let mut reader = Reader::new(willow, needs_server(text), packages.filter(|_| installs_packages(text)))?;
     let steps = steps(text);
     let has_programs = steps.iter().any(|step| matches!(step, Step::Start(_)));
     for step in steps {
         match step {
             Step::Commands { text, output } => reader.run(&text, output.as_deref())?,
             Step::Beside(text) => reader.start_commands(&text)?,
+            Step::Save { file, text, append } => reader.save(&file, &text, append)?,
             Step::Read(text) => {
                 let Outcome { is_success, errors, .. } = reader.shell.read(&reader.replace(&text))?;
                 ensure!(is_success, "{text}has wrong arguments:\n{errors}");
@@ -99,7 +116,7 @@ struct Reader {
 struct Folder(PathBuf);
 
 impl Reader {
-    fn new(willow: &Path, has_server: bool) -> anyhow::Result<Self> {
+    fn new(willow: &Path, has_server: bool, packages: Option<&Packages>) -> anyhow::Result<Self> {
         let server = has_server.then(|| Server::willow_on_localhost(willow)).transpose()?;
         let free = || free_address().map(|address| address.port().to_string());
         let port = server.as_ref().map_or_else(free, |server| Ok(server.address().port().to_string()))?;
@@ -111,15 +128,31 @@ impl Reader {
         let folder = Folder(std::env::temp_dir().join(format!("willow-reader-{port}")));
         std::fs::create_dir_all(&folder.0)?;
         let programs = willow.parent().context("the program is in a folder")?.display();
-        let settings = vec![
-            ("PATH", format!("{programs}:{}", std::env::var("PATH").context("PATH")?)),
+        let mut settings = vec![
             ("HOME", folder.0.display().to_string()),
             ("WILLOW", willow.display().to_string()),
             ("WILLOW_SERVER", format!("http://127.0.0.1:{port}")),
             ("WILLOW_SERVER_LISTEN", format!("127.0.0.1:{port}")),
         ];
+        if let Some(packages) = packages {
+            settings.extend(packages.settings()?);
+            replaced.extend([(WEB_PORT, free()?), (NPX_DEV, "launcher=npx willow_dev".into())]);
+        } else {
+            settings.push(("PATH", format!("{programs}:{}", std::env::var("PATH").context("PATH")?)));
+        }
         let shell = Shell::start(&folder.0, &settings)?;
-        Ok(Self { shell, settings, program: None, replaced, _server: server, folder })
+        let mut reader = Self { shell, settings, program: None, replaced, _server: server, folder };
+        if packages.is_some() {
+            reader.run(EMPTY_PROJECT, None)?;
+        }
+        Ok(reader)
+    }
+
+    fn save(&self, file: &str, text: &str, append: bool) -> anyhow::Result<()> {
+        let path = self.folder.0.join(file);
+        std::fs::create_dir_all(path.parent().context("a file is in a folder")?)?;
+        let opened = if append { File::options().append(true).open(path) } else { File::create(path) };
+        Ok(opened.with_context(|| format!("write {file}"))?.write_all(self.replace(text).as_bytes())?)
     }
 
     /// Retries commands until their output matches the page.
@@ -134,7 +167,9 @@ impl Reader {
             if wanted.is_none() || began.elapsed() > PATIENCE {
                 let wanted = wanted.map(|wanted| format!("but the page says\n{wanted}")).unwrap_or_default();
                 let failed = if is_success { "" } else { "failed, and " };
-                bail!("{text}{failed}printed\n{errors}{output}{wanted}");
+                let beside = std::fs::read_to_string(self.folder.0.join(".beside-errors"));
+                let beside = beside.map(|errors| format!("other shells printed\n{errors}")).unwrap_or_default();
+                bail!("{text}{failed}printed\n{errors}{output}{wanted}{beside}");
             }
             sleep(PAUSE);
         }
@@ -179,7 +214,7 @@ impl Reader {
     /// Starts long-running commands.
     fn start_commands(&mut self, text: &str) -> anyhow::Result<()> {
         let text = self.replace(text);
-        self.run(&format!("(\n{text}) >.beside-output 2>.beside-errors &\n"), None)
+        self.run(&format!("(\n{text}) >.beside-output 2>>.beside-errors &\n"), None)
     }
 
     fn start(&mut self, mut command: Command) -> anyhow::Result<()> {

@@ -21,8 +21,11 @@ const BEGIN: &str = r#"
 set -o pipefail
 trap 'failed=$?' ERR
 willow_dev() {
-    TMPDIR=$PWD willow dev --listen "$WILLOW_SERVER_LISTEN" "$@" 2>.dev &
-    until grep --quiet 'Willow runs' .dev; do sleep 0.1; done
+    TMPDIR=$PWD $launcher willow dev --listen "$WILLOW_SERVER_LISTEN" "$@" 2>.dev &
+    until grep --quiet 'Willow runs' .dev; do
+        kill -0 $! || { cat .dev >&2; return 1; }
+        sleep 0.1
+    done
 }
 "#;
 const RUN: &str = "failed=0; . ./.commands </dev/null >.output 2>.errors; echo $failed >.result; mv .result .done\n";

@@ -42,6 +42,14 @@ const ELSEWHERE: [&str; 11] =
 const NO_SERVER: &str = "<!-- test starts no server -->";
 /// So they do with this command.
 pub(super) const DEV: &str = "willow dev";
+pub(super) const NPX_DEV: &str = "npx willow dev";
+/// A page with this comment starts in an empty project without `willow`. Its `pip` and `npm` commands run, and find the
+/// packages of this checkout in `$PACKAGES`.
+const INSTALLS: &str = "<!-- test installs the packages -->";
+const INSTALLERS: [&str; 2] = ["pip ", "npm "];
+/// The code below these comments goes into the file that the rest of the comment names.
+const SAVE: &str = "<!-- test saves this as ";
+const APPEND: &str = "<!-- test appends this to ";
 
 /// In commands, these stand for names that an earlier command has printed.
 const NAMES: [&str; 3] = ["ITEM", "LEASE_TOKEN", "SESSION"];
@@ -54,6 +62,8 @@ pub(super) enum Step {
     Beside(String),
     /// Check commands, without running them.
     Read(String),
+    /// Write code to a file, or add it at the end.
+    Save { file: String, text: String, append: bool },
     /// Start a program, which is there in several languages.
     Start(Vec<(Language, String)>),
     /// See what the program has printed so far: a text that does not follow commands.
@@ -66,6 +76,8 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
     let (mut is_inside, mut is_hidden, mut is_right_below) = (false, false, false);
     let mut code: Option<(String, String)> = None;
     let mut commands: fn(String) -> Step = run;
+    let mut destination: Option<(String, bool)> = None;
+    let installs = installs_packages(page);
     for (event, _) in parse(page) {
         match event {
             Event::Start(Tag::CodeBlock(CodeBlockKind::Fenced(kind))) => {
@@ -74,6 +86,10 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
             Event::Text(text) if code.is_some() => code.iter_mut().for_each(|(_, code)| code.push_str(&text)),
             Event::End(TagEnd::CodeBlock) => {
                 let Some((kind, text)) = code.take() else { continue };
+                if let Some((file, append)) = destination.take() {
+                    steps.push(Step::Save { file, text, append });
+                    continue;
+                }
                 match (Language::of(&kind), steps.last_mut()) {
                     (Some(language), Some(Step::Start(programs))) if is_inside && is_right_below => {
                         programs.push((language, text));
@@ -81,7 +97,7 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
                     (Some(language), _) if is_inside => steps.push(Step::Start(vec![(language, text)])),
                     (Some(Language::Shell), _) => {
                         let marked = std::mem::replace(&mut commands, run);
-                        steps.push(if is_elsewhere(&text) { Step::Read(text) } else { marked(text) });
+                        steps.push(if is_elsewhere(&text, installs) { Step::Read(text) } else { marked(text) });
                     }
                     (None, Some(Step::Commands { output, .. })) if kind == "text" && is_right_below => {
                         *output = Some(text);
@@ -97,6 +113,8 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
                 is_right_below = true;
             }
             Event::Html(html) if html.starts_with(HIDDEN) => is_hidden = true,
+            Event::Html(html) if html.starts_with(SAVE) => destination = Some((file_name(&html, SAVE), false)),
+            Event::Html(html) if html.starts_with(APPEND) => destination = Some((file_name(&html, APPEND), true)),
             Event::Html(html) if html.starts_with(BESIDE) => commands = Step::Beside,
             Event::Html(html) if html.starts_with(READ_ONLY) => commands = Step::Read,
             Event::Html(html) if is_hidden && html.starts_with("-->") => is_hidden = false,
@@ -114,13 +132,24 @@ pub(super) fn steps(page: &str) -> Vec<Step> {
 
 /// Whether readers need a server that they do not start.
 pub(super) fn needs_server(page: &str) -> bool {
-    let starts = |step: &Step| matches!(step, Step::Commands { text, .. } if text.lines().any(|line| line == DEV));
+    let is_dev = |line: &str| [DEV, NPX_DEV].contains(&line);
+    let starts = |step: &Step| matches!(step, Step::Commands { text, .. } if text.lines().any(is_dev));
     !page.contains(NO_SERVER) && !steps(page).iter().any(starts)
 }
 
-fn is_elsewhere(commands: &str) -> bool {
+/// Whether readers install Willow with pip or npm.
+pub(super) fn installs_packages(page: &str) -> bool {
+    page.lines().any(|line| line == INSTALLS)
+}
+
+fn file_name(comment: &str, start: &str) -> String {
+    comment[start.len()..].trim_end().trim_end_matches("-->").trim().to_owned()
+}
+
+fn is_elsewhere(commands: &str, installs: bool) -> bool {
+    let programs = || ELSEWHERE.iter().filter(|program| !(installs && INSTALLERS.contains(program)));
     let command = |line: &str| line.trim_start_matches("sudo ").to_owned();
-    commands.lines().map(command).any(|line| ELSEWHERE.iter().any(|program| line.starts_with(program)))
+    commands.lines().map(command).any(|line| programs().any(|program| line.starts_with(program)))
 }
 
 /// Splits commands before each line that has to wait for the output of those above it.
@@ -203,6 +232,21 @@ mod tests {
         let [a, b, c, d] = ["a\n", "b\n", "kubectl c\n", "d\n"].map(str::to_owned);
         let see = Step::Commands { text: "head -n 1 .beside-output\n".into(), output: Some("e\n".into()) };
         assert_eq!(steps(page), [Step::Beside(a), see, Step::Read(b), Step::Read(c), run(d)]);
+    }
+
+    #[test]
+    fn installers_run_only_on_pages_that_ask_for_it() {
+        let page = "```sh\npip install a\n```\n";
+        assert_eq!(steps(page), [Step::Read("pip install a\n".into())]);
+        assert_eq!(steps(&format!("{INSTALLS}\n{page}")), [run("pip install a\n".into())]);
+    }
+
+    #[test]
+    fn only_marked_code_is_saved() {
+        let page = "<!-- test saves this as a/b.py -->\n```python\nc\n```\n\n```python\nd\n```\n\n\
+                    <!-- test appends this to a/b.py -->\n```python\ne\n```\n";
+        let save = |text: &str, append| Step::Save { file: "a/b.py".into(), text: text.into(), append };
+        assert_eq!(steps(page), [save("c\n", false), save("e\n", true)]);
     }
 
     #[test]
