@@ -171,6 +171,11 @@ func (c *Client) withAttemptTimeout(limit time.Duration) *Client {
 func (c *Client) Close() error {
 	c.core.background.wait(cancelPatience)
 	c.core.http.CloseIdleConnections()
+	for _, server := range c.core.servers {
+		if server.pool != nil {
+			server.pool.CloseIdle()
+		}
+	}
 	return nil
 }
 

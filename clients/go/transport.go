@@ -18,6 +18,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/willow-project/willow/clients/go/internal/direct"
 )
 
 const (
@@ -57,6 +59,8 @@ type core struct {
 type server struct {
 	// The URL without a slash at its end.
 	url string
+	// For small requests. Nil with an HTTP client of the user.
+	pool *direct.Pool
 }
 
 func newCore(servers string, settings settings) (*core, error) {
@@ -75,7 +79,13 @@ func newCore(servers string, settings settings) (*core, error) {
 		if err := checkURL(text, core.token != nil); err != nil {
 			return nil, err
 		}
-		core.servers = append(core.servers, server{url: text})
+		server := server{url: text}
+		if settings.http == nil {
+			parsed, _ := url.Parse(text)
+			// A transport changes its TLS settings at its first request, so the pool needs a copy.
+			server.pool = direct.NewPool(parsed, core.http.Transport.(*http.Transport).Clone())
+		}
+		core.servers = append(core.servers, server)
 	}
 	if len(core.servers) == 0 {
 		return nil, errors.New("there is no server address; " + writeURL)
@@ -283,6 +293,10 @@ func (c *Client) exchange(ctx context.Context, server server, call *call) outcom
 	request, err := c.request(ctx, server, call)
 	if err != nil {
 		return outcome{err: err}
+	}
+	if server.pool != nil && !call.isStream && server.pool.Accepts(request) {
+		response, body, err := server.pool.Do(request, maxReply+1)
+		return outcome{response: response, body: body, err: err}
 	}
 	response, err := c.core.http.Do(request)
 	if err != nil || call.isStream && response.StatusCode == http.StatusOK {
