@@ -1,0 +1,142 @@
+package tasks
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strconv"
+
+	willow "github.com/willow-project/willow/clients/go"
+)
+
+var (
+	// ErrInvalidInput means that an input does not fit its type, has failed validation, or lacks a key.
+	ErrInvalidInput = errors.New("invalid input")
+	// ErrInvalidOutput means that an output does not fit its type, or has failed validation.
+	ErrInvalidOutput = errors.New("invalid output")
+)
+
+// None is the input or output of a task that has none.
+type None = struct{}
+
+func isNone[T any]() bool { return reflect.TypeFor[T]() == reflect.TypeFor[None]() }
+
+const null = "null"
+
+// encode validates a value, and returns its JSON. Errors wrap invalid.
+func encode[T any](app *App, value T, invalid error) (json.RawMessage, error) {
+	reflected := reflect.ValueOf(&value).Elem()
+	if reflected.Kind() == reflect.Slice && reflected.IsNil() && !reflected.Type().Implements(reflect.TypeFor[json.Marshaler]()) {
+		// Other languages do not accept null as an empty list.
+		reflected.Set(reflect.MakeSlice(reflected.Type(), 0, 0))
+	}
+	var buffer bytes.Buffer
+	err := app.validate(reflected)
+	if err == nil {
+		encoder := json.NewEncoder(&buffer)
+		encoder.SetEscapeHTML(false)
+		err = encoder.Encode(&value)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", invalid, err)
+	}
+	return bytes.TrimSpace(buffer.Bytes()), nil
+}
+
+// decode is the inverse of encode. Missing data counts as null.
+func decode[T any](app *App, data []byte, invalid error) (value T, err error) {
+	reflected := reflect.ValueOf(&value).Elem()
+	switch {
+	case isNone[T]():
+	case len(data) > 0 && string(data) != null:
+		err = json.Unmarshal(data, &value)
+	case !isNullable(reflected.Type()):
+		// Package json would leave the zero value, and the task would run with it.
+		err = fmt.Errorf("expected %s, but got null; use a pointer if it is optional", reflected.Type())
+	}
+	if err == nil {
+		err = app.validate(reflected)
+	}
+	if err != nil {
+		return *new(T), fmt.Errorf("%w: %w", invalid, err)
+	}
+	return value, nil
+}
+
+func isNullable(of reflect.Type) bool {
+	if of.Size() == 0 {
+		return true
+	}
+	zero, _ := json.Marshal(reflect.New(of).Interface())
+	return string(zero) == null
+}
+
+// validate checks an addressable value, and the elements of a slice.
+func (a *App) validate(value reflect.Value) error {
+	for value.Kind() == reflect.Pointer {
+		if value.IsNil() {
+			return nil
+		}
+		value = value.Elem()
+	}
+	pointer := value.Addr().Interface()
+	// Validators refuse structs that are scalars in JSON, such as time.Time.
+	_, isScalar := pointer.(interface{ MarshalText() ([]byte, error) })
+	if value.Kind() == reflect.Struct && !isScalar && a.config.Validate != nil {
+		if err := a.config.Validate(pointer); err != nil {
+			return err
+		}
+	}
+	if value.Kind() == reflect.Slice && value.Type().Elem().Kind() != reflect.Uint8 {
+		for i := range value.Len() {
+			if err := a.validate(value.Index(i)); err != nil {
+				return fmt.Errorf("element %d: %w", i, err)
+			}
+		}
+	}
+	if own, hasOwn := pointer.(interface{ Validate() error }); hasOwn {
+		return own.Validate()
+	}
+	return nil
+}
+
+// keyValues takes the keys from the JSON of an input, so that their types are the same in all languages.
+func (d *definition) keyValues(input json.RawMessage) (willow.KV, error) {
+	keyValues := willow.KV{taskKey: d.name}
+	if len(d.keys) == 0 {
+		return keyValues, nil
+	}
+	var fields map[string]any
+	decoder := json.NewDecoder(bytes.NewReader(input))
+	decoder.UseNumber()
+	// An input that is not an object has no fields, which is reported below.
+	_ = decoder.Decode(&fields)
+	for _, key := range d.keys {
+		switch value := fields[key].(type) {
+		case string, bool:
+			keyValues[key] = value
+		case json.Number:
+			keyValues[key] = numberOf(value)
+		default:
+			return nil, fmt.Errorf("%w: the key %q needs a JSON field of that name with a string, number or bool; the fields are %q",
+				ErrInvalidInput, key, slices.Sorted(maps.Keys(fields)))
+		}
+	}
+	return keyValues, nil
+}
+
+func numberOf(number json.Number) any {
+	if signed, err := number.Int64(); err == nil {
+		return signed
+	}
+	if unsigned, err := strconv.ParseUint(number.String(), 10, 64); err == nil {
+		return unsigned
+	}
+	// A number out of range becomes infinite, which the client refuses.
+	float, _ := number.Float64()
+	return float
+}

@@ -1,0 +1,57 @@
+package tasks_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/tasks"
+)
+
+func TestAMergeGetsAllOutputsInOrder(t *testing.T) {
+	app, server, _ := start(t)
+	task := tasks.Define(app, "shout", shout, nil)
+	merge := tasks.Define(app, "join", join, &tasks.Options[[]string]{Queue: "reports", Keys: []string{"tenant"}})
+	var pages []Page
+	var texts []string
+	// They need several requests.
+	for i := range 120 {
+		texts = append(texts, fmt.Sprintf("%01000d", i))
+		pages = append(pages, Page{fmt.Sprint("t", i), texts[i]})
+	}
+	handle := must(tasks.MapThen(t.Context(), task, pages, merge, nil))
+	equal(t, server.Drain(t), nil)
+	equal(t, must(handle.Result(t.Context())), "t0:"+strings.Join(texts, ","))
+	contains(t, errorOf(tasks.MapThen(t.Context(), task, nil, merge, nil)), "pass at least one")
+}
+
+func TestAMapWithAnIDIsAddedOnce(t *testing.T) {
+	app, server, _ := start(t)
+	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
+	for id, pages := range map[string][]Page{"empty": nil, "two": {{"a", "x"}, {"a", "y"}}} {
+		enqueue := func() (*tasks.Handle[string], error) {
+			return tasks.MapThen(t.Context(), task, pages, merge, &tasks.MapOptions{ID: id})
+		}
+		first := must(enqueue())
+		equal(t, must(enqueue()).ID, first.ID)
+		equal(t, server.Drain(t), nil)
+		equal(t, must(enqueue()).ID, first.ID)
+		pages = []Page{{"a", "other"}}
+		contains(t, errorOf(enqueue()), "ITEM_GROUP_")
+	}
+}
+
+func TestAFailedMemberFailsTheMapAndItsMerge(t *testing.T) {
+	app, server, _ := start(t)
+	task, merge := tasks.Define(app, "shout", shout, &options{Retries: new(1), Backoff: time.Hour}), tasks.Define(app, "join", join, nil)
+	ctx, pages := t.Context(), []Page{{"a", "x"}, {"a", "y"}, {"a", "fail"}}
+	merged := must(tasks.MapThen(ctx, task, pages, merge, nil))
+	failed, done := must(task.Map(ctx, pages, &tasks.MapOptions{CancelOnFailure: true})), must(task.Map(ctx, pages[:2], nil))
+	equal(t, len(server.Drain(t)), 3)
+	contains(t, errorOf(merged.Result(ctx)), "is a dead letter")
+	contains(t, errorOf(failed.Results(ctx)), "member 2", "out of paper")
+	equal(t, must(failed.Items.Get(ctx)).OnFailure, willow.OnFailureCancel)
+	equal(t, must(done.Results(ctx)), []string{"X", "Y"})
+}

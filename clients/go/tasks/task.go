@@ -1,0 +1,228 @@
+package tasks
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/tasks/internal/local"
+)
+
+// The keys that this package sets.
+const (
+	taskKey     = "task"
+	mapKey      = "map"
+	scheduleKey = "schedule"
+)
+
+// Options are the settings of a task. All are optional, and the queue's defaults apply to those of a job that are not set.
+type Options[In any] struct {
+	// The default is the queue of the app.
+	Queue string
+	// JSON names of the input's fields that become key values of the job. Fair and the Per of limits are added to them.
+	Keys []string
+	// How often a failed job is retried: new(2) allows three attempts.
+	Retries *int
+	// The first and the longest delay between attempts. If only one is set, the other is as near to 1 s or 1 min as it can be.
+	Backoff, MaxBackoff time.Duration
+	// The longest time for one attempt, at least 100 ms. Then it fails, and its context is cancelled.
+	Timeout time.Duration
+	// How soon a job is redelivered if its worker dies.
+	Lease time.Duration
+	// Jobs with a larger priority start first.
+	Priority *int32
+	// Runs jobs with the same key values one at a time, in FIFO order.
+	InOrder bool
+	// A key whose values are served round-robin, such as "tenant".
+	Fair string
+	// Concurrency and rate limits across all workers.
+	Limits []Limit[In]
+	// Enqueues a job periodically.
+	Schedule *Schedule[In]
+}
+
+// A Task is a kind of job with the input In and the output Out.
+type Task[In, Out any] struct {
+	*definition
+	limits []Limit[In]
+}
+
+// definition is the part of a task that does not depend on its types.
+type definition struct {
+	app               *App
+	name, queue, fair string
+	keys              []string
+	// The settings of every job.
+	template willow.EnqueueRequest
+	rules    []rule
+	// The units that have a cost function.
+	meteredUnits []string
+	schedule     *willow.SetScheduleRequest
+	handler      atomic.Pointer[Handler]
+}
+
+// Define adds a task with its function to the app. options can be nil. It panics if the name is taken or the options are invalid.
+func Define[In, Out any](
+	app *App, name string, work func(context.Context, *Job, In) (Out, error), options *Options[In],
+) *Task[In, Out] {
+	task := Declare[In, Out](app, name, options)
+	task.Implement(work)
+	return task
+}
+
+// Declare is [Define] without a function: for a task that another program runs, or that gets its function by [Task.Implement].
+func Declare[In, Out any](app *App, name string, options *Options[In]) *Task[In, Out] {
+	task := &Task[In, Out]{definition: &definition{app: app, name: name}}
+	err := task.configure(orZero(options))
+	if err == nil {
+		err = app.register(task.definition)
+	}
+	if err != nil {
+		panic(task.wrap(err))
+	}
+	return task
+}
+
+func (t *Task[In, Out]) configure(options Options[In]) error {
+	err := cmp.Or(
+		checkDuration("Backoff", options.Backoff), checkDuration("MaxBackoff", options.MaxBackoff),
+		checkDuration("Timeout", options.Timeout), checkDuration("Lease", options.Lease),
+		checkDuration("KeepResults of the app", t.app.config.KeepResults),
+	)
+	switch {
+	case err != nil:
+		return err
+	case t.name == "":
+		return errors.New("it needs a name")
+	case options.MaxBackoff != 0 && options.MaxBackoff < options.Backoff:
+		return errors.New("MaxBackoff must be at least Backoff")
+	case orZero(options.Retries) < 0:
+		return errors.New("Retries is negative; use new(0) for a single attempt")
+	}
+	t.queue, t.fair, t.keys = cmp.Or(options.Queue, t.app.config.Queue), options.Fair, slices.Clone(options.Keys)
+	t.template = options.template()
+	if t.fair != "" && t.fair != taskKey {
+		t.keys = append(t.keys, t.fair)
+	}
+	for _, limit := range options.Limits {
+		if err := t.addLimit(limit); err != nil {
+			return err
+		}
+	}
+	if slices.Contains(t.keys, taskKey) || slices.Contains(t.keys, scheduleKey) {
+		return errors.New(`the keys "task" and "schedule" are reserved; give the field another JSON name`)
+	}
+	if options.Schedule != nil {
+		return t.setSchedule(*options.Schedule)
+	}
+	return nil
+}
+
+func (o Options[In]) template() willow.EnqueueRequest {
+	request := willow.EnqueueRequest{
+		MaxRuntime: optionalMillis(o.Timeout), Lease: willow.MillisOf(o.Lease), Priority: o.Priority, InOrder: o.InOrder,
+	}
+	if o.Retries != nil {
+		request.MaxAttempts = willow.Limit(*o.Retries) + 1
+	}
+	if o.Backoff != 0 || o.MaxBackoff != 0 {
+		// Both are sent, because the queue's default for one could contradict the other.
+		initial, longest := cmp.Or(o.Backoff, min(o.MaxBackoff, time.Second)), cmp.Or(o.MaxBackoff, max(o.Backoff, time.Minute))
+		request.Backoff = &willow.Backoff{Initial: optionalMillis(initial), Max: optionalMillis(longest)}
+	}
+	return request
+}
+
+// checkDuration catches a bare number such as 30, which the compiler accepts as nanoseconds.
+func checkDuration(name string, duration time.Duration) error {
+	if duration != 0 && duration < time.Millisecond {
+		return fmt.Errorf("%s is %v, which is less than 1 ms; write it with a unit, such as 30*time.Second", name, duration)
+	}
+	return nil
+}
+
+func optionalMillis(duration time.Duration) *willow.Millis {
+	if duration == 0 {
+		return nil
+	}
+	return new(willow.MillisOf(duration))
+}
+
+// Name returns the name of the task.
+func (t *Task[In, Out]) Name() string { return t.name }
+
+// wrap names the task in an error, if there is one.
+func (d *definition) wrap(err error) error {
+	if err == nil {
+		return nil
+	}
+	return fmt.Errorf("task %q: %w", d.name, err)
+}
+
+// Implement sets or replaces the function of the task. Use it if the function needs dependencies, such as a database, or enqueues
+// its own task. Call it before the worker starts.
+func (t *Task[In, Out]) Implement(work func(context.Context, *Job, In) (Out, error)) {
+	t.handler.Store(new(Handler(func(ctx context.Context, job *Job) error {
+		data, err := job.input(ctx)
+		if err != nil {
+			return err
+		}
+		input, err := decode[In](t.app, data, ErrInvalidInput)
+		if err != nil {
+			return job.GiveUp(err)
+		}
+		output, err := work(ctx, job, input)
+		if err != nil || isNone[Out]() {
+			return err
+		}
+		encoded, err := encode(t.app, output, ErrInvalidOutput)
+		if err != nil {
+			// A retry would repeat the side effects, and most likely fail in the same way.
+			return job.GiveUp(err)
+		}
+		job.Item.Output = encoded
+		return nil
+	})))
+}
+
+// Call runs one attempt in the calling goroutine, without a server. Input and output pass through JSON, validation and
+// middleware, as in a worker. Limits, retries and the timeout do not apply.
+func (t *Task[In, Out]) Call(ctx context.Context, input In) (output Out, err error) {
+	handler := t.handler.Load()
+	if handler == nil {
+		return output, t.wrap(errors.New("it has no function in this program; use Define or Implement"))
+	}
+	data, err := encode(t.app, input, ErrInvalidInput)
+	if err != nil {
+		return output, t.wrap(err)
+	}
+	keyValues := willow.KV{taskKey: t.name}
+	// The keys of a merge are not in its input.
+	if data[0] != '[' {
+		if keyValues, err = t.keyValues(data); err != nil {
+			return output, t.wrap(err)
+		}
+	}
+	costs, err := t.costs(input)
+	if err != nil {
+		return output, t.wrap(err)
+	}
+	ctx, attempt := local.Take(ctx)
+	job := t.jobOf(nil, &willow.Item{Delivery: willow.Delivery{
+		KeyValues: keyValues, Data: data, Costs: costs, Attempt: uint32(max(attempt.Number, 1)), Checkpoint: attempt.Checkpoint,
+	}})
+	job.local = attempt
+	if err := t.app.middleware.around(*handler)(ctx, job); err != nil {
+		return output, err
+	}
+	if data, err = json.Marshal(job.Item.Output); err != nil {
+		return output, t.wrap(err)
+	}
+	return decode[Out](t.app, data, ErrInvalidOutput)
+}

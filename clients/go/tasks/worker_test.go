@@ -1,0 +1,115 @@
+package tasks_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/tasks"
+)
+
+func TestDrainSkipsDelaysBackoffsAndSnoozes(t *testing.T) {
+	app, server, log := start(t)
+	task := tasks.Define(app, "steps", func(ctx context.Context, job *tasks.Job, _ Page) (attempts []int, _ error) {
+		equal(t, job.LoadCheckpoint(&attempts), nil)
+		attempts = append(attempts, job.Attempt)
+		equal(t, job.SaveCheckpoint(ctx, attempts), nil)
+		return attempts, []error{job.Snooze(time.Hour, willow.PauseKey("tenant")), errors.New("flaky"), nil}[len(attempts)-1]
+	}, &options{Keys: []string{"tenant"}, Retries: new(1), Backoff: time.Hour})
+	handle := must(task.Enqueue(t.Context(), Page{"a", "x"}, &tasks.EnqueueOptions{At: time.Now().Add(time.Hour)}))
+	foreign := must(tasks.Declare[tasks.None, int](app, "foreign", nil).Enqueue(t.Context(), tasks.None{}, nil))
+	equal(t, must(handle.Status(t.Context())).State, willow.ItemStateDelayed)
+	equal(t, server.Drain(t), nil)
+	equal(t, must(task.Handle(handle.ID).Result(t.Context())), []int{1, 1, 2})
+	contains(t, log, "queue=tasks", `key_values="map[task:steps tenant:a]" attempt=1 error=flaky`)
+
+	equal(t, must(foreign.Status(t.Context())).State, willow.ItemStateWaiting)
+	equal(t, foreign.Cancel(t.Context()), nil)
+	contains(t, errorOf(foreign.Result(t.Context())), "was cancelled")
+}
+
+func TestInvalidInputIsADeadLetterAtOnce(t *testing.T) {
+	app, server, log := start(t)
+	tasks.Define(app, "shout", shout, nil)
+	other, _ := newApp(tasks.Config{})
+	other.SetClient(server.Client(t))
+	must(tasks.Declare[any, any](other, "shout", nil).EnqueueMany(t.Context(), []any{nil, 5, map[string]int{}}, nil))
+	dead := server.Drain(t)
+	contains(t, dead, "but got null", "cannot unmarshal number", "invalid input: text is required")
+	for _, letter := range dead {
+		equal(t, letter.Attempts, 1)
+	}
+	contains(t, log, "is not retried")
+}
+
+func TestEnqueueManyReportsRefusalsAndCanBeRepeated(t *testing.T) {
+	app, server, _ := start(t)
+	must(server.Client(t).Queue("tasks").Create(t.Context(), willow.CreateQueueRequest{MaxItems: new(willow.Limit(1))}))
+	task, pages, once := tasks.Define(app, "shout", shout, nil), []Page{{"a", "x"}, {"a", "y"}}, &tasks.EnqueueOptions{IdempotencyKey: "k"}
+	handles, err := task.EnqueueMany(t.Context(), pages, once)
+	equal(t, errors.Is(err, willow.ErrQueueFull) && handles[0] != nil && handles[1] == nil, true)
+	server.Drain(t)
+	handles = must(task.EnqueueMany(t.Context(), pages, once))
+	equal(t, []bool{handles[0].Duplicate, handles[1].Duplicate}, []bool{true, false})
+}
+
+func TestTenantsTakeTurns(t *testing.T) {
+	app, _, _ := start(t)
+	var order []string
+	task := tasks.Define(app, "note", func(_ context.Context, _ *tasks.Job, page Page) (tasks.None, error) {
+		order = append(order, page.Tenant)
+		return tasks.None{}, nil
+	}, &options{Fair: "tenant"})
+	handles := must(task.EnqueueMany(t.Context(), []Page{{"a", "x"}, {"a", "x"}, {"a", "x"}, {"b", "x"}}, nil))
+	equal(t, app.RunUntilEmpty(t.Context(), &tasks.WorkerOptions{Concurrency: 1}), nil)
+	equal(t, order[2:], []string{"a", "a"})
+	must(handles[0].Result(t.Context()))
+	contains(t, app.Run(t.Context(), &tasks.WorkerOptions{Tasks: []string{"nope"}}), `no task matches ["nope"]; the app has note in tasks`)
+}
+
+func TestASharedRateLimitCountsTheRealCost(t *testing.T) {
+	app, _, log := start(t)
+	var started atomic.Int32
+	for _, name := range []string{"first", "second"} {
+		task := tasks.Define(app, name, func(_ context.Context, job *tasks.Job, _ Page) (int32, error) {
+			return started.Add(1), job.Used(2)
+		}, &options{Limits: limits{{Name: "llm", Rate: 10, Window: time.Hour, Per: []string{"tenant"}, Cost: lengthOf}}})
+		must(task.EnqueueMany(t.Context(), []Page{{"a", "123456"}, {"a", "123456"}}, nil))
+	}
+	equal(t, app.RunUntilEmpty(t.Context(), &tasks.WorkerOptions{Concurrency: 1}), nil)
+	equal(t, started.Load(), 3)
+	if strings.Contains(log.String(), "WARN") {
+		t.Error(log)
+	}
+}
+
+func TestMainFinishesRunningJobsAfterSIGTERM(t *testing.T) {
+	if os.Getenv("TEST_IS_WORKER") != "" {
+		app := tasks.New(nil)
+		tasks.Define(app, "stop", func(ctx context.Context, _ *tasks.Job, _ tasks.None) (string, error) {
+			err := must(os.FindProcess(os.Getpid())).Signal(syscall.SIGTERM)
+			<-ctx.Done()
+			return context.Cause(ctx).Error(), err
+		}, nil)
+		os.Args = []string{"worker", "-concurrency", "2", "-grace", "0", "-task", "stop"}
+		app.Main()
+		return
+	}
+	app, server, _ := start(t)
+	handle := must(tasks.Declare[tasks.None, string](app, "stop", nil).Enqueue(t.Context(), tasks.None{}, nil))
+	worker := exec.CommandContext(t.Context(), os.Args[0], "-test.run", t.Name(), "-test.timeout", "2m")
+	worker.Env = []string{"TEST_IS_WORKER=1", "WILLOW_SERVER=" + server.URL, "GORACE=atexit_sleep_ms=0"}
+	output, err := worker.CombinedOutput()
+	if err != nil {
+		t.Fatalf("%v\n%s", err, output)
+	}
+	contains(t, string(output), "tasks=[stop] concurrency=2")
+	equal(t, must(handle.Result(t.Context())), willow.ErrStopping.Error())
+}
