@@ -220,7 +220,7 @@ export class Willow {
    * `Snooze` and `Release`. A returned error or generator never completes the item.
    */
   worker<T = any>(queue: string, work: (item: Item<T>) => unknown, options: WorkerOptions = {}): Worker<T> {
-    return new Worker(this.core, queue, { work }, options);
+    return new Worker(this.core.with({ isUntraced: true }), queue, { work }, options);
   }
 
   /**
@@ -234,7 +234,7 @@ export class Willow {
     if (!Number.isInteger(size) || size < 1)
       throw new TypeError(`the batch size ${size} is not valid; give a number of items, at least 1`);
     const batch = { max_items: size, batch_wait_ms: milliseconds(wait) || undefined, batch_key: key };
-    return new Worker(this.core, queue, { work, batch }, rest);
+    return new Worker(this.core.with({ isUntraced: true }), queue, { work, batch }, rest);
   }
 
   /**

@@ -1,15 +1,18 @@
 // Sends calls: to several servers, again if that is safe, and with the same request id.
 
 import { blame, type Misfits, misfits } from "./blame.js";
-import { type Answer, answerOf, CallBatcher, type Outgoing } from "./batching.js";
 import { NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError, refusal } from "./errors.js";
+import { CallBatcher } from "./http/batching.js";
+import { defaultTransport } from "./http/dispatcher.js";
+import { areRequestsObserved, untraced } from "./http/observers.js";
+import { routeOf, searchOf } from "./http/routes.js";
+import { type Answer, Cancellation, fetchTransport, type Outgoing, type Transport } from "./http/transport.js";
 import { parse, stringify } from "./json.js";
 import type { Lease } from "./lease.js";
 import { explain, ownOptions, withNames } from "./names.js";
-import { fetchWith } from "./node.js";
-import { areRequestsObserved } from "./observers.js";
-import { afterSteps, type Duration, LinkedController, milliseconds, sleep } from "./time.js";
-import { inSpace, type ParseQueryReply, type Problem, type Query } from "./types.js";
+import { tlsTransport } from "./node.js";
+import { afterSteps, type Duration, milliseconds, onAbort, sleep } from "./time.js";
+import type { ParseQueryReply, Problem, Query } from "./types.js";
 import { headerOf } from "./within.js";
 
 /**
@@ -89,14 +92,6 @@ export interface Call {
   /** Returns what the caller does not give back before the call has ended. */
   within?: () => string;
   signal?: AbortSignal;
-}
-
-/** A response, or the beginning of one without an end. */
-interface Reply {
-  text: string;
-  /** What it says, if it came together with other responses. Then there is no text. */
-  value?: unknown;
-  stream?: ReadableStream<Uint8Array>;
 }
 
 /** A failed attempt. */
@@ -179,6 +174,8 @@ export async function withOwnOptions<T>(call: Promise<T>): Promise<T> {
 export class Core {
   space = "";
   isStale = false;
+  /** Whether its calls are polls and heartbeats, which would flood a tracer. */
+  isUntraced = false;
   timeout: number;
   attemptTimeout: number;
   /** An attempt does not time out before so many iterations of the event loop. */
@@ -195,7 +192,7 @@ export class Core {
   readonly watches = { notBefore: 0 };
   private readonly warnings = { quietUntil: 0 };
   private readonly servers: { urls: string[]; index: number };
-  private readonly fetch: typeof fetch;
+  private readonly transport: Transport;
   private readonly batcher: CallBatcher;
   private readonly retry: { attempts: number; firstDelay: number; maxDelay: number; patience: number };
   private readonly randomName = crypto.randomUUID();
@@ -210,8 +207,8 @@ export class Core {
     const urls = servers.split(",").map((url) => url.trim().replace(/\/+$/, ""));
     for (const url of urls) checkUrl(url, options.token !== undefined);
     this.servers = { urls, index: 0 };
-    this.fetch = fetchOf(options);
-    this.batcher = new CallBatcher(this.exchange.bind(this), () => !!options.fetch || areRequestsObserved());
+    this.transport = transportOf(urls, options);
+    this.batcher = new CallBatcher(this.transport, () => !!options.fetch || areRequestsObserved());
     this.timeout = milliseconds(options.timeout ?? "30s");
     this.attemptTimeout = milliseconds(options.attemptTimeout ?? "10s");
     this.warn = options.warn ?? ((message, error) => console.warn(`willow: ${message}`, error ?? ""));
@@ -288,7 +285,7 @@ export class Core {
 
   async call(call: Call): Promise<any> {
     if (waitOf(call) || call.parameters?.wait_ms) call.within = headerOf(this, call);
-    call.body = await this.withQueries(call.body);
+    if (mayHaveQuery(call.body)) call.body = await this.withQueries(call.body);
     try {
       return valueOf(await this.send(call));
     } catch (error) {
@@ -336,7 +333,7 @@ export class Core {
   /** Replaces the texts of queries by what a server reads in them. */
   async withQueries(body: any): Promise<any> {
     if (typeof body === "string") return body ? this.parse(body) : undefined;
-    if (!body?.query && !body?.next) return body;
+    if (!mayHaveQuery(body)) return body;
     return { ...body, query: await this.withQueries(body.query), next: await this.withQueries(body.next) };
   }
 
@@ -354,7 +351,7 @@ export class Core {
   }
 
   /** Sends a call until it succeeds, fails with an error that a retry cannot fix, or has used all attempts. */
-  async send(call: Call): Promise<Reply> {
+  async send(call: Call): Promise<Answer> {
     const wait = waitOf(call);
     const [count, began, total] = [this.servers.urls.length, performance.now(), this.timeout + wait];
     // The server does not divide the wait for an item group into parts.
@@ -436,29 +433,27 @@ export class Core {
     call: Call,
     body: string | undefined,
     limit: number,
-  ): Promise<Reply | Failure | typeof stillWaits> {
-    const [sent, controller] = [performance.now(), new LinkedController(call.signal)];
+  ): Promise<Answer | Failure | typeof stillWaits> {
+    const { signal } = call;
+    if (signal?.aborted) throw signal.reason;
+    const sent = performance.now();
+    const attempt = new Cancellation();
+    const unlink = signal && onAbort(signal, () => attempt.cancel(signal.reason));
     const cancelTimer = afterSteps(limit, this.timeoutSteps, () =>
-      controller.abort(new NoAnswerError(`${url} did not answer in time; the call may have taken effect`)),
+      attempt.cancel(new NoAnswerError(`${url} did not answer in time; the call may have taken effect`)),
     );
     try {
-      controller.signal.throwIfAborted();
-      const request = await this.request(url, call, body);
+      const token = typeof this.options.token === "function" ? await this.options.token() : this.options.token;
+      const request = this.request(url, call, body, token);
       const mayShare = this.batcher.accepts(call.operation, request);
-      let answer = mayShare ? await this.batcher.send(request, controller.signal) : undefined;
-      if (!answer) {
-        const response = await this.exchange(request, controller.signal);
-        if (call.isStream && response.ok) return { text: "", stream: response.body! };
-        // Within the time limit, the whole response must arrive.
-        answer = await answerOf(response);
-      }
+      const answer = (mayShare && (await this.batcher.send(request, attempt))) || (await this.exchange(request, attempt));
       if (answer.status === 202 && waitOf(call)) return stillWaits;
       const isOk = answer.status >= 200 && answer.status < 300;
       return isOk ? answer : refused(url, answer, (problem) => blame(problem, call, this.space));
     } catch (error: any) {
       if (call.signal?.aborted) throw call.signal.reason;
       // If the body is late, the error is not the reason.
-      if (controller.signal.aborted) return { error: controller.signal.reason };
+      if (attempt.isCancelled) return { error: attempt.reason };
       if (error instanceof ReplyError) return { error };
       const cause = error?.cause ?? error;
       const advice = unknownCa.test(cause?.code) ? "; set caFile to the CA of the servers" : "";
@@ -469,48 +464,47 @@ export class Core {
       };
     } finally {
       cancelTimer();
-      if (!call.isStream) controller.unlink();
+      if (!call.isStream) unlink?.();
     }
   }
 
-  private exchange({ method, server, space, path, headers, body }: Outgoing, signal: AbortSignal): Promise<Response> {
-    const { fetch: send } = this;
-    return send(`${server}${space}${path}`, { method, headers, body, signal, redirect: "error", cache: "no-store" });
+  private exchange(request: Outgoing, attempt: Cancellation): Promise<Answer> {
+    if (attempt.isCancelled) throw attempt.reason;
+    return this.isUntraced ? untraced(() => this.transport(request, attempt)) : this.transport(request, attempt);
   }
 
-  private async request(server: string, call: Call, body?: string): Promise<Outgoing> {
-    const [method, template] = call.operation.split(" ") as [string, string];
-    const parts = [...call.path];
-    const path = template.replace(/{\w+}/g, () => encodeURIComponent(parts.shift()!));
-    const isInSpace = this.space && inSpace.some((part) => path.startsWith(part));
-    const space = isInSpace ? `/v1/spaces/${encodeURIComponent(this.space)}` : "";
-    const parameters = new URLSearchParams();
-    for (const [name, value] of Object.entries(call.parameters ?? {}))
-      if (value !== undefined) parameters.set(name, String(value));
-    const token = typeof this.options.token === "function" ? await this.options.token() : this.options.token;
-    const headers = {
-      "Content-Type": body && "application/json",
-      "Idempotency-Key": call.key,
-      "If-Match": call.ifRevision === undefined ? undefined : `"${call.ifRevision}"`,
-      "Last-Event-ID": call.lastEventId,
-      Prefer: waitOf(call) ? `wait=${this.waitPart}` : undefined,
-      // The server keeps the request ids of each name apart.
-      "Willow-Client": this.options.name ?? (call.hasOwnId ? undefined : this.randomName),
-      "Willow-Within": call.within?.(),
-      Authorization: token && `Bearer ${token.trim()}`,
-    };
-    const given = Object.entries(headers).filter((header): header is [string, string] => !!header[1]);
-    const search = parameters.size ? `?${parameters}` : "";
-    return { method, server, space, path: path + search, headers: Object.fromEntries(given), body };
+  private request(server: string, call: Call, body?: string, token?: string): Outgoing {
+    const { method, segments, isInSpace } = routeOf(call.operation);
+    let path = segments[0]!;
+    for (let at = 1; at < segments.length; at++) path += encodeURIComponent(call.path[at - 1]!) + segments[at];
+    const space = this.space && isInSpace ? `/v1/spaces/${encodeURIComponent(this.space)}` : "";
+    // The server keeps the request ids of each name apart.
+    const name = this.options.name ?? (call.hasOwnId ? undefined : this.randomName);
+    const within = call.within?.();
+    const headers: Record<string, string> = {};
+    if (body) headers["Content-Type"] = "application/json";
+    if (call.key) headers["Idempotency-Key"] = call.key;
+    if (call.ifRevision !== undefined) headers["If-Match"] = `"${call.ifRevision}"`;
+    if (call.lastEventId) headers["Last-Event-ID"] = call.lastEventId;
+    if (waitOf(call)) headers.Prefer = `wait=${this.waitPart}`;
+    if (name) headers["Willow-Client"] = name.trim();
+    if (within) headers["Willow-Within"] = within;
+    if (token) headers.Authorization = `Bearer ${token.trim()}`;
+    return { method, server, space, path: path + searchOf(call.parameters), headers, body, isStream: call.isStream };
   }
 }
 
-function fetchOf(options: Options): typeof fetch {
-  // Other code may replace the global one later, for example to record traces.
-  if (!options.caFile && !options.certFile && !options.keyFile) return options.fetch ?? ((...call) => fetch(...call));
+function transportOf(urls: string[], options: Options): Transport {
+  const plain = options.fetch ? fetchTransport(options.fetch) : defaultTransport(urls);
+  if (!options.caFile && !options.certFile && !options.keyFile) return plain;
   if (options.fetch)
     throw new TypeError("with a fetch of your own, leave out caFile, certFile and keyFile: it makes the connections");
-  return fetchWith(options);
+  return tlsTransport(options, plain);
+}
+
+/** Returns whether a body may have a query as text. */
+function mayHaveQuery(body: any): boolean {
+  return typeof body === "string" || (!!body && (mayHaveQuery(body.query) || mayHaveQuery(body.next)));
 }
 
 function checkUrl(text: string, hasToken: boolean): void {
@@ -535,7 +529,7 @@ function waitOf({ body }: Call): number {
   return Number(body?.wait_ms ?? 0) + Number(body?.batch_wait_ms ?? 0);
 }
 
-function valueOf({ text, value }: Reply): any {
+function valueOf({ text, value }: Answer): any {
   return value ?? parse(text);
 }
 

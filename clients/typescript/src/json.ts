@@ -18,6 +18,11 @@ class WholeFloat {
 
 /** Writes JSON. A `bigint` becomes a number. */
 export function stringify(value: unknown): string {
+  try {
+    return JSON.stringify(value);
+  } catch {
+    // It may have a `bigint`. A replacer is several times slower, so only such values get one.
+  }
   const text = JSON.stringify(value, (_, part) => (typeof part === "bigint" ? `${mark}${part}` : part));
   return text.replace(marked, "$1");
 }

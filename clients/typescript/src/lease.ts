@@ -39,6 +39,9 @@ const timeoutMargin = 1000;
 /** Within that margin, a heartbeat that can gain less than this is not sent, in ms. */
 const minGain = 50;
 
+/** Stands in until a lease begins. Each new moment reads a file on Linux. */
+const notBegun = new Moment();
+
 /**
  * Is renewed in the background until it is stopped or lost.
  *
@@ -61,13 +64,25 @@ export abstract class Lease {
    *
    * `signal.aborted` compares the clock whenever you ask. The event comes within a second after the machine has slept.
    */
-  readonly signal: AbortSignal;
-  private readonly ended = new AbortController();
+  get signal(): AbortSignal {
+    if (this.ended) return this.ended.signal;
+    this.ended = new AbortController();
+    if (this.reason) this.ended.abort(this.reason);
+    // A signal alone would know of the end only when the background has told it.
+    return Object.defineProperties(this.ended.signal, {
+      aborted: { get: () => this.isLost },
+      reason: { get: () => this.lossReason() },
+      throwIfAborted: { value: () => this.check() },
+    });
+  }
+
+  /** Is made on first use, because it costs more than the rest of a quick job. */
+  private ended?: AbortController;
   private isStopped = false;
   /** Why the work must stop. */
   private reason?: WillowError;
   /** When the last successful request was sent, and how long the lease lasts from then on, in ms. */
-  private sent = new Moment();
+  private sent = notBegun;
   private left = Infinity;
   /** The age of `sent` at which the next heartbeat is due. */
   private next = Infinity;
@@ -88,14 +103,7 @@ export abstract class Lease {
   /** When the maximum runtime ends at the latest, by `performance.now()`. */
   protected timeoutAt = Infinity;
 
-  constructor(protected readonly core: Core) {
-    // A signal alone would know of the end only when the background has told it.
-    this.signal = Object.defineProperties(this.ended.signal, {
-      aborted: { get: () => this.isLost },
-      reason: { get: () => this.lossReason() },
-      throwIfAborted: { value: () => this.check() },
-    });
-  }
+  constructor(protected readonly core: Core) {}
 
   private wantedBack = false;
 
@@ -162,7 +170,7 @@ export abstract class Lease {
         const mayTryAgain = mayRenewLater(error) && answered.age < Math.min(left, this.core.timeout);
         if (!mayTryAgain || this.reason) throw error;
       }
-      await sleep(Math.min(left / 10, queuedPause), this.ended.signal);
+      await sleep(Math.min(left / 10, queuedPause), this.signal);
     }
   }
 
@@ -205,7 +213,7 @@ export abstract class Lease {
   /** Tells the work to stop. The lease goes on until it has done so. */
   interrupt(reason: WillowError): void {
     this.reason ??= reason;
-    this.ended.abort(this.reason);
+    this.ended?.abort(this.reason);
   }
 
   private lose(): void {
@@ -280,7 +288,7 @@ export abstract class Lease {
     const timeout = left > 0 ? Math.min(this.left / 3, left) : doubtTimeout;
     const attemptTimeout = Math.min(this.left / triesPerLease, this.core.attemptTimeout);
     try {
-      const renewed = await this.renew(this.core.with({ timeout, attemptTimeout, timeoutSteps }));
+      const renewed = await this.renew(this.core.with({ timeout, attemptTimeout, timeoutSteps, isUntraced: true }));
       if (!Lease.isCancelled(this)) this.extend(sent, renewed, roundBegan);
     } catch (error) {
       if (Lease.isCancelled(this)) return;

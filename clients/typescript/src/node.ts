@@ -2,7 +2,8 @@
 // Node.js are loaded only when they are needed, so that browsers can do without them.
 
 import type { Options } from "./core.js";
-import { traceHeaders } from "./observers.js";
+import { traceHeaders } from "./http/observers.js";
+import type { Transport } from "./http/transport.js";
 
 /** The files for encrypted connections. */
 type Files = Pick<Options, "caFile" | "certFile" | "keyFile">;
@@ -41,8 +42,8 @@ function tokenFrom(path: string): () => string {
   };
 }
 
-/** Returns a `fetch` that uses these files. */
-export function fetchWith({ caFile, certFile, keyFile }: Files): typeof fetch {
+/** Returns a transport that uses these files. `plain` serves addresses without TLS. */
+export function tlsTransport({ caFile, certFile, keyFile }: Files, plain: Transport): Transport {
   if (!certFile !== !keyFile)
     throw new TypeError(
       "certFile and keyFile (or WILLOW_CLIENT_CERT and WILLOW_CLIENT_KEY) belong together; give both",
@@ -53,27 +54,28 @@ export function fetchWith({ caFile, certFile, keyFile }: Files): typeof fetch {
     throw new TypeError(`the CA file ${caFile} has no certificate in PEM format`);
   const [cert, key] = [certFile && readFile("the certificate", certFile), keyFile && readFile("the key", keyFile)];
   const files = { ca: ca || undefined, cert: cert || undefined, key: key || undefined };
+  let secureContext;
   try {
-    builtin("node:tls").createSecureContext(files);
+    secureContext = builtin("node:tls").createSecureContext(files);
   } catch (error) {
     const names = [caFile, certFile, keyFile].filter((name) => name).join(", ");
     throw new TypeError(`these files cannot be used for TLS: ${names}: ${(error as Error).message}`, { cause: error });
   }
-  const agent = new https.Agent({ ...files, keepAlive: true });
-  return (address, init = {}) => {
-    const url = String(address);
-    if (!url.startsWith("https:")) return fetch(url, init);
-    const { method, body, signal } = init;
-    const headers = { ...traceHeaders(), ...Object.fromEntries(new Headers(init.headers)) };
+  // With the files instead of a context, the agent would build the name of its pool from them for each request.
+  const agent = new https.Agent({ secureContext, keepAlive: true });
+  return (outgoing, cancellation) => {
+    const { method, server, space, path, body, isStream } = outgoing;
+    if (!server.startsWith("https:")) return plain(outgoing, cancellation);
+    const headers = { ...traceHeaders(), ...outgoing.headers };
     return new Promise((resolve, reject) => {
-      const request = https.request(url, { agent, method, headers, signal: signal ?? undefined }, (message) => {
+      const request = https.request(server + space + path, { agent, method, headers }, (message) => {
         const { statusCode: status = 0, headers } = message;
-        const retryAfter = headers["retry-after"];
-        // Responses with these codes must not have a body.
-        const stream = [204, 304].includes(status) ? null : (Readable.toWeb(message) as ReadableStream);
-        if (!stream) message.resume();
-        resolve(new Response(stream, { status, headers: retryAfter ? { "Retry-After": retryAfter } : {} }));
+        if (isStream && status < 300) return resolve({ status, text: "", stream: Readable.toWeb(message) as ReadableStream });
+        let text = "";
+        message.setEncoding("utf8").on("data", (part) => (text += part));
+        message.on("error", reject).on("end", () => resolve({ status, text, retryAfter: headers["retry-after"] }));
       });
+      cancellation.onCancel(() => request.destroy(new Error("the request was cancelled")));
       request.on("error", reject);
       request.end(body);
     });

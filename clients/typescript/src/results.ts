@@ -38,7 +38,7 @@ export async function waitForResult(
   for (;;) {
     const sent = new Moment();
     const part = Math.min(Math.max(Math.ceil(wait - began.age), 0), core.waitPart * 1000);
-    const patient = core.with({ timeout: core.timeout + part, attemptTimeout: core.attemptTimeout + part });
+    const patient = core.with({ timeout: core.timeout + part, attemptTimeout: core.attemptTimeout + part, isUntraced: true });
     let trouble: unknown;
     try {
       const call = { operation: "GET /v1/queues/{queue}/items/{item}/result", path: [queue, item], signal };

@@ -49,6 +49,7 @@ export function after(ms: number, call: () => void): () => void {
  * counts as one step, however long it takes.
  */
 export function afterSteps(ms: number, steps: number, call: () => void): () => void {
+  if (steps === 1) return after(ms, call);
   let cancel: () => void;
   const wait = (left: number) => (cancel = after(ms / steps, () => (left > 1 ? wait(left - 1) : call())));
   wait(steps);

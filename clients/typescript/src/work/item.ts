@@ -3,6 +3,7 @@
 import type { Core } from "../core.js";
 import { type Costs, mergeUsage } from "../costs.js";
 import { refusal, RefusedError } from "../errors.js";
+import { stringify } from "../json.js";
 import { cancellation, Lease } from "../lease.js";
 import { type Duration, milliseconds } from "../time.js";
 import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "../types.js";
@@ -181,6 +182,11 @@ export class Item<T = any> extends Lease {
       throw error;
     }
   }
+}
+
+/** Names a delivery in a log line. */
+export function describe(queue: string, { key_values, attempt }: Pick<Delivery, "key_values" | "attempt">): string {
+  return `queue ${queue}, key values ${stringify(key_values)}, attempt ${attempt}`;
 }
 
 /** Returns as much of a text as the server accepts. */

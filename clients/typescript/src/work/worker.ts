@@ -3,7 +3,7 @@
 import { type Core, withOwnOptions } from "../core.js";
 import { RefusedError, StoppingError, WillowError } from "../errors.js";
 import { isGeneratorFunction, maxTraceback, mistakeIn, reasonOf, stackOf } from "./failures.js";
-import { Item, shortened, Snooze } from "./item.js";
+import { describe, Item, shortened, Snooze } from "./item.js";
 import { byteLength, parse, stringify } from "../json.js";
 import { Lease } from "../lease.js";
 import { Moment } from "../moment.js";
@@ -234,11 +234,13 @@ export class Worker<T> {
       items.delete(item);
       item.stop();
       if (!error || Lease.isCancelled(item)) return;
-      tell(() => core.warn(`the item ${item.id} is lost, so it will be redelivered`, error));
+      tell(() => core.warn(`the item ${item.id} is lost, so it will be redelivered (${describe(queue, item.delivery)})`, error));
     };
     const warn = (message: string, error: unknown) => tell(() => core.warn(message, error));
-    const onLate = (item: Item, problem: Problem) =>
-      warn(`the result of the item ${item.id} ${problem.code === "OUT_OF_BOUNDS" ? "was refused" : "came too late"}`, problem);
+    const onLate = (item: Item, problem: Problem) => {
+      const what = problem.code === "OUT_OF_BOUNDS" ? "was refused" : "came too late";
+      warn(`the result of the item ${item.id} ${what} (${describe(queue, item.delivery)})`, problem);
+    };
     const complain = (error: unknown) => tell(() => this.complain(error));
     const settling = { core, queue, request, prefetch, complain, warn };
     const prefetcher = new Prefetcher({ ...settling, concurrency, isBatch: !!this.handler.batch, taking, onLate, onEnd });
@@ -401,7 +403,7 @@ export class Worker<T> {
     } catch (error) {
       const timeout = Lease.timeoutOf(item);
       if (timeout) {
-        this.core.warn(`the work on the item ${item.id} has timed out (queue ${this.queue}, attempt ${item.attempt})`);
+        this.core.warn(`the work on the item ${item.id} has timed out (${describe(this.queue, item.delivery)})`);
         // A release could arrive just before the server's own timeout, and the attempt would not count.
         return { ...end, action: "nack", reason: timeout.message };
       }
@@ -416,10 +418,7 @@ export class Worker<T> {
       const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
       const givesUp = error instanceof GiveUp || undefined;
       const isUnexpected = delay === undefined && !givesUp;
-      if (isUnexpected) {
-        const about = `queue ${this.queue}, key values ${stringify(item.delivery.key_values)}, attempt ${item.delivery.attempt}`;
-        this.core.warn(`the work on the item ${item.id} has failed (${about})`, error);
-      }
+      if (isUnexpected) this.core.warn(`the work on the item ${item.id} has failed (${describe(this.queue, item.delivery)})`, error);
       return {
         ...end,
         action: "nack",

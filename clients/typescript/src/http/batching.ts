@@ -6,40 +6,20 @@
 // Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
 // have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
 
-import { ReplyError } from "./errors.js";
-import { byteLength, parse } from "./json.js";
-import { batched, batchMaxBytes, batchMaxCallBytes, batchMaxCalls, batchPause } from "./policy.js";
-import { atEndOfTurn, onAbort } from "./time.js";
+import { ReplyError } from "../errors.js";
+import { byteLength, parse } from "../json.js";
+import { batched, batchMaxBytes, batchMaxCallBytes, batchMaxCalls, batchPause } from "../policy.js";
+import { atEndOfTurn } from "../time.js";
+import { type Answer, Cancellation, type Outgoing, type Transport } from "./transport.js";
 
 /** With these, a server or a proxy refuses the whole request, and has done none of its calls. */
 const refusals = [400, 403, 404, 405, 413];
-
-/** One attempt of a call. */
-export interface Outgoing {
-  method: string;
-  server: string;
-  /** `/v1/spaces/…`, or nothing for the default space. */
-  space: string;
-  /** With its parameters, if it has some. */
-  path: string;
-  headers: Record<string, string>;
-  body?: string;
-}
-
-/** What has come back. It has the `text` of a whole response, or the `value` that was a part of one. */
-export interface Answer {
-  status: number;
-  text: string;
-  value?: any;
-  /** The header `Retry-After`. */
-  retryAfter?: string | null;
-}
 
 /** A call that waits for its part of the response. */
 interface Member {
   /** Its element of `calls`. */
   json: string;
-  signal: AbortSignal;
+  attempt: Cancellation;
   resolve: (answer?: Answer) => void;
   reject: (error: unknown) => void;
 }
@@ -61,7 +41,7 @@ export class CallBatcher {
 
   /** `isObserved` says whether other code counts, signs, traces or mocks single requests. Then each call stays one. */
   constructor(
-    private readonly exchange: (request: Outgoing, signal: AbortSignal) => Promise<Response>,
+    private readonly exchange: Transport,
     private readonly isObserved: () => boolean,
   ) {}
 
@@ -78,7 +58,7 @@ export class CallBatcher {
   }
 
   /** Sends a call with the others of this turn. If there is no response, nothing was done, and the call has to go alone. */
-  send(request: Outgoing, signal: AbortSignal): Promise<Answer | undefined> {
+  send(request: Outgoing, attempt: Cancellation): Promise<Answer | undefined> {
     const { server, space, path, headers, body } = request;
     const id = headers["Idempotency-Key"];
     const json = `{"path":${JSON.stringify(path)},"body":${body}${id ? `,"request_id":${JSON.stringify(id)}` : ""}}`;
@@ -97,25 +77,24 @@ export class CallBatcher {
     }
     batch.bytes += bytes;
     const { members } = batch;
-    return new Promise((resolve, reject) => members.push({ json, signal, resolve, reject }));
+    return new Promise((resolve, reject) => members.push({ json, attempt, resolve, reject }));
   }
 
   private async flush(batch: Batch): Promise<void> {
-    const members = batch.members.filter(({ signal }) => !signal.aborted);
+    const members = batch.members.filter(({ attempt }) => !attempt.isCancelled);
     // A call that was given up notices this itself, as soon as it tries to go alone.
-    for (const member of batch.members) if (members.length < 2 || member.signal.aborted) member.resolve();
+    for (const member of batch.members) if (members.length < 2 || member.attempt.isCancelled) member.resolve();
     if (members.length < 2) return;
-    const whole = new AbortController();
+    const whole = new Cancellation();
     let waiting = members.length;
-    // Each signal belongs to one attempt, so its listener needs no removal.
-    for (const { signal, reject } of members) {
-      onAbort(signal, () => {
-        reject(signal.reason);
-        if (!--waiting) whole.abort(signal.reason);
+    for (const { attempt, reject } of members) {
+      attempt.onCancel((reason) => {
+        reject(reason);
+        if (!--waiting) whole.cancel(reason);
       });
     }
     try {
-      const answers = await this.ask(batch, members, whole.signal);
+      const answers = await this.ask(batch, members, whole);
       members.forEach((member, index) => member.resolve(answers[index]));
     } catch (error) {
       for (const member of members) member.reject(error);
@@ -123,10 +102,14 @@ export class CallBatcher {
   }
 
   /** Returns the response for each call, or nothing for those that have to go alone. */
-  private async ask({ first, bytes }: Batch, members: Member[], signal: AbortSignal): Promise<(Answer | undefined)[]> {
+  private async ask(
+    { first, bytes }: Batch,
+    members: Member[],
+    attempt: Cancellation,
+  ): Promise<(Answer | undefined)[]> {
     const { "Idempotency-Key": _, ...headers } = first.headers;
     const body = `{"calls":[${members.map(({ json }) => json).join(",")}]}`;
-    const whole = await answerOf(await this.exchange({ ...first, path: "/v1/calls", headers, body }, signal));
+    const whole = await this.exchange({ ...first, path: "/v1/calls", headers, body }, attempt);
     if (whole.status === 200) return partsOf(whole.text, members.length, first.server);
     if (whole.status < 300) throw unexpected(first.server);
     if (!refusals.includes(whole.status)) return members.map(() => whole);
@@ -138,12 +121,6 @@ export class CallBatcher {
     }
     return [];
   }
-}
-
-/** Reads a whole response. */
-export async function answerOf(response: Response): Promise<Answer> {
-  const retryAfter = response.ok ? undefined : response.headers.get("Retry-After");
-  return { status: response.status, text: await response.text(), retryAfter };
 }
 
 function partsOf(text: string, count: number, server: string): (Answer | undefined)[] {

@@ -1,0 +1,96 @@
+// The default transport. In Node.js, it calls the undici dispatcher that `fetch` itself would call, without the web streams
+// around it. Connections, proxies (`setGlobalDispatcher`, `NODE_USE_ENV_PROXY`), CAs and tracing are therefore those of `fetch`.
+
+import { dispatcherKey, isFetchReplaced } from "./observers.js";
+import { type Answer, type Cancellation, fetchTransport, type Outgoing, type Transport } from "./transport.js";
+
+/** Version 1 of undici's `Dispatcher`. An incompatible version gets another global key. */
+interface Dispatcher {
+  dispatch(
+    options: { origin: string } & Pick<Outgoing, "path" | "method" | "headers" | "body">,
+    handler: ResponseReader,
+  ): boolean;
+}
+
+// Other code may replace the global one later, for example to record traces.
+const globalFetch = fetchTransport((...call) => fetch(...call));
+
+const { undici, bun, deno } = globalThis.process?.versions ?? {};
+const isNode = !!undici && !bun && !deno;
+
+/** The statuses that `fetch` rejects with `redirect: "error"`. */
+const redirects = [301, 302, 303, 307, 308];
+
+export function defaultTransport(servers: string[]): Transport {
+  const addresses = new Map(servers.map((server) => [server, split(new URL(server))]));
+  return (request, cancellation) => {
+    const dispatcher = request.isStream ? undefined : findDispatcher();
+    if (!dispatcher) return globalFetch(request, cancellation);
+    const { origin, prefix } = addresses.get(request.server)!;
+    const { method, space, path, body } = request;
+    // Firewalls often refuse a request without a user agent. This is the one of `fetch`.
+    const headers = { "User-Agent": "node", ...request.headers };
+    return new Promise((resolve, reject) => {
+      const reader = new ResponseReader(cancellation, resolve, reject);
+      dispatcher.dispatch({ origin, path: prefix + space + path, method, headers, body }, reader);
+    });
+  };
+}
+
+function split({ origin, pathname }: URL): { origin: string; prefix: string } {
+  return { origin, prefix: pathname === "/" ? "" : pathname };
+}
+
+function findDispatcher(): Dispatcher | undefined {
+  if (!isNode || isFetchReplaced()) return undefined;
+  const globals = globalThis as { [dispatcherKey]?: Dispatcher };
+  // Node.js loads undici when one of its classes is first used.
+  if (!globals[dispatcherKey]) new Headers();
+  return globals[dispatcherKey];
+}
+
+/** Collects one response. undici calls its methods. */
+class ResponseReader {
+  private status = 0;
+  private retryAfter?: string;
+  private readonly chunks: Buffer[] = [];
+
+  constructor(
+    private readonly cancellation: Cancellation,
+    private readonly resolve: (answer: Answer) => void,
+    private readonly reject: (error: unknown) => void,
+  ) {
+    // undici cannot abort a request before it has a connection.
+    cancellation.onCancel(reject);
+  }
+
+  onConnect(abort: () => void): void {
+    this.cancellation.onCancel((reason) => {
+      this.reject(reason);
+      abort();
+    });
+  }
+
+  onHeaders(status: number, headers: Buffer[]): boolean {
+    this.status = status;
+    if (status < 300) return true;
+    for (let at = 0; at < headers.length; at += 2)
+      if (String(headers[at]).toLowerCase() === "retry-after") this.retryAfter = String(headers[at + 1]);
+    return true;
+  }
+
+  onData(chunk: Buffer): boolean {
+    this.chunks.push(chunk);
+    return true;
+  }
+
+  onComplete(): void {
+    const { status, chunks, retryAfter } = this;
+    if (redirects.includes(status)) return this.reject(new Error("unexpected redirect"));
+    this.resolve({ status, text: (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)).toString(), retryAfter });
+  }
+
+  onError(error: Error): void {
+    this.reject(error);
+  }
+}
