@@ -8,7 +8,8 @@ import { basename, resolve } from "node:path";
 
 const folder = resolve(process.argv[2] ?? ".");
 const ts = createRequire(`${folder}/package.json`)("typescript");
-const program = ts.createProgram(["index", "testing"].map((name) => `${folder}/src/${name}.ts`), {
+const modules = ["index", "testing", "tasks/index", "tasks/testing"];
+const program = ts.createProgram(modules.map((name) => `${folder}/src/${name}.ts`), {
   module: ts.ModuleKind.NodeNext,
   target: ts.ScriptTarget.ES2022,
   strict: true,
@@ -18,11 +19,11 @@ const checker = program.getTypeChecker();
 /** @type {Map<string, Set<string>>} */
 const offers = new Map();
 
-for (const module of ["index", "testing"]) {
+for (const module of modules) {
   const source = program.getSourceFile(`${folder}/src/${module}.ts`);
   for (const exported of checker.getExportsOfModule(checker.getSymbolAtLocation(source))) {
     const symbol = exported.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(exported) : exported;
-    describe(module === "index" ? exported.name : `${module}.${exported.name}`, symbol);
+    describe(module === "index" ? exported.name : `${module.replace("/index", "")}.${exported.name}`, symbol);
   }
 }
 for (const name of [...offers.keys()].sort()) {

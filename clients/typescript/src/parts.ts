@@ -125,7 +125,7 @@ async function ensure<T>(create: () => Promise<T>, change: (taken: RefusedError)
   }
 }
 
-function hasCode(error: unknown, ...codes: t.ErrorCode[]): error is RefusedError {
+export function hasCode(error: unknown, ...codes: t.ErrorCode[]): error is RefusedError {
   return error instanceof RefusedError && codes.includes(error.code);
 }
 

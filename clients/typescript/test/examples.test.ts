@@ -2,6 +2,8 @@
 
 import assert from "node:assert/strict";
 import { execFileSync, spawn } from "node:child_process";
+import { createHash } from "node:crypto";
+import { once } from "node:events";
 import { mkdirSync, readFileSync, writeFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
@@ -11,6 +13,24 @@ import { Cluster, waitUntil } from "../src/testing.js";
 
 const packageFolder = new URL("../../", import.meta.url);
 const folder = new URL("dist/examples/", packageFolder);
+const pipeline = new URL("../../examples/llm-pipeline/", packageFolder);
+
+/** It compiles only if the wrong arguments do not. */
+const submit = `
+import { drain } from "willow-client/tasks/testing";
+import { app, submit, summarize } from "./pipeline.js";
+
+// @ts-expect-error
+() => summarize.enqueue({ tenant: "a", text: 7 });
+// @ts-expect-error
+() => summarize.map([{ text: "no tenant" }]);
+// @ts-expect-error
+async (): Promise<number[]> => (await submit("a", "doc", [])).result();
+
+const reports = await Promise.all(["a", "b"].map((tenant) => submit(tenant, "doc", [..."0123456789"].map((n) => tenant + n))));
+await drain(app);
+for (const report of reports) console.log((await report.result()).join());
+`;
 
 let cluster: Cluster;
 before(async () => {
@@ -27,11 +47,18 @@ before(async () => {
     program.join("\n").replace('"http://127.0.0.1:7070"', "process.env.WILLOW_SERVER!"),
   );
   writeFileSync(new URL("worker.ts", folder), readFileSync(new URL("../../examples/worker/worker.ts", packageFolder)));
+  for (const name of ["pipeline.ts", "provider.ts"])
+    writeFileSync(new URL(name, folder), readFileSync(new URL(name, pipeline)));
+  writeFileSync(new URL("submit.ts", folder), submit);
+  const manual = readFileSync(new URL("TASKS.md", packageFolder), "utf8");
+  // A worker runs before each wait for a result.
+  const tasks = [...manual.matchAll(/```ts\n(.*?)```/gs)].map(([, code]) => code).join("\n");
+  writeFileSync(new URL("tasks.ts", folder), tasks.replaceAll("console.log(await", "await drain(app);\n$&"));
   const [tsc, options] = [
     "node_modules/typescript/bin/tsc",
     ["--strict", "--skipLibCheck", "--target", "es2022", "--module", "nodenext"],
   ];
-  const files = ["dist/examples/readme.ts", "dist/examples/worker.ts"];
+  const files = ["readme", "worker", "submit", "tasks"].map((name) => `dist/examples/${name}.ts`);
   execFileSync(process.execPath, [tsc, ...options, "--types", "node", ...files], {
     stdio: "inherit",
     cwd: fileURLToPath(packageFolder),
@@ -41,8 +68,8 @@ before(async () => {
 after(() => cluster.stop());
 
 /** Starts a compiled example. Returns what it says, when it has ended. */
-function start(name: string) {
-  const environment = { ...process.env, WILLOW_SERVER: cluster.urls };
+function start(name: string, variables = {}) {
+  const environment = { ...process.env, ...variables, WILLOW_SERVER: cluster.urls };
   const program = spawn(process.execPath, [fileURLToPath(new URL(name, folder))], {
     env: environment,
     stdio: ["ignore", "pipe", "inherit"],
@@ -72,6 +99,25 @@ test("the README is a program", async () => {
     "page 1 TWO",
     "denied by gpu-jobs",
   ]);
+});
+
+test("TASKS.md is a program", async () => {
+  const numbers = (await start("tasks.js").ended).filter((line) => /^\d+$/.test(line));
+  assert.deepEqual(numbers, ["2", "4"]);
+});
+
+test("the LLM pipeline has at most 30 lines, and survives a hung call and a 429", async (t) => {
+  assert(readFileSync(new URL("pipeline.ts", pipeline), "utf8").trimEnd().split("\n").length <= 30);
+  const options = ["-B", "mock_llm.py", "--unlucky-tenant=a", "--fault-every=5"];
+  const llm = spawn("python3", options, { cwd: pipeline, stdio: ["ignore", "pipe", "inherit"] });
+  t.after(() => llm.kill());
+  const url = String(await once(llm.stdout, "data", { signal: AbortSignal.timeout(120_000) })).trim();
+  const said = await start("submit.js", { LLM_URL: url }).ended;
+  const summary = (text: string) => createHash("sha256").update(text).digest("hex").slice(0, 16);
+  const reports = ["a", "b"].map((tenant) => [..."0123456789"].map((n) => summary(tenant + n)).join());
+  assert.deepEqual(said.slice(-2), reports);
+  const calls = await (await fetch(`${url}/calls`)).text();
+  assert(calls.includes('"hung"') && calls.includes('"overloaded"'));
 });
 
 test("the worker loses nothing when a server fails", async () => {

@@ -13,9 +13,11 @@ import { Server } from "../src/testing.js";
 const packageFolder = fileURLToPath(new URL("../../", import.meta.url));
 const installed = mkdtempSync(join(tmpdir(), "willow-package-"));
 
-/** It needs the types of both entries. */
+/** It needs the types of all entries. */
 const program = `
 import { LockHeldError, Willow, type Lock } from "willow-client";
+import { App } from "willow-client/tasks";
+import { TestJob } from "willow-client/tasks/testing";
 import { Server } from "willow-client/testing";
 
 async function main(): Promise<void> {
@@ -23,6 +25,7 @@ async function main(): Promise<void> {
   const lock: Lock = await willow.lock({ deploy: "web" });
   const error: unknown = await willow.lock({ deploy: "web" }).catch((error) => error);
   await lock.release();
+  await new App().task({ name: "double", run: (n: number) => 2 * n })(1, new TestJob());
   console.log(error instanceof LockHeldError, typeof Server.start);
 }
 void main();
@@ -80,6 +83,10 @@ test("it has the licence, and what it names", () => {
   const { exports, main, types } = JSON.parse(readFileSync(join(folder, "package.json"), "utf8"));
   const files = JSON.stringify([exports, main, types]).match(/\.\/[^"]+\.(ts|json|js)/g)!;
   assert(files.length >= 10);
+  assert.match(
+    execFileSync(join(installed, "node_modules/.bin/willow-worker"), ["--help"], { encoding: "utf8" }),
+    /^Usage/,
+  );
   for (const file of files) assert(existsSync(join(folder, file)), file);
 });
 
@@ -93,7 +100,7 @@ test("npm finds the folder from which links of the README lead", () => {
 test("browsers need no modules of Node.js", () => {
   const folder = join(installed, "node_modules/willow-client/dist/src");
   const files = readdirSync(folder, { recursive: true, encoding: "utf8" });
-  const modules = files.filter((name) => name.endsWith(".js") && name !== "testing.js");
+  const modules = files.filter((name) => name.endsWith(".js") && !/^(testing|command)\b/.test(name));
   assert(modules.includes("index.js"));
   for (const name of modules)
     assert.doesNotMatch(readFileSync(join(folder, name), "utf8"), /(from|import|require)[ (]*"node:/, name);

@@ -1,0 +1,79 @@
+// The command line of `willow-worker`.
+
+import { parseArgs } from "node:util";
+
+import { checkInteger, type Duration, toMs, type WorkOptions } from "../tasks/options.js";
+
+export const usage = `Usage: willow-worker FILE[:EXPORT] [OPTIONS]
+
+Runs the tasks of the App that FILE exports. WILLOW_SERVER names the server.
+
+  --concurrency N     Jobs at the same time in this process, for each queue (default 10)
+  --processes N       Instead, run each job in one of N child processes, for each queue
+  --kill-after TIME   Kill the process of a job this long after its timeout or cancellation (default 1s)
+  --grace TIME        How long jobs may go on after SIGTERM or SIGINT (default 20s)
+  --prefetch N        Jobs to hold beyond the slots (default 0)
+  --queue NAME        Run only the tasks of this queue; can be repeated
+  --task NAME         Run only this task; can be repeated
+  --until-empty       Exit when no job is available
+  --reload            Restart when a source file in the working directory changes
+  --no-apply          Do not create queues or apply limits and schedules
+  --quiet             Do not log completed jobs
+  -h, --help          Print this help`;
+
+export interface Arguments {
+  target: string;
+  work: WorkOptions;
+  hasProcesses: boolean;
+  reload: boolean;
+  /** In ms. */
+  grace: number;
+  killAfter: number;
+}
+
+/** Returns nothing if the user asks for help. */
+export function readArguments(args: string[]): Arguments | undefined {
+  const [text, texts, flag] = [{ type: "string" }, { type: "string", multiple: true }, { type: "boolean" }] as const;
+  const options = {
+    concurrency: text,
+    processes: text,
+    "kill-after": text,
+    grace: text,
+    prefetch: text,
+    queue: texts,
+    task: texts,
+    "until-empty": flag,
+    reload: flag,
+    "no-apply": flag,
+    quiet: flag,
+    help: { ...flag, short: "h" },
+  };
+  const { values, positionals } = parseArgs({ args, options, allowPositionals: true });
+  if (values.help) return undefined;
+  if (positionals.length !== 1)
+    throw new TypeError("name one file that exports an App, as in `willow-worker tasks.js`");
+  if (values.processes && values.concurrency)
+    throw new TypeError("each process runs one job at a time; give either --processes or --concurrency");
+  if (values["kill-after"] && !values.processes)
+    throw new TypeError("only a child process can be killed; add --processes to --kill-after");
+  const count = (name: "concurrency" | "processes" | "prefetch", least: number) =>
+    values[name] === undefined ? undefined : checkInteger(`--${name}`, Number(values[name]), least);
+  const grace = (values.grace ?? "20s") as Duration;
+  return {
+    target: positionals[0]!,
+    work: {
+      concurrency: count("processes", 1) ?? count("concurrency", 1),
+      prefetch: count("prefetch", 0),
+      grace,
+      queues: values.queue,
+      tasks: values.task,
+      untilEmpty: values["until-empty"],
+      apply: !values["no-apply"],
+      logJobs: !values.quiet,
+    },
+    hasProcesses: !!values.processes,
+    reload: !!values.reload,
+    grace: toMs("--grace", grace),
+    killAfter: toMs("--kill-after", (values["kill-after"] ?? "1s") as Duration),
+  };
+}

@@ -1,0 +1,21 @@
+// Background jobs as typed functions. TASKS.md is the manual.
+
+export { App } from "./app.js";
+export { InvalidDataError, type Json, type Schema, type TextType } from "./codec.js";
+export type { Job } from "./job.js";
+export type { MapHandle, MapOptions, Mapping, Merging } from "./map.js";
+export type {
+  AppOptions,
+  ConcurrencyLimit,
+  Duration,
+  EnqueueOptions,
+  Logger,
+  Middleware,
+  NewJob,
+  RateLimit,
+  TaskSettings,
+  WaitOptions,
+  WorkOptions,
+} from "./options.js";
+export type { JobHandle, Task } from "./task.js";
+export { GiveUp } from "../work/worker.js";

@@ -1,0 +1,123 @@
+// What a task can know and do during one attempt.
+
+import { type Costs, mergeUsage } from "../costs.js";
+import type { Delivery, Id, KeyValues } from "../types.js";
+import { describe, type Item, Snooze, type SnoozeOptions } from "../work/item.js";
+import { Retry } from "../work/worker.js";
+import type { Definition } from "./definition.js";
+import { type Duration, type Logger, toMs } from "./options.js";
+
+/** What a job needs of its item. A child process and a unit test have stand-ins. */
+export interface Attempt extends Pick<Item, "signal" | "report" | "reportUsage" | "saveCheckpoint"> {
+  readonly delivery: Pick<Delivery, "item" | "key_values" | "attempt" | "checkpoint" | "traceparent">;
+}
+
+/** One attempt of a task. */
+export class Job {
+  constructor(
+    private readonly core: { task: Definition; attempt: Attempt; logger: Logger },
+    /** The validated input. */
+    readonly input: unknown,
+  ) {}
+
+  get id(): Id {
+    return this.core.attempt.delivery.item;
+  }
+
+  /** The name of its task. */
+  get task(): string {
+    return this.core.task.name;
+  }
+
+  get queue(): string {
+    return this.core.task.queue;
+  }
+
+  get keyValues(): KeyValues {
+    return this.core.attempt.delivery.key_values;
+  }
+
+  /** The number of this attempt, from 1. */
+  get attempt(): number {
+    return this.core.attempt.delivery.attempt;
+  }
+
+  /** Is aborted on a timeout, a cancellation or a lost lease, and after the grace period of a stopping worker. */
+  get signal(): AbortSignal {
+    return this.core.attempt.signal;
+  }
+
+  /** The last state that an earlier attempt has saved. */
+  get checkpoint(): unknown {
+    return this.core.attempt.delivery.checkpoint;
+  }
+
+  /** Saves a state for the next attempt: any JSON of at most 64 KiB. It is durable when the promise resolves. */
+  saveCheckpoint(state: unknown): Promise<void> {
+    return this.core.attempt.saveCheckpoint(state);
+  }
+
+  /** Shows how far the job is, such as `40%`. Only the newest text is sent, about once a second. */
+  progress(text: string): void {
+    this.core.attempt.report(text);
+  }
+
+  /** Reports the real cost of this attempt, which corrects the estimate. A number suffices if one unit has a cost function. */
+  used(cost: number | Costs): void {
+    const { task, attempt } = this.core;
+    if (typeof cost !== "number") return attempt.reportUsage(cost);
+    const estimated = task.limits.flatMap(({ cost, rule }) => (cost ? rule.unit! : []));
+    const [unit, other] = new Set(estimated.length ? estimated : task.units);
+    if (!unit || other)
+      throw new TypeError(
+        `the task ${task.name} has ${unit ? "several units" : "no cost"}; name the unit, as in job.used({ tokens: ${cost} })`,
+      );
+    attempt.reportUsage({ [unit]: cost });
+  }
+
+  /** Ends this attempt without counting it, by throwing a `Snooze`. The job runs again after the delay. */
+  snooze(delay: Duration, options?: SnoozeOptions): never {
+    throw new Snooze(toMs("snooze", delay), options);
+  }
+
+  /** Fails this attempt by throwing a `Retry`. The delay replaces the backoff. */
+  retry(delay: Duration, reason?: string): never {
+    throw new Retry(toMs("retry", delay), reason);
+  }
+
+  /** Logs a line with the id, the queue, the key values and the attempt. */
+  log(message: string): void {
+    this.core.logger.info(logLine(this.queue, this.core.attempt, message));
+  }
+}
+
+export function logLine(queue: string, { delivery }: Attempt, message: string): string {
+  return `job ${delivery.item}: ${message} (${describe(queue, delivery)})`;
+}
+
+export interface TestJobOptions {
+  attempt?: number;
+  checkpoint?: unknown;
+  signal?: AbortSignal;
+}
+
+/** The second argument of a direct call. It records what the task reports. */
+export class TestJob {
+  readonly progress: string[] = [];
+  readonly checkpoints: unknown[] = [];
+  readonly used: Costs = {};
+
+  constructor(readonly options: TestJobOptions = {}) {}
+}
+
+/** Returns an attempt that needs no server. */
+export function localAttempt(job: TestJob, key_values: KeyValues): Attempt {
+  const { attempt = 1, checkpoint, signal = new AbortController().signal } = job.options;
+  return {
+    delivery: { item: crypto.randomUUID(), key_values, attempt, checkpoint },
+    signal,
+    report: (text) => void job.progress.push(text),
+    reportUsage: (used) => void Object.assign(job.used, mergeUsage(job.used, used)),
+    saveCheckpoint: async (state) => void job.checkpoints.push(structuredClone(state)),
+  };
+}

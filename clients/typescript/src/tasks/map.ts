@@ -1,0 +1,143 @@
+// Fan-out and fan-in, as an item group: create it, add the members, add the merge job, seal it.
+
+import type { CallOptions } from "../core.js";
+import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../errors.js";
+import type { ItemGroupHandle } from "../groups.js";
+import type { Id, ItemGroup, KeyValues } from "../types.js";
+import type { Definition } from "./definition.js";
+import { findAll } from "./find.js";
+import { type Duration, type NewJob, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
+import type { Registry } from "./registry.js";
+import type { JobHandle, Task } from "./task.js";
+import { traceSend } from "./tracing.js";
+
+/** For so long, the server certainly remembers an idempotency key, in ms. */
+const idempotencyTime = 300_000;
+
+export interface MapOptions extends CallOptions {
+  /** Identifies the map. A repeat with the same id and inputs adds only what is missing. The default is random. */
+  id?: string;
+  /** If a job is dead-lettered, the map fails. With `cancel`, its other jobs are cancelled, too. */
+  onFailure?: "fail" | "cancel";
+  /** How long the results are kept. The default is a day. */
+  keep?: Duration;
+}
+
+/** The jobs of a map. */
+export interface MapHandle<Result> {
+  /** Has their counts, and can cancel or retry them. */
+  readonly group: ItemGroupHandle;
+  /** Waits for all results, in the order of the inputs. If a job has failed, the error is a `NotDoneError`. */
+  result(options?: WaitOptions): Promise<Result[]>;
+}
+
+/** A map with a merge task. */
+export interface Merging<Result> {
+  /** Enqueues all jobs, and returns the one that merges. */
+  enqueue(options?: MapOptions): Promise<JobHandle<Result> & { readonly group: ItemGroupHandle }>;
+}
+
+export class Mapping<Result> {
+  constructor(
+    private readonly core: { registry: Registry; task: Definition },
+    private readonly inputs: Iterable<unknown> | AsyncIterable<unknown>,
+  ) {}
+
+  /** Adds a task that gets all results, in order. It is not named `then`, because `await` would call that. */
+  merge<Merged>(into: Task<any, Merged> & ((results: Result[]) => unknown)): Merging<Merged> {
+    const { registry, task } = this.core;
+    const merge = registry.tasks.get(into.name);
+    if (!merge) throw new TypeError(`the task ${into.name} belongs to another app; declare it in that of ${task.name}`);
+    if (task.output.schema && merge.run && !merge.input.schema)
+      throw new TypeError(
+        `the task ${merge.name} would get the results of ${task.name} as raw JSON; give it an input schema`,
+      );
+    return {
+      enqueue: async (options = {}) => {
+        const { group, merged } = await traceSend(task, () => this.send(options, merge));
+        return withGroup(into.job(merged!), group);
+      },
+    };
+  }
+
+  /** Enqueues all jobs. If an input is invalid, nothing is sent. */
+  async enqueue(options: MapOptions = {}): Promise<MapHandle<Result>> {
+    const { registry, task } = this.core;
+    const { group } = await traceSend(task, () => this.send(options));
+    const result = async ({ timeout, signal }: WaitOptions = {}) => {
+      await registry.clientForJobs.itemGroup(group.keyValues).wait({ timeout: optionalMs("timeout", timeout), signal });
+      const outputs = await outputsOf(group, signal);
+      return (await Promise.all(outputs.map((output) => task.output.decode(output)))) as Result[];
+    };
+    return withGroup({ result }, group);
+  }
+
+  private async send(options: MapOptions, merge?: Definition): Promise<{ group: ItemGroupHandle; merged?: Id }> {
+    const { registry, task } = this.core;
+    const { id, onFailure, keep, signal, ...unknown } = options;
+    refuseUnknown("a map", unknown);
+    const group = registry.client.itemGroup({ task: task.name, map: id ?? crypto.randomUUID() });
+    const jobs: NewJob[] = [];
+    for await (const input of this.inputs) jobs.push(await task.newJob(input));
+    const last = merge?.newMergeJob(group.keyValues, jobs[0]?.input);
+    for (const job of last ? [...jobs, last] : jobs) await registry.prepare(job);
+    if (registry.captured) {
+      for (const job of jobs) registry.captured.push(job);
+      return { group, merged: last && (await registry.send(last)) };
+    }
+    const created = await group.create({ onFailure, keep: optionalMs("keep", keep), signal });
+    try {
+      const items = jobs.map(({ item }) => item);
+      const total = await registry.inQueue(task.queue, () => group.add(task.queue, items, { signal }));
+      if (last) last.item.idempotency_key = `map:${created.id}`;
+      const merged = last && ((await this.earlierMerge(created, last)) ?? (await registry.send(last, signal)));
+      await group.seal({ total, signal });
+      return { group, merged };
+    } catch (error) {
+      // Without an id, the caller cannot complete the map.
+      if (id === undefined)
+        await group
+          .cancel()
+          .catch((cause) => registry.warn(`cannot cancel the incomplete map ${group.keyValues.map}`, cause));
+      throw error;
+    }
+  }
+
+  /** Finds the merge job of an earlier call. Its idempotency key lasts only ten minutes. */
+  private async earlierMerge(group: ItemGroup, { task, queue: name, item }: NewJob): Promise<Id | undefined> {
+    const dependent = group.dependents?.find(({ queue }) => queue === name);
+    if (dependent || !group.sealed || group.age_ms < idempotencyTime) return dependent?.item;
+    const queue = this.core.registry.client.queue(name);
+    const query = { where: Object.fromEntries(Object.entries(item.key_values).map(([key, eq]) => [key, { eq }])) };
+    const isGroup = ({ task, map }: KeyValues) => task === group.key_values.task && map === group.key_values.map;
+    for (const part of [queue, queue.deadLetters, queue.finishedItems]) {
+      const items = await findAll<{ id: Id; after_groups?: KeyValues[] }>(part, query);
+      const found = items.find(({ after_groups }) => after_groups?.some(isGroup));
+      if (found) return found.id;
+    }
+    throw new WillowError(
+      `the map ${group.key_values.map} was enqueued before, but no job of ${task} is kept for it; use a new id to run it again`,
+    );
+  }
+}
+
+/** The group is not enumerable, so that a handle can be logged or sent as JSON without the client and its token. */
+function withGroup<T extends object>(handle: T, group: ItemGroupHandle): T & { group: ItemGroupHandle } {
+  return Object.defineProperty(handle, "group", { value: group }) as T & { group: ItemGroupHandle };
+}
+
+/** Returns the outputs of all members, or throws for one that has none. */
+export async function outputsOf(group: ItemGroupHandle, signal?: AbortSignal): Promise<unknown[]> {
+  const outputs: unknown[] = [];
+  let failure: NotDoneError | undefined;
+  for await (const { item, result, reason, output, output_error } of group.results({ limit: 1000, signal })) {
+    if (!result) throw new UnfinishedError(`the job ${item} of the map has not ended yet`);
+    // A dead letter may be why others were cancelled.
+    if (result === "dead") throw new NotDoneError(item, result, reason);
+    if (result !== "done") failure ??= new NotDoneError(item, result, reason);
+    if (output_error !== undefined) throw new OutputError(item, output_error);
+    outputs.push(output ?? null);
+  }
+  if (failure) throw failure;
+  return outputs;
+}

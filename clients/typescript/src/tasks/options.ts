@@ -1,0 +1,154 @@
+// The settings of apps, tasks, jobs and workers.
+
+import type { Willow } from "../client.js";
+import type { CallOptions } from "../core.js";
+import { type Duration as AnyDuration, milliseconds } from "../time.js";
+import type { NewItem } from "../types.js";
+import type { TextType } from "./codec.js";
+import type { Job } from "./job.js";
+
+/** A number with a unit, such as `"250ms"`, `"30s"`, `"5m"`, `"1.5h"` or `"7d"`. */
+export type Duration = Exclude<AnyDuration, number>;
+
+/** Returns a duration in ms. A bare number is refused, because it means seconds in some libraries and ms in others. */
+export function toMs(name: string, duration: Duration): number {
+  if (/^\d*\.?\d+(ms|s|m|h|d)$/.test(duration)) return milliseconds(duration);
+  throw new TypeError(
+    `${name}: ${duration} is not a duration; write a string with a unit, such as "500ms", "30s" or "5m"`,
+  );
+}
+
+export function optionalMs(name: string, duration?: Duration): number | undefined {
+  return duration === undefined ? undefined : toMs(name, duration);
+}
+
+export function checkInteger(name: string, value: number, least: number): number {
+  if (Number.isSafeInteger(value) && value >= least) return value;
+  throw new TypeError(`${name}: ${value} is not valid; give an integer of at least ${least}`);
+}
+
+/** Takes the options that nothing has read. Without a compiler, a misspelt one would be ignored. */
+export function refuseUnknown(owner: string, rest: Record<string, never>): void {
+  for (const name in rest) throw new TypeError(`${owner} has no option "${name}"; TASKS.md lists the options`);
+}
+
+/** `console`, pino and winston fit. */
+export interface Logger {
+  info(message: string): void;
+  warn(message: string): void;
+}
+
+export interface AppOptions {
+  /** The queue of the tasks that name no other. The default is `tasks`. */
+  queue?: string;
+  /** A client, or the addresses of servers. The default is `Willow.fromEnvironment()`, on first use. */
+  client?: Willow | string;
+  /** The default is `console`. */
+  logger?: Logger;
+  /** Classes that travel as strings, such as `Decimal`: `toJSON` writes the string, and the constructor reads it. */
+  types?: TextType[];
+  /** `willow-worker` awaits this in each process before it exits, for example to flush traces. */
+  onShutdown?: () => unknown;
+}
+
+/** A field of the input. A merge task takes its keys from the first input of the map. `void` is a type not yet inferred. */
+type Key<Data> = Data extends readonly unknown[] | void ? string : keyof Data & string;
+
+interface LimitScope<Data> {
+  /** Each value of these fields has a limit of its own. */
+  per?: Key<Data> | Key<Data>[];
+  /** The tasks of a queue that declare a limit with the same name share it. */
+  name?: string;
+  /** How much a job counts, as an integer. The default is 1. */
+  cost?: (input: Data) => number;
+  /** What the cost counts, such as `tokens`. The default is `name`, or else `cost`. */
+  unit?: string;
+}
+
+export interface ConcurrencyLimit<Data = any> extends LimitScope<Data> {
+  /** How many jobs may run at the same time, in all workers together. */
+  concurrency: number;
+  rate?: never;
+  window?: never;
+}
+
+export interface RateLimit<Data = any> extends LimitScope<Data> {
+  /** How many jobs may start within any `window`, in all workers together. */
+  rate: number;
+  window: Duration;
+  concurrency?: never;
+}
+
+/** `Input` is what producers pass, and `Data` what the schema makes of it. */
+export interface TaskSettings<Input = any, Data = Input> {
+  /** Identifies the task in all languages. */
+  name: string;
+  queue?: string;
+  /** Fields of the input that become key values of the job. Those of `fair` and `per` are added. */
+  keys?: Key<Data>[];
+  /** The values of this field take turns. */
+  fair?: Key<Data>;
+  limits?: (ConcurrencyLimit<Data> | RateLimit<Data>)[];
+  /** Attempts after the first one, or `Infinity`. The default is that of the queue. */
+  retries?: number;
+  /** The exponential delay between attempts. `jitter` is a share of it, from 0 to 1. */
+  backoff?: { initial?: Duration; max?: Duration; factor?: number; jitter?: number };
+  /** The maximum runtime of an attempt. */
+  timeout?: Duration;
+  /** How long a job stays with a worker that has died. */
+  lease?: Duration;
+  /** Larger ones go first. */
+  priority?: number;
+  /** Enqueues the task on a cron schedule. The default time zone is UTC. */
+  schedule?: string | { cron: string; timeZone?: string; input?: Input };
+}
+
+export interface EnqueueOptions extends CallOptions {
+  delay?: Duration;
+  /** The earliest start. */
+  at?: Date;
+  priority?: number;
+  /** The job is dead-lettered if it is not done within this time. */
+  expiresIn?: Duration;
+  /** For ten minutes, the same key returns the first job instead of adding one. */
+  idempotencyKey?: string;
+}
+
+export interface WaitOptions extends CallOptions {
+  /** By default, the wait has no end. */
+  timeout?: Duration;
+}
+
+/** A job that is about to be sent. */
+export interface NewJob {
+  readonly task: string;
+  readonly queue: string;
+  /** The validated input. A merge job has none yet. */
+  readonly input: unknown;
+  /** The request, which a hook may change. */
+  readonly item: NewItem;
+}
+
+/** Wraps each attempt. It returns the result, usually that of `next`. */
+export type Middleware = (job: Job, next: () => Promise<unknown>) => Promise<unknown>;
+
+export interface WorkOptions {
+  /** Stops the worker. */
+  signal?: AbortSignal;
+  /** The slots for each queue. The default is 10. */
+  concurrency?: number;
+  /** How many jobs the worker may hold beyond its slots. The default is 0. */
+  prefetch?: number;
+  /** How long jobs may go on after the worker was stopped. The default is 20 s. */
+  grace?: Duration;
+  /** Runs only the tasks with these names. */
+  tasks?: string[];
+  /** Runs only the tasks of these queues. */
+  queues?: string[];
+  /** Returns when no job is available. Delayed jobs and retries stay in the queue. */
+  untilEmpty?: boolean;
+  /** Whether to create queues and apply limits and schedules first. The default is true. */
+  apply?: boolean;
+  /** Whether to log a line for each completed job. The default is false. */
+  logJobs?: boolean;
+}

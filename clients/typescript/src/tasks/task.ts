@@ -1,0 +1,87 @@
+// A task as producers see it.
+
+import { waitForResult } from "../results.js";
+import type { Id, ItemResult, NewItem } from "../types.js";
+import type { Definition } from "./definition.js";
+import { execute } from "./execute.js";
+import { localAttempt, TestJob } from "./job.js";
+import { Mapping } from "./map.js";
+import { type EnqueueOptions, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
+import type { Registry } from "./registry.js";
+import { traceSend } from "./tracing.js";
+
+export interface Task<Input, Result> {
+  /** Runs the task here and now, with validation and middleware, but without a server, retries, limits or a timeout. */
+  (input: Input, job?: TestJob): Promise<Result>;
+  readonly name: string;
+  readonly queue: string;
+  /** Adds a job. If the input does not fit, the error is an `InvalidDataError`. */
+  enqueue(input: Input, options?: EnqueueOptions): Promise<JobHandle<Result>>;
+  /** Describes a job for each input. Nothing is sent before `enqueue`. */
+  map(inputs: Iterable<Input> | AsyncIterable<Input>): Mapping<Result>;
+  /** Returns the handle of a job that was enqueued earlier. */
+  job(id: Id): JobHandle<Result>;
+}
+
+/** A job that was enqueued. */
+export interface JobHandle<Result> {
+  readonly id: Id;
+  /** Waits for the result. The errors are those of `Queue.result`. */
+  result(options?: WaitOptions): Promise<Result>;
+  /** Returns its state and progress, or how it has ended. */
+  status(): Promise<ItemResult>;
+  /** Removes the job, or tells its worker to stop. */
+  cancel(): Promise<void>;
+}
+
+export function newTask<Input, Result>(registry: Registry, task: Definition): Task<Input, Result> {
+  const call = async (input: Input, job = new TestJob()) => {
+    if (!task.run) throw new TypeError(`the task ${task.name} has no run function in this app; enqueue it instead`);
+    const data = task.input.encode(input);
+    // The keys of a merge task come from a map, which a direct call does not have.
+    const keyValues = Array.isArray(data) ? { task: task.name } : (await task.newJob(input)).item.key_values;
+    return (await task.output.decode(await execute(registry, task, localAttempt(job, keyValues), data))) as Result;
+  };
+  const enqueue = (input: Input, options?: EnqueueOptions) =>
+    traceSend(task, async () => {
+      const job = await task.newJob(input);
+      if (options) addOptions(job.item, options);
+      await registry.prepare(job);
+      return handleOf<Result>(registry, task, await registry.send(job, options?.signal), true);
+    });
+  return Object.assign(Object.defineProperty(call, "name", { value: task.name }), {
+    queue: task.queue,
+    enqueue,
+    map: (inputs: Iterable<Input> | AsyncIterable<Input>) => new Mapping<Result>({ registry, task }, inputs),
+    job: (id: Id) => handleOf<Result>(registry, task, id),
+  });
+}
+
+function addOptions(item: NewItem, options: EnqueueOptions): void {
+  const { delay, at, priority, expiresIn, idempotencyKey, signal: _, ...unknown } = options;
+  refuseUnknown("enqueue", unknown);
+  item.delay_ms = optionalMs("delay", delay);
+  item.due_at = at?.toISOString();
+  item.priority = priority ?? item.priority;
+  item.expires_in_ms = optionalMs("expiresIn", expiresIn);
+  item.idempotency_key = idempotencyKey;
+}
+
+/** If `isAdded`, a server has just answered, so a wait outlasts its restart. */
+function handleOf<Result>(
+  registry: Registry,
+  { queue, output }: Definition,
+  id: Id,
+  isAdded = false,
+): JobHandle<Result> {
+  const core = () => registry.clientForJobs["core"];
+  return {
+    id,
+    async result({ timeout, signal } = {}) {
+      const options = { timeout: optionalMs("timeout", timeout), signal };
+      return (await output.decode(await waitForResult(core(), queue, id, options, isAdded))) as Result;
+    },
+    status: async () => core().read("GET /v1/queues/{queue}/items/{item}/result", [queue, id], undefined, {}),
+    cancel: async () => void (await registry.clientForJobs.queue(queue).cancelItem(id)),
+  };
+}

@@ -1,0 +1,177 @@
+// Jobs on a real server.
+
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { test } from "node:test";
+
+import { context, propagation, trace } from "@opentelemetry/api";
+import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
+import { W3CTraceContextPropagator } from "@opentelemetry/core";
+import { UndiciInstrumentation } from "@opentelemetry/instrumentation-undici";
+import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
+import { z } from "zod";
+
+import { ItemGroupHandle } from "../../src/groups.js";
+import { NotDoneError } from "../../src/index.js";
+import { GiveUp } from "../../src/tasks/index.js";
+import { drain } from "../../src/tasks/testing.js";
+import { waitUntil } from "../../src/testing.js";
+import { newApp, server } from "./setup.js";
+
+const input = z.object({ tenant: z.string(), n: z.number() });
+const page = { tenant: "a", n: 1 };
+
+test("drain skips delays, backoffs, snoozes and their pauses", async () => {
+  const { app, queue, warnings } = newApp();
+  const seen: unknown[] = [];
+  const task = app.task({
+    name: "steps",
+    input,
+    retries: 2,
+    backoff: { initial: "1h" },
+    limits: [{ rate: 1000, window: "1h", per: "tenant", cost: () => 100 }],
+    async run(_, job) {
+      const step = seen.push(`${job.attempt} ${job.checkpoint}`);
+      await job.saveCheckpoint(step);
+      job.used(7);
+      if (step === 1) job.snooze("1h", { pauseKey: "tenant" });
+      if (step === 2) job.retry("1h");
+      if (step === 3) throw new Error("boom");
+    },
+  });
+  const job = await task.enqueue(page, { delay: "1d" });
+  assert.equal((await job.status()).state, "delayed");
+  assert.deepEqual(await drain(app), []);
+  assert.deepEqual(seen, ["1 undefined", "1 1", "2 2", "3 3"]);
+  const { costs, used } = await queue.finishedItems.get(job.id);
+  assert.deepEqual([costs, used, await task.job(job.id).result()], [{ cost: 100 }, { cost: 7 }, null]);
+  assert.match(
+    warnings.at(-1)!,
+    /queue q\d+, key values {"task":"steps","tenant":"a"}, attempt 2\): Error: boom\n +at /,
+  );
+});
+
+test("a timeout fails each attempt, and drain names what cannot run", async () => {
+  const { app } = newApp();
+  await app
+    .task({
+      name: "hangs",
+      timeout: "100ms",
+      retries: 1,
+      run: (_, { signal }) => signal.aborted || once(signal, "abort"),
+    })
+    .enqueue();
+  const [dead] = await drain(app);
+  assert.match(`${dead?.attempts} ${dead?.reason}`, /^2 timed out/);
+  const job = await app.task({ name: "blocked", limits: [{ concurrency: 0 }], run() {} }).enqueue();
+  await assert.rejects(drain(app, { timeout: "50ms" }), /"blocked"} is waiting/);
+  await job.cancel();
+  await assert.rejects(job.result());
+});
+
+test("tenants take turns, inside the middleware", async () => {
+  const { app } = newApp();
+  const order: string[] = [];
+  for (const name of ["outer", "inner"]) app.use(async (_, next) => `${name}(${await next()})`);
+  app.beforeEnqueue(({ item }) => (item.priority = item.data.n));
+  const task = app.task({ name: "fair", input, fair: "tenant", run: ({ tenant, n }) => `${order.push(tenant + n)}` });
+  const jobs = await task.map([..."baaa"].map((tenant, n) => ({ tenant, n }))).enqueue();
+  await drain(app, { concurrency: 1 });
+  assert.deepEqual(
+    [order.slice(0, 2).sort(), order.slice(2)],
+    [
+      ["a3", "b0"],
+      ["a2", "a1"],
+    ],
+  );
+  assert.equal((await jobs.result())[1], "outer(inner(4))");
+});
+
+test("a merge in another queue gets all results in order, and a repeat adds nothing", async (t) => {
+  const { app } = newApp();
+  const double = app.task({
+    name: "double",
+    input,
+    run: ({ n }, job) => (n || job.attempt > 1 ? 2 * n : job.retry("1h")),
+  });
+  const merge = app.task({
+    name: "merge",
+    queue: "merges",
+    keys: ["tenant"],
+    run: (all: number[], job) => [job.keyValues.tenant, ...all],
+  });
+  const pages = Array.from({ length: 1100 }, (_, n) => ({ tenant: "a", n }));
+  const submit = () => double.map(pages).merge(merge).enqueue({ id: "doc" });
+  const job = await submit();
+  assert.equal((await submit()).id, job.id);
+  assert.deepEqual(await drain(app, { concurrency: 50 }), []);
+  assert.deepEqual(await job.result(), ["a", ...pages.map(({ n }) => 2 * n)]);
+  assert.equal((await submit()).id, job.id);
+  // An hour later, the idempotency key is of no use.
+  t.mock.method(ItemGroupHandle.prototype, "create", async () => ({
+    ...(await job.group.get()),
+    id: "other",
+    age_ms: 3_600_000,
+  }));
+  assert.equal((await submit()).id, job.id);
+  pages[0]!.n = -1;
+  await assert.rejects(submit(), /ITEM_GROUP_CONFLICT/);
+});
+
+test("maps that are empty, invalid, failing or refused", async () => {
+  const { app, queue } = newApp();
+  const fail = app.task({ name: "fail", input: z.int(), run: () => Promise.reject<number>(new GiveUp("no")) });
+  const count = app.task({ name: "count", run: (all: number[]) => all.length });
+  await assert.rejects(fail.map([1, 1.5]).enqueue(), /invalid input/);
+  await assert.rejects(queue.get(), /QUEUE_NOT_FOUND/);
+  const [empty, merged, plain] = await Promise.all([
+    fail.map([]).merge(count).enqueue(),
+    fail.map([1]).merge(count).enqueue(),
+    fail.map([1]).enqueue(),
+  ]);
+  assert.equal((await drain(app)).length, 3);
+  assert.equal(await empty.result(), 0);
+  await assert.rejects(merged.result(), NotDoneError);
+  await assert.rejects(plain.result(), /dead letter: no/);
+  await queue.patch({ max_items: 1 });
+  await assert.rejects(fail.map([1, 2]).enqueue(), /QUEUE_FULL/);
+  await waitUntil(async () => !(await queue.get()).counts.waiting, "the incomplete map to be cancelled");
+});
+
+test("a worker waits for its server", async (t) => {
+  const [{ app, warnings }, stop] = [newApp(), new AbortController()];
+  const task = app.task({ name: "late", run: () => stop.abort() });
+  t.after(() => stop.abort());
+  await task.enqueue();
+  await server.kill();
+  const working = app.work({ signal: stop.signal });
+  await waitUntil(() => warnings.join().includes("cannot start"), "the warning");
+  await server.restart();
+  await working;
+});
+
+test("a request and its job are one trace, and polling has none", async (t) => {
+  const exporter = new InMemorySpanExporter();
+  trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] }));
+  context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
+  propagation.setGlobalPropagator(new W3CTraceContextPropagator());
+  for (const part of [new UndiciInstrumentation(), trace, context, propagation]) t.after(() => part.disable());
+  const [{ app }, stop, tracer] = [newApp(), new AbortController(), trace.getTracer("test")];
+  const task = app.task({
+    name: "a",
+    run: (_, job) => (job.attempt === 1 ? job.retry("0s") : tracer.startSpan("inside").end()),
+  });
+  const working = app.work({ signal: stop.signal });
+  const job = await tracer.startActiveSpan("web", (span) => task.enqueue().finally(() => span.end()));
+  await job.result().finally(() => stop.abort());
+  await working;
+  await app.client.close();
+  const spans = exporter.getFinishedSpans();
+  const names = new Map(spans.map((span) => [span.spanContext().spanId, span.name]));
+  const edges = new Set(spans.map((span) => `${names.get(span.parentSpanContext?.spanId ?? "") ?? ""}>${span.name}`));
+  assert.deepEqual(edges, new Set([">web", "web>send a", "send a>POST", "send a>process a", "process a>inside"]));
+  assert.deepEqual(
+    spans.filter(({ name }) => name === "process a").map(({ status }) => status.code),
+    [2, 0],
+  );
+});
