@@ -30,6 +30,8 @@ fn python(sh: &Shell) -> anyhow::Result<()> {
         skip::note("Python 3.11 is missing, so the Python client is not tested");
         return Ok(());
     }
+    // Container images often set this. Each process that a test starts would then compile its modules again.
+    let _bytecode = sh.push_env("PYTHONDONTWRITEBYTECODE", "");
     installs::python(sh)?;
     setup::venv(sh, VENV)?;
     let tools = sh.current_dir().join(VENV).join("bin");

@@ -28,7 +28,6 @@ pub(crate) fn python(sh: &Shell) -> anyhow::Result<()> {
     let tools = place.path("venv");
     setup::venv(&place.sh, &tools.to_string_lossy())?;
     place.sh.set_var("PATH", format!("{}/bin:{}", tools.display(), sh.var("PATH")?));
-    place.sh.set_var("PIP_COMPILE", "0");
     place.install("clients/python/README.md")?;
     let program = "import willow_client; willow_client.Client('http://127.0.0.1:7070')";
     Ok(cmd!(place.sh, "python -c {program}").run()?)

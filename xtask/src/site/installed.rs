@@ -13,12 +13,12 @@ use crate::{clients, packages, skip};
 /// The installers get the real home folder, for its settings and caches. To install pip in each environment would take
 /// seconds. `npx` must not download a command that the page has failed to install.
 pub(super) const EMPTY_PROJECT: &str = r#"
-unset WILLOW_BIN PYTHONPATH NODE_PATH
+unset WILLOW_BIN PYTHONPATH PYTHONDONTWRITEBYTECODE NODE_PATH
 "$TEST_TOOLS/python" -m venv --without-pip .venv
 . .venv/bin/activate
 pip() { HOME=$TEST_HOME PIP_COMPILE=0 "$TEST_TOOLS/pip" --python "$VIRTUAL_ENV/bin/python" "$@"; }
 echo '{ "type": "module" }' >package.json
-export npm_config_yes=false npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
+export npm_config_prefer_offline=true npm_config_yes=false npm_config_audit=false npm_config_fund=false npm_config_update_notifier=false
 npm() { HOME=$TEST_HOME command npm "$@"; }
 "#;
 

@@ -168,7 +168,11 @@ impl Reader {
                 let wanted = wanted.map(|wanted| format!("but the page says\n{wanted}")).unwrap_or_default();
                 let failed = if is_success { "" } else { "failed, and " };
                 let beside = std::fs::read_to_string(self.folder.0.join(".beside-errors"));
-                let beside = beside.map(|errors| format!("other shells printed\n{errors}")).unwrap_or_default();
+                let beside = beside
+                    .ok()
+                    .filter(|errors| !errors.is_empty())
+                    .map(|errors| format!("other shells printed\n{errors}"))
+                    .unwrap_or_default();
                 bail!("{text}{failed}printed\n{errors}{output}{wanted}{beside}");
             }
             sleep(PAUSE);
