@@ -25,6 +25,8 @@ jobs:
           - cargo build --package willow && cargo xtask proxies
           - cargo build --package willow && cargo xtask kubernetes
           - cargo build --package willow && cargo xtask keycloak
+          # Only checks that the benchmark programs work.
+          - cargo build --package willow && cargo xtask bench clients --willow target/debug/willow --rounds 1 --count 100
           # Without the variable, this includes the test that compiles an API server of Kubernetes.
           - env -u CI ./run test go
     steps:

@@ -1,5 +1,7 @@
 //! Benchmarks. Each prints a table. Record the table in docs/operating/benchmarks.md, with the machine and the command.
 
+mod clients;
+
 use clap::Subcommand;
 use xshell::{Shell, cmd};
 
@@ -12,6 +14,8 @@ const OTHERS: &str = "Of a whole server: access, backlog, backlog-cluster, bad-n
 #[derive(Subcommand)]
 #[command(after_help = OTHERS)]
 pub(crate) enum Bench {
+    /// Compare the client libraries with Dramatiq, Celery, BullMQ, asynq and River. Installs them, Redis and PostgreSQL
+    Clients(clients::Arguments),
     /// Compare with etcd, Redis and beanstalkd. Installs them from Debian's packages
     Peers {
         /// Passed on: --seconds, --rounds, --clients, --only
@@ -70,6 +74,7 @@ pub(crate) enum Bench {
 
 pub(crate) fn run(sh: &Shell, bench: Bench) -> anyhow::Result<()> {
     match bench {
+        Bench::Clients(arguments) => clients::run(sh, &arguments),
         Bench::Peers { arguments } => {
             setup::peers(sh)?;
             whole_server(sh, &["--features", "willow-bench/peers"], "peers", &arguments)

@@ -8,7 +8,10 @@ use xshell::{Shell, cmd};
 use crate::{demo, installs, skip};
 
 /// The folders with the Go modules.
-pub(crate) const FOLDERS: [&str; 2] = ["clients/go", "examples/worker"];
+pub(crate) const FOLDERS: [&str; 3] = ["clients/go", "examples/worker", BENCHMARK];
+
+/// The libraries that this module compares Willow with take a minute to compile.
+const BENCHMARK: &str = "bench/clients/go";
 
 /// The module that starts an API server of Kubernetes. To compile that takes six minutes on two cores, and for the race
 /// detector ten more.
@@ -28,6 +31,11 @@ pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
             eprintln!("{}: left out, because CI has no time to compile an API server", module.display());
             continue;
         }
+        if module.ends_with(BENCHMARK) && std::env::var_os("CI").is_some() {
+            eprintln!("{BENCHMARK}: only the format is checked; the nightly workflow vets and runs it");
+            check_format(sh, &module)?;
+            continue;
+        }
         // `go vet` would compile everything again, without the race detector. That takes minutes for Kubernetes.
         let race: &[&str] = if module.ends_with(WITH_API_SERVER) { &[] } else { &["-race"] };
         test_module(sh, &module, race)?;
@@ -38,11 +46,16 @@ pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
 /// Tests the module in this folder.
 pub(crate) fn test_module(sh: &Shell, module: &Path, options: &[&str]) -> anyhow::Result<()> {
     let willow = demo::willow(sh)?;
+    check_format(sh, module)?;
     let _module = sh.push_dir(module);
-    let unformatted = cmd!(sh, "gofmt -l .").read()?;
-    anyhow::ensure!(unformatted.is_empty(), "run `gofmt -w .` in {}:\n{unformatted}", module.display());
     // Go would reuse earlier results, although the server or the pages have changed.
     Ok(cmd!(sh, "go test {options...} -count=1 -vet=all ./...").env("WILLOW_BIN", willow).run()?)
+}
+
+fn check_format(sh: &Shell, module: &Path) -> anyhow::Result<()> {
+    let unformatted = cmd!(sh, "gofmt -l {module}").read()?;
+    anyhow::ensure!(unformatted.is_empty(), "run `gofmt -w .` in {}:\n{unformatted}", module.display());
+    Ok(())
 }
 
 /// The folders that have a `go.mod`.
