@@ -17,21 +17,26 @@ use crate::{Config, GroupId, SnapshotError};
 /// The payloads that a snapshot names.
 #[derive(Debug)]
 pub(crate) struct SnapshotHold {
-    _hold: Hold,
+    hold: Hold,
     bytes: u64,
 }
 
 impl SnapshotHold {
     /// Reads the whole snapshot. Blocks the thread.
     pub(crate) fn of(reader: &mut SnapshotReader, store: &PayloadStore) -> Result<Self, SnapshotError> {
-        let (mut hold, mut bytes) = (store.hold(), 0);
+        Self::reusing(reader, store.hold())
+    }
+
+    fn reusing(reader: &mut SnapshotReader, mut hold: Hold) -> Result<Self, SnapshotError> {
+        let (mut ids, mut bytes) = (Vec::new(), 0);
         while let Some(chunk) = reader.next_chunk()? {
             let named = named_in(&chunk).map_err(|error| SnapshotError::Failed(error.to_string()))?;
             bytes += named.iter().map(|payload| u64::from(payload.len)).sum::<u64>();
-            hold.add(&named.into_iter().map(id_of).collect::<Vec<_>>());
+            ids.extend(named.into_iter().map(id_of));
             let_others_run();
         }
-        Ok(Self { _hold: hold, bytes })
+        hold.replace(ids);
+        Ok(Self { hold, bytes })
     }
 }
 
@@ -76,10 +81,20 @@ impl PayloadHolds {
         store: &PayloadStore,
         before: &mut BTreeMap<File, SnapshotHold>,
     ) -> Result<(), SnapshotError> {
-        for mut reader in SnapshotStore::peek(config.vfs.as_ref(), &directories::dir(config, group))? {
+        let mut unread = Vec::new();
+        for reader in SnapshotStore::peek(config.vfs.as_ref(), &directories::dir(config, group))? {
             let file = File { group, id: reader.id(), head: reader.meta().to_vec() };
-            let hold = before.remove(&file).map_or_else(|| SnapshotHold::of(&mut reader, store), Ok)?;
-            self.files.insert(file, hold);
+            match before.remove_entry(&file) {
+                Some(known) => self.files.extend([known]),
+                None => unread.push((file, reader)),
+            }
+        }
+        for (file, mut reader) in unread {
+            // A snapshot that is gone has named mostly the same payloads.
+            let gone =
+                before.extract_if(.., |gone, _| gone.group == group && !bugs::is_on(Bug::PayloadNeverFreed)).next();
+            let hold = gone.map_or_else(|| store.hold(), |(_, gone)| gone.hold);
+            self.files.insert(file, SnapshotHold::reusing(&mut reader, hold)?);
         }
         Ok(())
     }

@@ -39,6 +39,24 @@ impl Hold {
         self.ids.extend_from_slice(ids);
     }
 
+    /// Holds exactly these payloads from now on. Only the difference touches the index, which the machine needs, too.
+    pub fn replace(&mut self, mut ids: Vec<PayloadId>) {
+        ids.sort_unstable();
+        ids.dedup();
+        self.ids.sort_unstable();
+        let mut old = std::mem::take(&mut self.ids).into_iter().peekable();
+        let (mut added, mut released) = (Vec::new(), self.store.hold());
+        for id in &ids {
+            released.ids.extend(std::iter::from_fn(|| old.next_if(|old| old < id)));
+            if old.next_if_eq(id).is_none() {
+                added.push(*id);
+            }
+        }
+        released.ids.extend(old);
+        self.add(&added);
+        self.ids = ids;
+    }
+
     /// The index has counted this hold already.
     pub(super) fn note(&mut self, id: PayloadId) {
         self.ids.push(id);

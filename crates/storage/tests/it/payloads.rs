@@ -213,3 +213,17 @@ fn a_read_that_fails_for_another_reason_is_no_damage() {
     assert!(matches!(store.read(id(0)), Err(PayloadError::Io(_))));
     assert_eq!((store.stats().missing, unreadable(&store, 0..36)), (0, vec![]));
 }
+
+#[test]
+fn a_replaced_hold_keeps_exactly_its_new_payloads() {
+    let store = open(&FaultVfs::new(1));
+    let (mut first, second) = (put(&store, 0..20), put(&store, 20..30));
+    first.add(&[id(3), id(15)]);
+    first.replace((10..25).chain([12, 22]).map(id).collect());
+    drop(second);
+    collect(&store).unwrap();
+    assert_eq!(unreadable(&store, 0..30), (0..10).chain(25..30).collect::<Vec<_>>());
+    drop(first);
+    collect(&store).unwrap();
+    assert_eq!(store.stats().payloads, 0);
+}
