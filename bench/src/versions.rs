@@ -26,6 +26,9 @@ pub(crate) struct Arguments {
     /// Numbers of concurrent clients, one after the other
     #[arg(long, value_delimiter = ',', default_values_t = [1, 32])]
     clients: Vec<usize>,
+    /// Run only the jobs whose name contains this text
+    #[arg(long, default_value = "")]
+    only: String,
 }
 
 /// Prints for each job how fast the new program is, and what it costs, compared with the old one.
@@ -41,7 +44,7 @@ pub(crate) async fn run(new: &str, arguments: &Arguments) -> anyhow::Result<()> 
         "processor time, new / old",
     ]);
     for &clients in &arguments.clients {
-        for job in JOBS {
+        for job in JOBS.into_iter().filter(|job| job.contains(&arguments.only)) {
             let mut rounds = Vec::new();
             for round in 0..arguments.rounds {
                 let is_new_first = round % 2 == 1;

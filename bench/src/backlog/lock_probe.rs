@@ -59,9 +59,7 @@ async fn probe(url: &str, mut stopped: oneshot::Receiver<()>) -> anyhow::Result<
     while let Some(call) = calls.join_next().await {
         times.push(call??);
     }
-    times.sort_unstable();
-    let percentile = |percent: usize| times[(times.len() * percent).div_ceil(100) - 1];
-    Ok(Latency { p99: percentile(99), max: percentile(100) })
+    Ok(Latency::of(times))
 }
 
 /// Returns how long it took to acquire the lock.

@@ -7,6 +7,7 @@
 //! ```
 
 pub mod cluster;
+mod disk_probe;
 mod jetstream;
 mod lock_probe;
 mod nats;
@@ -31,6 +32,7 @@ use clap::value_parser;
 use tokio::task::JoinSet;
 use willow_harness::Server;
 
+use disk_probe::DiskProbe;
 use jetstream::JetStream;
 use lock_probe::LockProbe;
 use payload::Payloads;
@@ -167,6 +169,8 @@ async fn measure<Q: Queue>(name: &str, mut server: Server, options: &Options) ->
         wchar_total_bytes: filled.wchar_bytes + drained.wchar_bytes,
         locks_fill: fill.locks,
         locks_drain: drain.locks,
+        syncs_fill: fill.syncs,
+        syncs_drain: drain.syncs,
         disk_full_bytes,
         disk_drained_bytes,
     })
@@ -194,6 +198,7 @@ enum Phase {
 struct Transfer {
     elapsed: Duration,
     locks: Option<Latency>,
+    syncs: Latency,
 }
 
 /// Enqueues or consumes these items. The clients claim one batch after the other.
@@ -215,6 +220,7 @@ async fn transfer<Q: Queue>(
         Phase::Drain => format!("{name}: draining"),
     };
     let progress = Progress::new(label, end - items.start);
+    let disk = DiskProbe::start(server.dir())?;
     let probe = Q::HAS_LOCKS.then(|| LockProbe::start(server.url()));
     let (claimed, began, mut clients) = (Arc::new(AtomicU64::new(items.start)), Instant::now(), JoinSet::new());
     for mut queue in queues {
@@ -239,7 +245,7 @@ async fn transfer<Q: Queue>(
         client??;
     }
     let elapsed = began.elapsed();
-    Ok(Transfer { elapsed, locks: probe.map(LockProbe::stop).transpose()? })
+    Ok(Transfer { elapsed, syncs: disk.stop()?, locks: probe.map(LockProbe::stop).transpose()? })
 }
 
 /// The clients together consume as many items as were enqueued, and no payload passes twice. So none can be missing.

@@ -26,13 +26,24 @@ pub struct Measurement {
     /// The size of the data directory with the full backlog.
     pub disk_full_bytes: u64,
     pub(super) disk_drained_bytes: u64,
+    pub(super) syncs_fill: Latency,
+    pub(super) syncs_drain: Latency,
 }
 
-/// The latency of the lock calls in a phase.
+/// The latency of a probe in a phase.
 #[derive(Clone, Copy, Debug)]
 pub struct Latency {
     pub(super) p99: Duration,
     pub(super) max: Duration,
+}
+
+impl Latency {
+    /// `times` must not be empty.
+    pub(super) fn of(mut times: Vec<Duration>) -> Self {
+        times.sort_unstable();
+        let percentile = |percent: usize| times[(times.len() * percent).div_ceil(100) - 1];
+        Self { p99: percentile(99), max: percentile(100) }
+    }
 }
 
 /// One column for each system. With two systems, a last column has the ratios of their rates.
@@ -76,6 +87,8 @@ pub fn table(options: &Options, measurements: &[Measurement]) -> Table {
         row("restart after kill -9, s", &|m| format!("{:.2}", m.restart.as_secs_f64())),
         row("lock call during the fill, p99 / max ms", &|m| latency(m.locks_fill)),
         row("lock call during the drain, p99 / max ms", &|m| latency(m.locks_drain)),
+        row("bare sync during the fill, p99 / max ms", &|m| latency(Some(m.syncs_fill))),
+        row("bare sync during the drain, p99 / max ms", &|m| latency(Some(m.syncs_drain))),
         row("disk with the backlog, MB", &|m| mb(m.disk_full_bytes)),
         row(&format!("disk {} s after the drain, MB", options.wait_seconds), &|m| mb(m.disk_drained_bytes)),
     ]);

@@ -248,8 +248,9 @@ fn call_over_and_over(
     stage: &Stage,
     progress: &Progress,
 ) -> Tally {
+    // At the lowest priority, 64 threads together weigh as much as one thread of the server.
     // If this fails, the benchmark is only slightly harder for the server.
-    let _priority = rustix::process::nice(10);
+    let _priority = rustix::process::nice(19);
     let mut caller = Caller::new(address, number);
     let mut tally = Tally::default();
     while caller.round < neighbour.most_rounds {

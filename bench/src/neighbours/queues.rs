@@ -104,7 +104,8 @@ pub(super) const NEIGHBOURS: &[Neighbour] = &[
         let first = json!({"first": caller.number});
         let added = caller.ask("/v1/queues/jobs/items", &json!({"key_values": first}))?;
         let next = json!({"key_values": {"next": caller.number}, "after": [{"item": added["item"]}]});
-        caller.post("/v1/queues/jobs/items/batch", &json!({"items": vec![next; 1000]}))?;
+        let body = format!(r#"{{"items":[{}]}}"#, vec![next.to_string().as_str(); 1000].join(","));
+        caller.call("POST", "/v1/queues/jobs/items/batch", body.as_bytes())?;
         let query = json!({"where": {"first": {"eq": caller.number}}});
         let taken = caller.ask("/v1/queues/jobs/dequeue", &json!({"query": query}))?;
         let id = added["item"].as_str().context("an item has an id")?;
