@@ -108,7 +108,7 @@ test('a limit on the start page leads to when its items begin, and to what one m
   const answer = page.getByRole('region', { name: 'Result', exact: true })
   await answer.getByRole('heading', { name: 'With a limit of 2, work would have waited' }).waitFor()
   await answer.getByRole('row', { name: 'repo shop' }).waitFor()
-  await page.getByText('Locks, holds, pauses and earlier settings are not recorded in the history.').waitFor()
+  await page.getByText('Locks, holds and earlier settings are not recorded in the history.').waitFor()
   assert.deepEqual(await faultsOf(page), [])
   for (const [change, fields, heading] of [['share', { For: 'step=1' }, 'With 1 guaranteed to step=1'], ['workers', { 'More workers': '2' }, 'With 2 more workers']]) {
     await page.getByLabel('Change').selectOption(change)

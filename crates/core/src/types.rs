@@ -16,6 +16,7 @@ pub(crate) mod limit_error;
 pub(crate) mod lock;
 pub(crate) mod lock_error;
 pub mod outcome;
+pub(crate) mod past_pause;
 pub mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_error;

@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(14);
+    pub const NEWEST: Self = Self(15);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -215,6 +215,12 @@ features! {
     ItemGroups = 14,
     /// The dequeue that finds an oversized item within its limits again also gets it.
     RestoredItemsAreReady = 14,
+    /// After a limit has changed, all oversized items are checked again. A cost under a limit of 0 makes an item oversized.
+    OversizedRechecks = 15,
+    /// The retry of a group redrives any number of dependents, in steps.
+    DependentsReturnInSteps = 15,
+    /// A queue's history has its recent pauses, and the groups of its entries.
+    PausesAndGroupsInHistory = 15,
 }
 
 /// This build is too old for the log.

@@ -74,7 +74,7 @@ impl<'a> Fields<'a> {
         Ok(())
     }
 
-    #[cold]
+    #[inline]
     fn new_field<T: Serialize + ?Sized>(&mut self, name: &str, value: &T) -> Result<(), Error> {
         let from = self.writer.bytes.len();
         value.serialize(&mut *self.writer)?;

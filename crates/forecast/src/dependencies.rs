@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use willow_core::queue::{ItemGroupView, ItemView, OnFailure};
+use willow_core::queue::{ItemGroupView, ItemView, OnFailure, WorkResult};
 use willow_model::{Id, KeyValues};
 
 use crate::workload::{Workload, awaited_groups};
@@ -18,9 +18,12 @@ pub(crate) struct Dependencies<'a> {
 impl<'a> Dependencies<'a> {
     pub(crate) fn new(workload: &'a Workload) -> Self {
         let live = || workload.queues.iter().flat_map(|queue| queue.waiting.iter().chain(&queue.in_flight));
-        let ended = workload.queues.iter().flat_map(|queue| &queue.history).map(|entry| entry.item);
+        let entries = workload.queues.iter().flat_map(|queue| &queue.history);
+        let ended = entries.filter(|entry| entry.result != WorkResult::Failed).map(|entry| entry.item);
+        let mut members: BTreeMap<&KeyValues, usize> = BTreeMap::new();
+        live().filter_map(group_of).for_each(|group| *members.entry(group).or_default() += 1);
         let is_predictable = |group: &ItemGroupView| {
-            let copied = live().filter(|item| group_of(item) == Some(&group.key_values)).count();
+            let copied = members.get(&group.key_values).copied().unwrap_or(0);
             let can_succeed =
                 group.counts.failed + group.counts.cancelled == 0 || group.on_failure == OnFailure::Continue;
             group.state.has_ended() || (group.is_sealed && can_succeed && copied >= group.counts.pending() as usize)

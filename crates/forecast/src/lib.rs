@@ -16,6 +16,7 @@
 
 mod dependencies;
 mod durations;
+mod fan_in;
 mod keys;
 mod player;
 mod random;

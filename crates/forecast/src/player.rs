@@ -23,6 +23,7 @@ use willow_query::eval::pattern_matches;
 
 use crate::{
     durations::Work,
+    fan_in::FanIns,
     stage::{Stage, selector},
     workers::Pool,
     workload::{Attempt, RuleCopy, Workload},
@@ -105,6 +106,8 @@ pub(crate) struct Played {
     /// The peak concurrency of each pool of each queue.
     pub(crate) peaks: Vec<Vec<u32>>,
     pub(crate) work: usize,
+    /// When each task became due. `None` if a group has held it back until the end.
+    pub(crate) due_ms: Vec<Option<u64>>,
 }
 
 struct Running {
@@ -139,6 +142,8 @@ struct Player<'a, F> {
     entitled: BTreeSet<usize>,
     renewal_ms: Option<u64>,
     were_all_busy: bool,
+    fan_ins: FanIns,
+    due_ms: Vec<Option<u64>>,
 }
 
 /// Runs a script.
@@ -163,12 +168,14 @@ pub(crate) fn play(script: Script<'_>, work: impl FnMut(usize, u32) -> Option<Wo
         entitled: BTreeSet::new(),
         renewal_ms: None,
         were_all_busy: false,
+        fan_ins: FanIns::new(tasks.iter().filter(|_| !script.is_future).map(|task| task.attempt)),
+        due_ms: tasks.iter().map(|task| Some(task.at_ms)).collect(),
     };
     player.set_up();
     let is_cut_short = player.run();
-    let Player { started_ms, were_all_busy, places, stage, .. } = player;
+    let Player { started_ms, due_ms, were_all_busy, places, stage, .. } = player;
     let peaks = places.iter().map(|pools| pools.iter().map(|places| places.peak).collect()).collect();
-    Played { started_ms, is_cut_short, were_all_busy, peaks, work: stage.work }
+    Played { started_ms, due_ms, is_cut_short, were_all_busy, peaks, work: stage.work }
 }
 
 /// The starts before `before_ms` that still count against rate limits at that time.
@@ -231,13 +238,20 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
 
     /// Returns whether the budget was too small.
     fn run(&mut self) -> bool {
-        let Script { tasks, until_ms, budget, .. } = self.script;
+        let Script { workload, tasks, until_ms, budget, is_future, .. } = self.script;
+        let replayed = workload.queues.iter().filter(|_| !is_future);
+        let mut pauses: Vec<_> =
+            replayed.flat_map(|queue| queue.past_pauses.iter().map(move |pause| (queue, pause))).collect();
+        pauses.sort_by_key(|(_, pause)| std::cmp::Reverse(pause.from_ms));
         let mut to_come = (0..tasks.len()).filter(|task| tasks[*task].pool.is_none()).peekable();
         let mut is_first = true;
         loop {
             let now_ms = self.stage.now_ms;
             let due: Vec<usize> = std::iter::from_fn(|| to_come.next_if(|task| tasks[*task].at_ms <= now_ms)).collect();
-            self.enqueue(&due);
+            while let Some((queue, pause)) = pauses.pop_if(|(_, pause)| pause.from_ms <= now_ms) {
+                self.stage.replay_pause(queue, pause);
+            }
+            self.enqueue_unless_held_back(due);
             if std::mem::take(&mut is_first) {
                 self.stage.seal_groups(self.script.workload);
             }
@@ -248,6 +262,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
             let next = [
                 self.running.first_key_value().map(|((at_ms, _), _)| *at_ms),
                 to_come.peek().map(|task| tasks[*task].at_ms),
+                pauses.last().map(|(_, pause)| pause.from_ms),
                 self.renewal_ms,
                 self.stage.machine.next_deadline_ms().map(|at_ms| at_ms.max(now_ms + 1)),
             ];
@@ -267,6 +282,15 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
                 self.renew();
             }
         }
+    }
+
+    fn enqueue_unless_held_back(&mut self, mut tasks: Vec<usize>) {
+        tasks.retain(|task| {
+            let is_held_back = self.fan_ins.holds_back(*task, &self.script.tasks[*task].attempt);
+            self.due_ms[*task] = (!is_held_back).then(|| self.due_ms[*task].unwrap_or(self.stage.now_ms));
+            !is_held_back
+        });
+        self.enqueue(&tasks);
     }
 
     fn enqueue(&mut self, numbers: &[usize]) {
@@ -395,6 +419,8 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         let report = (!used.is_empty()).then(|| Box::new(Report { used, ..Report::default() }));
         let settlements = vec![Settlement { delivered: running.delivered, how, report }];
         self.stage.ask(Settle { queue: selector(queue), settlements, next: None });
+        let released = self.fan_ins.end(&task.attempt);
+        self.enqueue_unless_held_back(released.into_iter().collect());
         self.free(running);
     }
 

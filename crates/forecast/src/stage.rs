@@ -9,8 +9,8 @@ use willow_core::{
     limits::{ITEM_DELAY_MAX_MS, LEASE_MIN_MS},
     machine,
     queue::{
-        ChangeItemGroup, ConfigureQueue, CreateItemGroup, CreateQueue, GroupChange, OnFailure, Pause, PauseKind,
-        PrepareChannel, QueueChange, QueueConfig, TaintChannels,
+        ChangeItemGroup, ConfigureQueue, CreateItemGroup, CreateQueue, GroupChange, OnFailure, PastPause, Pause,
+        PauseKind, PrepareChannel, QueueChange, QueueConfig, TaintChannels,
     },
 };
 use willow_model::{
@@ -109,6 +109,14 @@ impl Stage {
         }
         for one in &queue.taints {
             self.ask(TaintChannels { queue: selector(queue), filter: one.filter.clone(), taints: one.taints.clone() });
+        }
+    }
+
+    /// Starts what is left of a pause.
+    pub(crate) fn replay_pause(&mut self, queue: &QueueCopy, pause: &PastPause) {
+        if pause.until_ms > self.now_ms {
+            let for_ms = Some((pause.until_ms - self.now_ms).min(ITEM_DELAY_MAX_MS));
+            self.ask(Pause { queue: selector(queue), query: pause.query.clone(), kind: PauseKind::Dequeue, for_ms });
         }
     }
 

@@ -1,6 +1,7 @@
 //! What-if analysis: replays the past with other limits, shares or workers.
 //!
-//! Each attempt in the history has its actual due time and duration. The past is simulated twice: as it was, and with the
+//! Each attempt in the history has its actual duration, and its actual due time unless a group decides that.
+//! The past is simulated twice: as it was, and with the
 //! changes. The first simulation, the baseline, shows how well the machine reproduces what actually happened.
 //!
 //! Workers have as many slots as they show now, or as they ever used. But under a limit of 1, a worker with four slots uses one.
@@ -17,6 +18,7 @@ use willow_query::eval::pattern_matches;
 
 use crate::{
     durations::{Durations, Work},
+    fan_in::GroupEnds,
     player::{self, Script, Task},
     random::Random,
     stage::Stage,
@@ -171,7 +173,7 @@ pub enum Gap {
     Durations,
     /// Some items were cancelled or expired while they waited. They are left out.
     Cancelled,
-    /// The history does not record locks, holds, pauses and earlier settings. This gap is always present.
+    /// The history does not record locks, holds and earlier settings. This gap is always present.
     NotInHistory,
 }
 
@@ -204,7 +206,9 @@ pub fn answer(workload: &Workload, question: &Question) -> Result<Answer, Error>
         *places = used.max(*places);
     }
     let real: Vec<Option<u64>> = past.tasks.iter().map(|task| task.attempt.started_ms).collect();
-    let starts = [&*real, &unchanged.started_ms, &changed.started_ms];
+    let due: Vec<Option<u64>> = past.tasks.iter().map(|task| Some(task.attempt.due_ms)).collect();
+    let starts: [Starts<'_>; 3] =
+        [(&due, &real), (&unchanged.due_ms, &unchanged.started_ms), (&changed.due_ms, &changed.started_ms)];
     let group_by = question.group_by.clone().unwrap_or_else(|| keys_of(&question.changes, workload, &past.tasks));
     let total = past.group(Vec::new(), &past.scored().collect::<Vec<_>>(), starts);
     let off_ms = total.real.mean_ms.abs_diff(total.unchanged.mean_ms);
@@ -252,6 +256,9 @@ fn beginning(
     asked_ms.max(known_ms).max(first_ms).min(workload.now_ms)
 }
 
+/// When each task became due, and when it started.
+type Starts<'a> = (&'a [Option<u64>], &'a [Option<u64>]);
+
 /// What both simulations have in common.
 struct Past<'a> {
     workload: &'a Workload,
@@ -281,6 +288,8 @@ impl<'a> Past<'a> {
             workers.pools.iter_mut().for_each(|pool| pool.places_now = pool.places_now.max(pool.peak));
             pools.push(workers.pools);
         }
+        let ends = GroupEnds::new(tasks.iter().map(|(task, _)| task.attempt));
+        tasks.iter_mut().for_each(|(task, _)| task.at_ms = ends.earliest_ms(&task.attempt));
         tasks.sort_by_key(|(task, _)| (task.at_ms.max(from_ms), task.attempt.revision, task.at_ms));
         let (tasks, work) = tasks.into_iter().unzip();
         Self { workload, from_ms, pools, tasks, work, begun: player::begun(workload, attempts, from_ms) }
@@ -314,7 +323,7 @@ impl<'a> Past<'a> {
         (0..self.tasks.len()).filter(|task| self.tasks[*task].is_wanted)
     }
 
-    fn groups(&self, keys: &[String], starts: [&[Option<u64>]; 3]) -> Vec<Group> {
+    fn groups(&self, keys: &[String], starts: [Starts<'_>; 3]) -> Vec<Group> {
         let mut members: BTreeMap<Vec<Option<ValueRef<'_>>>, Vec<usize>> = BTreeMap::new();
         for number in self.scored().filter(|_| !keys.is_empty()) {
             let Task { queue, attempt, .. } = &self.tasks[number];
@@ -333,10 +342,11 @@ impl<'a> Past<'a> {
         groups
     }
 
-    fn group(&self, values: Vec<Option<Value>>, tasks: &[usize], starts: [&[Option<u64>]; 3]) -> Group {
-        let [real, unchanged, changed] = starts.map(|starts| {
-            let wait =
-                |task: &usize| starts[*task].unwrap_or(self.workload.now_ms).saturating_sub(self.tasks[*task].at_ms);
+    fn group(&self, values: Vec<Option<Value>>, tasks: &[usize], starts: [Starts<'_>; 3]) -> Group {
+        let [real, unchanged, changed] = starts.map(|(due, starts)| {
+            let wait = |task: &usize| {
+                starts[*task].unwrap_or(self.workload.now_ms).saturating_sub(due[*task].unwrap_or(u64::MAX))
+            };
             let mut waits: Vec<u64> = tasks.iter().map(wait).collect();
             waits.sort_unstable();
             let at = |percent: usize| {

@@ -10,9 +10,9 @@ use willow_core::{
         RuleMode, RuleView, Selector, State, Zone,
     },
     queue::{
-        ChannelView, GetItemGroup, GetQueryTaints, GetQueue, GetRecentConsumers, HistoryEntry, ItemGroupView,
-        ItemState, ItemView, PauseKind, QueryChannels, QueryConsumers, QueryHistory, QueryItems, QueryQueues,
-        QueryTaints, QueueView, RecentRequest, WaitingConsumer, WorkResult,
+        ChannelView, GetItemGroup, GetQueryTaints, GetQueue, GetRecentConsumers, GroupTies, HistoryEntry,
+        ItemGroupView, ItemState, ItemView, PastPause, PauseKind, QueryChannels, QueryConsumers, QueryHistory,
+        QueryItems, QueryQueues, QueryTaints, QueueView, RecentRequest, WaitingConsumer, WorkResult,
     },
 };
 use willow_model::{
@@ -92,6 +92,7 @@ pub(crate) struct QueueCopy {
     /// The time to which the ages of its items refer.
     pub(crate) now_ms: u64,
     usage: UsageRatios,
+    pub(crate) past_pauses: Vec<PastPause>,
 }
 
 /// The work on an item: finished, in flight or not yet started.
@@ -113,6 +114,8 @@ pub(crate) struct Attempt<'a> {
     pub(crate) has_failed: bool,
     /// Orders items that were due in the same millisecond.
     pub(crate) revision: u64,
+    /// Its groups, and when it was enqueued. Only for an attempt that has ended.
+    pub(crate) groups: Option<(&'a GroupTies, u64)>,
 }
 
 impl Workload {
@@ -221,6 +224,7 @@ impl QueueCopy {
             channels: Vec::new(),
             taints: source.read(GetQueryTaints { queue: queue(), within: Filter::all() }).await?,
             requests: recent.requests,
+            past_pauses: recent.pauses,
             consumers,
             now_ms: recent.now_ms,
             usage: UsageRatios::default(),
@@ -272,9 +276,10 @@ impl QueueCopy {
                 is_retry: entry.attempt > 1,
                 has_failed: matches!(entry.result, WorkResult::Failed | WorkResult::Dead),
                 revision: entry.revision.0,
+                groups: entry.groups.as_deref().zip(entry.enqueued_ms),
             }
         });
-        // A replay of the past has no pauses. Paused items would start in it, and seem to benefit from every change.
+        // No change of limits or workers helps an item that is paused.
         let due =
             self.waiting.iter().filter(|item| item.state == ItemState::Waiting && self.paused_until_ms(item).is_none());
         ended.chain(self.in_flight.iter().chain(due).map(|item| self.attempt_of(item))).collect()
@@ -320,6 +325,7 @@ impl QueueCopy {
             is_retry: item.attempts > u32::from(started_ms.is_some()),
             has_failed: false,
             revision: item.revision.0,
+            groups: None,
         }
     }
 

@@ -175,7 +175,7 @@ pub struct WhatIfWorkers {
         "unchanged": {"mean_ms": 94000, "median_ms": 41000, "p90_ms": 278000, "max_ms": 608000, "still_waiting": 0},
         "changed": {"mean_ms": 12000, "median_ms": 0, "p90_ms": 45000, "max_ms": 130000, "still_waiting": 0}
     },
-    "gaps": [{"reason": "not_in_history", "detail": "locks, holds, pauses and earlier settings are not recorded in the history"}]
+    "gaps": [{"reason": "not_in_history", "detail": "locks, holds and earlier settings are not recorded in the history"}]
 })))]
 pub struct WhatIfReply {
     /// How far the response reaches back, in ms.

@@ -112,6 +112,8 @@ pub struct Limiter {
     watch_events: Vec<admission::watch::WatchEvent>,
     /// Watched buckets whose jobs may have to be added or removed.
     watch_jobs: Vec<Slot<state::rows::WatchedBucket>>,
+    /// Whether a limit may allow more than before. False between applies.
+    has_changed_limits: bool,
     /// Buckets whose wait queues are about to be served.
     due_buckets: VecDeque<Slot<Bucket>>,
     /// Waiting claims that nothing blocks any more, and of which the queue has not heard yet.

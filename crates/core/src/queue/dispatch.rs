@@ -13,6 +13,7 @@ pub(super) mod further_items;
 pub(super) mod heavy_items;
 pub(super) mod limit_turns;
 pub(super) mod match_cache;
+pub(super) mod oversized_items;
 pub(super) mod owners;
 pub(super) mod pick_channel;
 pub(super) mod pool;

@@ -26,6 +26,7 @@ impl Queues {
             return;
         }
         self.continue_purges(slot, limiter, cx);
+        self.continue_oversized_recheck(slot, limiter, cx);
         self.hold_back_behind_released(limiter);
         self.continue_sorting(slot, cx);
         self.continue_serving(slot, limiter, cx);
@@ -34,6 +35,7 @@ impl Queues {
         let (row, state) = (self.queue_row(slot), self.state(slot));
         let is_done = row.buckets_with_room.is_empty()
             && row.purges.is_empty()
+            && row.oversized_recheck.is_none()
             && !self.is_searching(slot)
             && state.offers.is_empty()
             && state.pools.emptying().is_none()

@@ -50,6 +50,7 @@ pub use crate::types::{
         Resolved, SettleReply, Settled, SourceStatus,
     },
 };
+pub use crate::types::{item_group::GroupTies, past_pause::PastPause};
 pub use admin::cancel::{Cancel, CancelItem};
 pub use admin::configure_queue::{ConfigureQueue, QueueChange};
 pub use admin::create_queue::CreateQueue;
@@ -131,6 +132,7 @@ use dispatch::blocked_sets::BlockedSets;
 use dispatch::crash_suspects::CrashSuspects;
 use dispatch::fair_keys::FairKeys;
 use dispatch::heavy_items::HeavyChannels;
+use dispatch::oversized_items::OversizedItems;
 use dispatch::serve::Offers;
 use dispatch::waiting_claims::WaitingClaims;
 use dispatch::{
@@ -197,6 +199,7 @@ pub struct Queues {
     blocked_sets: BlockedSets,
     crash_suspects: CrashSuspects,
     heavy_channels: HeavyChannels,
+    oversized_items: OversizedItems,
     offers: Offers,
     waiting_claims: WaitingClaims,
     fair_keys: FairKeys,

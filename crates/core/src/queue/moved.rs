@@ -301,7 +301,7 @@ fn at_rest(mut queue: QueueRow) -> QueueRow {
             *within = (PurgedList::Delayed, None);
         }
     }
-    let has_job = !queue.purges.is_empty();
+    let has_job = !queue.purges.is_empty() || queue.oversized_recheck.is_some();
     QueueRow { buckets_with_room: vec![], sweep: None, has_job, ..queue }
 }
 

@@ -15,6 +15,7 @@ pub(super) mod item_extras;
 pub(super) mod item_notes;
 pub(super) mod items;
 pub(super) mod once_per_period;
+mod past_pauses;
 pub(crate) mod pauses;
 pub(crate) mod payloads;
 pub(super) mod positions;

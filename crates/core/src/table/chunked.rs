@@ -1,8 +1,7 @@
-//! A vector in chunks. Its items never move when it grows, unlike those of a `Vec`, which copies millions of rows at
-//! once.
+//! A vector in chunks. Growing it moves one chunk at most, while a `Vec` copies millions of rows at once.
 
-/// Items per chunk.
-const CHUNK: usize = 1024;
+/// Items per chunk. The allocator rounds large blocks up to 64 KiB, so smaller chunks would waste up to a quarter of their memory.
+const CHUNK: usize = 4096;
 
 /// A vector in chunks; see the module.
 #[derive(Debug)]
@@ -25,7 +24,8 @@ impl<T> ChunkedVec<T> {
         match self.chunks.last_mut() {
             Some(last) if last.len() < CHUNK => last.push(item),
             _ => {
-                let mut chunk = Vec::with_capacity(CHUNK);
+                // Most tables stay small, so the first chunk grows as needed.
+                let mut chunk = Vec::with_capacity(if self.chunks.is_empty() { 1 } else { CHUNK });
                 chunk.push(item);
                 self.chunks.push(chunk);
             }

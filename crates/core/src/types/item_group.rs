@@ -60,3 +60,12 @@ pub struct ItemGroupView {
     /// The first items that wait for it or for a redrive, or that are reading its results, each with the name of its queue.
     pub dependents: Vec<(Box<str>, Id)>,
 }
+
+/// The groups of an item, by their ids.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupTies {
+    /// The group that it belongs to.
+    pub member_of: Option<Id>,
+    /// The groups that it has waited for.
+    pub after: Vec<Id>,
+}

@@ -7,7 +7,7 @@ mod dependencies;
 mod failures;
 mod fair;
 mod finished;
-mod group_cycles;
+mod group_dependents;
 mod history;
 mod in_steps;
 mod invariants_model;

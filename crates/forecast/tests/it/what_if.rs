@@ -2,7 +2,7 @@
 
 use willow_core::{
     limiter::{Limit, Selector},
-    queue::{Pause, PauseKind},
+    queue::{After, ChangeItemGroup, CreateItemGroup, GroupChange, Member, OnFailure, Other, Pause, PauseKind, Timing},
 };
 use willow_forecast::what_if::{Answer, Change, Gap, Places, Waits};
 use willow_model::Id;
@@ -161,4 +161,49 @@ fn a_token_limit_is_replayed_with_the_reported_usage() {
     assert_near(total.unchanged, total.real);
     assert_near(total.changed, real(&wide));
     assert!(total.changed.mean_ms < total.real.mean_ms / 2, "{total:?}");
+}
+
+#[test]
+fn a_timed_pause_delays_work_under_any_limit() {
+    assert_replays_a_higher_limit(|world| {
+        world.plan(vec![Job::new(0, "team=ads", MINUTE); 20]);
+        world.run_until(5 * MINUTE / 2);
+        let query = r#"team = "ads""#.parse().ok();
+        world.ask(Pause {
+            queue: Selector::Name("q".into()),
+            query,
+            kind: PauseKind::Dequeue,
+            for_ms: Some(30 * MINUTE),
+        });
+    });
+}
+
+#[test]
+fn the_dependents_of_a_group_are_due_earlier_under_a_higher_limit() {
+    assert_replays_a_higher_limit(|world| {
+        let group = pattern("doc=7");
+        world.ask(CreateItemGroup { key_values: group.clone(), on_failure: OnFailure::Fail, keep_ms: 600 * MINUTE });
+        let (mut page, mut summary) = (Job::new(0, "team=ads", MINUTE), Job::new(0, "team=ads", 5 * MINUTE));
+        page.item.member = Some(Member { group: group.clone(), index: None }.into());
+        let after = Some(After { others: vec![Other::Group(group.clone())], ignores_failures: false });
+        summary.item.timing = Some(Timing { after, ..Timing::default() }.into());
+        // These wait behind the summaries only if the pages take 20 minutes.
+        let later = Job::new(21 * MINUTE, "team=ads", MINUTE);
+        world.plan([vec![page; 20], vec![summary; 4], vec![later; 10]].concat());
+        world.run_until(MINUTE);
+        world.ask(ChangeItemGroup { key_values: group, change: GroupChange::Seal { total: None } });
+    });
+}
+
+fn assert_replays_a_higher_limit(begin: impl Fn(&mut World)) {
+    let [(tight, rule), (wide, _)] = [1, 2].map(|limit| {
+        let mut world = World::new();
+        let rule = world.rule("gpu", "team=*", Limit::At(limit));
+        world.workers(4, "w", "");
+        begin(&mut world);
+        world.run_until(200 * MINUTE);
+        (world, rule)
+    });
+    let total = tight.what_if("q", None, vec![Change::Limit { rule, override_: None, limit: Some(2) }]).total;
+    assert_eq!((total.unchanged, total.changed), (total.real, real(&wide)));
 }

@@ -161,9 +161,7 @@ fn gap(gap: Gap) -> WhatIfGap {
         }
         Gap::Durations => ("durations", "unfinished work is assumed to take as long as similar work did"),
         Gap::Cancelled => ("cancelled", "items that were cancelled or expired while they waited are left out"),
-        Gap::NotInHistory => {
-            ("not_in_history", "locks, holds, pauses and earlier settings are not recorded in the history")
-        }
+        Gap::NotInHistory => ("not_in_history", "locks, holds and earlier settings are not recorded in the history"),
     };
     WhatIfGap { reason: reason.into(), detail: detail.into() }
 }

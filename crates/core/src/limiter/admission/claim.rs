@@ -88,14 +88,18 @@ impl Limiter {
         Ok(if cx.has(Feature::UnstartedWork) { windows } else { Box::default() })
     }
 
-    /// The smallest limit of each unit, and of [`WEIGHT_UNIT`], that does not allow so much at all. A limit of 0 is left out, because it
-    /// stops every amount alike.
+    /// The smallest limit of each unit, and of [`WEIGHT_UNIT`], that does not allow so much at all. A limit of 0 on the weight is left
+    /// out, because it stops all items alike.
     pub(crate) fn exceeded_limits(&self, key_values: &KeyValues, demand: &Demand, cx: &mut Context) -> Costs {
         let target = self.target_for(key_values, demand, cx.now_ms);
         cx.work.spend(target.limits.len());
         let exceeded = |applied: &AppliedLimit| {
             let terms = self.rule_set.terms(applied.limit);
-            let most = terms.limit.most().filter(|most| *most > 0 && !terms.could_fit(applied.requested))?;
+            let spares_some = self.rule_set.unit(applied.limit).is_some()
+                && applied.requested > 0
+                && cx.has(Feature::OversizedRechecks);
+            let most =
+                terms.limit.most().filter(|most| (*most > 0 || spares_some) && !terms.could_fit(applied.requested))?;
             Some((self.rule_set.unit(applied.limit).unwrap_or(WEIGHT_UNIT), most))
         };
         target.limits.iter().filter(|applied| applied.is_in_force).filter_map(exceeded).collect()

@@ -9,7 +9,7 @@ use crate::limiter::{
         rows::{BucketKey, LimitRef, Override, Recheck, Rule, Waiter, WaiterLines},
     },
 };
-use crate::{Context, WaiterId, table::Slot};
+use crate::{Context, Feature, WaiterId, table::Slot};
 
 /// What it costs to see whether a waiter is in a wait queue of the rule, in rows.
 const COST_OF_WAITER: usize = 2;
@@ -22,6 +22,7 @@ impl Limiter {
     /// Starts a recheck. If one is under way, it starts again, because it may have passed a waiter that this change
     /// concerns.
     pub(in crate::limiter) fn start_recheck(&mut self, rule: Slot<Rule>, is_renamed: bool, cx: &mut Context) {
+        self.has_changed_limits = cx.has(Feature::OversizedRechecks);
         let first = (rule, LimitRef::Rule(Slot::MIN), Box::default());
         let has_lines = self.buckets.next_with_line(&first).is_some();
         if let Some(row) = self.rule_set.rules.get_mut(rule) {
@@ -32,6 +33,11 @@ impl Limiter {
             row.recheck = needs_recheck.then_some(Recheck { waiter: WaiterId(0), bucket: first, rename });
         }
         self.set_job(LimitRef::Rule(rule), cx);
+    }
+
+    /// Whether a limit has changed since the last call.
+    pub(crate) fn take_has_changed_limits(&mut self) -> bool {
+        std::mem::take(&mut self.has_changed_limits)
     }
 
     /// Continues the recheck of a rule; true when nothing is left to do.

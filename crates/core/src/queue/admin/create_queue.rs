@@ -45,6 +45,7 @@ impl Queues {
         }
         let revision = cx.next_revision();
         let slot = self.queues.insert(QueueRow {
+            oversized_recheck: None,
             id,
             name,
             key_values,

@@ -89,7 +89,10 @@ impl Queues {
         let pauses = &self.queue_row(slot).pauses;
         let at = pauses.iter().position(|pause| pause.kind == kind && pause.query == query);
         let old = at.map(|at| &pauses[at]);
-        let mut pause = PauseRow { id: old.map_or(Revision(0), |old| old.id), kind, query, until_ms: until_ms(old) };
+        let since_ms =
+            old.map_or_else(|| cx.has(Feature::PausesAndGroupsInHistory).then_some(cx.now_ms), |old| old.since_ms);
+        let mut pause =
+            PauseRow { since_ms, id: old.map_or(Revision(0), |old| old.id), kind, query, until_ms: until_ms(old) };
         if old.is_some_and(|old| old.until_ms == pause.until_ms) {
             return Ok(());
         }

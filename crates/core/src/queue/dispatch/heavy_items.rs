@@ -1,4 +1,4 @@
-//! Items with a weight or a cost above 1. Lighter ones do not starve them, and those that exceed a limit do not block their channel.
+//! Items with a weight or a cost above 1. Lighter ones do not starve them.
 //!
 //! ```text
 //!  a light item is about to get capacity ──► does the same limit block a heavier one that is ahead of it?
@@ -7,9 +7,6 @@
 //! It is ahead by priority if that is the consumer's order. In an order with turns, it is ahead if its turn comes
 //! first (see [`super::limit_turns`]), and otherwise if it is older.
 //! Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
-//!
-//! An item is *oversized* if it is heavier than a limit allows at all. It stands behind the other items of its channel, and gets its
-//! position back when the channel is tried after the limit was raised. In strict order, nothing may pass it.
 
 use std::collections::BTreeSet;
 
@@ -21,13 +18,10 @@ use super::{
 };
 use crate::{
     Context, Feature,
-    limiter::{Costs, Limiter},
+    limiter::Limiter,
     queue::{
-        PauseKind, Queues, ROW_CHANGED,
-        state::{
-            positions::OVERSIZED,
-            rows::{BlockedBy, Channel, Item, PoolEntry, item_list::ItemEntry},
-        },
+        PauseKind, Queues,
+        state::rows::{BlockedBy, Channel, PoolEntry},
     },
     table::Slot,
     types::dequeue::Order,
@@ -129,84 +123,5 @@ impl Queues {
         let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
         let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
         channel.state.pool_entry.filter(|_| !has_claim && !is_paused && self.pause_of(slot, cx).is_none())
-    }
-
-    /// Marks an item as oversized if it is heavier than a limit allows, and returns those limits by unit. The caller then
-    /// calls [`Queues::update_channel`].
-    pub(in crate::queue) fn set_aside_if_oversized(
-        &mut self,
-        slot: Slot<Item>,
-        limiter: &Limiter,
-        cx: &mut Context,
-    ) -> Option<Costs> {
-        let exceeded = self.exceeded_limit(slot, limiter, cx)?;
-        self.set_oversized(slot, true, cx);
-        Some(exceeded)
-    }
-
-    /// A limit has denied the next item of a channel. Returns whether this item was set aside, so that the channel must be tried again.
-    pub(in crate::queue) fn set_aside_next_item(
-        &mut self,
-        channel: Slot<Channel>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> bool {
-        let next = self.next_item(self.channel_row(channel));
-        let Some(next) = next.filter(|next| !self.item_row(*next).is_oversized) else { return false };
-        let is_set_aside = self.set_aside_if_oversized(next, limiter, cx).is_some();
-        if is_set_aside {
-            self.cancel_waiting_claim(channel);
-            self.update_channel(channel, limiter, cx);
-            self.unblock_channel(channel, limiter);
-        }
-        is_set_aside
-    }
-
-    /// Restores the first oversized item of a channel, which is the lightest, if the limits allow its weight now. Returns whether it did.
-    pub(in crate::queue) fn restore_oversized_item(
-        &mut self,
-        channel: Slot<Channel>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> bool {
-        let row @ Channel { queue, state, .. } = self.channel_row(channel);
-        // An unfinished purge would miss an item that moves ahead.
-        if !self.queue_row(*queue).purges.is_empty() {
-            return false;
-        }
-        let is_next = state.pool_entry.is_some_and(|entry| entry.is_oversized);
-        let candidate = if is_next {
-            self.next_item(row)
-        } else {
-            let before_all = ItemEntry { inverse_priority: i32::MAX, position: OVERSIZED, item: Slot::MIN };
-            let has_some = state.waiting.last().is_some_and(|last| last > before_all);
-            has_some.then(|| state.waiting.after(Some(before_all)).next()).flatten().map(|entry| entry.item)
-        };
-        let Some(slot) = candidate.filter(|slot| self.exceeded_limit(*slot, limiter, cx).is_none()) else {
-            return false;
-        };
-        self.set_oversized(slot, false, cx);
-        self.update_channel(channel, limiter, cx);
-        if cx.has(Feature::RestoredItemsAreReady) {
-            // If the channel was alone in an open set, that has closed now, and this dequeue would miss it.
-            self.unblock_channel(channel, limiter);
-        }
-        true
-    }
-
-    fn exceeded_limit(&self, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<Costs> {
-        let item = self.item_row(slot);
-        if (item.options.weight == 1 && item.options.costs.is_empty()) || !cx.has(Feature::HeavyItems) {
-            return None;
-        }
-        Some(limiter.exceeded_limits(&self.counter_of(item.channel), &item.demand(), cx))
-            .filter(|exceeded| !exceeded.is_empty())
-    }
-
-    fn set_oversized(&mut self, slot: Slot<Item>, is_oversized: bool, cx: &mut Context) {
-        cx.work.spend(ROW_CHANGED);
-        self.unlink_item(slot, cx);
-        self.item_mut(slot).is_oversized = is_oversized;
-        self.link_item(slot, cx);
     }
 }

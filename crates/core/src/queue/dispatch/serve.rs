@@ -78,6 +78,9 @@ impl Queues {
         self.idempotency_keys.forget_old(cx.now_ms);
         self.fair_keys.free_old_orders();
         self.release_dependents(limiter, cx);
+        if limiter.take_has_changed_limits() {
+            self.start_oversized_rechecks(limiter, cx);
+        }
         let aside = cx.work.set_aside();
         loop {
             let mut is_done = true;

@@ -86,6 +86,7 @@ impl Queues {
             ended_ms: None,
             used_ms: cx.now_ms,
             check_ms: None,
+            dead_dependents: Vec::new(),
         });
         self.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
         self.group_reply(slot, cx)
@@ -112,7 +113,7 @@ impl Queues {
             GroupChange::Retry => {
                 (group.stop, group.ended_ms) = (None, None);
                 self.item_groups.set_task(slot, Some(Task::RETRY), cx);
-                self.redrive_dependents(self.item_groups.get(slot).id, limiter, cx);
+                self.redrive_dependents(slot, limiter, cx);
             }
             GroupChange::Delete => {
                 self.begin_group_deletion(slot, cx);

@@ -44,6 +44,9 @@ pub(crate) struct ItemGroup {
     pub(super) used_ms: u64,
     /// When to check whether it has expired. `None` while it is being deleted.
     pub(super) check_ms: Option<u64>,
+    /// The dead letters that a retry has yet to look at, the next one last.
+    #[serde(rename = "+15 dead_dependents")]
+    pub(super) dead_dependents: Vec<Id>,
 }
 
 /// Why the members of a group are cancelled.
@@ -143,7 +146,8 @@ impl ItemGroups {
 
     /// Replaces the task of a group.
     pub(super) fn set_task(&mut self, slot: Slot<ItemGroup>, task: Option<Task>, cx: &mut Context) {
-        self.get_mut(slot).task = task;
+        let group = self.get_mut(slot);
+        (group.task, group.dead_dependents) = (task, Vec::new());
         if task.is_some() {
             cx.jobs.add(Job::ItemGroup(slot.tag()))
         } else {

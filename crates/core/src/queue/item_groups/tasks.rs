@@ -6,7 +6,7 @@ use willow_model::Id;
 
 use super::rows::{ItemGroup, Task};
 use crate::{
-    Context,
+    Context, Feature,
     limiter::Limiter,
     limits,
     queue::{
@@ -26,6 +26,11 @@ impl Queues {
     pub(crate) fn continue_group_task(&mut self, slot: Slot<ItemGroup>, limiter: &mut Limiter, cx: &mut Context) {
         while let Some(task) = self.item_groups.get(slot).task.filter(|_| !cx.work.is_spent()) {
             cx.work.spend(MEMBER_READ);
+            if let Some(letter) = self.item_groups.get_mut(slot).dead_dependents.pop() {
+                let running = self.dead_letters.slot(&letter).map(|letter| self.redrive_dependent(letter, limiter, cx));
+                running.into_iter().flatten().for_each(|id| self.plan_redrives(slot, id, cx));
+                continue;
+            }
             let from = match task {
                 Task::Cancel(next) | Task::Retry { next, .. } => next,
                 Task::Delete => 0,
@@ -102,27 +107,44 @@ impl Queues {
         !self.queue_row(queue).deleting && !self.is_full(queue)
     }
 
-    /// Redrives the dead letters that have failed because of a dependency which runs again, and then those that failed because of them.
-    pub(super) fn redrive_dependents(&mut self, dependency: Id, limiter: &mut Limiter, cx: &mut Context) {
-        let (mut running, mut left) = (VecDeque::from([dependency]), limits::WAITING_FOR_ONE);
+    /// Redrives the dead letters that have failed because of a group which runs again, and then those that failed because of them.
+    pub(super) fn redrive_dependents(&mut self, group: Slot<ItemGroup>, limiter: &mut Limiter, cx: &mut Context) {
+        let id = self.item_groups.get(group).id;
+        if cx.has(Feature::DependentsReturnInSteps) {
+            return self.plan_redrives(group, id, cx);
+        }
+        let (mut running, mut left) = (VecDeque::from([id]), limits::WAITING_FOR_ONE);
         while let Some(id) = running.pop_front() {
             for slot in self.dead_dependents(id).into_iter().take(left) {
                 left -= 1;
-                cx.work.spend(CHANNEL_REMOVED);
-                let DeadLetter { queue, item, .. } = self.dead_letter(slot);
-                if !item.has_failed_dependency()
-                    || !self.takes_back(*queue)
-                    || self.check_dependencies_of_dead_letter(slot, cx).is_err()
-                {
-                    continue;
-                }
-                running.extend(item.membership().map(|of| of.group).into_iter().chain([item.id]));
-                let added_by = self.extras.get(item.id).added_by;
-                if let Some(letter) = self.remove_dead_letter(slot) {
-                    self.return_dead_letter(letter, added_by, false, limiter, cx);
-                }
+                running.extend(self.redrive_dependent(slot, limiter, cx));
             }
         }
+    }
+
+    fn plan_redrives(&mut self, group: Slot<ItemGroup>, running: Id, cx: &mut Context) {
+        let letters: Vec<Id> =
+            self.dead_dependents(running).into_iter().rev().map(|slot| self.dead_letter(slot).item.id).collect();
+        cx.work.spend(letters.len());
+        self.item_groups.get_mut(group).dead_dependents.extend(letters);
+    }
+
+    /// Returns what runs again now: the item and its group, unless it has to stay a dead letter.
+    fn redrive_dependent(&mut self, slot: Slot<DeadLetter>, limiter: &mut Limiter, cx: &mut Context) -> Vec<Id> {
+        cx.work.spend(CHANNEL_REMOVED);
+        let DeadLetter { queue, item, .. } = self.dead_letter(slot);
+        if !item.has_failed_dependency()
+            || !self.takes_back(*queue)
+            || self.check_dependencies_of_dead_letter(slot, cx).is_err()
+        {
+            return Vec::new();
+        }
+        let running = item.membership().map(|of| of.group).into_iter().chain([item.id]).collect();
+        let added_by = self.extras.get(item.id).added_by;
+        if let Some(letter) = self.remove_dead_letter(slot) {
+            self.return_dead_letter(letter, added_by, false, limiter, cx);
+        }
+        running
     }
 
     /// A dead letter no longer depends on a group that has succeeded since, but it is still one of its readers.

@@ -14,6 +14,7 @@ use crate::{
     ids::Selector,
     queue::Queues,
     types::dequeue::{Dequeue, Order, TolerationOperator},
+    types::past_pause::PastPause,
 };
 
 /// A space remembers between one and two times as many bytes. This is enough for a thousand consumers.
@@ -40,6 +41,9 @@ pub struct RecentConsumers {
     pub now_ms: u64,
     /// The requests. One may be there twice, with different times.
     pub requests: Vec<RecentRequest>,
+    /// When they got nothing because of a pause.
+    #[serde(rename = "+15 pauses")]
+    pub pauses: Vec<PastPause>,
 }
 
 /// What a consumer has asked for.
@@ -69,11 +73,16 @@ impl Answer for GetRecentConsumers {
     type Progress = ();
 
     fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<RecentConsumers> {
-        let created = queues.queue_row(queues.queue_to_read(&self.queue)?).created;
+        let queue = queues.queue_to_read(&self.queue)?;
+        let created = queues.queue_row(queue).created;
         let RecentRequests { newer, older, .. } = &queues.recent_requests;
         let names = [newer, older].into_iter().filter_map(|generation| generation.get(&created));
         let requests = names.flat_map(BTreeMap::values).flatten().cloned().collect();
-        Ok(Step::Done(RecentConsumers { now_ms: lookup.now_ms, requests }))
+        Ok(Step::Done(RecentConsumers {
+            now_ms: lookup.now_ms,
+            requests,
+            pauses: queues.past_pauses(queue, lookup.now_ms),
+        }))
     }
 }
 

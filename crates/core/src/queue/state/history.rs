@@ -27,6 +27,8 @@ use crate::{
     table::{Row, Slot, Table},
     types::{
         item::Data,
+        item_group::GroupTies,
+        past_pause::PastPause,
         payload::{self, Blob, HasPayload, PayloadRef},
     },
 };
@@ -39,6 +41,8 @@ const ENTRY_BYTES: usize = 160;
 const NOT_IN_HISTORY: &str = "a large result is kept only until it expires (keep_results_ms) or is evicted (max_bytes)";
 /// Memory of a cost besides its unit.
 const COST_BYTES: usize = 64;
+/// The size of the id of a group.
+const GROUP_BYTES: usize = 16;
 /// A part that has so many bytes gets no more entries. A snapshot copies a part before it changes, so parts are small.
 const PART_BYTES: usize = 8 * 1024;
 
@@ -95,6 +99,9 @@ pub struct HistoryEntry {
     /// What its worker has reported as used.
     #[serde(rename = "+14 used")]
     pub used: Costs,
+    /// Its groups, if it has any.
+    #[serde(rename = "+15 groups")]
+    pub groups: Option<Box<GroupTies>>,
 }
 
 impl HasPayload for HistoryEntry {
@@ -113,7 +120,8 @@ impl HistoryEntry {
         let texts = [&self.reason, &self.consumer, &self.progress].into_iter().flatten().map(|text| text.len());
         let output = payload::length(self.output.as_deref().unwrap_or_default(), self.payload.as_deref());
         let costs: usize = self.costs.iter().chain(self.used.iter()).map(|(unit, _)| unit.len() + COST_BYTES).sum();
-        ENTRY_BYTES + costs + self.key_values.as_bytes().len() + texts.sum::<usize>() + output
+        let groups = self.groups.as_ref().map_or(0, |groups| GROUP_BYTES * (3 + groups.after.len()));
+        ENTRY_BYTES + costs + groups + self.key_values.as_bytes().len() + texts.sum::<usize>() + output
     }
 
     /// Stores the output for the finished item. The entry shares it, unless it would push many others out of the history.
@@ -202,6 +210,9 @@ pub(crate) struct QueueHistory {
     pub(in crate::queue) next: u64,
     /// The minutes in which something happened, oldest first.
     pub(in crate::queue) minutes: VecDeque<Minute>,
+    /// The last pauses that have ended.
+    #[serde(rename = "+15 pauses")]
+    pub(in crate::queue) pauses: VecDeque<PastPause>,
 }
 
 impl Row for QueueHistory {
@@ -290,7 +301,13 @@ impl Histories {
     pub(in crate::queue) fn row_mut(&mut self, queue: Slot<QueueRow>) -> &mut QueueHistory {
         let place = place(&mut self.places, queue);
         let row = *place.row.get_or_insert_with(|| {
-            self.rows.insert(QueueHistory { queue, max_bytes: None, next: 0, minutes: VecDeque::new() })
+            self.rows.insert(QueueHistory {
+                queue,
+                max_bytes: None,
+                next: 0,
+                minutes: VecDeque::new(),
+                pauses: VecDeque::new(),
+            })
         });
         self.rows.get_mut(row).expect("a queue knows the row of its history")
     }
@@ -456,7 +473,7 @@ impl Queues {
         let row = self.histories.row_mut(queue);
         row.max_bytes = Some(max_bytes);
         if max_bytes == 0 {
-            row.minutes = VecDeque::new();
+            (row.minutes, row.pauses) = Default::default();
         }
         if !self.histories.trim(queue, cx) {
             self.add_job(queue, cx);
@@ -501,6 +518,7 @@ impl Queues {
             enqueued_ms: cx.has(Feature::HistoryEnqueueTimes).then_some(item.enqueued_ms),
             payload: None,
             costs: item.options.costs.clone(),
+            groups: item.group_ties().filter(|_| cx.has(Feature::PausesAndGroupsInHistory)),
             used,
         };
         let worked_ms = entry.worked_ms;

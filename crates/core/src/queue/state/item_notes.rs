@@ -7,7 +7,10 @@ use willow_model::Id;
 use super::rows::{Item, ItemNotes, Membership};
 use crate::{
     queue::Queues,
-    types::{attempt::ItemDetails, item_group::Member},
+    types::{
+        attempt::ItemDetails,
+        item_group::{GroupTies, Member},
+    },
 };
 
 impl Item {
@@ -17,6 +20,12 @@ impl Item {
 
     pub(in crate::queue) fn membership(&self) -> Option<Membership> {
         self.notes.as_ref()?.membership
+    }
+
+    pub(in crate::queue) fn group_ties(&self) -> Option<Box<GroupTies>> {
+        let after = self.notes.as_ref()?.awaited_groups.iter().map(|(group, _)| *group).collect();
+        let ties = GroupTies { member_of: self.membership().map(|of| of.group), after };
+        (ties != GroupTies::default()).then(|| ties.into())
     }
 
     /// The work starts afresh.

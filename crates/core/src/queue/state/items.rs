@@ -105,6 +105,7 @@ impl Queues {
         let entry = item.entry(slot);
         self.data_bytes += item.data_bytes();
         state.data_bytes += item.data_bytes();
+        self.oversized_items.insert(channel.queue, slot, item);
         self.ties.insert(item, || self.queues.get(channel.queue).expect("a channel's queue is stored").id);
         let waits = match &item.state {
             State::Waiting => {
@@ -151,6 +152,7 @@ impl Queues {
         let entry = item.entry(slot);
         self.data_bytes -= item.data_bytes();
         state.data_bytes -= item.data_bytes();
+        self.oversized_items.remove(channel.queue, slot, item);
         self.ties.remove(item, || self.queues.get(channel.queue).expect("a channel's queue is stored").id);
         let timer = match &item.state {
             State::Waiting => {

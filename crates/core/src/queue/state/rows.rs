@@ -67,6 +67,9 @@ pub(crate) struct QueueRow {
     /// Results that `max_bytes` has removed before their time.
     #[serde(rename = "+14 evicted_results")]
     pub(in crate::queue) evicted_results: u64,
+    /// Set while its job checks the oversized items.
+    #[serde(rename = "+15 oversized_recheck")]
+    pub(in crate::queue) oversized_recheck: Option<OversizedRecheck>,
 }
 
 /// A search for all waiting consumers, by age. See [`crate::queue::dispatch::background_search`].
@@ -117,6 +120,17 @@ pub(in crate::queue) struct PauseRow {
     /// When it ends by itself.
     #[serde(rename = "+14 until_ms")]
     pub(in crate::queue) until_ms: Option<u64>,
+    /// When it began.
+    #[serde(rename = "+15 since_ms")]
+    pub(in crate::queue) since_ms: Option<u64>,
+}
+
+/// How far the check of oversized items is.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+pub(in crate::queue) struct OversizedRecheck {
+    pub(in crate::queue) after: Revision,
+    /// A limit has changed meanwhile. To start over at once would never reach the last item if limits change often.
+    pub(in crate::queue) repeats: bool,
 }
 
 impl Row for QueueRow {

@@ -1,4 +1,4 @@
-//! What the model of invariants leaves out: holds with costs, and quotas with anchor dates.
+//! What the model of invariants leaves out: holds with costs, quotas with anchor dates, and several units.
 
 use willow_core::{
     LogVersion,
@@ -70,4 +70,26 @@ fn items_get_what_a_hold_has_not_used_and_more_on_the_billing_day_of_their_tenan
         bench.ack(&second);
     }
     (0..bench.logged.log.len() as u64).for_each(|cut| check_replay_and_restore(&mut bench.logged, cut));
+}
+
+#[test]
+fn an_item_starts_when_its_own_limit_is_raised_whatever_else_is_oversized() {
+    let mut bench = Bench::new(config());
+    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
+    for (unit, limit) in [("gpu", 0), ("tokens", 100)] {
+        let (name, key_values, limit) = (unit.into(), pattern("tenant=*"), Limit::At(limit));
+        let (mode, unit) = (RuleMode::Enforce, Some(unit.into()));
+        bench.logged.call(CreateRule { name, key_values, limit, mode, zone: None, beside: false, unit, anchor: None });
+    }
+    // More than one step can check.
+    bench.try_enqueue(vec![NewItem { costs: Costs::from_iter([("gpu", 1)]), ..item("tenant=a", "gpu") }; 1000]);
+    bench.try_enqueue(vec![NewItem { costs: tokens(500), ..item("tenant=a", "tokens") }, item("tenant=a", "plain")]);
+    assert_eq!(data(&bench.take_one("")), "plain");
+    assert_eq!(bench.take(dequeue("", 1, 0)), []);
+    for (unit, limit) in [("tokens", 500), ("gpu", 1)] {
+        bench.set_limit(unit, limit);
+        (0..100).for_each(|_| bench.logged.pass(1));
+        assert_eq!(data(&bench.take_one("")), unit);
+    }
+    check_replay_and_restore(&mut bench.logged, 9);
 }

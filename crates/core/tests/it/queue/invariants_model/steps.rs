@@ -238,16 +238,7 @@ impl Model {
         let could_run = self.ids(|item, channel| {
             let is_strict = self.items_of(channel).any(|other| other.options.in_order);
             let fits = self.blocking_limits(item.id).is_empty();
-            // Of the items that have exceeded a limit, only the smallest is tried again, whatever their units are.
-            let is_heavy = item.options.weight > 1 || !item.options.costs.is_empty();
-            // A limit of 0 sets no item aside, so the first one with a cost holds back its channel.
-            let is_behind = (is_heavy || self.limits.tokens == 0)
-                && self.items_of(channel).any(|other| {
-                    other.state == ItemState::Waiting
-                        && other.options.costs != item.options.costs
-                        && !self.blocking_limits(other.id).is_empty()
-                });
-            item.state == ItemState::Waiting && fits && !is_strict && !is_behind
+            item.state == ItemState::Waiting && fits && !is_strict
         });
         ensure!(could_run.is_empty(), "progress: the workers have left {could_run:?}");
         let unfinished = |model: &Self| model.ids(|item, _| item.state != ItemState::Dead);

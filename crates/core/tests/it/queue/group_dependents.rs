@@ -1,8 +1,11 @@
-//! No item waits for a group that waits for the item, however the cycle comes about.
+//! The dependents of groups: none waits for a group that waits for it, and a retry brings all of them back.
 
 use willow_core::{
     LogVersion, machine,
-    queue::{After, CreateItemGroup, Member, NewItem, OnFailure, Other, Redrive, Settle, Settlement, Settling, Timing},
+    queue::{
+        After, ChangeItemGroup, CreateItemGroup, GroupChange, Member, NewItem, OnFailure, Other, QueueConfig, Redrive,
+        Settle, Settlement, Settling, Timing,
+    },
 };
 
 use crate::support::{
@@ -11,7 +14,7 @@ use crate::support::{
 };
 
 fn bench() -> Bench {
-    let mut bench = Bench::new(config());
+    let mut bench = Bench::new(QueueConfig { max_dead_letters: 2000, ..config() });
     bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("there are no older nodes");
     for group in ["g=1", "g=2"] {
         bench.logged.call(CreateItemGroup { key_values: kv(group), on_failure: OnFailure::Continue, keep_ms: 60_000 });
@@ -64,4 +67,27 @@ fn failure_83_a_member_that_repeats_is_not_stuck_behind_a_dependent_of_its_group
     bench.logged.pass(0);
     assert_eq!(bench.dead(), ["dependent"]);
     assert_eq!(data(&bench.take_one("")), "member");
+}
+
+#[test]
+fn the_retry_of_a_group_redrives_more_dependents_than_one_step_can() {
+    let mut bench = bench();
+    bench.enqueue(member("g=1", item("a=1", "page")));
+    bench.try_enqueue(vec![after("g=1", item("a=2", "direct")); 700]);
+    let last = bench.enqueue(after("g=1", item("a=2", "direct"))).item;
+    let after = Some(After { others: vec![Other::Item(last)], ignores_failures: false });
+    bench.try_enqueue(vec![
+        NewItem {
+            timing: Some(Timing { after, ..Timing::default() }.into()),
+            ..item("a=3", "indirect")
+        };
+        700
+    ]);
+    for (change, delayed) in [(GroupChange::Cancel, 0), (GroupChange::Retry, 1401)] {
+        bench.logged.call(ChangeItemGroup { key_values: kv("g=1"), change });
+        (0..200).for_each(|_| bench.logged.pass(1));
+        assert_eq!(bench.view().counts.delayed, delayed);
+    }
+    assert_eq!(data(&bench.take_one("")), "page");
+    check_replay_and_restore(&mut bench.logged, 9);
 }

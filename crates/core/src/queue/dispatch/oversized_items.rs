@@ -1,0 +1,174 @@
+//! An item is *oversized* if its weight or a cost is more than a limit allows at all. It stands behind the other items of its channel,
+//! so that it does not block them. In strict order, nothing may pass it.
+//!
+//! A blocked channel watches only the limit of its next item. So after a change of any limit, the job of the queue checks all
+//! oversized items, oldest first, and gives those that fit their positions back.
+
+use std::collections::BTreeSet;
+
+use willow_model::Revision;
+
+use crate::{
+    Context, Feature,
+    limiter::{Costs, Limiter},
+    queue::{
+        Queues, ROW_CHANGED,
+        state::{
+            positions::OVERSIZED,
+            rows::{Channel, Item, OversizedRecheck, QueueRow, item_list::ItemEntry},
+        },
+    },
+    table::Slot,
+};
+
+/// The oversized items by queue, and then by age. Derived.
+#[derive(Debug, Default)]
+pub(in crate::queue) struct OversizedItems(BTreeSet<(Slot<QueueRow>, Revision, Slot<Item>)>);
+
+impl OversizedItems {
+    pub(in crate::queue) fn insert(&mut self, queue: Slot<QueueRow>, slot: Slot<Item>, item: &Item) {
+        if item.is_oversized {
+            self.0.insert((queue, item.sequence, slot));
+        }
+    }
+
+    pub(in crate::queue) fn remove(&mut self, queue: Slot<QueueRow>, slot: Slot<Item>, item: &Item) {
+        if item.is_oversized {
+            self.0.remove(&(queue, item.sequence, slot));
+        }
+    }
+
+    /// The next item, which may be of a later queue.
+    fn after(&self, queue: Slot<QueueRow>, sequence: Revision) -> Option<(Slot<QueueRow>, Revision, Slot<Item>)> {
+        self.0.range((queue, sequence, Slot::MAX)..).next().copied()
+    }
+}
+
+impl Queues {
+    /// Marks an item as oversized if it is heavier than a limit allows, and returns those limits by unit. The caller then
+    /// calls [`Queues::update_channel`].
+    pub(in crate::queue) fn set_aside_if_oversized(
+        &mut self,
+        slot: Slot<Item>,
+        limiter: &Limiter,
+        cx: &mut Context,
+    ) -> Option<Costs> {
+        let exceeded = self.exceeded_limit(slot, limiter, cx)?;
+        self.set_oversized(slot, true, cx);
+        Some(exceeded)
+    }
+
+    /// A limit has denied the next item of a channel. Returns whether this item was set aside, so that the channel must be tried again.
+    pub(in crate::queue) fn set_aside_next_item(
+        &mut self,
+        channel: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> bool {
+        let next = self.next_item(self.channel_row(channel));
+        let Some(next) = next.filter(|next| !self.item_row(*next).is_oversized) else { return false };
+        let is_set_aside = self.set_aside_if_oversized(next, limiter, cx).is_some();
+        if is_set_aside {
+            self.cancel_waiting_claim(channel);
+            self.update_channel(channel, limiter, cx);
+            self.unblock_channel(channel, limiter);
+        }
+        is_set_aside
+    }
+
+    /// Restores the first oversized item of a channel, which is the lightest, if the limits allow its weight now. Returns whether it did.
+    pub(in crate::queue) fn restore_oversized_item(
+        &mut self,
+        channel: Slot<Channel>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> bool {
+        let row @ Channel { queue, state, .. } = self.channel_row(channel);
+        if !self.may_restore(*queue) {
+            return false;
+        }
+        let is_next = state.pool_entry.is_some_and(|entry| entry.is_oversized);
+        let candidate = if is_next {
+            self.next_item(row)
+        } else {
+            let before_all = ItemEntry { inverse_priority: i32::MAX, position: OVERSIZED, item: Slot::MIN };
+            let has_some = state.waiting.last().is_some_and(|last| last > before_all);
+            has_some.then(|| state.waiting.after(Some(before_all)).next()).flatten().map(|entry| entry.item)
+        };
+        candidate.is_some_and(|slot| self.restore_if_it_fits(slot, limiter, cx))
+    }
+
+    /// A limit has changed.
+    pub(super) fn start_oversized_rechecks(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        let mut from = Slot::MIN;
+        while let Some((queue, ..)) = self.oversized_items.after(from, Revision(0)) {
+            cx.work.spend(1);
+            match &mut self.queue_mut(queue).oversized_recheck {
+                Some(running) => running.repeats = true,
+                none => *none = Some(OversizedRecheck::default()),
+            }
+            self.continue_oversized_recheck(queue, limiter, cx);
+            if self.queue_row(queue).oversized_recheck.is_some() {
+                self.add_job(queue, cx);
+            }
+            from = queue.next();
+        }
+    }
+
+    pub(in crate::queue) fn continue_oversized_recheck(
+        &mut self,
+        queue: Slot<QueueRow>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        while let Some(recheck) = self.queue_row(queue).oversized_recheck
+            && self.may_restore(queue)
+            && !cx.work.is_spent()
+        {
+            cx.work.spend(ROW_CHANGED);
+            let Some((_, after, slot)) =
+                self.oversized_items.after(queue, recheck.after).filter(|(of, ..)| *of == queue)
+            else {
+                self.queue_mut(queue).oversized_recheck = recheck.repeats.then(OversizedRecheck::default);
+                continue;
+            };
+            self.queue_mut(queue).oversized_recheck = Some(OversizedRecheck { after, ..recheck });
+            self.restore_if_it_fits(slot, limiter, cx);
+        }
+    }
+
+    /// An unfinished purge would miss an item that moves ahead.
+    fn may_restore(&self, queue: Slot<QueueRow>) -> bool {
+        self.queue_row(queue).purges.is_empty() && !self.queue_row(queue).deleting
+    }
+
+    fn restore_if_it_fits(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) -> bool {
+        if self.exceeded_limit(slot, limiter, cx).is_some() {
+            return false;
+        }
+        let channel = self.item_row(slot).channel;
+        self.set_oversized(slot, false, cx);
+        self.update_channel(channel, limiter, cx);
+        if cx.has(Feature::RestoredItemsAreReady) {
+            // If the channel was alone in an open set, that has closed now, and a running dequeue would miss it.
+            self.unblock_channel(channel, limiter);
+        }
+        true
+    }
+
+    fn exceeded_limit(&self, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<Costs> {
+        let item = self.item_row(slot);
+        if (item.options.weight == 1 && item.options.costs.is_empty()) || !cx.has(Feature::HeavyItems) {
+            return None;
+        }
+        Some(limiter.exceeded_limits(&self.counter_of(item.channel), &item.demand(), cx))
+            .filter(|exceeded| !exceeded.is_empty())
+    }
+
+    fn set_oversized(&mut self, slot: Slot<Item>, is_oversized: bool, cx: &mut Context) {
+        cx.work.spend(ROW_CHANGED);
+        self.unlink_item(slot, cx);
+        self.item_mut(slot).is_oversized = is_oversized;
+        self.link_item(slot, cx);
+    }
+}
