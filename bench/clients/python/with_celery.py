@@ -1,8 +1,7 @@
 """Celery on Redis, in one process, without a result backend.
 
-Not defaults: the thread pool; no gossip, mingle or heartbeat events; and unlimited prefetch. With a limit, the thread
-pool can idle until the next timer of Celery's event loop each time it reaches that limit. Jobs are acknowledged before
-they run, which is the default.
+Not defaults: the thread pool, and no gossip, mingle or heartbeat events. By default, Celery prefetches 4 jobs per
+thread, and acknowledges them before they run.
 """
 
 import threading
@@ -18,7 +17,7 @@ from redis import Redis
 
 def declare(url: str, name: str, function: Callable[[int], None]) -> Any:
     app = Celery(broker=url)
-    app.conf.update(task_default_queue=name, worker_prefetch_multiplier=0)
+    app.conf.update(task_default_queue=name)
 
     def note(number: int) -> None:
         function(number)

@@ -12,7 +12,7 @@ from measure import THREADS, Result, Tally, expect, repeat
 def declare(url: str, name: str, function: Callable[[int], None]) -> Any:
     broker = RedisBroker(url=url)  # type: ignore[no-untyped-call,unused-ignore]
     dramatiq.set_broker(broker)
-    return dramatiq.actor(function, actor_name="note", queue_name=name)
+    return dramatiq.actor(actor_name="note", queue_name=name)(function)
 
 
 def stored(actor: Any) -> object:
