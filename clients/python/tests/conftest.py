@@ -10,6 +10,15 @@ from relay import Relay
 from willow_client import Client, testing
 
 
+@pytest.fixture(scope="session", autouse=True)
+def no_public_cas(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Each new client would read them all, which takes longer than most tests."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.delenv("SSL_CERT_FILE", raising=False)
+        patch.setenv("SSL_CERT_DIR", str(tmp_path_factory.mktemp("no-cas")))
+        yield
+
+
 @pytest.fixture(scope="session")
 def server() -> Iterator[testing.Server]:
     with testing.server() as started:

@@ -62,6 +62,10 @@ OWNED = ("POST /v1/locks", "POST /v1/sessions")
 ENQUEUES = ("POST /v1/queues/{queue}/items", "POST /v1/queues/{queue}/items/batch")
 """Calls whose items store the trace of the caller."""
 
+CONVERTED = frozenset(["query", "next", "data", "item", "items"])
+"""The fields that `with_queries` and `with_base64` look at."""
+
+DECODER = json.JSONDecoder()
 ENCODER = json.JSONEncoder(ensure_ascii=False, allow_nan=False)
 
 
@@ -117,7 +121,7 @@ class Call:
             self.wait = (float(body.get("wait_ms", 0)) + float(body.get("batch_wait_ms") or 0)) / 1000
 
     def path(self) -> str:
-        return path_of(self.operation, *map(str, self.arguments))
+        return path_of(self.operation, *map(str, self.arguments)) if self.arguments else path_of(self.operation)
 
     def query(self) -> str:
         return urlencode({name: value for name, value in self.parameters.items() if value is not None})
@@ -295,11 +299,12 @@ class Core:
         return await self.call(call), call.sent
 
     async def call(self, call: Call) -> Any:
-        call.body = with_base64(await self.with_queries(call.body))
+        if needs_conversion(call.body):
+            call.body = with_base64(await self.with_queries(call.body))
         try:
             reply = await self.send(call)
             try:
-                return json.loads(reply.body.decode())
+                return DECODER.decode(reply.body.decode())
             except ValueError as error:
                 raise ReplyError(
                     f"unexpected answer: {error}; check that this is a Willow server of the same version"
@@ -359,7 +364,7 @@ class Core:
         if self.uses_side_loop:
             return await self.runtime.on_side_loop(self.changed(uses_side_loop=False).send(call))
         began, total = now(), self.timeout + call.wait
-        attempts = Attempts(self.retry, len(self.servers.urls), call.wait)
+        attempts: Attempts | None = None
         body = b"" if call.body is None else ENCODER.encode(call.body).encode()
         # The last error of a server that received the call. It says more than that another server is down.
         received: WillowError | None = None
@@ -372,10 +377,12 @@ class Core:
                 if not call.wait or reply.status != STILL_WAITS:
                     return reply
                 call.has_lost_answer = False
+                attempts = attempts or Attempts(self.retry, len(self.servers.urls), call.wait, began)
                 if pause := attempts.still_waits(now() - call.sent):
                     await self.runtime.sleep(pause)
             except Failure as failure:
                 goes_elsewhere = is_servers_fault(failure) and self.servers.leave(url)
+                attempts = attempts or Attempts(self.retry, len(self.servers.urls), call.wait, began)
                 next = attempts.failed(failure, now() - call.sent, goes_elsewhere)
                 call.has_lost_answer |= not (failure.is_unsent or is_answer(failure.error))
                 stopping = call.stopping or Event()
@@ -462,6 +469,11 @@ class Core:
         if call.operation == "POST /v1/limiter/counters/increment":
             return _within.header(self, call.body.get("key_values") or {})
         return _within.header(self, {}) if call.operation in ("POST /v1/locks", GET_RESULT) else ""
+
+
+def needs_conversion(body: Any) -> bool:
+    """Returns whether a body may contain the text of a query, or bytes."""
+    return not isinstance(body, dict) or not CONVERTED.isdisjoint(body)
 
 
 def with_base64(body: Any) -> Any:

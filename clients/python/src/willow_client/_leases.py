@@ -163,6 +163,8 @@ class Lease(Part[R]):
                     raise
 
     async def _keep(self) -> None:
+        if self._stopped.is_set():
+            return
         why, heartbeats = CLOSED, self._core.runtime.local(Heartbeats)
         heartbeats.leases.add(self)
         try:

@@ -38,6 +38,9 @@ class NewLeases:
             if not self._is_running:
                 self._runtime.start(self._run(), must_end=False)
                 self._is_running = True
+            if self._leases and self._leases[-1]._stopped.is_set():
+                # Otherwise, a loop of short locks keeps the garbage collector busy.
+                self._leases.pop()
             self._leases.append(lease)
 
     async def _run(self) -> None:

@@ -78,12 +78,12 @@ class Attempts:
     position, so only the end of the wait ends the attempts.
     """
 
-    def __init__(self, policy: RetryPolicy, servers: int, wait: float) -> None:
+    def __init__(self, policy: RetryPolicy, servers: int, wait: float, began: float | None = None) -> None:
         self._policy, self._servers = policy, servers
         self._may_wait, self._is_queued = wait > 0, False
         self._count = 0
         """The attempts since the call was last waiting without errors."""
-        self._trouble_since = now()
+        self._trouble_since = now() if began is None else began
         self._is_reported = False
         """Whether the client has warned that the failures continue."""
         self._shortest = 0.0

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-import contextlib
-from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from typing import Any
 
 from ._explain import Asked, explain
@@ -147,14 +146,18 @@ class UnfinishedError(WillowError, TimeoutError):
     is_retryable = True
 
 
-@contextlib.contextmanager
-def with_own_arguments() -> Iterator[None]:
+def with_own_arguments() -> AbstractContextManager[None]:
     """Lets errors name the arguments of `lock`, `hold` and `worker`, which the API does not know."""
-    try:
-        yield
-    except RefusedError as error:
-        error._arguments = ARGUMENTS
-        raise
+    return _OwnArguments()
+
+
+class _OwnArguments:
+    def __enter__(self) -> None:
+        pass
+
+    def __exit__(self, _kind: object, error: BaseException | None, _traceback: object) -> None:
+        if isinstance(error, RefusedError):
+            error._arguments = ARGUMENTS
 
 
 def refusal(problem: Problem) -> RefusedError:

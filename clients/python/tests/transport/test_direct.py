@@ -9,7 +9,6 @@ import socket
 import socketserver
 import threading
 from collections.abc import Iterator
-from pathlib import Path
 from typing import Any
 
 import httpx
@@ -84,11 +83,9 @@ class Caller:
 
 
 @pytest.fixture
-def scripted(monkeypatch: pytest.MonkeyPatch, certs: Path) -> Iterator[Scripted]:
+def scripted(monkeypatch: pytest.MonkeyPatch) -> Iterator[Scripted]:
     for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
         monkeypatch.delenv(name)
-    # Reading all public CAs would take most of the time of these tests.
-    monkeypatch.setenv("SSL_CERT_FILE", str(certs / "tls-ca.pem"))
     with Scripted() as server:
         yield server
         server.shutdown()

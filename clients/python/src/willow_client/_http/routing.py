@@ -6,7 +6,6 @@ the requests that a tracer or a mock expects to see there.
 
 from __future__ import annotations
 
-import operator
 from collections.abc import Iterator, Mapping
 from typing import Any
 
@@ -70,16 +69,16 @@ class Patches:
 
     def packages(self) -> set[str]:
         """Returns their names. This runs for each request, so it only compares identities unless one has changed."""
-        if not all(map(operator.is_, self._methods(), self._known[0])):
-            self._known = self._inspect()
-        return self._known[1]
+        methods, packages = self._known
+        for attributes, name, method in methods:
+            if attributes[name] is not method:
+                self._known = self._inspect()
+                return self._known[1]
+        return packages
 
-    def _methods(self) -> Iterator[object]:
-        return map(operator.getitem, self._namespaces, self._names)
-
-    def _inspect(self) -> tuple[list[object], set[str]]:
-        methods = list(self._methods())
-        return methods, {package for method in methods for package in packages_of(method)} - HTTPX
+    def _inspect(self) -> tuple[list[tuple[Mapping[str, object], str, object]], set[str]]:
+        methods = [(found, name, found[name]) for found, name in zip(self._namespaces, self._names, strict=True)]
+        return methods, {package for _, _, method in methods for package in packages_of(method)} - HTTPX
 
 
 def namespace(owner: object, name: str) -> Mapping[str, object]:
