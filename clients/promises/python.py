@@ -11,9 +11,14 @@ from types import ModuleType
 from typing import Any
 
 import willow_client
-from willow_client import _api, _client, errors, testing, types
+from willow_client import _api, _client, errors, tasks, testing, types
+from willow_client.tasks import _settings
+from willow_client.tasks import testing as task_testing
 
 PROTOCOLS = ["__aenter__", "__aiter__", "__await__", "__call__", "__enter__", "__iter__", "__next__"]
+
+INTERNAL = {"core", "part", "app", "task", "map", "attempt"}
+"""A constructor with one of these parameters is not for users."""
 
 
 def main() -> None:
@@ -22,6 +27,8 @@ def main() -> None:
     named |= public(_api) | {"Queue": _client.Queue} | public(errors)
     named |= {f"types.{name}": value for name, value in public(types).items()}
     named |= {f"testing.{name}": value for name, value in public(testing).items()}
+    named |= {f"tasks.{name}": getattr(tasks, name) for name in tasks.__all__}
+    named |= {f"tasks.testing.{name}": getattr(task_testing, name) for name in task_testing.__all__}
     for name, value in sorted(named.items()):
         describe(name, typing.get_origin(value) if inspect.isclass(typing.get_origin(value)) else value)
 
@@ -44,7 +51,7 @@ def describe(name: str, value: Any) -> None:
         # Only the client makes what belongs to it.
         if inspect.isfunction(value.__init__):
             names = inspect.signature(value.__init__).parameters
-            show(parameters(value.__init__) if "core" not in names and "part" not in names else iter(()))
+            show(parameters(value.__init__) if INTERNAL.isdisjoint(names) else iter(()))
         for method_name, method in methods(value):
             print(f"{name}.{method_name}")
             show(parameters(method))
@@ -102,7 +109,7 @@ def parameters(function: Any) -> Iterator[str]:
 def fields(annotation: str) -> Iterator[str]:
     """The parameters in `**request: Unpack[t.AcquireRequest]`."""
     name = re.fullmatch(r"Unpack\[(?:t\.)?(\w+)\]", str(annotation))
-    record = name and (getattr(types, name[1], None) or getattr(_client, name[1], None))
+    record = name and (vars(_settings) | vars(_client) | vars(types)).get(name[1])
     if record:
         for field, kind in record.__annotations__.items():
             is_optional = not record.__total__ or "NotRequired[" in str(kind)
