@@ -13,6 +13,7 @@
 
 mod acceptor;
 mod connection;
+mod detour;
 mod fast_path;
 mod poll_on_wake;
 mod refuse;

@@ -11,6 +11,7 @@ use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
 
 use super::{
+    detour,
     fast_path::{self, Exit},
     poll_on_wake::PollOnWake,
     stream::{Socket, Stream, TimedIo},
@@ -86,9 +87,21 @@ pub(super) async fn serve(
 
 /// Serves requests on the fast path, and then with hyper. If `closing` is cancelled, the running ones are the last.
 async fn serve_requests(mut io: TimedIo, admit: Admit, closing: &CancellationToken) {
-    if !admit.is_overflow {
+    let mut is_plain = !admit.is_overflow;
+    while is_plain {
         match fast_path::serve(&mut io, &admit, closing).await {
-            Ok(Exit::ForHyper(unread)) => io.put_back(unread),
+            Ok(Exit::ForHyper(unread)) => {
+                io.put_back(unread);
+                is_plain = false;
+            }
+            Ok(Exit::Detour(unread, bytes)) => {
+                io.put_back(unread);
+                match Box::pin(detour::serve(&mut io, bytes, &admit, closing)).await {
+                    Ok(true) => {}
+                    Ok(false) => return,
+                    Err(error) => return tracing::debug!(%error, "a connection ended early"),
+                }
+            }
             Ok(Exit::Closed) => return,
             Err(error) => return tracing::debug!(%error, "a connection ended early"),
         }

@@ -3,7 +3,8 @@
 //! ```text
 //!  read what is there ─► plain request for a known call? ──yes──► admit ─► … ─► write all responses at once ─► read …
 //!                                   │ no
-//!                                   └──► hyper gets the connection, with the bytes that were not used
+//!                                   └──► hyper gets the connection, with the bytes that were not used;
+//!                                        only for this request, if just its body is too large or too slow
 //! ```
 //! A client may send requests before it has the responses to earlier ones. They get the responses that they would get
 //! one after the other: the next one starts early only if the command before it already is queued for the log, and
@@ -59,6 +60,8 @@ pub(super) enum Exit {
     Closed,
     /// Hyper has to continue, with these bytes.
     ForHyper(Bytes),
+    /// Hyper has to serve one request of this length, which begins with these bytes.
+    Detour(Bytes, usize),
 }
 
 /// What the unread bytes start with.
@@ -110,13 +113,23 @@ pub(super) async fn serve(io: &mut TimedIo, admit: &Admit, closing: &Cancellatio
                 poll_fn(read).await?
             }
             Next::Part { has_head } if path.read_rest(has_head).await? => true,
-            Next::Part { .. } | Next::Other => return Ok(Exit::ForHyper(path.unread)),
+            Next::Part { .. } | Next::Other => return Ok(exit(path.unread)),
         };
         if !goes_on {
             path.calls.clear();
             path.io.shutdown().await?;
             return Ok(Exit::Closed);
         }
+    }
+}
+
+fn exit(unread: Bytes) -> Exit {
+    let Ok((request, body)) = plain::head(&unread) else { return Exit::ForHyper(unread) };
+    let endpoint = Routed::new(request.map(|()| RawBody::Whole(Bytes::new()))).endpoint;
+    if endpoint.is_some_and(Endpoint::may_use_fast_path) {
+        Exit::Detour(unread, body.end)
+    } else {
+        Exit::ForHyper(unread)
     }
 }
 

@@ -105,7 +105,18 @@ impl TimedIo {
 
     /// The next reads return these bytes.
     pub(super) fn put_back(&mut self, bytes: Bytes) {
-        self.put_back = bytes;
+        self.put_back = if self.put_back.is_empty() { bytes } else { [&*bytes, &*self.put_back].concat().into() };
+    }
+
+    /// Ready if the client has closed the connection without sending more. Consumes nothing.
+    pub(super) fn poll_closed(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let mut byte = [0];
+        let mut next = ReadBuf::new(&mut byte);
+        if self.put_back.is_empty() {
+            ready!(Pin::new(&mut *self).poll_read(cx, &mut next))?;
+            self.put_back = Bytes::copy_from_slice(next.filled());
+        }
+        if self.put_back.is_empty() { Poll::Ready(Ok(())) } else { Poll::Pending }
     }
 }
 

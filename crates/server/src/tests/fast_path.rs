@@ -50,7 +50,7 @@ impl Stage {
             6 => post("/v1/limiter/counters/decrement", &counter),
             7 => post(
                 "/v1/queues/q/items",
-                &json!({"key_values": {"q": 1}, "data": "x".repeat(*[0, 2500, 16_000].choose(random).unwrap())}),
+                &json!({"key_values": {"q": 1}, "data": "x".repeat(*[0, 2500, 16_000, 40_000].choose(random).unwrap())}),
             ),
             8 => post("/v1/queues/q/dequeue", &json!({"max_items": random.random_range(1..30)})),
             9 => post("/v1/limiter/counters/query", &json!({})),
@@ -181,4 +181,35 @@ async fn a_request_names_exactly_one_host() {
             assert_eq!(String::from_utf8_lossy(&start), format!("HTTP/{version} {status}"), "{request}");
         }
     }
+}
+
+#[tokio::test]
+async fn a_connection_returns_to_the_fast_path_after_a_large_request() {
+    let Stage { server, .. } = Stage::new().await;
+    let before = server.metric(SHORT).await;
+    let large = |queue: &str| {
+        post(&format!("/v1/queues/{queue}/items"), &json!({"key_values": {"q": 1}, "data": "x".repeat(200_000)}))
+    };
+    let small = post("/v1/limiter/counters/increment", &json!({"key_values": {"d": 1}}));
+    let mut stream = TcpStream::connect(server.addr).await.unwrap();
+    stream
+        .write_all((large("q") + &small.repeat(3) + &large("missing") + &small.repeat(4) + LAST).as_bytes())
+        .await
+        .unwrap();
+    let mut answers = String::new();
+    timeout(PATIENCE, stream.read_to_string(&mut answers)).await.unwrap().unwrap();
+    assert_eq!((answers.matches("HTTP/1.1 20").count(), answers.matches("HTTP/1.1 404").count()), (9, 1));
+    assert_eq!(server.metric(SHORT).await - before, 7);
+}
+
+#[tokio::test]
+async fn a_large_request_stops_waiting_when_its_client_is_gone() {
+    let Stage { server, .. } = Stage::new().await;
+    let body = format!("{:20000}", json!({"key_values": {"l": 1}, "wait_ms": 600_000}).to_string());
+    let head = "POST /v1/locks HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\ncontent-length: 20000";
+    let mut stream = TcpStream::connect(server.addr).await.unwrap();
+    stream.write_all(format!("{head}\r\n\r\n{body}").as_bytes()).await.unwrap();
+    server.metric_is("willow_http_long_polls", 1).await;
+    drop(stream);
+    server.metric_is("willow_http_long_polls", 0).await;
 }

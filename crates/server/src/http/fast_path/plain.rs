@@ -3,7 +3,7 @@
 //! Nothing is refused here. Whatever is not plain beyond doubt is left to hyper, byte for byte. So the only thing that can
 //! go wrong is that something is plain here, and means something else to hyper. `like_hyper.rs` looks for this.
 
-use std::mem::MaybeUninit;
+use std::{mem::MaybeUninit, ops::Range};
 
 use bytes::Bytes;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, header};
@@ -30,25 +30,39 @@ pub(super) enum Reading {
 
 /// Reads the first request in these bytes. It shares their memory.
 pub(super) fn read(bytes: &Bytes) -> Reading {
+    match head(bytes) {
+        Ok((_, body)) if body.len() > BODY_BYTES => Reading::Other,
+        Ok((_, body)) if bytes.len() < body.end => Reading::PartOfBody,
+        Ok((request, Range { start, end })) => Reading::Plain(request.map(|()| bytes.slice(start..end)), end),
+        Err(NoHead::Partial) => Reading::PartOfHead,
+        Err(NoHead::Other) => Reading::Other,
+    }
+}
+
+/// Why some bytes do not start with a plain head.
+pub(super) enum NoHead {
+    Partial,
+    Other,
+}
+
+/// Reads a plain head, and says where its body is, whatever its size.
+#[inline]
+pub(super) fn head(bytes: &Bytes) -> Result<(Request<()>, Range<usize>), NoHead> {
     let mut room = [const { MaybeUninit::uninit() }; HEADERS];
     let mut parsed = httparse::Request::new(&mut []);
     let head_bytes = match parsed.parse_with_uninit_headers(&bytes[..bytes.len().min(HEAD_BYTES)], &mut room) {
         Ok(httparse::Status::Complete(head_bytes)) => head_bytes,
-        Ok(httparse::Status::Partial) if bytes.len() < HEAD_BYTES => return Reading::PartOfHead,
-        _ => return Reading::Other,
+        Ok(httparse::Status::Partial) if bytes.len() < HEAD_BYTES => return Err(NoHead::Partial),
+        _ => return Err(NoHead::Other),
     };
     let (Some((method, uri)), Some((headers, body_bytes))) =
         (first_line(&parsed, bytes), headers(parsed.headers, bytes))
     else {
-        return Reading::Other;
+        return Err(NoHead::Other);
     };
-    let end = head_bytes + body_bytes;
-    if bytes.len() < end {
-        return Reading::PartOfBody;
-    }
-    let mut request = Request::new(bytes.slice(head_bytes..end));
+    let mut request = Request::new(());
     (*request.method_mut(), *request.uri_mut(), *request.headers_mut()) = (method, uri, headers);
-    Reading::Plain(request, end)
+    Ok((request, head_bytes..head_bytes + body_bytes))
 }
 
 fn first_line(parsed: &httparse::Request<'_, '_>, bytes: &Bytes) -> Option<(Method, Uri)> {
@@ -85,7 +99,6 @@ fn headers(parsed: &[httparse::Header<'_>], bytes: &Bytes) -> Option<(HeaderMap,
 
 /// Only digits count: no sign, and no list.
 fn length(text: &[u8]) -> Option<usize> {
-    let is_number = (1..=5).contains(&text.len()) && text.iter().all(u8::is_ascii_digit);
-    let number = is_number.then(|| text.iter().fold(0, |number, digit| number * 10 + usize::from(digit - b'0')));
-    number.filter(|bytes| *bytes <= BODY_BYTES)
+    let is_number = (1..=9).contains(&text.len()) && text.iter().all(u8::is_ascii_digit);
+    is_number.then(|| text.iter().fold(0, |number, digit| number * 10 + usize::from(digit - b'0')))
 }
