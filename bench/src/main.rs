@@ -16,6 +16,10 @@ mod willow;
 use clap::{Parser, Subcommand};
 use willow_bench::{backlog, neighbours};
 
+/// The system's allocator has locks. A load thread of low priority that holds one would stop the thread that measures latency.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
 #[derive(Parser)]
 #[command(about = "Benchmarks that compare Willow with similar servers")]
 struct Args {

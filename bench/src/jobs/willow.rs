@@ -25,16 +25,16 @@ fn pattern(text: &str) -> anyhow::Result<KeyValues> {
     Ok(KeyValues::parse(Origin::Pattern, text)?)
 }
 
-/// Lock and unlock. Each client has its own lock and session.
-pub(crate) struct Locks {
-    connection: Connection,
-    acquire: Vec<u8>,
-    release: Vec<u8>,
+/// Lock and unlock through the Rust client. Each caller has its own lock and session.
+pub(crate) struct LibraryLocks {
+    client: Willow,
+    acquire: AcquireRequest,
+    lock: willow_api::Id,
+    release: HeldLockRequest,
 }
 
-impl Locks {
-    pub(crate) async fn connect(address: SocketAddr, index: usize) -> anyhow::Result<Self> {
-        let client = client_of(&format!("http://{address}"))?;
+impl LibraryLocks {
+    pub(crate) async fn new(client: Willow, index: usize) -> anyhow::Result<Self> {
         let request = CreateSessionRequest { ttl_ms: Some(600_000), ..CreateSessionRequest::default() };
         let session = client.sessions().create(&request).await?.session;
         let request = AcquireRequest {
@@ -47,6 +47,29 @@ impl Locks {
         let lock = held.locks.first().context("one lock was asked for")?.lock;
         let release = HeldLockRequest { session, token: None, request_id: None };
         client.locks().release(lock, &release).await?;
+        Ok(Self { client, acquire: request, lock, release })
+    }
+}
+
+impl Client for LibraryLocks {
+    async fn cycle(&mut self) -> anyhow::Result<()> {
+        self.client.locks().acquire(&self.acquire).await?;
+        self.client.locks().release(self.lock, &self.release).await?;
+        Ok(())
+    }
+}
+
+/// The same with prepared bytes.
+pub(crate) struct Locks {
+    connection: Connection,
+    acquire: Vec<u8>,
+    release: Vec<u8>,
+}
+
+impl Locks {
+    pub(crate) async fn connect(address: SocketAddr, index: usize) -> anyhow::Result<Self> {
+        let client = client_of(&format!("http://{address}"))?;
+        let LibraryLocks { acquire: request, lock, release, .. } = LibraryLocks::new(client, index).await?;
         Ok(Self {
             connection: Connection::open(address).await?,
             acquire: http_post("/v1/locks", &request)?,
