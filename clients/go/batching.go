@@ -128,7 +128,7 @@ func (c *Client) lane(key laneKey) *lane {
 }
 
 // sendBatched sends a call together with others, if it can and if there are some.
-func (c *Client) sendBatched(ctx context.Context, server int64, call *call) outcome {
+func (c *Client) sendBatched(ctx context.Context, deadline time.Time, server int64, call *call) outcome {
 	if !call.mayBatch || call.wait > 0 || len(call.body) > batchMaxCallBytes || !c.core.canBatch(server) {
 		return outcome{}
 	}
@@ -142,6 +142,8 @@ func (c *Client) sendBatched(ctx context.Context, server int64, call *call) outc
 			return outcome{done: done}
 		}
 	}
+	ctx, cancel := context.WithDeadlineCause(ctx, deadline, ErrNoAnswer)
+	defer cancel()
 	try := &batchedCall{ctx: ctx, lane: lane, call: call, outcome: make(chan outcome, 1)}
 	if c.core.trace != nil {
 		try.trace = c.core.trace(ctx)
@@ -155,7 +157,7 @@ func (c *Client) sendBatched(ctx context.Context, server int64, call *call) outc
 	case <-ctx.Done():
 		// Another call of the batch may be the slow one.
 		call.mayBatch = false
-		return outcome{err: ctx.Err()}
+		return outcome{err: context.Cause(ctx)}
 	}
 }
 
@@ -204,7 +206,7 @@ func (l *lane) exchange(tries []*batchedCall) func(at int) outcome {
 	defer cancel()
 	call := newCall("POST /v1/calls")
 	call.body, call.hasOwnID, call.isBatch = batchBody(tries), l.hasOwnID, true
-	whole := l.client.exchange(ctx, core.servers[l.server], call)
+	whole := l.client.exchange(ctx, time.Time{}, core.servers[l.server], call)
 	if whole.err != nil {
 		return func(int) outcome { return whole }
 	}

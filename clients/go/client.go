@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/tls"
+	"encoding/hex"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -232,6 +233,13 @@ func change[T any](ctx context.Context, c *Client, call *call, requestID string,
 
 func decode[T any](c *Client, body []byte) (*T, error) {
 	reply := new(T)
+	// The most frequent replies have no untyped numbers, so they need no decoder with its copy of the body.
+	switch any(reply).(type) {
+	case *EnqueueReply, *SettleReply:
+		if json.Unmarshal(body, reply) == nil {
+			return reply, nil
+		}
+	}
 	decoder := json.NewDecoder(bytes.NewReader(body))
 	// Otherwise, large numbers in the data of a Schedule would be rounded.
 	decoder.UseNumber()
@@ -248,5 +256,6 @@ func newUUID() string {
 	_, _ = rand.Read(random[:])
 	random[6] = random[6]&0x0f | 0x40
 	random[8] = random[8]&0x3f | 0x80
-	return fmt.Sprintf("%x-%x-%x-%x-%x", random[:4], random[4:6], random[6:8], random[8:10], random[10:])
+	digits := hex.EncodeToString(random[:])
+	return digits[:8] + "-" + digits[8:12] + "-" + digits[12:16] + "-" + digits[16:20] + "-" + digits[20:]
 }

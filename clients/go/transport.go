@@ -259,25 +259,18 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 		// Only the context of the caller shows whether the call ends with the work around it.
 		call.within = c.within(ctx, call)
 	}
-	limited, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(limit, func() { cancel(ErrNoAnswer) })
-	defer timer.Stop()
-	got := c.sendBatched(limited, index, call)
+	deadline := time.Now().Add(limit)
+	got := c.sendBatched(ctx, deadline, index, call)
 	if got.done != nil {
 		defer got.done()
 	}
 	if got.response == nil && got.err == nil {
-		got = c.exchange(limited, server, call)
+		got = c.exchange(ctx, deadline, server, call)
 	}
 	response, body := got.response, got.body
-	if got.err == nil && call.isStream && response.StatusCode == http.StatusOK {
-		call.stream = &stream{response.Body, cancel}
-		return nil, nil
-	}
-	defer cancel(nil)
 	switch {
 	case got.err != nil:
-		return nil, c.switchServer(ctx, index, broken(limited, server, got.err))
+		return nil, c.switchServer(ctx, index, broken(ctx, server, got.err))
 	case len(body) > maxReply:
 		return nil, &failure{err: &ReplyError{Server: server.url, Err: errors.New("it is too large")}}
 	case response.StatusCode == http.StatusAccepted && call.wait > 0:
@@ -288,22 +281,42 @@ func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) (
 	return body, nil
 }
 
-// exchange sends the call in a request of its own, and reads the response, unless that is a stream.
-func (c *Client) exchange(ctx context.Context, server server, call *call) outcome {
+// exchange sends the call in a request of its own, and reads the response, unless that is a stream. The deadline can be zero.
+func (c *Client) exchange(ctx context.Context, deadline time.Time, server server, call *call) outcome {
 	request, err := c.request(ctx, server, call)
 	if err != nil {
 		return outcome{err: err}
 	}
-	if server.pool != nil && !call.isStream && server.pool.Accepts(request) {
-		response, body, err := server.pool.Do(request, maxReply+1)
-		return outcome{response: response, body: body, err: err}
+	if server.pool == nil || call.isStream || !server.pool.Accepts(request) {
+		return c.exchangeByHTTPClient(request, deadline, call)
 	}
-	response, err := c.core.http.Do(request)
-	if err != nil || call.isStream && response.StatusCode == http.StatusOK {
-		return outcome{response: response, err: err}
+	response, body, err := server.pool.Do(request, deadline, maxReply+1)
+	if err != nil && !deadline.IsZero() && time.Until(deadline) <= 0 {
+		err = ErrNoAnswer
 	}
-	defer response.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(response.Body, maxReply+1))
+	return outcome{response: response, body: body, err: err}
+}
+
+func (c *Client) exchangeByHTTPClient(request *http.Request, deadline time.Time, call *call) outcome {
+	ctx, cancel := context.WithCancelCause(request.Context())
+	if !deadline.IsZero() {
+		// A stream outlives the deadline.
+		defer time.AfterFunc(time.Until(deadline), func() { cancel(ErrNoAnswer) }).Stop()
+	}
+	response, err := c.core.http.Do(request.WithContext(ctx))
+	if err == nil && call.isStream && response.StatusCode == http.StatusOK {
+		call.stream = &stream{response.Body, cancel}
+		return outcome{response: response}
+	}
+	defer cancel(nil)
+	var body []byte
+	if err == nil {
+		defer response.Body.Close()
+		body, err = io.ReadAll(io.LimitReader(response.Body, maxReply+1))
+	}
+	if err != nil && ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
 	return outcome{response: response, body: body, err: err}
 }
 

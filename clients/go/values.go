@@ -5,9 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"reflect"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 	"unicode/utf8"
 )
@@ -46,18 +49,32 @@ func (kv KV) MarshalJSON() ([]byte, error) {
 	if kv == nil {
 		return []byte("null"), nil
 	}
-	values := make(map[string]json.RawMessage, len(kv))
-	for key, value := range kv {
-		encoded, err := encodeValue(value)
+	keys := slices.AppendSeq(make([]string, 0, 8), maps.Keys(kv))
+	slices.Sort(keys)
+	object := append(make([]byte, 0, 32*len(kv)), '{')
+	for i, key := range keys {
+		encoded, err := encodeValue(kv[key])
 		if err == nil && !utf8.ValidString(key) {
 			err = errNoText
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the value of the key %q: %w", key, err)
 		}
-		values[key] = encoded
+		if i > 0 {
+			object = append(object, ',')
+		}
+		object = append(append(appendString(object, key), ':'), encoded...)
 	}
-	return json.Marshal(values)
+	return append(object, '}'), nil
+}
+
+// appendString appends what [json.Marshal] returns, but without reflection if nothing has to be escaped.
+func appendString(to []byte, text string) []byte {
+	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) || strings.ContainsAny(text, `"\<>&`) {
+		escaped, _ := json.Marshal(text)
+		return append(to, escaped...)
+	}
+	return append(append(append(slices.Grow(to, len(text)+2), '"'), text...), '"')
 }
 
 // UnmarshalJSON reads typed values.
@@ -97,7 +114,7 @@ func encodeValue(value any) ([]byte, error) {
 		if !utf8.ValidString(typed.String()) {
 			return nil, errNoText
 		}
-		return json.Marshal(typed.String())
+		return appendString(nil, typed.String()), nil
 	case reflect.Bool:
 		return strconv.AppendBool(nil, typed.Bool()), nil
 	case reflect.Int, reflect.Int64:

@@ -121,3 +121,14 @@ func TestATokenIsSentOnlyWhereNobodyCanReadIt(t *testing.T) {
 		}
 	}
 }
+
+func TestKeyValuesAreEscapedAndSortedAsPackageJSONDoes(t *testing.T) {
+	plain := map[string]any{"": "", "\u2028": "\u2028"}
+	for character := range rune(256) {
+		plain["k"+string(character)] = string(character)
+	}
+	want, _ := json.Marshal(plain)
+	if got, err := KV(plain).MarshalJSON(); string(got) != string(want) {
+		t.Errorf("%s: %v", got, err)
+	}
+}

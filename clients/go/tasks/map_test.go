@@ -1,6 +1,8 @@
 package tasks_test
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
@@ -54,4 +56,17 @@ func TestAFailedMemberFailsTheMapAndItsMerge(t *testing.T) {
 	contains(t, errorOf(failed.Results(ctx)), "member 2", "out of paper")
 	equal(t, must(failed.Items.Get(ctx)).OnFailure, willow.OnFailureCancel)
 	equal(t, must(done.Results(ctx)), []string{"X", "Y"})
+}
+
+func TestDrainDoesNotStartAMergeBeforeItsMembersHaveRetried(t *testing.T) {
+	app, server, _ := start(t)
+	flaky := tasks.Define(app, "flaky", func(_ context.Context, job *tasks.Job, text string) (string, error) {
+		if job.Attempt < 3 {
+			return "", job.RetryIn(time.Hour, errors.New("not yet"))
+		}
+		return text, nil
+	}, nil)
+	merged := must(tasks.MapThen(t.Context(), flaky, []string{"x"}, tasks.Define(app, "join", join, nil), nil))
+	equal(t, server.Drain(t), nil)
+	contains(t, must(merged.Result(t.Context())), ":x")
 }

@@ -35,8 +35,11 @@ func newConnection(socket, stream net.Conn) *connection {
 // close sends no TLS alert, because that could block.
 func (c *connection) close() { _ = c.socket.Close() }
 
-func (c *connection) exchange(request *http.Request, limit int64) (*http.Response, []byte, error) {
+func (c *connection) exchange(request *http.Request, deadline time.Time, limit int64) (*http.Response, []byte, error) {
 	c.hasResponded, c.limited.N = false, http.DefaultMaxHeaderBytes
+	if err := c.socket.SetDeadline(deadline); err != nil {
+		return nil, nil, err
+	}
 	c.request.Reset()
 	if err := request.Write(&c.request); err != nil {
 		return nil, nil, err

@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"sync"
@@ -61,21 +62,25 @@ func (p *Pool) Accepts(request *http.Request) bool {
 	return p.isUsable() && request.ContentLength <= maxBody && httptrace.ContextClientTrace(request.Context()) == nil
 }
 
-// Do sends a request that has GetBody, and reads at most limit bytes of the response's body.
+// Do sends a request that has GetBody, and reads at most limit bytes of the response's body. The deadline can be zero. It is
+// cheaper than one in the context, because a new timer wakes another thread, and postponing that of a socket does not.
 //
 // A server may close an idle connection just as it is reused. Like an http.Transport, Do then repeats an idempotent request.
-func (p *Pool) Do(request *http.Request, limit int64) (response *http.Response, body []byte, err error) {
+func (p *Pool) Do(request *http.Request, deadline time.Time, limit int64) (response *http.Response, body []byte, err error) {
 	ctx := request.Context()
 	for ctx.Err() == nil {
+		if !deadline.IsZero() && time.Until(deadline) <= 0 {
+			return nil, nil, os.ErrDeadlineExceeded
+		}
 		conn := p.take()
 		isReused := conn != nil
 		if !isReused {
-			if conn, err = p.dial(ctx); err != nil {
+			if conn, err = p.dial(ctx, deadline); err != nil {
 				return nil, nil, err
 			}
 		}
 		stop := context.AfterFunc(ctx, conn.close)
-		response, body, err = conn.exchange(request, limit)
+		response, body, err = conn.exchange(request, deadline, limit)
 		if stop() && err == nil && !response.Close && int64(len(body)) < limit && conn.reader.Buffered() == 0 {
 			p.put(conn)
 		} else {
@@ -92,7 +97,12 @@ func (p *Pool) Do(request *http.Request, limit int64) (response *http.Response, 
 	return nil, nil, ctx.Err()
 }
 
-func (p *Pool) dial(ctx context.Context) (*connection, error) {
+func (p *Pool) dial(ctx context.Context, deadline time.Time) (*connection, error) {
+	if !deadline.IsZero() {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithDeadline(ctx, deadline)
+		defer cancel()
+	}
 	socket, err := p.settings.DialContext(ctx, "tcp", net.JoinHostPort(p.url.Hostname(), cmp.Or(p.url.Port(), p.url.Scheme)))
 	if err != nil {
 		return nil, err

@@ -13,6 +13,7 @@ import (
 	"net/http/httptest"
 	"net/http/httptrace"
 	"net/url"
+	"os"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -40,7 +41,7 @@ func (p *Pool) post(ctx context.Context, body string) *http.Request {
 
 func (p *Pool) mustPost(t *testing.T, limit int64) string {
 	t.Helper()
-	_, body, err := p.Do(p.post(t.Context(), "body"), limit)
+	_, body, err := p.Do(p.post(t.Context(), "body"), time.Time{}, limit)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -94,7 +95,7 @@ func TestOnlyAnIdempotentRequestIsRepeated(t *testing.T) {
 		if hasKey {
 			request.Header.Set("Idempotency-Key", "1")
 		}
-		if _, body, err := pool.Do(request, 100); (err == nil && string(body) == "again") != hasKey {
+		if _, body, err := pool.Do(request, time.Time{}, 100); (err == nil && string(body) == "again") != hasKey {
 			t.Error(hasKey, string(body), err)
 		}
 	}
@@ -106,7 +107,7 @@ func TestCancellingClosesTheConnection(t *testing.T) {
 		cancel()
 		<-r.Context().Done()
 	})
-	if _, _, err := pool.Do(pool.post(ctx, ""), 100); err == nil || len(pool.idle) != 0 {
+	if _, _, err := pool.Do(pool.post(ctx, ""), time.Time{}, 100); err == nil || len(pool.idle) != 0 {
 		t.Error(err, pool.idle)
 	}
 }
@@ -117,7 +118,7 @@ func TestTLSVerifiesTheServerAndStaysWithHTTP1(t *testing.T) {
 	server.StartTLS()
 	defer server.Close()
 	pool := poolOf(server.URL)
-	_, _, err := pool.Do(pool.post(t.Context(), ""), 100)
+	_, _, err := pool.Do(pool.post(t.Context(), ""), time.Time{}, 100)
 	if _, isRefused := errors.AsType[*tls.CertificateVerificationError](err); !isRefused {
 		t.Error("an unknown CA:", err)
 	}
@@ -128,7 +129,7 @@ func TestTLSVerifiesTheServerAndStaysWithHTTP1(t *testing.T) {
 	}
 	plain, _ := serve(t, sayPeer)
 	pool = poolOf(strings.Replace(plain.URL, "http", "https", 1))
-	if _, _, err := pool.Do(pool.post(t.Context(), ""), 100); !errors.Is(err, http.ErrSchemeMismatch) {
+	if _, _, err := pool.Do(pool.post(t.Context(), ""), time.Time{}, 100); !errors.Is(err, http.ErrSchemeMismatch) {
 		t.Error("a server without TLS:", err)
 	}
 }
@@ -148,5 +149,19 @@ func TestUnusualRequestsAreDeclined(t *testing.T) {
 		if isAccepted != (name == "plain") {
 			t.Error(name, isAccepted)
 		}
+	}
+}
+
+func TestADeadlineEndsOnlyItsOwnRequest(t *testing.T) {
+	_, pool := serve(t, func(_ http.ResponseWriter, r *http.Request) {
+		if r.ContentLength == 0 {
+			<-r.Context().Done()
+		}
+	})
+	pool.mustPost(t, 100)
+	_ = pool.idle[0].socket.SetDeadline(time.Now())
+	pool.mustPost(t, 100)
+	if _, _, err := pool.Do(pool.post(t.Context(), ""), time.Now().Add(20*time.Millisecond), 100); !errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Error(err)
 	}
 }
