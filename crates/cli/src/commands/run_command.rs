@@ -316,24 +316,25 @@ pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Resu
     let HoldArguments { amount, cost, owner: named, run: arguments } = arguments;
     let key_values = arguments.key_values(args::counter)?;
     let (mut signals, mut outer) = (before_command()?, Outer::read());
-    if let Some(rule) = outer.fills_limit(client, &key_values, amount, cost.amounts()).await {
+    let costs = cost.amounts()?;
+    if let Some(rule) = outer.fills_limit(client, &key_values, amount, costs.clone()).await {
         return Err(Failure::HeldByCaller(format!("the capacity under {rule:?}"), arguments.conflict_exit_code));
     }
     let owner = named.unwrap_or_else(|| owner(std::process::id()));
     let options =
-        HoldOptions { amount, costs: cost.amounts(), ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
+        HoldOptions { amount, costs: costs.clone(), ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
     let usage = (!options.costs.is_empty()).then(NamedTempFile::new).transpose().map_err(anyhow::Error::from)?;
     let hold = async |wait| client.hold_with(key_values.clone(), HoldOptions { wait, ..options.clone() }).await;
     let limits = async || match arguments.quiet {
         true => Ok(String::new()),
-        false => interrupt::limits(client, key_values.clone(), amount, cost.amounts()).await,
+        false => interrupt::limits(client, key_values.clone(), amount, costs.clone()).await,
     };
     let hold = interrupt::wait_with(&mut signals, client, arguments.wait, hold, limits).await;
     let hold = hold.map_err(|failure| arguments.conflict(failure))?;
     if options.costs.is_empty() {
         lookalikes::note_unlimited(client, &key_values).await;
     }
-    outer.add_hold(&hold, key_values, amount, cost.amounts());
+    outer.add_hold(&hold, key_values, amount, costs);
     run(client, Guard::Hold(hold, usage), (arguments.ttl, &arguments.command), signals, &outer).await
 }
 

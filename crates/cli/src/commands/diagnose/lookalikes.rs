@@ -211,6 +211,16 @@ pub(crate) async fn unlimited(client: &Client, counted: &KeyValues) -> String {
     text
 }
 
+/// A misspelt unit escapes its limit. Says nothing if the rules cannot be read.
+pub(in crate::commands) async fn note_unknown_units(client: &Client, costs: &Costs) {
+    for unit in costs.keys() {
+        let Ok(query) = format!("@unit = {unit:?} limit 1").parse::<Query>() else { continue };
+        if matches!(client.rules().query_all(query).next().await, Ok(None)) {
+            eprintln!("note: no rule has the unit {unit}, so this cost is not limited; see `willow rule list`");
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

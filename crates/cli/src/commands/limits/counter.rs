@@ -117,13 +117,14 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let request = IncrementRequest {
                 key_values: key_values.clone().into(),
                 amount: Some(amount),
-                costs: cost.amounts(),
+                costs: cost.amounts()?,
                 hold: hold.map(|ttl| HoldSpec { ttl_ms: ms(ttl) }),
                 wait_ms: Some(ms(wait)),
                 request_id,
                 owner: hold.map(|_| args::owner(std::process::id())),
             };
-            let limits = async || interrupt::limits(client, key_values.clone(), amount, cost.amounts()).await;
+            let costs = request.costs.clone();
+            let limits = async || interrupt::limits(client, key_values.clone(), amount, costs.clone()).await;
             increment(client, request, wait, limits, output).await?;
             lookalikes::note_other_counter(client, &key_values).await;
             Ok(())
@@ -131,7 +132,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Decrement { key_values: pairs, amount, cost } => {
             let key_values = args::counter(&pairs)?.into();
             let request =
-                DecrementRequest { key_values, amount: Some(amount), costs: cost.amounts(), request_id: None };
+                DecrementRequest { key_values, amount: Some(amount), costs: cost.amounts()?, request_id: None };
             output.one(&counters.decrement(&request).await?)
         }
         Verb::Set { key_values: pairs, amount, begun, unit } => {
@@ -238,6 +239,8 @@ pub(crate) async fn run_hold(client: &Client, verb: HoldVerb, output: &Output) -
             let request = HeartbeatHoldRequest { hold, ttl_ms: ttl.map(ms), request_id: None };
             output.one(&client.holds().heartbeat(&request).await?)
         }
-        HoldVerb::Release { hold, used } => output.one(&client.holds().release_with_usage(hold, used.amounts()).await?),
+        HoldVerb::Release { hold, used } => {
+            output.one(&client.holds().release_with_usage(hold, used.amounts()?).await?)
+        }
     }
 }

@@ -451,7 +451,7 @@ pub(crate) async fn run_limit(client: &Client, verb: LimitVerb, output: &Output)
     let what = if waiting { "an enqueue of" } else { "an increment by" };
     let counted = key_values.clone();
     let rules = what_if.iter().map(|text| unsaved(text)).collect::<Result<_, _>>()?;
-    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), costs: cost.amounts(), rules };
+    let request = ExplainRequest { key_values: key_values.into(), amount: Some(amount), costs: cost.amounts()?, rules };
     let explanation = client.rules().explain(&request).await?;
     if output.format() != Format::Table {
         return output.one(&explanation);

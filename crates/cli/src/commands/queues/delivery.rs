@@ -143,14 +143,14 @@ pub(super) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Checkpoint { state } => extend_current(client, None, Some(json_or_text(&stdin_or(&state)?)?)).await,
         Verb::Report { item, used, result, error, give_up } => {
             let output = result.map(|result| json_or_text(&stdin_or(&result)?)).transpose()?;
-            Report { item, used: used.amounts(), output, error, give_up, ..Report::default() }.append()
+            Report { item, used: used.amounts()?, output, error, give_up, ..Report::default() }.append()
         }
         Verb::Snooze(arguments) => snooze(client, arguments).await,
         Verb::Ack { delivered, used } => end(client, &delivered, SettleAction::Ack, &used).await,
         Verb::Release { delivered, used } => end(client, &delivered, SettleAction::Release, &used).await,
         Verb::Nack { delivered, delay, front, reason, used } => {
             let (items, id) = delivered.find(client).await?;
-            let (lease_token, delay_ms, used) = (delivered.lease_token, delay.map(ms), used.amounts());
+            let (lease_token, delay_ms, used) = (delivered.lease_token, delay.map(ms), used.amounts()?);
             let position = front.then_some(Position::Front);
             if used.is_empty() {
                 return output.one(
@@ -171,7 +171,7 @@ pub(super) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
 
 /// Acknowledges or releases an item.
 async fn end(client: &Client, delivered: &Delivered, action: SettleAction, used: &Used) -> Result<(), Failure> {
-    let ((items, id), used) = (delivered.find(client).await?, used.amounts());
+    let ((items, id), used) = (delivered.find(client).await?, used.amounts()?);
     if !used.is_empty() {
         items.settle_one(Settlement { used, ..Settlement::new(id, delivered.lease_token, action) }).await?;
     } else if action == SettleAction::Ack {
@@ -183,7 +183,7 @@ async fn end(client: &Client, delivered: &Delivered, action: SettleAction, used:
 }
 
 async fn snooze(client: &Client, Snooze { delivery, delay, pause_key, item, used }: Snooze) -> Result<(), Failure> {
-    let (delay_ms, used) = (Some(ms(delay)), used.amounts());
+    let (delay_ms, used) = (Some(ms(delay)), used.amounts()?);
     let (queue, item, token) = match &*delivery {
         [] => return Report { item, used, snooze_ms: delay_ms, pause_key, ..Report::default() }.append(),
         [queue, item @ .., token] if !item.is_empty() => {

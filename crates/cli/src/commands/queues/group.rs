@@ -142,7 +142,17 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Seal { which, total } => handle(which)?.seal(total).await?,
         Verb::Get(which) => handle(which)?.get().await?,
         Verb::Cancel(which) => handle(which)?.cancel().await?,
-        Verb::Retry(which) => handle(which)?.retry().await?,
+        Verb::Retry(which) => {
+            let group = handle(which)?.retry().await?;
+            if group.failed + group.cancelled > 0 {
+                eprintln!(
+                    "note: {} members have not returned yet. A large group returns in the background, but a member stays if its queue is \
+                     full or its own dependency has failed; retry again when that is resolved",
+                    group.failed + group.cancelled
+                );
+            }
+            group
+        }
         Verb::Delete(which) => return Ok(handle(which)?.delete().await.map(drop)?),
         Verb::Wait { which, wait: timeout } => return wait(client, &handle(which)?, timeout, output).await,
         Verb::Query(query) => {

@@ -111,7 +111,7 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
     let named = if again { HashSet::new() } else { name_repeats(&mut items)? };
     for found in &mut items {
         found.item.set_options(options.complete(found.item.options()));
-        for (unit, amount) in cost.amounts() {
+        for (unit, amount) in cost.amounts()? {
             found.item.costs.entry(unit).or_insert(amount);
         }
     }

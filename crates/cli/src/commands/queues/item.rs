@@ -342,7 +342,7 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
     let items = client.queue(&name).items();
     let queue = client.queue(enqueue.after_queue.as_ref().unwrap_or(&name));
     let item = new_item(enqueue)?;
-    let others = item.after.clone();
+    let (others, costs) = (item.after.clone(), item.costs.clone());
     let added = items.enqueue(&item.into_request(None)).await?;
     for unknown in added.unknown_after.iter().filter_map(|at| others.get(at)) {
         note_unknown_channel(&queue, unknown).await;
@@ -354,6 +354,7 @@ async fn add(client: &Client, enqueue: Enqueue, output: &Output) -> Result<(), F
     if let Some(limit) = added.max_weight {
         eprintln!("note: the weight of this item exceeds a limit of {limit}, so it cannot start until that is raised");
     }
+    lookalikes::note_unknown_units(client, &costs).await;
     if added.cost_exceeds_limit {
         eprintln!("note: a cost of this item exceeds a limit, so it cannot start until that is raised");
     }
@@ -400,7 +401,7 @@ fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
         other.queue.clone_from(&enqueue.after_queue);
     }
     item.after.extend(enqueue.after_group.earlier()?);
-    item.costs = enqueue.cost.amounts();
+    item.costs = enqueue.cost.amounts()?;
     enqueue.membership.apply([&mut item])?;
     item.expires_in_ms = enqueue.expires_in.map(ms);
     item.idempotency_key = enqueue.idempotency_key;

@@ -161,7 +161,7 @@ fn request(set: Set) -> Result<SetScheduleRequest, Failure> {
     let mut new = NewItem::new(key_values(&set.which.key_values)?);
     new.data = set.data.as_deref().map(item::json).transpose()?;
     new.set_options(set.options.request());
-    new.costs = set.cost.amounts();
+    new.costs = set.cost.amounts()?;
     new.expires_in_ms = set.expires_in.map(ms);
     let (cron, time_zone, if_missed) = (set.cron, set.time_zone, Some(set.if_missed.into()));
     Ok(SetScheduleRequest { item: new, cron, time_zone, if_missed, request_id: None })

@@ -32,6 +32,11 @@ pub(super) fn is_list(columns: &[String]) -> bool {
     USUAL.iter().filter(|name| columns.iter().any(|column| column == *name)).count() >= USUAL.len() - 2
 }
 
+/// Each column that an export does not define is a key, also one that the user has added or renamed.
+pub(super) fn is_key(column: &str) -> bool {
+    export::fields().all(|field| field != column)
+}
+
 /// Whether these are the fields of an item in a list.
 pub(super) fn is_listed(fields: &BTreeMap<String, &RawValue>) -> bool {
     ["id", "state", "revision"].iter().all(|name| fields.contains_key(*name))
@@ -56,7 +61,7 @@ pub(super) fn item(columns: &[String], row: &Row) -> Result<(Before, NewItem), S
     let mut keys = KeyValues::builder(Origin::User);
     let mut fields = Vec::new();
     for (column, cell) in columns.iter().zip(&row.cells).filter(|(_, cell)| **cell != Cell::Empty) {
-        if export::fields().any(|field| field == column) {
+        if !is_key(column) {
             fields.push((column.as_str(), cell));
             continue;
         }

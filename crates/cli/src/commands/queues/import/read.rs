@@ -104,7 +104,8 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
         let item = |row: &Row| at_line(row.line, exported::item(&table.columns, row));
         let items = table.rows.iter().map(item).collect::<Result<_, _>>()?;
         let read_as = format!("an exported list in {}", table.read_as);
-        return Ok(Read { items, read_as, notes, source: Source::default() });
+        let keys = table.columns.iter().filter(|column| exported::is_key(column)).cloned().collect();
+        return Ok(Read { items, read_as, notes, source: Source { keys, data: Vec::new() } });
     }
     notes.extend(choice.adopt_spelling(&mut table.columns));
     choice.check_header(&table)?;
