@@ -22,8 +22,8 @@ import { parseArgs } from "node:util";
 
 const slots = 32;
 
-/** V8 optimizes a function only after some thousand calls. */
-const warmUp = 4000;
+/** Both systems warm up with three times the count, up to this. V8 keeps compiling for many thousand calls. */
+const maxWarmUp = 20_000;
 
 /** @type {System} */
 async function willow(url, name, handle) {
@@ -99,5 +99,5 @@ const { job = "", url } = values;
 const [system, count] = [[willow, bullmq].find(({ name }) => name === values.system), Number(values.count)];
 if (!system || !url || !(count > 0) || !["enqueue", "enqueue-32", "worker"].includes(job))
   throw new Error("usage: main.mjs --system willow|bullmq --job enqueue|enqueue-32|worker --url URL --count N");
-await measure(system, url, job, Math.min(count, warmUp));
+await measure(system, url, job, Math.min(3 * count, maxWarmUp));
 console.log(JSON.stringify(await measure(system, url, job, count)));

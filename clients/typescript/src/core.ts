@@ -275,12 +275,14 @@ export class Core {
   /** Makes a change. The server recognizes a retry by its request id, and gives the recorded response. */
   change(operation: string, path: string[], body: any, options: CallOptions & { ifRevision?: number }): Promise<any> {
     const { signal, ifRevision, ...parameters } = options;
-    return this.call({ operation, path, body, parameters, ifRevision, signal, ...requestId(body) });
+    const key = requestId(body);
+    return this.call({ operation, path, body, parameters, ifRevision, signal, key, hasOwnId: !key });
   }
 
   /** Makes a change that the server may grant, perhaps after a wait. */
   grant(operation: string, path: string[], body: any, { signal }: CallOptions): Promise<any> {
-    return this.call({ operation, path, body, signal, isGrant: true, ...requestId(body) });
+    const key = requestId(body);
+    return this.call({ operation, path, body, signal, isGrant: true, key, hasOwnId: !key });
   }
 
   async call(call: Call): Promise<any> {
@@ -520,8 +522,8 @@ function checkUrl(text: string, hasToken: boolean): void {
 }
 
 /** Makes a request id, unless the body has one. */
-function requestId(body: any): { key?: string; hasOwnId: boolean } {
-  return body?.request_id ? { hasOwnId: true } : { key: crypto.randomUUID(), hasOwnId: false };
+function requestId(body: any): string | undefined {
+  return body?.request_id ? undefined : crypto.randomUUID();
 }
 
 /** Returns how long a call asks the server to wait, in ms. */

@@ -144,17 +144,25 @@ export abstract class Lease {
 
   /** Keeps a lease that a response has given for this time. `sent` is when its request was sent. */
   async begin(sent: Moment, left: number): Promise<void> {
-    // Asking for an age reads a file on Linux, which costs more than all the rest.
-    let { age } = sent;
+    if (Lease.beginIfFresh(this, sent, left)) return;
     // After a long wait, it is unknown when the lease began. A heartbeat gives it a known start.
-    if (age > left / 3) {
-      [sent, left] = await this.renewFirst(left);
-      age = sent.age;
-    }
+    [sent, left] = await this.renewFirst(left);
+    this.start(sent, left, sent.age);
+  }
+
+  /** Only for the client: does what `begin` does if that needs no heartbeat, and returns whether it has. */
+  static beginIfFresh(lease: Lease, sent: Moment, left: number): boolean {
+    const age = sent.recentAge;
+    if (age > left / 3) return false;
+    lease.start(sent, left, age);
+    return true;
+  }
+
+  private start(sent: Moment, left: number, age: number): void {
     this.extend(sent, left);
     if (this.isStopped) return;
     this.core.leases.add(this);
-    void this.keep(age);
+    this.keep(age);
     this.watch(age);
   }
 
@@ -249,24 +257,22 @@ export abstract class Lease {
   }
 
   /** Renews the lease in time. `age` is that of `sent`. */
-  private async keep(age: number): Promise<void> {
-    while (!this.isStopped) {
-      const due = Math.min(this.next, this.left) - age;
-      if (due <= 0) this.renewOthers();
-      else if (!this.isUrgent) await this.pause(Math.min(due, lookEvery));
-      if (!this.isStopped && (due <= 0 || this.hasNews || this.isUrgent)) await this.heartbeat();
-      if (!this.isStopped) age = this.sent.age;
-    }
+  private keep(age: number): void {
+    const due = Math.min(this.next, this.left) - age;
+    if (due <= 0) this.renewOthers();
+    if (due <= 0 || this.isUrgent) return void this.resume(true);
+    // Most leases end during their first pause, so it makes no promise.
+    this.wake = () => {
+      clearTimeout(timer);
+      this.wake = undefined;
+      if (!this.isStopped) void Promise.resolve().then(() => this.resume(this.hasNews || this.isUrgent));
+    };
+    const timer = setTimeout(this.wake, Math.min(due, lookEvery));
   }
 
-  private pause(ms: number): Promise<void> {
-    return new Promise((resolve) => {
-      const cancel = after(ms, resolve);
-      this.wake = () => {
-        cancel();
-        resolve();
-      };
-    });
+  private async resume(isDue: boolean): Promise<void> {
+    if (isDue && !this.isStopped) await this.heartbeat();
+    if (!this.isStopped) this.keep(this.sent.age);
   }
 
   /** An early heartbeat is always safe, but it only saves something if it shares a request. */

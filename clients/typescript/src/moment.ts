@@ -23,6 +23,7 @@ export class Moment {
   /** When it was, by a clock that may stand still. */
   readonly steady = performance.now();
   private real = realTime();
+  private reading?: { age: number; at: number };
 
   /** How much time has passed since then, in ms. */
   get age(): number {
@@ -30,6 +31,13 @@ export class Moment {
     // If the clock was set back, it must still show a later sleep.
     this.real = Math.min(this.real, now - this.ageAwake);
     return now - this.real;
+  }
+
+  /** Like `age`, but it reuses a reading of the last millisecond. On Linux, each reading opens a file. */
+  get recentAge(): number {
+    const at = performance.now();
+    if (!this.reading || at - this.reading.at >= 1) this.reading = { age: this.age, at };
+    return this.reading.age + (at - this.reading.at);
   }
 
   /** Whether so much time has certainly passed. If not, `age` may be wrong because the clock was set forward. */

@@ -35,12 +35,11 @@ const longestTimeout = 2 ** 31 - 1;
 
 /** Calls a function after some time, however long. Returns a function that undoes this. */
 export function after(ms: number, call: () => void): () => void {
-  let timer: ReturnType<typeof setTimeout>;
-  const wait = (left: number) => {
-    const next = () => (left > longestTimeout ? wait(left - longestTimeout) : call());
-    timer = setTimeout(next, Math.min(left, longestTimeout));
-  };
-  wait(ms);
+  if (ms > longestTimeout) {
+    let cancel: () => void = after(longestTimeout, () => (cancel = after(ms - longestTimeout, call)));
+    return () => cancel();
+  }
+  const timer = setTimeout(call, ms);
   return () => clearTimeout(timer);
 }
 

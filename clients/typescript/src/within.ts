@@ -96,7 +96,7 @@ export async function within<T>(held: Lease, work: () => T | Promise<T>): Promis
 export async function workingOn<T>(items: Lease[], work: () => T | Promise<T>): Promise<T> {
   const scopes = items.map((lease) => ({ lease, isOpen: true }));
   try {
-    return await run({ ...current(), scopes }, work);
+    return await run({ ofProgram: current().ofProgram, scopes }, work);
   } finally {
     for (const scope of scopes) scope.isOpen = false;
   }

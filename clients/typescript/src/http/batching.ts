@@ -17,8 +17,7 @@ const refusals = [400, 403, 404, 405, 413];
 
 /** A call that waits for its part of the response. */
 interface Member {
-  /** Its element of `calls`. */
-  json: string;
+  request: Outgoing;
   attempt: Cancellation;
   resolve: (answer?: Answer) => void;
   reject: (error: unknown) => void;
@@ -28,12 +27,15 @@ interface Member {
 interface Batch {
   first: Outgoing;
   members: Member[];
+  /** The JSON of each member. */
+  calls: string[];
   bytes: number;
 }
 
 /** Collects the calls of a client. */
 export class CallBatcher {
-  private readonly open = new Map<string, Batch>();
+  /** The calls of this turn. */
+  private ready: Member[] = [];
   /** Until when calls go alone, for each server that does not know `POST /v1/calls`. */
   private readonly aloneUntil = new Map<string, number>();
   /** The size limit of batches, for each server that has rejected one with 413. */
@@ -59,32 +61,45 @@ export class CallBatcher {
 
   /** Sends a call with the others of this turn. If there is no response, nothing was done, and the call has to go alone. */
   send(request: Outgoing, attempt: Cancellation): Promise<Answer | undefined> {
-    const { server, space, path, headers, body } = request;
+    return new Promise((resolve, reject) => {
+      if (this.ready.push({ request, attempt, resolve, reject }) === 1) atEndOfTurn(() => this.divide());
+    });
+  }
+
+  private divide(): void {
+    const { ready } = this;
+    this.ready = [];
+    if (ready.length === 1) return ready[0]!.resolve();
+    const open = new Map<string, Batch>();
+    for (const member of ready) {
+      // A call that was given up notices this itself, as soon as it tries to go alone.
+      if (member.attempt.isCancelled) member.resolve();
+      else this.add(member, open);
+    }
+    for (const batch of open.values()) void this.flush(batch);
+  }
+
+  private add(member: Member, open: Map<string, Batch>): void {
+    const { server, space, path, headers, body } = member.request;
     const id = headers["Idempotency-Key"];
     const json = `{"path":${JSON.stringify(path)},"body":${body}${id ? `,"request_id":${JSON.stringify(id)}` : ""}}`;
     const bytes = byteLength(json) + 1;
     const queue = path.startsWith("/v1/queues/") ? path.split("/")[3] : "";
     const key = `${server}\n${space}\n${queue}\n${headers["Willow-Client"] ?? ""}\n${headers.Authorization ?? ""}`;
-    let batch = this.open.get(key);
+    let batch = open.get(key);
     const maxBytes = this.maxBytes.get(server) ?? batchMaxBytes;
     if (!batch || batch.members.length === batchMaxCalls || batch.bytes + bytes > maxBytes) {
-      const begun = (batch = { first: request, members: [], bytes: '{"calls":[]}'.length });
-      this.open.set(key, begun);
-      atEndOfTurn(() => {
-        if (this.open.get(key) === begun) this.open.delete(key);
-        void this.flush(begun);
-      });
+      if (batch) void this.flush(batch);
+      open.set(key, (batch = { first: member.request, members: [], calls: [], bytes: '{"calls":[]}'.length }));
     }
     batch.bytes += bytes;
-    const { members } = batch;
-    return new Promise((resolve, reject) => members.push({ json, attempt, resolve, reject }));
+    batch.members.push(member);
+    batch.calls.push(json);
   }
 
   private async flush(batch: Batch): Promise<void> {
-    const members = batch.members.filter(({ attempt }) => !attempt.isCancelled);
-    // A call that was given up notices this itself, as soon as it tries to go alone.
-    for (const member of batch.members) if (members.length < 2 || member.attempt.isCancelled) member.resolve();
-    if (members.length < 2) return;
+    const { members } = batch;
+    if (members.length === 1) return members[0]!.resolve();
     const whole = new Cancellation();
     let waiting = members.length;
     for (const { attempt, reject } of members) {
@@ -94,7 +109,7 @@ export class CallBatcher {
       });
     }
     try {
-      const answers = await this.ask(batch, members, whole);
+      const answers = await this.ask(batch, whole);
       members.forEach((member, index) => member.resolve(answers[index]));
     } catch (error) {
       for (const member of members) member.reject(error);
@@ -102,13 +117,9 @@ export class CallBatcher {
   }
 
   /** Returns the response for each call, or nothing for those that have to go alone. */
-  private async ask(
-    { first, bytes }: Batch,
-    members: Member[],
-    attempt: Cancellation,
-  ): Promise<(Answer | undefined)[]> {
+  private async ask({ first, members, calls, bytes }: Batch, attempt: Cancellation): Promise<(Answer | undefined)[]> {
     const { "Idempotency-Key": _, ...headers } = first.headers;
-    const body = `{"calls":[${members.map(({ json }) => json).join(",")}]}`;
+    const body = `{"calls":[${calls.join(",")}]}`;
     const whole = await this.exchange({ ...first, path: "/v1/calls", headers, body }, attempt);
     if (whole.status === 200) return partsOf(whole.text, members.length, first.server);
     if (whole.status < 300) throw unexpected(first.server);

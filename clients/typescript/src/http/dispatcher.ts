@@ -2,12 +2,20 @@
 // around it. Connections, proxies (`setGlobalDispatcher`, `NODE_USE_ENV_PROXY`), CAs and tracing are therefore those of `fetch`.
 
 import { dispatcherKey, isFetchReplaced } from "./observers.js";
-import { type Answer, type Cancellation, fetchTransport, type Outgoing, type Transport } from "./transport.js";
+import { type Answer, type Cancellation, fetchTransport, type Transport } from "./transport.js";
 
 /** Version 1 of undici's `Dispatcher`. An incompatible version gets another global key. */
 interface Dispatcher {
   dispatch(
-    options: { origin: string } & Pick<Outgoing, "path" | "method" | "headers" | "body">,
+    options: {
+      origin: string;
+      path: string;
+      method: string;
+      headers: Record<string, string>;
+      body?: string;
+      headersTimeout: number;
+      bodyTimeout: number;
+    },
     handler: ResponseReader,
   ): boolean;
 }
@@ -32,7 +40,11 @@ export function defaultTransport(servers: string[]): Transport {
     const headers = { "User-Agent": "node", ...request.headers };
     return new Promise((resolve, reject) => {
       const reader = new ResponseReader(cancellation, resolve, reject);
-      dispatcher.dispatch({ origin, path: prefix + space + path, method, headers, body }, reader);
+      // Each attempt has its own timer, so those of undici are off.
+      dispatcher.dispatch(
+        { origin, path: prefix + space + path, method, headers, body, headersTimeout: 0, bodyTimeout: 0 },
+        reader,
+      );
     });
   };
 }

@@ -53,9 +53,10 @@ export class Registry {
 
   async send(job: NewJob, signal?: AbortSignal): Promise<Id> {
     if (this.captured?.push(job)) return crypto.randomUUID();
-    const reply: EnqueueReply = await this.inQueue(job.queue, () =>
-      this.client.queue(job.queue).enqueue(job.item, { signal }),
-    );
+    // `Queue.enqueue` would also make a handle, which a task does not use.
+    const enqueue = () =>
+      this.client["core"].change("POST /v1/queues/{queue}/items", [job.queue], job.item, { signal });
+    const reply: EnqueueReply = await this.inQueue(job.queue, enqueue);
     if (reply.cost_exceeds_limit)
       this.warn(
         `the job ${reply.item} of the task ${job.task} costs more than a limit allows; it waits until the limit is raised`,

@@ -26,6 +26,7 @@ export function reasonOf(thrown: unknown, hasType = true): string {
 
 /** Returns the error for a result which shows that the work has failed or has not run. */
 export function mistakeIn(result: unknown): TypeError | undefined {
+  if (result === undefined) return undefined;
   // Unlike `instanceof`, the tag also works for values of another realm, as under Jest.
   const tag = tagOf(result);
   if (result instanceof Error || tag === "Error")

@@ -50,6 +50,9 @@ export class GiveUp extends Error {}
 /** Throw this in the function of a worker to return an item to its queue, without counting a failed attempt. */
 export class Release extends Error {}
 
+/** These count as thrown if a function returns them. */
+const requests = [Retry, GiveUp, Release, Snooze];
+
 /** The options of a worker. Those of a dequeue, such as `query`, are options, too. */
 export interface WorkerOptions extends Omit<
   DequeueRequest,
@@ -338,14 +341,14 @@ export class Worker<T> {
     let end: Settlement | undefined;
     items.add(item);
     try {
-      await item.begin(sent, delivery.expires_in_ms);
+      if (!Lease.beginIfFresh(item, sent, delivery.expires_in_ms)) await item.begin(sent, delivery.expires_in_ms);
       watch.add(item);
-      end = await this.settlementOf(item, workingOn([item], async () => awaitParts(await work(item))));
+      end = await this.settlementOf(item, workingOn([item], () => Promise.resolve(work(item)).then(awaitParts)));
     } catch (error) {
       onEnd(item, error);
     }
     watch.delete(item);
-    return prefetcher.finish(item, end, performance.now() - began);
+    return await prefetcher.finish(item, end, performance.now() - began);
   }
 
   /** Works on a batch, and settles its items. */
@@ -380,55 +383,59 @@ export class Worker<T> {
   }
 
   /** Waits for the work on an item, and says how to settle it. */
-  private async settlementOf(item: Item<T>, work: Promise<unknown>): Promise<Settlement> {
-    const checked = work.finally(() => {
-      const override = Lease.timeoutOf(item) ?? Item.notesOf(item).snoozed;
-      if (override) throw override;
-    });
-    const end = await this.actionFor(item, checked);
-    const { used, progress } = Item.notesOf(item);
-    return { ...end, used, progress: end.action === "ack" ? undefined : progress };
+  private settlementOf(item: Item<T>, work: Promise<unknown>): Promise<Settlement> {
+    return work.then(
+      (result) => this.conclude(item, result, false),
+      (error) => this.conclude(item, error, true),
+    );
   }
 
-  private async actionFor(item: Item<T>, work: Promise<unknown>): Promise<Settlement> {
-    const end = { item: item.id, lease_token: item.delivery.lease_token };
+  private conclude(item: Item<T>, outcome: unknown, isThrown: boolean): Settlement {
+    const { used, progress, snoozed } = Item.notesOf(item);
     try {
-      const result = await work;
-      if (result instanceof Again) return { ...end, action: "ack", again_in_ms: milliseconds(result.delay) };
-      if ([Retry, GiveUp, Release, Snooze].some((type) => result instanceof type)) throw result;
-      if (result === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
-      const mistake = mistakeIn(result);
+      const override = Lease.timeoutOf(item) ?? snoozed;
+      if (override || isThrown || requests.some((type) => outcome instanceof type)) throw override ?? outcome;
+      if (outcome === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
+      const mistake = mistakeIn(outcome);
       if (mistake) throw mistake;
-      return { ...end, action: "ack", output: this.outputOf(result) };
+      const end: Settlement = { item: item.id, lease_token: item.delivery.lease_token, action: "ack", used };
+      if (outcome instanceof Again) end.again_in_ms = milliseconds(outcome.delay);
+      else end.output = this.outputOf(outcome);
+      return end;
     } catch (error) {
-      const timeout = Lease.timeoutOf(item);
-      if (timeout) {
-        this.core.warn(`the work on the item ${item.id} has timed out (${describe(this.queue, item.delivery)})`);
-        // A release could arrive just before the server's own timeout, and the attempt would not count.
-        return { ...end, action: "nack", reason: timeout.message };
-      }
-      if (error instanceof Snooze) {
-        const { delay, pauseKey } = error;
-        const lacksKey = pauseKey !== undefined && !Object.hasOwn(item.keyValues, pauseKey);
-        if (lacksKey) this.core.warn(`the item ${item.id} has no key "${pauseKey}", so it is snoozed without a pause; check pauseKey`);
-        return { ...end, action: "snooze", delay_ms: delay, pause_key: lacksKey ? undefined : pauseKey };
-      }
-      // If it was interrupted, this is not a failure.
-      if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
-      const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
-      const givesUp = error instanceof GiveUp || undefined;
-      const isUnexpected = delay === undefined && !givesUp;
-      if (isUnexpected) this.core.warn(`the work on the item ${item.id} has failed (${describe(this.queue, item.delivery)})`, error);
-      return {
-        ...end,
-        action: "nack",
-        reason: shortened(reasonOf(error, isUnexpected)),
-        output: isUnexpected ? stackOf(error) : undefined,
-        traceback: isUnexpected ? stackOf(error, maxTraceback) : undefined,
-        delay_ms: delay,
-        give_up: givesUp,
-      };
+      return { ...this.actionFor(item, error), used, progress };
     }
+  }
+
+  private actionFor(item: Item<T>, error: unknown): Settlement {
+    const end = { item: item.id, lease_token: item.delivery.lease_token };
+    const timeout = Lease.timeoutOf(item);
+    if (timeout) {
+      this.core.warn(`the work on the item ${item.id} has timed out (${describe(this.queue, item.delivery)})`);
+      // A release could arrive just before the server's own timeout, and the attempt would not count.
+      return { ...end, action: "nack", reason: timeout.message };
+    }
+    if (error instanceof Snooze) {
+      const { delay, pauseKey } = error;
+      const lacksKey = pauseKey !== undefined && !Object.hasOwn(item.keyValues, pauseKey);
+      if (lacksKey) this.core.warn(`the item ${item.id} has no key "${pauseKey}", so it is snoozed without a pause; check pauseKey`);
+      return { ...end, action: "snooze", delay_ms: delay, pause_key: lacksKey ? undefined : pauseKey };
+    }
+    // If it was interrupted, this is not a failure.
+    if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
+    const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
+    const givesUp = error instanceof GiveUp || undefined;
+    const isUnexpected = delay === undefined && !givesUp;
+    if (isUnexpected) this.core.warn(`the work on the item ${item.id} has failed (${describe(this.queue, item.delivery)})`, error);
+    return {
+      ...end,
+      action: "nack",
+      reason: shortened(reasonOf(error, isUnexpected)),
+      output: isUnexpected ? stackOf(error) : undefined,
+      traceback: isUnexpected ? stackOf(error, maxTraceback) : undefined,
+      delay_ms: delay,
+      give_up: givesUp,
+    };
   }
 
   /** Returns what the function has returned, or else why the server cannot keep it. */
