@@ -11,7 +11,9 @@ use crate::{
     willow::{create_queue, processor_seconds},
 };
 
-const JOBS: [&str; 6] = [LOCK, QUEUE, WORKER, COUNTER, LIMIT, BATCHES];
+const JOBS: [&str; 7] = [LOCK, LIBRARY_LOCK, QUEUE, WORKER, COUNTER, LIMIT, BATCHES];
+/// All callers share one client with the default options.
+const LIBRARY_LOCK: &str = "lock, unlock through the Rust client";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -94,6 +96,11 @@ async fn measure_on(program: &str, job: &str, count: usize, seconds: u64) -> any
     let report = match job {
         LOCK => {
             let connect = async |index| willow::Locks::connect(server.address(), index).await;
+            measure(job, program, count, span, connect).await?
+        }
+        LIBRARY_LOCK => {
+            let client = willow_client::Client::new(&server.url())?;
+            let connect = async |index| willow::LibraryLocks::new(client.clone(), index).await;
             measure(job, program, count, span, connect).await?
         }
         QUEUE => measure(job, program, count, span, queue).await?,

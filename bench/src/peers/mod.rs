@@ -88,13 +88,8 @@ async fn locks(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<Ro
     let redis = measure(LOCK, ("redis (always)", &server), count, span, connect).await?;
     drop(server);
     let server = Server::willow(program)?;
-    let client = willow_client::Client::new(&server.url())?;
-    let connect = async |index| willow::LibraryLocks::new(client.clone(), index).await;
-    let library = measure(LOCK, ("willow, Rust client", &server), count, span, connect).await?;
-    drop(server);
-    let server = Server::willow(program)?;
     let connect = async |index| willow::Locks::connect(server.address(), index).await;
-    Ok(vec![etcd, redis, library, measure(LOCK, (WILLOW, &server), count, span, connect).await?])
+    Ok(vec![etcd, redis, measure(LOCK, (WILLOW, &server), count, span, connect).await?])
 }
 
 async fn queues(program: &str, count: usize, span: Span) -> anyhow::Result<Vec<Row>> {
