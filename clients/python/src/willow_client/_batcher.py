@@ -30,11 +30,12 @@ class Bounds:
     """How long it waits at most, in seconds."""
 
 
-@dataclass
+@dataclass(eq=False)
 class Batch(Generic[M]):
     key: Hashable
     members: list[M] = field(default_factory=list)
     size: int = 0
+    has_sender: bool = False
 
 
 class Batcher(Generic[M]):
@@ -52,7 +53,8 @@ class Batcher(Generic[M]):
         # A signal handler may make a call while its thread has the lock.
         self._lock = threading.RLock()
         self._open: dict[Hashable, Batch[M]] = {}
-        self._in_flight: dict[Hashable, int] = {}
+        self._in_flight: dict[Hashable, set[object]] = {}
+        """Unlike a count, a set lets a caller that was interrupted end its request again."""
         self._answered: Event | None = None
         """Exists while a batch waits for a request in flight."""
 
@@ -60,9 +62,20 @@ class Batcher(Generic[M]):
         self, member: M, size: int, key: Hashable = None, *, in_background: bool = False, max_size: float = math.inf
     ) -> None:
         """Sends a member, or arranges for this. Only members with the same key share a batch."""
-        batch = self._join(member, size, key, min(max_size, self._bounds.size))
-        if batch is None:
-            return
+        batch: Batch[M] = Batch(key)
+        try:
+            if self._join(member, size, batch, min(max_size, self._bounds.size)):
+                await self._lead(batch, member, in_background)
+        except BaseException:
+            # A signal handler can raise anywhere. An open batch without a sender would swallow all later members.
+            if batch.has_sender:
+                self.end_request(key, batch)
+            elif batch.members or self._open.get(key) is batch:
+                await self._hand_over(batch)
+            raise
+
+    async def _lead(self, batch: Batch[M], member: M, in_background: bool) -> None:
+        """Sees that the batch which this member has opened is sent."""
         if not in_background:
             if not self._is_interruptible:
                 return await self._deliver_soon(batch)
@@ -70,7 +83,6 @@ class Batcher(Generic[M]):
                 await self._runtime.let_others_run()
             except BaseException:
                 batch.members.remove(member)
-                await self._hand_over(batch)
                 raise
             with self._lock:
                 is_alone = len(batch.members) == 1 and self._close(batch)
@@ -78,25 +90,25 @@ class Batcher(Generic[M]):
                 return await self._deliver(batch)
         await self._hand_over(batch)
 
-    def _join(self, member: M, size: int, key: Hashable, max_size: float) -> Batch[M] | None:
-        """Returns the batch if it is new. Then the caller must see that it is sent."""
+    def _join(self, member: M, size: int, new: Batch[M], max_size: float) -> bool:
+        """Returns whether it has opened the new batch. Then the caller must see that it is sent."""
         with self._lock:
-            batch, new = self._open.get(key), None
+            batch = self._open.get(new.key)
             if not batch or len(batch.members) >= self._bounds.members or batch.size + size > max_size:
-                batch = new = self._open[key] = Batch(key)
+                batch = self._open[new.key] = new
             batch.members.append(member)
             batch.size += size
-            return new
+            return batch is new
 
     def _close(self, batch: Batch[M], *, is_late: bool = False) -> bool:
         """Returns whether a batch may leave now. Then it takes no more members."""
         with self._lock:
-            in_flight = self._in_flight.get(batch.key, 0)
+            in_flight = len(self._in_flight.get(batch.key, ()))
             if in_flight >= self._bounds.max_in_flight and not is_late:
                 return False
             if self._open.get(batch.key) is batch:
                 del self._open[batch.key]
-            self._in_flight[batch.key] = in_flight + 1
+            self._in_flight.setdefault(batch.key, set()).add(batch)
             return True
 
     async def _hand_over(self, batch: Batch[M]) -> None:
@@ -121,23 +133,27 @@ class Batcher(Generic[M]):
 
     async def _deliver(self, batch: Batch[M]) -> None:
         try:
-            if batch.members:
+            with self._lock:
+                is_sent, batch.has_sender = batch.has_sender, True
+            if batch.members and not is_sent:
                 await self._send(batch.members)
         finally:
-            self.end_request(batch.key)
+            self.end_request(batch.key, batch)
 
-    def begin_alone(self, key: Hashable) -> bool:
+    def begin_alone(self, key: Hashable, request: object) -> bool:
         """Returns whether a caller may send its request itself, now. Then it must call `end_request` afterwards."""
         with self._lock:
             if key in self._in_flight or key in self._open:
                 return False
-            self._in_flight[key] = 1
+            self._in_flight[key] = {request}
             return True
 
-    def end_request(self, key: Hashable) -> None:
+    def end_request(self, key: Hashable, request: object) -> None:
         with self._lock:
-            if others := self._in_flight.pop(key) - 1:
-                self._in_flight[key] = others
+            if requests := self._in_flight.get(key):
+                requests.discard(request)
+            if not requests:
+                self._in_flight.pop(key, None)
             answered, self._answered = self._answered, None
         if answered:
             answered.set()

@@ -89,11 +89,15 @@ class CallBatcher:
         """Like `Runtime.send`. The path is without the space."""
         space = request.target.removesuffix(path)
         key = request.server, space, queue_of(path), request.headers.get("Willow-Client")
-        if not self._runtime.are_others_ready() and self._batcher.begin_alone(key):
-            try:
-                return await self._runtime.send(request, limit)
-            finally:
-                self._batcher.end_request(key)
+        try:
+            if not self._runtime.are_others_ready() and self._batcher.begin_alone(key, id(request)):
+                reply = await self._runtime.send(request, limit)
+                self._batcher.end_request(key, id(request))
+                return reply
+        except BaseException:
+            # Unlike `finally`, this covers a Ctrl-C during `end_request`.
+            self._batcher.end_request(key, id(request))
+            raise
         attempt = Attempt(request, part(request, path), space + BATCH_PATH, now() + limit)
         try:
             max_size = self._support.max_bytes(request.server) - len(b'{"calls":[]}')

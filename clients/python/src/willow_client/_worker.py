@@ -336,7 +336,10 @@ class Run(Part[R]):
             raise SystemExit
         self._watch.end_work(item)
         if now() >= item._until and not item._is_cancelled:
-            item._warn("the item %s has lost its lease (%s): %s", item._loss())
+            self._warn_of_loss(item)
+
+    def _warn_of_loss(self, item: Item[R]) -> None:
+        item._warn("the item %s has lost its lease (%s): %s", item._loss())
 
     def forget(self, item: Item[Any]) -> None:
         """Ends everything about an item that is settled or lost."""

@@ -1,6 +1,7 @@
 """The tasks for the tests of the command."""
 
 import asyncio
+import ctypes
 import logging
 import os
 import re
@@ -37,6 +38,19 @@ def spin() -> None:
     """Starts a program that keeps the worker's output open, and then holds the GIL."""
     subprocess.Popen(["sleep", "600"])
     re.match("(a+)+b", "a" * 36)
+
+
+@app.task
+def hold_gil() -> None:
+    ctypes.PyDLL(None).system(b"echo holding >&2; sleep 300")
+
+
+@app.task(retries=0)
+def fork(code: int) -> int:
+    if child := os.fork():
+        sys.stdout.close()
+        return os.waitstatus_to_exitcode(os.waitpid(child, 0)[1])
+    sys.exit(code)
 
 
 @app.task

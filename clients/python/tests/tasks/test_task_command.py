@@ -9,10 +9,10 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from sample_tasks import crash, resume, spin, wait_for
+from sample_tasks import crash, fork, hold_gil, resume, spin, wait_for
 
 from willow_client import Client, NotDoneError, testing
-from willow_client.tasks import _command
+from willow_client.tasks import App, _command
 
 pytestmark = pytest.mark.usefixtures("willow")
 
@@ -40,6 +40,7 @@ def read_until(process: subprocess.Popen[str], wanted: str) -> str:
 
 def test_processes_are_killed_and_replaced(willow: Client) -> None:
     crashed, hung, resumed = crash.enqueue(), spin.options(timeout="300ms").enqueue(), resume.enqueue("acme")
+    forked = fork.map([4, 5]).enqueue()
     with worker("sample_tasks", "--processes=1", "--until-empty") as process:
         # The output ends only when all descendants have ended.
         log = process.communicate(timeout=120)[1]
@@ -48,6 +49,8 @@ def test_processes_are_killed_and_replaced(willow: Client) -> None:
         with pytest.raises(NotDoneError, match=reason):
             handle.result("0s")
     assert resumed.result("0s") != process.pid
+    assert forked.result("0s") == [4, 5]
+    assert "max_runtime_ms" not in log and "another App" not in log
     [done] = willow.queue("tasks").finished_items.find('task = "resume"', data=True)
     [failed] = done["failed_attempts"]
     assert (done["used"], done["progress"]) == ({"tokens": 7}, "all")
@@ -73,6 +76,20 @@ def test_no_process_outlives_the_worker(willow: Client, tmp_path: Path, number: 
         process.send_signal(number)
         process.communicate(timeout=120)
     assert willow.queue("tasks").get_item(handle.id)["attempts"] == (0 if number == signal.SIGTERM else 1)
+
+
+@pytest.mark.skipif(sys.platform != "linux", reason="needs F_SETSIG")
+def test_a_job_that_holds_the_gil_ends_with_its_worker() -> None:
+    hold_gil.enqueue()
+    with worker("sample_tasks", "--processes=1") as process:
+        read_until(process, "holding")
+        process.kill()
+        process.communicate(timeout=120)
+
+
+def test_the_tasks_of_another_app_are_reported(caplog: pytest.LogCaptureFixture) -> None:
+    _command.warn_of_other_apps(App())
+    assert "hold_gil" in caplog.text
 
 
 def test_a_worker_waits_for_its_server(willow_server: testing.Server) -> None:

@@ -6,6 +6,7 @@ import time
 from collections.abc import AsyncIterator, Iterator
 from decimal import Decimal
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -72,6 +73,8 @@ def test_real_costs_make_room_under_a_limit(caplog: pytest.LogCaptureFixture) ->
     blocked = call.enqueue(8)
     with pytest.raises(TimeoutError, match="task=call"):
         testing.drain(app, timeout="200ms")
+    with pytest.raises(TimeoutError, match=f"willow why tasks {blocked.id}"):
+        blocked.result("0s")
     blocked.cancel()
     assert blocked.status().state == "cancelled"
     call.enqueue(11)
@@ -133,16 +136,81 @@ def test_map_and_merge(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     assert len(testing.drain(app, concurrency=32, allow_dead=True)) == 2
     assert handle.result() == [Decimal(cents) / 100 for cents in range(1001)]
     assert (plain.result(), empty.result(), merges) == ([Decimal("0.01"), Decimal("0.02")], [], ["a"])
-    assert failed.status().state == "dead"
+    with pytest.raises(NotDoneError, match="input 1: negative"):
+        failed.result()
 
     # As if the idempotency key of the merge had expired.
     monkeypatch.setattr(_map, "DEDUPLICATION_MS", 0)
-    assert price.map(range(1001), "a").then(total.options(idempotency_key="new")).enqueue(id="one").id == handle.id
+    monkeypatch.delattr(_map, "send")
+    assert flow.enqueue(id="one").id == handle.id
     with pytest.raises(RefusedError, match="ITEM_GROUP_CONFLICT"):
         price.map([5], "a").enqueue(id="one")
     inputs: Any = [1, "x"]
     with pytest.raises(InvalidInputError, match="input 1 of the map"):
         price.map(inputs, "a")
+
+
+def test_maps_that_would_go_astray_are_refused() -> None:
+    def total(parts: list[int]) -> int:
+        return sum(parts)
+
+    task = App().task(total)
+    with pytest.raises(ValueError, match="cannot have an idempotency_key"):
+        task.map([[1]]).then(task.options(idempotency_key="same"))
+    with pytest.raises(ValueError, match="different servers or spaces"):
+        task.map([[1]]).then(App(space="other").task(total))
+    with pytest.raises(ValueError, match="cannot identify a map"):
+        task.map([[1]]).enqueue(id="")
+
+
+def test_the_id_of_a_deleted_map_can_be_reused(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    @App().task
+    def total(parts: list[int]) -> int:
+        return sum(parts)
+
+    for number in (1, 2):
+        flow = total.map([[number]]).then(total)
+        handle = flow.enqueue(id="d")
+        testing.drain(total.app)
+        assert handle.result() == number
+        with monkeypatch.context() as patch:
+            patch.setattr(_map, "DEDUPLICATION_MS", 0)
+            assert flow.enqueue(id="d").id == handle.id
+        willow.item_group({"task": "total", "map": "d"}).delete()
+
+
+def test_an_interrupted_map_can_be_resumed(monkeypatch: pytest.MonkeyPatch) -> None:
+    @App().task
+    def total(parts: list[int]) -> int:
+        return sum(parts)
+
+    flow = total.map([[1, 2], [3]]).then(total)
+    with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt) as raised:
+        patch.setattr(_map, "send_merge", Mock(side_effect=KeyboardInterrupt))
+        flow.enqueue()
+    handle = flow.enqueue(id=raised.value.__notes__[0].split("'")[1])
+    testing.drain(total.app)
+    assert handle.result() == 6
+
+
+def test_jobs_from_and_for_other_programs(willow: Client, caplog: pytest.LogCaptureFixture) -> None:
+    app, queue = App(), willow.queue("tasks")
+
+    @app.task(limits=[Concurrency(1, per="tenant", cost=lambda tenant: 0)])
+    def greet(tenant: str) -> str:
+        return tenant
+
+    @app.task(remote=True)
+    def elsewhere() -> None: ...
+
+    remote = elsewhere.enqueue()
+    greet.enqueue("a")
+    testing.drain(app)
+    assert remote.status().state == "waiting" and not caplog.messages
+    bare = [queue.enqueue(key_values={"task": "greet"}, data=tenant) for tenant in "bc"]
+    testing.drain(app)
+    assert [job.result() for job in bare] == ["b", "c"]
+    assert caplog.text.count("it has no key tenant or cost in cost") == 1
 
 
 def test_middleware_wraps_each_attempt_in_its_thread() -> None:

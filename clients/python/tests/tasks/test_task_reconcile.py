@@ -10,7 +10,7 @@ import pytest
 from test_task_wire import VECTORS
 
 from willow_client import ANY, Client, testing
-from willow_client.tasks import App, Concurrency, Rate
+from willow_client.tasks import App, Concurrency, Rate, _reconcile
 
 STEM = "tasks.report.concurrency.per-tenant.default-"
 KEYS = {"_willow_queue_name": "tasks", "task": "report"}
@@ -95,6 +95,44 @@ def test_a_schedule_keeps_the_changes_of_an_operator(willow: Client, caplog: pyt
     assert [it["cron"] for it in queue.schedules.find()] == [[YEARLY]] and "operator's schedule" in caplog.text
     follow_advice(caplog)
     assert not list(queue.schedules.find())
+
+
+@pytest.mark.parametrize("cron", [YEARLY, LATER])
+def test_a_deploy_keeps_the_pause_and_if_missed(willow: Client, cron: str) -> None:
+    deploy(schedule=YEARLY)
+    schedules = willow.queue("tasks").schedules
+    [schedule] = schedules.find()
+    schedules.set(item=schedule["item"], cron=[YEARLY], if_missed="skip")
+    schedules.pause(key_values=schedule["key_values"])
+    deploy(schedule=cron, retries=1)
+    assert [(it["if_missed"], it["paused"]) for it in schedules.find()] == [("skip", True)]
+
+
+def test_two_versions_that_start_together_leave_one_schedule(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    apply = _reconcile.apply_schedule
+
+    async def overtaken(*arguments: Any) -> bool:
+        monkeypatch.setattr(_reconcile, "apply_schedule", apply)
+        deploy(schedule=YEARLY)
+        return await apply(*arguments)
+
+    monkeypatch.setattr(_reconcile, "apply_schedule", overtaken)
+    deploy(schedule=LATER)
+    assert [it["cron"] for it in willow.queue("tasks").schedules.find()] == [[LATER]]
+
+
+def test_the_old_window_of_a_shared_limit_is_reported(willow: Client, caplog: pytest.LogCaptureFixture) -> None:
+    deploy(limits=[Rate(1, "1s", name="api")])
+    deploy(limits=[Rate(600, "1m", name="api")])
+    follow_advice(caplog)
+    assert rules(willow) == [("tasks.api.rate-60000ms.api.default-600", 600)]
+
+
+def test_the_leftovers_of_a_renamed_task_are_reported(willow: Client, caplog: pytest.LogCaptureFixture) -> None:
+    caplog.set_level("INFO", "willow")
+    deploy(schedule=YEARLY, limits=[Concurrency(1)])
+    deploy(name="renamed")
+    assert re.findall(r"report has a (\w+), but is unknown", caplog.text) == ["rule", "schedule"]
 
 
 def test_an_existing_queue_keeps_its_settings(willow: Client, caplog: pytest.LogCaptureFixture) -> None:

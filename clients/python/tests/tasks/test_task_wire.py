@@ -1,6 +1,8 @@
 """Declarations, validation and the wire format. None of this needs a server."""
 
 import json
+import subprocess
+import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, timedelta
@@ -10,7 +12,7 @@ from typing import Annotated, Any
 from uuid import UUID
 
 import pytest
-from pydantic import Base64Bytes, BaseModel, ConfigDict, Field, SecretStr
+from pydantic import Base64Bytes, BaseModel, ConfigDict, Field, PlainSerializer, RootModel, SecretStr
 from typing_extensions import TypedDict
 
 from willow_client import Snooze
@@ -52,6 +54,22 @@ class WithInit(BaseModel):
 
     def __init__(self, **fields: Any) -> None:
         super().__init__(**fields)
+
+
+@dataclass
+class Chapter:
+    tenant: str
+    number: int
+
+
+class WriteOnly(BaseModel, serialize_by_alias=True):
+    page_size: int = Field(default=0, serialization_alias="pageSize")
+
+
+class Normalized(BaseModel, str_to_lower=True):
+    name: str = "ALL"
+    share: Annotated[float, PlainSerializer(lambda share: round(share, 1))] = 0.123
+    anything: Any = (date(2026, 3, 1), Page("a", 1))
 
 
 def echo(hint: object) -> Callable[..., None]:
@@ -109,12 +127,65 @@ def test_rules_agree_with_the_other_languages() -> None:
         (float, float("nan")),
         (Any, {"share": float("inf")}),
         (Any, object()),
+        (Normalized, Normalized(anything=float("nan"))),
+        (Any, [SecretStr("key")]),
+        (dict, {1: "a", "1": "b"}),
+        (str | bytes, "abcd"),
+        (list[Page | Chapter], [Chapter("a", 1)]),
+        (Annotated[bytes, PlainSerializer(lambda value: value.hex())], RAW),
     ],
 )
 def test_invalid_input_is_not_enqueued(willow_jobs: Captured, hint: object, value: object) -> None:
     with pytest.raises(InvalidInputError, match="invalid input of the task function"):
         App().task(echo(hint)).enqueue(value)
     assert not willow_jobs
+
+
+def test_a_value_may_be_normalized_once(willow_jobs: Captured) -> None:
+    App().task(echo(Normalized)).enqueue(Normalized())
+    expected = Normalized(name="all", share=0.1, anything=["2026-03-01", {"tenant": "a", "number": 1}])
+    assert willow_jobs[0].arguments == {"value": expected}
+
+
+def test_waiting_jobs_survive_a_new_optional_parameter() -> None:
+    @App().task
+    def render(page: Page, draft: bool = False) -> None: ...
+
+    old = {"tenant": "a", "number": 1}
+    assert render._signature.decode(old).args == (Page("a", 1), False)
+    assert render._signature.decode({"page": old, "draft": True}).args == (Page("a", 1), True)
+    with pytest.raises(InvalidInputError, match="no parameter sheet"):
+        render._signature.decode({"sheet": old})
+
+
+def test_null_can_be_the_whole_input() -> None:
+    assert App().task(echo(RootModel[int | None]))._signature.decode(None).args[0].root is None
+
+
+def test_equal_numbers_are_one_key_value(willow_jobs: Captured) -> None:
+    task = App().task(keys="value")(echo(int | float))
+    task.map([7, 7.0, 7.5]).enqueue()
+    assert [repr(job.item["key_values"]["value"]) for job in willow_jobs] == ["7", "7", "7.5"]
+    with pytest.raises(InvalidInputError, match="give a string"):
+        task.map([1, 2**63])
+
+
+def test_a_hook_changes_only_its_job(willow_jobs: Captured) -> None:
+    task = App().task(backoff="1s")(echo(int))
+
+    @task.app.on_enqueue
+    def double(job: NewJob) -> None:
+        job.item["backoff"]["initial_ms"] *= 2
+
+    task.map([1, 2]).enqueue()
+    assert [job.item["backoff"]["initial_ms"] for job in willow_jobs] == [2000, 2000]
+
+
+def test_only_tasks_need_a_recent_pydantic(tmp_path: Path) -> None:
+    (tmp_path / "pydantic.py").write_text("VERSION = '2.9.2'")
+    code = "import sys, willow_client.pytest_plugin; assert 'pydantic' not in sys.modules; import willow_client.tasks"
+    ended = subprocess.run([sys.executable, "-c", code], cwd=tmp_path, capture_output=True, text=True)
+    assert "ImportError: tasks need Pydantic 2.13" in ended.stderr
 
 
 def test_settings_options_and_hooks_shape_the_item(willow_jobs: Captured) -> None:
@@ -178,6 +249,7 @@ def test_wrong_declarations_are_refused() -> None:
         (lambda *rest: None, "name each parameter"),
         (lambda: (yield), "generator"),
         (echo(SecretStr), "asterisks"),
+        (echo(WriteOnly), "not read by that name"),
         (echo(WithInit), "undecoded"),
         (echo(int), "already"),
     ]:

@@ -1,9 +1,12 @@
 """Background jobs as typed functions. Start with `App`."""
 
+from importlib import import_module
 from importlib.util import find_spec
 
 if find_spec("pydantic") is None:
     raise ModuleNotFoundError('tasks need Pydantic; run: pip install "willow-client[tasks]"', name="pydantic")
+if [int(part) for part in import_module("pydantic").VERSION.split(".")[:2] if part.isdecimal()] < [2, 13]:
+    raise ImportError('tasks need Pydantic 2.13 or later; run: pip install --upgrade "pydantic<3"', name="pydantic")
 
 from .._work.outcomes import GiveUp
 from ._app import App

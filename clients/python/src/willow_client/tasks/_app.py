@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import weakref
 from collections.abc import Callable, Coroutine, Mapping
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
 
@@ -22,6 +23,9 @@ from ._task import AsyncTask, SyncTask, Task
 P = ParamSpec("P")
 R = TypeVar("R")
 M = TypeVar("M", bound=Middleware)
+
+APPS: weakref.WeakSet[App] = weakref.WeakSet()
+"""All apps of this process."""
 
 
 class Decorator(Protocol):
@@ -60,6 +64,7 @@ class App:
         self._middleware: list[Wrapper] = []
         self._enqueue_hooks: list[Callable[[NewJob], None]] = []
         self._runners: set[Runner] = set()
+        APPS.add(self)
 
     @property
     def tasks(self) -> Mapping[str, Task[..., Any]]:

@@ -13,6 +13,7 @@ import threading
 from collections.abc import Callable, Mapping
 from datetime import timedelta
 from multiprocessing.connection import Connection
+from typing import NoReturn
 
 from .._clock import now
 from .._failures import is_duration, message, reason, traceback_of
@@ -65,7 +66,7 @@ class PipeJob(Job):
 
 def serve(load: Callable[[], App], pipe: Connection) -> None:
     detach()
-    app = load()
+    app, process = load(), os.getpid()
     # One event loop for all jobs, because connection pools belong to their loop.
     with contextlib.closing(asyncio.Runner()) as loop, contextlib.suppress(EOFError, ConnectionError):
         pipe.send("ready")
@@ -78,10 +79,30 @@ def serve(load: Callable[[], App], pipe: Connection) -> None:
                     work = execute(task, job)
                     outcome = loop.run(work, context=contextvars.copy_context()) if task._is_async else run(work)
             except BaseException as error:
+                if os.getpid() != process:
+                    end_fork(error)
                 outcome = portable(error)
+            if os.getpid() != process:
+                end_fork(SystemExit())
             # A later kill would lose what is still in the buffer.
-            sys.stdout.flush()
+            flush_output()
             job._send("end", outcome)
+
+
+def flush_output() -> None:
+    # A job that has closed it, or a full disk, must not cost the result.
+    with contextlib.suppress(OSError, ValueError):
+        sys.stdout.flush()
+
+
+def end_fork(error: BaseException) -> NoReturn:
+    """Ends a process that a job has forked. Its outcome would shift the results of all later jobs by one."""
+    code = error.code if isinstance(error, SystemExit) else traceback_of(error)
+    if not isinstance(code, int | None):
+        print(code, file=sys.stderr)
+        code = 1
+    flush_output()
+    os._exit(code or 0)
 
 
 def portable(error: BaseException) -> Exception:
@@ -113,6 +134,14 @@ def end_with_parent() -> None:
     """Without the parent, nothing renews the lease, so another worker will get the job."""
     parent = multiprocessing.parent_process()
     assert parent is not None
+    if sys.platform == "linux":
+        import fcntl
+
+        # This thread cannot run while a job holds the GIL. So the kernel kills the group when the parent's pipe closes.
+        with contextlib.suppress(OSError):
+            fcntl.fcntl(parent.sentinel, fcntl.F_SETOWN, -os.getpid())
+            fcntl.fcntl(parent.sentinel, fcntl.F_SETSIG, signal.SIGKILL)
+            fcntl.fcntl(parent.sentinel, fcntl.F_SETFL, os.O_ASYNC)
     parent.join()
     if sys.platform != "win32":
         os.killpg(os.getpid(), signal.SIGKILL)

@@ -5,10 +5,11 @@ import json
 from collections.abc import Iterator
 from typing import Any
 
-from pydantic import TypeAdapter, ValidationError
+from pydantic import BaseModel, TypeAdapter, ValidationError
 from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
 
 from ..errors import WillowError
+from ._fidelity import are_equal, check_arrival, unordered
 
 NOT_SCHEMAS = ("default", "metadata", "config", "expected", "members")
 """The fields of a core schema that hold values of the user."""
@@ -32,29 +33,54 @@ class Codec:
         self._decoder = self._adapter.validator
         schema = self._adapter.core_schema
         check_lossless(schema, subject)
+        options: dict[str, Any] = {}
         if has_bytes(schema):
+            if any(node["type"] in ("model", "dataclass") for node in nodes(schema)):
+                # Pydantic would reuse the compiled schema of the class, and has no public way to prevent that.
+                options["_use_prebuilt"] = False
             # Pydantic's own base64 has the URL alphabet, and each nested model would have to opt in.
             schema = with_base64(schema)
-            self._decoder = SchemaValidator(schema, _use_prebuilt=False)
+            self._decoder = SchemaValidator(schema, **options)
         # By default, a NaN of the type `Any` would become null instead of being refused.
-        self._encoder = SchemaSerializer(schema, {"ser_json_inf_nan": "constants"}, _use_prebuilt=False)
+        self._encoder = SchemaSerializer(schema, {"ser_json_inf_nan": "constants"}, **options)
 
     def encode(self, value: object) -> tuple[Any, Any]:
         """Returns the JSON value, and what a reader decodes from it."""
         try:
             valid = self._adapter.validate_python(value, by_name=True)
-            data = self._encoder.to_python(valid, mode="json", round_trip=True, warnings="error")
+            data = self._dump(valid)
+            # Pydantic trusts instances of models and dataclasses, so only this checks their fields.
+            received = self._load(data)
+            if not are_equal(valid, received):
+                check_arrival(valid, received)
+                self._check_stable(data)
         except ValueError as error:
             raise self._invalid(error) from error
-        # Pydantic trusts instances of models and dataclasses, so only this checks their fields.
-        return data, self.decode(data)
+        return data, received
 
     def decode(self, data: object) -> Any:
         try:
-            # Strict models accept a string for a date only in JSON mode.
-            return self._decoder.validate_json(json.dumps(data, allow_nan=False), by_name=True)
+            return self._load(data)
         except ValueError as error:
             raise self._invalid(error) from error
+
+    def _dump(self, value: object) -> Any:
+        return self._encoder.to_python(value, mode="json", round_trip=True, warnings="error")
+
+    def _load(self, data: object) -> Any:
+        # Strict models accept a string for a date only in JSON mode.
+        return self._decoder.validate_json(json.dumps(data, allow_nan=False), by_name=True)
+
+    def _check_stable(self, data: object) -> None:
+        """The first trip may normalize a value. If the second one changes it again, both have corrupted it."""
+        once = self._dump(self._load(data))
+        if once == data or are_equal(self._load(data), self._load(once)):
+            return
+        if unordered(once) != unordered(self._dump(self._load(once))):
+            raise ValueError(
+                "it changes each time it is encoded and decoded; make its validators idempotent, "
+                "and the inverse of its serializers"
+            )
 
     def _invalid(self, error: ValueError) -> ValueError:
         if isinstance(error, ValidationError):
@@ -73,6 +99,18 @@ def check_lossless(schema: object, subject: str) -> None:
         if node.get("custom_init") and has_bytes(node):
             name = node["cls"].__name__
             raise TypeError(f"the {subject}: {name}.__init__ would get its bytes undecoded; use model_post_init")
+        if node["type"] == "model" and node["cls"].model_config.get("serialize_by_alias"):
+            check_aliases(node["cls"], subject)
+
+
+def check_aliases(model: type[BaseModel], subject: str) -> None:
+    for name, field in model.model_fields.items():
+        readable = getattr(field.validation_alias, "choices", [field.validation_alias])
+        if field.serialization_alias not in (None, name, *readable):
+            raise TypeError(
+                f"the {subject}: {model.__name__}.{name} is written as {field.serialization_alias!r}, "
+                "but not read by that name; use alias= instead of serialization_alias="
+            )
 
 
 def is_node(part: object) -> bool:

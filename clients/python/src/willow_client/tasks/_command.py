@@ -10,8 +10,9 @@ import sys
 from typing import Any, NoReturn
 
 from .._client import GRACE
+from .._core import log
 from ..errors import WillowError
-from ._app import App
+from ._app import APPS, App
 from ._durations import to_seconds
 from ._job import JobLogFilter
 from ._pool import Pool
@@ -79,6 +80,7 @@ def duration(text: str) -> str:
 def serve(arguments: argparse.Namespace) -> None:
     load = functools.partial(load_app, arguments.modules, arguments.log_level)
     app = load()
+    warn_of_other_apps(app)
     options = WorkerOptions(
         concurrency=arguments.processes or arguments.concurrency or CONCURRENCY,
         prefetch=arguments.prefetch,
@@ -98,6 +100,14 @@ def serve(arguments: argparse.Namespace) -> None:
         fail("\n".join([str(error), *getattr(error, "__notes__", ())]))
     except KeyboardInterrupt:
         sys.exit(130)
+
+
+def warn_of_other_apps(app: App) -> None:
+    tasks = [task for other in list(APPS) if other is not app for task in other.tasks.values()]
+    if names := sorted(task.name for task in tasks if not task._settings.get("remote")):
+        log.warning(
+            "not running the tasks of another App: %s; share one App, or start a worker for each", ", ".join(names)
+        )
 
 
 def serve_with_reload(arguments: argparse.Namespace) -> None:

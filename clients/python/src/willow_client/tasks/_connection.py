@@ -28,6 +28,7 @@ class Connection:
 
     def __init__(self, servers: str | None, space: str | None, options: AllOptions) -> None:
         self._servers, self._space, self._options = servers, space, options
+        self.target = servers, space
         self._clients: dict[type, Any] = {}
 
     def client(self, kind: type[C]) -> C:

@@ -97,6 +97,11 @@ class JobWorker(Worker[Tasks]):
 
 
 class JobRun(Run[Tasks]):
+    def _warn_of_loss(self, item: Item[Tasks]) -> None:
+        # `log_outcome` has reported a timeout.
+        if not item._has_timed_out:
+            super()._warn_of_loss(item)
+
     async def _work_on(self, item: Item[Tasks]) -> Settlement:
         began = now()
         try:

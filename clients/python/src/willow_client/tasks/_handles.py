@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import contextlib
+import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
 from .._client import AsyncClient
 from .._core import GET_RESULT
 from .._runtime import run
-from ..errors import NotDoneError, OutputError
+from ..errors import NotDoneError, OutputError, UnfinishedError, WillowError
 from ..types import ItemState, KeyValues, WorkResult
 from ._connection import either
 from ._durations import Duration, to_timeout
@@ -48,6 +50,9 @@ class Reference:
 class Handle(Reference, Generic[R]):
     """An enqueued job. `task.handle(id)` makes the same handle in another process."""
 
+    _merged: KeyValues | None = None
+    """The group of a merge."""
+
     def result(self, timeout: Duration | None = None) -> R:
         """Waits for the result, by default without a time limit.
 
@@ -73,7 +78,15 @@ class Handle(Reference, Generic[R]):
         await self._cancel(self._client(blocking=False))
 
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> R:
-        output = await either(client.queue(self._task.queue).result(self.id, to_timeout(timeout)))
+        try:
+            output = await either(client.queue(self._task.queue).result(self.id, to_timeout(timeout)))
+        except UnfinishedError as error:
+            command = shlex.join(["willow", "why", self._task.queue, self.id])
+            raise UnfinishedError(f"{error}; to see why, run: {command}") from error.__cause__
+        except NotDoneError as error:
+            if self._merged and error.result == "dead" and (cause := await first_failure(client, self._merged)):
+                raise NotDoneError(error.item, error.result, f"{error.reason}; {cause}") from None
+            raise
         return cast(R, self._task._signature.result.decode(output))
 
     async def _status(self, client: AsyncClient) -> Status:
@@ -110,6 +123,15 @@ class MapHandle(Reference, Generic[R]):
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> list[R]:
         await either(client.item_group(self.key_values).wait(to_timeout(timeout)))
         return [self._task._signature.result.decode(output) for output in await outputs(client, self.key_values)]
+
+
+async def first_failure(client: AsyncClient, group: KeyValues) -> str | None:
+    """Describes the first dead letter of a map, if the server still has it."""
+    with contextlib.suppress(WillowError):
+        page = await either(client.item_group(group).results(result="dead", page_size=1).page())
+        for member in page["items"]:
+            return f"input {member['index']}: {member.get('reason')}"
+    return None
 
 
 async def outputs(client: AsyncClient, group: KeyValues) -> list[object]:

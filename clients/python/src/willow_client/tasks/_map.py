@@ -41,6 +41,14 @@ class Map(Generic[R]):
         """Adds a task that gets all results, in the order of the inputs. Its keys come from the first input."""
         task = cast("Task[..., T]", merge)
         task._signature.check_merge()
+        if "idempotency_key" in task._fields:
+            # The merges of two maps are equal items, so the second caller would get the result of the first.
+            raise ValueError("a merge cannot have an idempotency_key; use .then(…).enqueue(id=…)")
+        if task.app._connection.target != self._task.app._connection.target:
+            raise ValueError(
+                f"the apps of the tasks {self._task.name} and {task.name} name different servers or spaces; "
+                "declare a map and its merge in one app"
+            )
         if task._keys and not self._jobs:
             raise InvalidInputError(f"the merge {task.name} takes its keys from the first input; give at least one")
         first = self._jobs[0].item["data"] if self._jobs else None
@@ -56,6 +64,8 @@ class Map(Generic[R]):
 
     async def _send(self, client: AsyncClient, id: str | None, merge: NewJob | None) -> tuple[MapHandle[R], str]:
         """Also returns the id of the merge."""
+        if id is not None and not (isinstance(id, str) and id):
+            raise ValueError(f"id={id!r} cannot identify a map; give a string that is not empty")
         task = self._task
         handle: MapHandle[R] = MapHandle(task, id or str(uuid.uuid4()))
         with _tracing.sending(task.queue, task.name) as traceparent:
@@ -69,10 +79,10 @@ class Map(Generic[R]):
             group = client.item_group(handle.key_values)
             created = await either(group.create())
             try:
-                await in_queue(client, task, lambda: send_members(client, created, jobs))
-                merge_id = await send_merge(client, created, merge) if merge else ""
+                first = await in_queue(client, task, lambda: send_members(client, created, jobs))
+                merge_id = await send_merge(client, created, first, merge) if merge else ""
                 await either(group.seal(len(jobs)))
-            except WillowError as error:
+            except BaseException as error:
                 if not created["sealed"]:
                     error.add_note(f"The map is incomplete. To resume it, enqueue it again with id={handle.id!r}.")
                 raise
@@ -87,17 +97,25 @@ class Merge(Generic[R]):
 
     def enqueue(self, *, id: str | None = None) -> Handle[R]:
         """Like `Map.enqueue`, but returns the handle of the merge."""
-        task = self._job.task
-        return Handle(task, run(self._map._send(task.app._blocking, id, self._job))[1])
+        return run(self._send(self._job.task.app._blocking, id))
 
     async def aenqueue(self, *, id: str | None = None) -> Handle[R]:
         """Like `enqueue`, for async callers."""
-        task = self._job.task
-        return Handle(task, (await self._map._send(task.app.async_client, id, self._job))[1])
+        return await self._send(self._job.task.app.async_client, id)
+
+    async def _send(self, client: AsyncClient, id: str | None) -> Handle[R]:
+        map, merge_id = await self._map._send(client, id, self._job)
+        handle: Handle[R] = Handle(self._job.task, merge_id)
+        handle._merged = map.key_values
+        return handle
 
 
-async def send_members(client: AsyncClient, group: ItemGroup, jobs: list[NewJob]) -> None:
-    """Unlike `ItemGroup.add`, this sees the note of each reply. One oversized member would hold up the merge."""
+async def send_members(client: AsyncClient, group: ItemGroup, jobs: list[NewJob]) -> str | None:
+    """Returns the id of the first member.
+
+    Unlike `ItemGroup.add`, this sees the note of each reply. One oversized member would hold up the merge.
+    """
+    first: str | None = None
     members = ({**job.item, "group": group["key_values"], "group_index": index} for index, job in enumerate(jobs))
     for chunk in chunks(members):
         queue = jobs[0].task.queue
@@ -108,10 +126,13 @@ async def send_members(client: AsyncClient, group: ItemGroup, jobs: list[NewJob]
                 error.add_note(f"This is input {member['group_index']} of the map.")
                 raise error
             warn_of_cost(jobs[member["group_index"]], result)
+            first = first or result["item"]
+    return first
 
 
-async def send_merge(client: AsyncClient, group: ItemGroup, merge: NewJob) -> str:
-    merge.item.setdefault("idempotency_key", f"map:{group['id']}")
+async def send_merge(client: AsyncClient, group: ItemGroup, first: str | None, merge: NewJob) -> str:
+    # A group that is deleted and created again keeps its id, but its members get new ones.
+    merge.item["idempotency_key"] = f"map:{first or group['id']}"
     return await earlier_merge(client, group, merge) or await send(client, merge)
 
 
@@ -126,7 +147,10 @@ async def earlier_merge(client: AsyncClient, group: ItemGroup, merge: NewJob) ->
     for results in (queue.find(query), queue.dead_letters.find(query), queue.finished_items.find(query)):
         async for item in results._all():
             if group["key_values"] in item.get("after_groups", ()):
-                return item["id"]
+                # An older item belongs to a deleted group. The group's age is read last, so it cannot be too small.
+                current = await either(client.item_group(group["key_values"]).get())
+                if item["age_ms"] <= current["age_ms"]:
+                    return item["id"]
     if group["sealed"]:
         raise WillowError(
             f"the map {group['key_values']['map']} was enqueued earlier, and the queue no longer keeps its merge; "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 import uuid
 from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
@@ -37,10 +38,12 @@ class NewJob:
 
 def prepared(job: NewJob, traceparent: str | None) -> NewJob:
     """Returns a copy with the trace and the changes of the hooks."""
-    job = NewJob(job.task, job.arguments, job.item.copy())
+    hooks = job.task.app._enqueue_hooks
+    # The item shares parts with its task, and a map can be enqueued again.
+    job = NewJob(job.task, job.arguments, copy.deepcopy(job.item) if hooks else job.item.copy())
     if traceparent:
         job.item["traceparent"] = traceparent
-    for hook in job.task.app._enqueue_hooks:
+    for hook in hooks:
         hook(job)
     return job
 

@@ -7,6 +7,7 @@ record, an operator has changed it.
 from __future__ import annotations
 
 import json
+import random
 import shlex
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
@@ -15,7 +16,7 @@ from .._client import AsyncClient
 from .._core import log
 from .._ensure import TRIES
 from ..errors import RefusedError
-from ..types import NewItem, Query, Rule, Schedule
+from ..types import NewItem, Query, Rule, Schedule, SetScheduleRequest
 from ._codec import InvalidInputError
 from ._connection import either
 from ._limits import DEFAULT, DeclaredRule
@@ -28,6 +29,9 @@ Tasks: TypeAlias = "list[Task[..., Any]]"
 
 RACES = ("ALREADY_EXISTS", "REVISION_MISMATCH", "RULE_NOT_FOUND", "SCHEDULE_NOT_FOUND")
 """What a worker gets if another one starts at the same time."""
+
+RACE_PAUSE = 0.2
+"""The longest random pause that lets one of two workers go first, in seconds."""
 
 
 async def reconcile(client: AsyncClient, tasks: Tasks, *, with_schedules: bool) -> None:
@@ -73,14 +77,24 @@ async def apply_rules(client: AsyncClient, tasks: Tasks) -> None:
         rule = next((rule for rule in present if declared.matches(rule["name"])), None)
         await apply_rule(client, declared, rule or await create_rule(client, declared))
     own, all_declared = [task.name for task in tasks], tasks[0].app._rules.values()
+    shared = tuple(f"{task.queue}.{limit._name}." for task in tasks for limit in task._limits if limit._name)
     for rule in present:
-        name = rule["name"]
-        is_own = DEFAULT in name and rule["key_values"].get("task") in own
-        if is_own and not any(declared.matches(name) for declared in all_declared):
+        name, owner = rule["name"], rule["key_values"].get("task")
+        if DEFAULT in name and isinstance(owner, str):
+            note_unknown(tasks, owner, "rule", f"willow rule delete {shlex.quote(name)}")
+        is_own = name.startswith(shared) if owner is None else owner in own
+        if DEFAULT in name and is_own and not any(declared.matches(name) for declared in all_declared):
             cure = f"willow rule delete {shlex.quote(name)}"
             log.warning(
                 "the code no longer declares the rule %s, which still applies; to remove it, run: %s", name, cure
             )
+
+
+def note_unknown(tasks: Tasks, owner: str, kind: str, cure: str) -> None:
+    """This is no warning, because several apps can share a queue."""
+    task = tasks[0].app.tasks.get(owner)
+    if task is None or task.queue != tasks[0].queue:
+        log.info("the task %s has a %s, but is unknown here; if it was renamed or removed, run: %s", owner, kind, cure)
 
 
 async def create_rule(client: AsyncClient, declared: DeclaredRule) -> Rule:
@@ -108,10 +122,16 @@ async def apply_rule(client: AsyncClient, declared: DeclaredRule, rule: Rule) ->
             *(name, rate(limit, window), rule["mode"], rate(declared.limit, declared.window_ms), shlex.quote(name)),
         )
     elif not name.endswith(f"{DEFAULT}{declared.limit}"):
-        await either(
-            client.rules.update(rule["id"], rule["revision"], name=declared.name, limit=declared.limit, mode="enforce")
-        )
-        log.info("updated the rule %s, whose limit was %s", declared.name, limit)
+        update = client.rules.update
+        try:
+            await either(update(rule["id"], rule["revision"], name=declared.name, limit=declared.limit, mode="enforce"))
+        except RefusedError as error:
+            error.add_note(f"The worker must change the rule {name}, because its code declares {declared.limit}.")
+            raise
+        if limit == declared.limit:
+            log.info("renamed the rule %s to %s, because the code now declares its limit", name, declared.name)
+        else:
+            log.info("updated the rule %s, whose limit was %s", declared.name, limit)
 
 
 def rate(limit: object, window: str | int | None) -> str:
@@ -119,20 +139,40 @@ def rate(limit: object, window: str | int | None) -> str:
 
 
 async def apply_schedules(client: AsyncClient, tasks: Tasks) -> None:
-    present = [schedule async for schedule in client.queue(tasks[0].queue).schedules.find()._all()]
+    present = await schedules_of(client, tasks[0].queue)
+    for owner, schedules in present.items():
+        for schedule in schedules:
+            note_unknown(tasks, owner, "schedule", delete_command(tasks[0].queue, schedule))
     for task in tasks:
-        own = [it for it in present if it["key_values"].get("task") == task.name and "schedule" in it["key_values"]]
         if "schedule" in task._settings:
-            await apply_schedule(client, task, own)
+            # Two versions that start together can each add a schedule, or delete each other's. So look again.
+            for _ in range(TRIES):
+                if not await apply_schedule(client, task, present.get(task.name, [])):
+                    break
+                present = await schedules_of(client, task.queue)
+                if len(present.get(task.name, [])) == 1:
+                    break
+                await client._core.runtime.sleep(random.uniform(0, RACE_PAUSE))
+                present = await schedules_of(client, task.queue)
             continue
-        for schedule in own:
+        for schedule in present.get(task.name, []):
             log.warning(
                 "the code no longer declares the schedule of the task %s, which still applies; to remove it, run: %s",
                 *(task.name, delete_command(task.queue, schedule)),
             )
 
 
-async def apply_schedule(client: AsyncClient, task: Task[..., Any], present: list[Schedule]) -> None:
+async def schedules_of(client: AsyncClient, queue: str) -> dict[str, list[Schedule]]:
+    """Returns the schedules that code has declared, by task."""
+    found: dict[str, list[Schedule]] = {}
+    async for schedule in client.queue(queue).schedules.find()._all():
+        if {"task", "schedule"} <= schedule["key_values"].keys():
+            found.setdefault(str(schedule["key_values"]["task"]), []).append(schedule)
+    return found
+
+
+async def apply_schedule(client: AsyncClient, task: Task[..., Any], present: list[Schedule]) -> bool:
+    """Returns whether it has changed anything."""
     cron, zone = task._settings["schedule"], task._settings.get("time_zone")
     declared = f"{cron} {zone}" if zone else cron
     item, schedules = scheduled_item(task, declared), client.queue(task.queue).schedules
@@ -143,10 +183,13 @@ async def apply_schedule(client: AsyncClient, task: Task[..., Any], present: lis
                 "the code, or run `%s` and restart the worker",
                 *(times(schedule), task.name, declared, delete_command(task.queue, schedule)),
             )
-            return
-    if not any(schedule["item"] == item for schedule in present):
+            return False
+    if is_new := not any(schedule["item"] == item for schedule in present):
+        request: SetScheduleRequest = {"item": item, "cron": [cron], "time_zone": zone or "UTC"}
+        if present:
+            request["if_missed"] = present[0]["if_missed"]
         try:
-            await either(schedules.set(item=item, cron=[cron], time_zone=zone or "UTC"))
+            await either(schedules.set(**request))
         except RefusedError as error:
             error.add_note(f"This is the schedule of the task {task.name}.")
             raise
@@ -156,6 +199,7 @@ async def apply_schedule(client: AsyncClient, task: Task[..., Any], present: lis
             if old.get("paused"):
                 await either(schedules.pause(key_values=item["key_values"]))
             await either(schedules.delete(key_values=old["key_values"]))
+    return is_new or len(present) > 1
 
 
 def scheduled_item(task: Task[..., Any], declared: str) -> NewItem:

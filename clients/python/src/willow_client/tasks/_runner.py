@@ -57,6 +57,8 @@ class Runner:
             check_runnable(task)
             self.groups.setdefault((task.queue, task._settings.get("fair")), []).append(task.name)
         self.slots = self._concurrency * len(self.groups)
+        self._checked = {task.name for task in self.tasks if task._limits}
+        """The tasks whose jobs can escape a limit, until the first warning."""
 
     def stop(self) -> None:
         self.stopping.set()
@@ -121,11 +123,25 @@ class Runner:
                 if not self.stopping.is_set():
                     await run_together(workers, self.stop, False, self._until_empty)
 
+    def _warn_of_escape(self, item: Item[Any]) -> None:
+        """A job of an older producer, or from the command line, may lack what a limit counts."""
+        name = str(item.key_values["task"])
+        if name not in self._checked:
+            return
+        for limit in self._app.tasks[name]._limits:
+            missing = [f"key {key}" for key in limit._per if key not in item.key_values]
+            if limit._unit and limit._unit not in item.delivery.get("costs", {}):
+                missing.append(f"cost in {limit._unit}")
+            if missing:
+                self._checked.discard(name)
+                item._warn("the job %s escapes a limit (%s): it has no %s; update its producer", " or ".join(missing))
+
     @contextlib.contextmanager
     def _handler(self, client: AsyncClient) -> Iterator[Callable[[Item[Any]], object]]:
         tasks, threads = self._app.tasks, ThreadPoolExecutor(self.slots, "willow task")
 
         def in_slot(item: Item[Any]) -> object:
+            self._warn_of_escape(item)
             attempt = run(attempt_of(client, item))
             if self.pool:
                 return self.pool.run(attempt, item)
@@ -136,6 +152,7 @@ class Runner:
                 return run(execute(tasks[job.task], job))
 
         async def in_loop(item: Item[Any]) -> object:
+            self._warn_of_escape(item)
             loop = asyncio.get_running_loop()
             job = ItemJob(await attempt_of(client, item), item, loop)
             if tasks[job.task]._is_async:
@@ -161,9 +178,9 @@ def query_of(tasks: list[str]) -> Query:
 
 
 def select(app: App, options: WorkerOptions) -> list[Task[..., Any]]:
-    tasks = list(app.tasks.values())
+    tasks = [task for task in app.tasks.values() if not task._settings.get("remote")]
     if not tasks:
-        raise ValueError("the app has no tasks; import the modules that declare them")
+        raise ValueError("the app has no tasks to run; import the modules that declare them")
     for field, given in (("queue", options.get("queues")), ("name", options.get("tasks"))):
         if wanted := set(names(given or ())):
             known = {getattr(task, field) for task in tasks}

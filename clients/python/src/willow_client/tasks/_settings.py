@@ -27,7 +27,7 @@ class CommonSettings(TypedDict, total=False):
     lease: Duration
     """How long the job of a crashed worker waits until it is retried."""
     expires: Duration
-    """A job that is not done this long after its enqueue becomes a dead letter."""
+    """A job that still waits this long after its enqueue becomes a dead letter."""
     priority: int
     """Jobs with a larger priority go first."""
 
@@ -47,6 +47,8 @@ class TaskSettings(CommonSettings, total=False):
     """The IANA time zone of the schedule. The default is UTC."""
     middleware: Sequence[Middleware]
     """Runs inside the middleware of the app."""
+    remote: bool
+    """Whether another program runs the task. Workers of this app leave its jobs, rules and schedule alone."""
 
 
 class JobOptions(CommonSettings, total=False):

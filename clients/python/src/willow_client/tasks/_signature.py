@@ -5,7 +5,7 @@ import inspect
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any, NotRequired, cast, get_args, get_origin, get_type_hints
 
-from pydantic import BaseModel
+from pydantic import BaseModel, RootModel
 from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
@@ -34,6 +34,11 @@ class Signature:
         self._is_record = len(fields) == 1 and is_record(hints.get(self.names[0]))
         """Whether the only argument is the whole input."""
         whole = hints[self.names[0]] if self._is_record else cast(Any, TypedDict)("Arguments", fields)
+        is_extended = len(fields) > 1 and all(other.default is not other.empty for other in parameters[1:])
+        self._former_fields = field_names(hints.get(self.names[0])) if is_extended else set()
+        """The fields of the input before the task got optional parameters after its model."""
+        self._is_root = isinstance(whole, type) and issubclass(whole, RootModel)
+        """Whether null is a value, instead of an input without fields."""
         self._input = Codec(whole, f"input of the task {task}", InvalidInputError)
         self.result = Codec(hints.get("return", Any), f"result of the task {task}", InvalidResultError)
 
@@ -48,9 +53,20 @@ class Signature:
         return data, self._bind(value)
 
     def decode(self, data: object) -> Arguments:
+        if self._is_first_argument(data):
+            data = {self.names[0]: data}
         if not self._is_record and isinstance(data, dict) and (unknown := data.keys() - self.names):
-            raise self._invalid(f"it has no parameter {', '.join(sorted(unknown))}; deploy workers before producers")
-        return self._bind(self._input.decode({} if data is None else data))
+            raise self._invalid(
+                f"it has no parameter {', '.join(sorted(unknown))}; "
+                "deploy new parameters to workers first, and keep old ones while jobs use them"
+            )
+        return self._bind(self._input.decode({} if data is None and not self._is_root else data))
+
+    def _is_first_argument(self, data: object) -> bool:
+        if isinstance(data, dict):
+            return not self._former_fields.isdisjoint(data.keys() - self.names) and self.names[0] not in data
+        # In other languages, the input of a task can be a bare list or scalar.
+        return data is not None and len(self.names) == 1 and not self._is_record
 
     def decode_outputs(self, outputs: list[object]) -> Arguments:
         """Decodes the input of a merge."""
@@ -71,6 +87,18 @@ class Signature:
 
     def _invalid(self, reason: str) -> InvalidInputError:
         return InvalidInputError(f"invalid input of the task {self._task}: {reason}")
+
+
+def field_names(hint: Any) -> set[str]:
+    """Returns those of a record, with their aliases."""
+    if get_origin(hint) is Annotated:
+        return field_names(get_args(hint)[0])
+    kind = get_origin(hint) or hint
+    if isinstance(kind, type) and issubclass(kind, BaseModel):
+        return {*kind.model_fields, *(field.alias for field in kind.model_fields.values() if field.alias)}
+    if dataclasses.is_dataclass(kind):
+        return {field.name for field in dataclasses.fields(kind)}
+    return set(kind.__annotations__) if is_typeddict(kind) else set()
 
 
 def is_record(hint: Any) -> bool:

@@ -30,6 +30,8 @@ R = TypeVar("R", covariant=True)
 T = TypeVar("T")
 First = TypeVar("First", contravariant=True)
 
+MAX_SAFE_INTEGER = 2**53 - 1
+
 
 class Mappable(Protocol[First, Rest]):
     """Lets a type checker split the parameters of a task into the first and the others."""
@@ -133,7 +135,17 @@ class Task(Generic[P, R]):
                 raise InvalidInputError(
                     f"the key {key!r} of the task {self.name} is {fields[key]!r}; give a string, number or boolean"
                 )
-        return {"task": self.name, **{key: fields[key] for key in self._keys}}
+        return {"task": self.name, **{key: self._key_value(key, fields[key]) for key in self._keys}}
+
+    def _key_value(self, key: str, value: str | int | float) -> Value:
+        if isinstance(value, float) and value.is_integer() and abs(value) <= MAX_SAFE_INTEGER:
+            # The server would count 7.0 and 7 apart, and other languages write both as 7.
+            return int(value)
+        if isinstance(value, int) and not -(2**63) <= value < 2**63:
+            raise InvalidInputError(
+                f"the key {key!r} of the task {self.name} is {value}, beyond a signed 64-bit integer; give a string"
+            )
+        return value
 
     def _costs(self, arguments: Arguments | None) -> dict[str, int]:
         """A merge has no arguments yet."""
