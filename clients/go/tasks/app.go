@@ -110,10 +110,14 @@ func (a *App) Handled() map[string][]string {
 	return names
 }
 
-func (a *App) handled() []*definition {
+func (a *App) declared() []*definition {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
-	return slices.DeleteFunc(slices.Clone(a.tasks), func(task *definition) bool { return task.handler.Load() == nil })
+	return slices.Clone(a.tasks)
+}
+
+func (a *App) handled() []*definition {
+	return slices.DeleteFunc(a.declared(), func(task *definition) bool { return task.handler.Load() == nil })
 }
 
 func (a *App) register(task *definition) error {

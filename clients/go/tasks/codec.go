@@ -2,6 +2,7 @@ package tasks
 
 import (
 	"bytes"
+	"encoding"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,6 +27,37 @@ type None = struct{}
 func isNone[T any]() bool { return reflect.TypeFor[T]() == reflect.TypeFor[None]() }
 
 const null = "null"
+
+// checkExported refuses a struct with only unexported fields. Package json would write {}, and the task would get zero values.
+// outer has the types that contain this one.
+func checkExported(of reflect.Type, outer []reflect.Type) error {
+	switch reflect.New(of).Interface().(type) {
+	case json.Marshaler, json.Unmarshaler, encoding.TextMarshaler, encoding.TextUnmarshaler:
+		return nil
+	}
+	if slices.Contains(outer, of) {
+		return nil
+	}
+	outer = append(outer, of)
+	switch of.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		return checkExported(of.Elem(), outer)
+	case reflect.Struct:
+		fields := slices.DeleteFunc(reflect.VisibleFields(of), func(field reflect.StructField) bool { return !field.IsExported() })
+		if len(fields) == 0 && of.Size() > 0 {
+			return fmt.Errorf("%s has no exported field, so its JSON would be empty; capitalize its fields, or use tasks.None", of)
+		}
+		for _, field := range fields {
+			if field.Anonymous || len(field.Index) > 1 || field.Tag.Get("json") == "-" {
+				continue
+			}
+			if err := checkExported(field.Type, outer); err != nil {
+				return fmt.Errorf(`the field %s, which lacks the tag json:"-": %w`, field.Name, err)
+			}
+		}
+	}
+	return nil
+}
 
 // encode validates a value, and returns its JSON. Errors wrap invalid.
 func encode[T any](app *App, value T, invalid error) (json.RawMessage, error) {

@@ -97,3 +97,42 @@ func TestAnExistingQueueKeepsItsSettings(t *testing.T) {
 	contains(t, deploy(t, client, options{}), "keep_results=24h0m0s declared=1h0m0s")
 	equal(t, must(client.Queue("tasks").Get(t.Context())).Revision, before.Revision)
 }
+
+func TestTwoVersionsThatStartTogetherLeaveOneSchedule(t *testing.T) {
+	app, server, _ := start(t)
+	at := func(cron string) options {
+		return options{Schedule: &tasks.Schedule[Page]{Cron: cron, Input: Page{"a", "x"}}}
+	}
+	other := sync.OnceFunc(func() { deploy(t, server.Client(t), at("0 3 29 2 *")) })
+	app.SetClient(server.Client(t, afterResponse("/v1/queues/tasks/schedules/query", func(map[string]any) { other() })))
+	tasks.Define(app, "shout", shout, new(at("0 4 29 2 *")))
+	equal(t, app.Apply(t.Context()), nil)
+	only(t, must(server.Client(t).Queue("tasks").Schedules().Query(t.Context(), &willow.Search{})))
+}
+
+func TestAWorkerNamesWhatARenamedTaskHasLeft(t *testing.T) {
+	app, server, log := start(t)
+	schedule := &tasks.Schedule[Page]{Cron: "0 3 29 2 *", Input: Page{"a", "x"}}
+	deploy(t, server.Client(t), options{Schedule: schedule, Limits: limits{{Name: "llm", Rate: 5, Window: time.Minute}}})
+	tasks.Define(app, "renamed", shout, &options{Limits: limits{{Name: "llm", Rate: 5, Window: time.Second}}})
+	equal(t, app.Apply(t.Context()), nil)
+	contains(t, log, "no longer declares a rule", "rate-60000ms", "a task that this app does not have", "task:shout")
+}
+
+func TestWorkersNeedNoPermissionToManageAfterApply(t *testing.T) {
+	app, server, _ := start(t)
+	ctx, clients := t.Context(), clientsOf(t, server, "worker", "items.take")
+	declared := options{
+		Limits: limits{{Concurrency: 9, Per: []string{"tenant"}, Cost: lengthOf}}, Priority: new(int32(0)), Timeout: time.Minute,
+		Schedule: &tasks.Schedule[Page]{Cron: "0 3 29 2 *", Input: Page{"a", "<x>"}},
+	}
+	task := tasks.Define(app, "shout", shout, &declared)
+	app.SetClient(clients["admin"])
+	equal(t, app.Apply(ctx), nil)
+	deploy(t, clients["worker"], declared)
+	handle := must(task.Enqueue(ctx, Page{"a", "x"}, nil))
+	app.SetClient(clients["items.take"])
+	contains(t, app.RunUntilEmpty(ctx, nil), "FORBIDDEN", "-no-apply")
+	equal(t, app.RunUntilEmpty(ctx, &tasks.WorkerOptions{NoApply: true}), nil)
+	equal(t, must(handle.Status(ctx)).Result, willow.WorkResultDone)
+}

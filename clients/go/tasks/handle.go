@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 
 	willow "github.com/willow-project/willow/clients/go"
 )
@@ -18,19 +19,25 @@ type Handle[Out any] struct {
 	// Whether the job existed already, because of its IdempotencyKey or the ID of its map.
 	Duplicate bool
 
-	task  *definition
-	queue *willow.Queue
+	task   *definition
+	client *willow.Client
+	queue  *willow.Queue
+	// Whether the id comes from the caller, and may be that of another task's job.
+	isUnchecked bool
+	// The groups that the job merges.
+	merged []willow.KV
 	// Why there is no queue.
 	err error
 }
 
-// Handle returns the handle of a job that was enqueued earlier. It makes no request.
+// Handle returns the handle of a job that was enqueued earlier. It makes no request. If the job belongs to another task, the
+// handle's methods return [willow.ErrItemNotFound]. Without the permission queues.read, they cannot check this.
 func (t *Task[In, Out]) Handle(id willow.ID) *Handle[Out] {
 	client, err := t.app.Client()
 	if err != nil {
 		return &Handle[Out]{ID: id, err: err}
 	}
-	return &Handle[Out]{ID: id, task: t.definition, queue: client.Queue(t.queue)}
+	return &Handle[Out]{ID: id, task: t.definition, client: client, queue: client.Queue(t.queue), isUnchecked: true}
 }
 
 func (t *Task[In, Out]) handleOf(client *willow.Client, job *NewJob) *Handle[Out] {
@@ -38,34 +45,78 @@ func (t *Task[In, Out]) handleOf(client *willow.Client, job *NewJob) *Handle[Out
 		return &Handle[Out]{ID: job.ID, err: ErrNotSent}
 	}
 	isDuplicate := job.Status == willow.EnqueueStatusDuplicate
-	return &Handle[Out]{ID: job.ID, Duplicate: isDuplicate, task: t.definition, queue: client.Queue(job.Queue)}
+	return &Handle[Out]{ID: job.ID, Duplicate: isDuplicate, task: t.definition, client: client, queue: client.Queue(job.Queue)}
+}
+
+// check fails unless the handle can be used. It returns the groups that the job merges.
+func (h *Handle[Out]) check(ctx context.Context) ([]willow.KV, error) {
+	if !h.isUnchecked {
+		return h.merged, h.err
+	}
+	item, err := h.queue.GetItem(ctx, h.ID)
+	if errors.Is(err, willow.ErrItemNotFound) {
+		var finished *willow.FinishedItem
+		if finished, err = h.queue.FinishedItems().Get(ctx, h.ID); err == nil {
+			item = &willow.ItemInfo{KeyValues: finished.KeyValues, AfterGroups: finished.AfterGroups}
+		}
+	}
+	switch {
+	case isForbidden(err), errors.Is(err, willow.ErrItemNotFound):
+		// The history of the queue may still have the result.
+		return nil, nil
+	case err != nil:
+		return nil, h.task.wrap(err)
+	case item.KeyValues[taskKey] != h.task.name:
+		return nil, h.task.wrap(fmt.Errorf("%w: the job %s belongs to another task; use that task's Handle", willow.ErrItemNotFound, h.ID))
+	}
+	return item.AfterGroups, nil
+}
+
+// causeIn describes the first dead letter in the groups of a merge, if the server still has it.
+func (h *Handle[Out]) causeIn(ctx context.Context, groups []willow.KV) string {
+	for _, group := range groups {
+		dead, err := h.client.ItemGroup(group).ResultsPage(ctx, willow.ItemGroupResultsRequest{Result: willow.WorkResultDead, Limit: 1})
+		if err == nil && len(dead.Items) > 0 {
+			return fmt.Sprintf("; member %d: %s", dead.Items[0].Index, dead.Items[0].Reason)
+		}
+	}
+	return ""
 }
 
 // Result waits until the job or ctx has ended, and returns the validated output. If the job has failed or was cancelled, the
 // error is a [willow.NotDoneError].
 func (h *Handle[Out]) Result(ctx context.Context) (output Out, err error) {
-	if h.err != nil {
-		return output, h.err
+	merged, err := h.check(ctx)
+	// Unlike the check, a wait for the result outlasts a restart of the server.
+	if h.isUnchecked && willow.Retryable(err) && !willow.Retryable(h.queue.Result(ctx, h.ID, nil)) {
+		merged, err = h.check(ctx)
+	}
+	if err != nil {
+		return output, err
 	}
 	var data json.RawMessage
 	if err = h.queue.Result(ctx, h.ID, &data); err == nil {
 		output, err = decode[Out](h.task.app, data, ErrInvalidOutput)
+	} else if failure, hasFailed := errors.AsType[*willow.NotDoneError](err); hasFailed && failure.Result == willow.WorkResultDead {
+		failure.Reason += h.causeIn(ctx, merged)
+	} else if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("%w; to see why, run `willow why %s %s`", err, h.queue.Name(), h.ID)
 	}
 	return output, h.task.wrap(err)
 }
 
 // Status returns the state and progress of the job, without waiting.
 func (h *Handle[Out]) Status(ctx context.Context) (*willow.ItemResult, error) {
-	if h.err != nil {
-		return nil, h.err
+	if _, err := h.check(ctx); err != nil {
+		return nil, err
 	}
 	return h.queue.GetItemResult(ctx, h.ID)
 }
 
 // Cancel removes the job. If it is running, its context is cancelled.
 func (h *Handle[Out]) Cancel(ctx context.Context) error {
-	if h.err != nil {
-		return h.err
+	if _, err := h.check(ctx); err != nil {
+		return err
 	}
 	_, err := h.queue.CancelItem(ctx, h.ID)
 	return err

@@ -121,3 +121,12 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 	}
 	return json.Marshal(outputs)
 }
+
+// warnOfEscape warns once per task. A job of an older producer, or from the command line, may lack what a limit counts.
+func (j *Job) warnOfEscape() {
+	for _, rule := range j.task.rules {
+		if missing := rule.missingIn(j.Item); missing != "" && !j.task.hasEscaped.Swap(true) {
+			j.Logger().Warn("willow: a job escapes a limit; declare the same limits in its producer", "rule", rule.Name, "missing", missing)
+		}
+	}
+}

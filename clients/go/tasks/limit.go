@@ -102,11 +102,29 @@ const (
 type rule struct {
 	willow.CreateRuleRequest
 	stem string
+	// The Name of a shared limit.
+	sharedAs string
 }
 
 // conflictsWith reports whether the server could keep only one of two different rules.
 func (r rule) conflictsWith(other rule) bool {
-	return r.Name != other.Name && r.Unit == other.Unit && r.Per == other.Per && maps.Equal(r.KeyValues, other.KeyValues)
+	if r.Unit == other.Unit && r.Per == other.Per && maps.Equal(r.KeyValues, other.KeyValues) {
+		return r.Name != other.Name
+	}
+	return r.stem == other.stem
+}
+
+// missingIn names a key or a cost without which the rule does not count an item, if there is one.
+func (r rule) missingIn(item *willow.Item) string {
+	for key, value := range r.KeyValues {
+		if value == willow.Any && item.KeyValues[key] == nil {
+			return "key " + key
+		}
+	}
+	if _, hasCost := item.Costs[r.Unit]; r.Unit != "" && !hasCost {
+		return "cost in " + r.Unit
+	}
+	return ""
 }
 
 func (l Limit[In]) rule(queue, task string) rule {
@@ -136,5 +154,5 @@ func (l Limit[In]) rule(queue, task string) rule {
 		stem = strings.ToValidUTF8(stem[:maxStem-len(suffix)], "") + suffix
 	}
 	request.Name = stem + defaultMarker + request.Limit.String()
-	return rule{request, stem}
+	return rule{request, stem, l.Name}
 }

@@ -97,3 +97,23 @@ func TestInvalidOptionsPanic(t *testing.T) {
 		})
 	}
 }
+
+func TestDeclareRefusesWhatWouldBeLost(t *testing.T) {
+	type hidden struct{ id int }
+	type tree struct {
+		At       time.Time
+		Children []*tree
+		Cache    hidden `json:"-"`
+	}
+	app, _ := newApp(tasks.Config{})
+	tasks.Declare[tree, any](app, "tree", nil)
+	refuses := func(reason string, declare func()) {
+		defer func() { contains(t, recover(), reason) }()
+		declare()
+	}
+	refuses("no exported field", func() { tasks.Declare[hidden, int](app, "in", nil) })
+	refuses("the field Rows", func() { tasks.Declare[int, struct{ Rows []*hidden }](app, "out", nil) })
+	refuses("the same rule", func() {
+		tasks.Declare[Page, int](app, "llm", &options{Limits: limits{{Concurrency: 1, Unit: "u"}, {Concurrency: 9, Unit: "u", Name: "llm"}}})
+	})
+}

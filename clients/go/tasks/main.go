@@ -46,6 +46,7 @@ func parseFlags(arguments []string) (options WorkerOptions, untilEmpty bool) {
 	flags.DurationVar(&options.Grace, "grace", defaultGrace, "time for running jobs to finish at shutdown")
 	flags.Func("queue", "run only the tasks of the queue with this `name` (repeatable)", appendTo(&options.Queues))
 	flags.Func("task", "run only the task with this `name` (repeatable)", appendTo(&options.Tasks))
+	flags.BoolVar(&options.NoApply, "no-apply", false, "do not create or change queues, limits and schedules")
 	flags.BoolVar(&untilEmpty, "until-empty", false, "exit when no job is running or can start now")
 	_ = flags.Parse(arguments[1:])
 	if flags.NArg() > 0 || options.Concurrency < 1 {

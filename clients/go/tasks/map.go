@@ -14,6 +14,9 @@ import (
 	willow "github.com/willow-project/willow/clients/go"
 )
 
+// idempotencyTime is how long the server certainly remembers an idempotency key.
+const idempotencyTime = 5 * time.Minute
+
 // MapOptions are the settings of a map. All are optional.
 type MapOptions struct {
 	// With the same id and inputs, a repeat adds nothing twice, and completes a map that was interrupted. The default is random.
@@ -69,7 +72,9 @@ func MapThen[In, Part, Out any](
 	if err != nil {
 		return nil, task.wrap(err)
 	}
-	return merge.handleOf(client, fanOut.merge), nil
+	handle := merge.handleOf(client, fanOut.merge)
+	handle.merged = []willow.KV{fanOut.keyValues}
+	return handle, nil
 }
 
 func (t *Task[In, Out]) newMerge(members []*NewJob, group willow.KV) (job *NewJob, err error) {
@@ -123,40 +128,52 @@ func (f *fanOut) submit(ctx context.Context, jobs []*NewJob) (*willow.Client, er
 }
 
 func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
-	group := client.ItemGroup(f.keyValues)
 	request := willow.CreateItemGroupRequest{Keep: willow.MillisOf(f.Keep)}
 	if f.CancelOnFailure {
 		request.OnFailure = willow.OnFailureCancel
 	}
-	created, err := group.Create(ctx, request)
+	created, err := client.ItemGroup(f.keyValues).Create(ctx, request)
 	if err != nil {
 		return err
 	}
+	if err = f.fill(ctx, client, created, jobs); err != nil && !created.Sealed {
+		return fmt.Errorf("%w; the jobs that were added still run, so pass this ID in MapOptions to add only the rest", err)
+	}
+	return err
+}
+
+func (f *fanOut) fill(ctx context.Context, client *willow.Client, created *willow.ItemGroup, jobs []*NewJob) error {
 	members := slices.DeleteFunc(slices.Clone(jobs), func(job *NewJob) bool { return job == f.merge })
 	if err := f.app.send(ctx, client, members); err != nil {
 		return err
 	}
 	if len(members) < len(jobs) {
+		// A deleted group with the same key values had the same id, but other members.
+		id := created.ID
+		if len(members) > 0 {
+			id = members[0].ID
+		}
+		f.merge.Request.IdempotencyKey = "map:" + string(id)
 		if err := f.sendMerge(ctx, client, created); err != nil {
 			return err
 		}
 	}
-	_, err = group.Seal(ctx, willow.SealItemGroupRequest{Total: new(uint32(len(members)))})
+	_, err := client.ItemGroup(f.keyValues).Seal(ctx, willow.SealItemGroupRequest{Total: new(uint32(len(members)))})
 	return err
 }
 
-// sendMerge adds the merge once. Its idempotency key covers concurrent calls, but expires, so a repeat looks for it first.
+// sendMerge adds the merge once. Its idempotency key needs no permission to read, but expires, so a late repeat looks for it.
 func (f *fanOut) sendMerge(ctx context.Context, client *willow.Client, group *willow.ItemGroup) (err error) {
-	if group.Sealed || group.Total > 0 {
+	isLate := group.Age.Duration() >= idempotencyTime
+	if isLate {
 		if f.merge.ID, err = f.findMerge(ctx, client); err != nil || f.merge.ID != "" {
 			f.merge.Status = willow.EnqueueStatusDuplicate
 			return err
 		}
 	}
-	if group.Sealed {
+	if isLate && group.Sealed {
 		return errors.New("it was enqueued earlier, without this merge or with one whose result has expired; use a new ID to run it again")
 	}
-	f.merge.Request.IdempotencyKey = "map:" + string(group.ID)
 	return f.app.sendOne(ctx, client, f.merge)
 }
 

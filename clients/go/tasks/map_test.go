@@ -2,6 +2,7 @@ package tasks_test
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -29,8 +30,11 @@ func TestAMergeGetsAllOutputsInOrder(t *testing.T) {
 	contains(t, errorOf(tasks.MapThen(t.Context(), task, nil, merge, nil)), "pass at least one")
 }
 
-func TestAMapWithAnIDIsAddedOnce(t *testing.T) {
+func TestAMapWithAnIDIsAddedOnceAfterItsIdempotencyKeyHasExpired(t *testing.T) {
 	app, server, _ := start(t)
+	app.SetClient(server.Client(t, afterResponse("/v1/item-groups", func(body map[string]any) {
+		body["id"], body["age_ms"] = rand.Text(), time.Hour.Milliseconds()
+	})))
 	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
 	for id, pages := range map[string][]Page{"empty": nil, "two": {{"a", "x"}, {"a", "y"}}} {
 		enqueue := func() (*tasks.Handle[string], error) {
@@ -52,7 +56,8 @@ func TestAFailedMemberFailsTheMapAndItsMerge(t *testing.T) {
 	merged := must(tasks.MapThen(ctx, task, pages, merge, nil))
 	failed, done := must(task.Map(ctx, pages, &tasks.MapOptions{CancelOnFailure: true})), must(task.Map(ctx, pages[:2], nil))
 	equal(t, len(server.Drain(t)), 3)
-	contains(t, errorOf(merged.Result(ctx)), "is a dead letter")
+	contains(t, errorOf(merged.Result(ctx)), "is a dead letter", "member 2: out of paper")
+	contains(t, errorOf(merge.Handle(merged.ID).Result(ctx)), "member 2: out of paper")
 	contains(t, errorOf(failed.Results(ctx)), "member 2", "out of paper")
 	equal(t, must(failed.Items.Get(ctx)).OnFailure, willow.OnFailureCancel)
 	equal(t, must(done.Results(ctx)), []string{"X", "Y"})
@@ -69,4 +74,36 @@ func TestDrainDoesNotStartAMergeBeforeItsMembersHaveRetried(t *testing.T) {
 	merged := must(tasks.MapThen(t.Context(), flaky, []string{"x"}, tasks.Define(app, "join", join, nil), nil))
 	equal(t, server.Drain(t), nil)
 	contains(t, must(merged.Result(t.Context())), ":x")
+}
+
+func TestAProducerWithoutReadPermissionCompletesAndRepeatsAMap(t *testing.T) {
+	app, server, _ := start(t)
+	ctx, clients := t.Context(), clientsOf(t, server, "producer")
+	must(clients["admin"].Queue("tasks").Create(ctx, willow.CreateQueueRequest{MaxItems: new(willow.Limit(2))}))
+	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
+	enqueue := func() (*tasks.Handle[string], error) {
+		app.SetClient(clients["admin"])
+		equal(t, app.RunUntilEmpty(ctx, nil), nil)
+		app.SetClient(clients["producer"])
+		return tasks.MapThen(ctx, task, []Page{{"a", "x"}, {"a", "y"}, {"a", "z"}}, merge, &tasks.MapOptions{ID: "doc"})
+	}
+	contains(t, errorOf(enqueue()), "QUEUE_FULL", "pass this ID")
+	first := must(enqueue())
+	equal(t, must(enqueue()).ID, first.ID)
+	contains(t, must(merge.Handle(first.ID).Result(ctx)), ":X,Y,Z")
+}
+
+func TestTheIDOfADeletedMapGetsANewMerge(t *testing.T) {
+	app, server, _ := start(t)
+	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
+	ctx, group := t.Context(), server.Client(t).ItemGroup(willow.KV{"task": "shout", "map": "doc"})
+	for _, text := range []string{"OLD", "NEW"} {
+		handle := must(tasks.MapThen(ctx, task, []Page{{"a", text}}, merge, &tasks.MapOptions{ID: "doc"}))
+		server.Drain(t)
+		contains(t, must(handle.Result(ctx)), text)
+		must(group.Delete(ctx))
+		for errorOf(group.Get(ctx)) == nil {
+			time.Sleep(time.Millisecond)
+		}
+	}
 }

@@ -12,11 +12,11 @@ import (
 	willow "github.com/willow-project/willow/clients/go"
 )
 
-// raceTries is how often a rule is read again if other workers change it at the same time.
+// raceTries is how often a rule or schedule is read again if other workers change it at the same time.
 const raceTries = 20
 
 // applyRules reconciles the rules of a queue with the limits of its tasks.
-func applyRules(ctx context.Context, log *slog.Logger, rules willow.Rules, queue string, tasks []*definition) error {
+func (a *App) applyRules(ctx context.Context, log *slog.Logger, rules willow.Rules, queue string, tasks []*definition) error {
 	declared := map[string]rule{}
 	for _, task := range tasks {
 		for _, rule := range task.rules {
@@ -33,7 +33,7 @@ func applyRules(ctx context.Context, log *slog.Logger, rules willow.Rules, queue
 		stem := stemOf(found.Name)
 		if _, isDeclared := declared[stem]; isDeclared {
 			existing[stem] = &found
-		} else if stem != "" && slices.ContainsFunc(tasks, func(task *definition) bool { return found.KeyValues[taskKey] == task.name }) {
+		} else if stem != "" && !a.declaresRule(stem) && slices.ContainsFunc(tasks, func(task *definition) bool { return task.owns(found) }) {
 			log.Warn("willow: the code no longer declares a rule, but it still applies; remove it with `willow rule delete`", "rule", found.Name)
 		}
 	}
@@ -43,6 +43,22 @@ func applyRules(ctx context.Context, log *slog.Logger, rules willow.Rules, queue
 		}
 	}
 	return nil
+}
+
+func (a *App) declaresRule(stem string) bool {
+	return slices.ContainsFunc(a.declared(), func(task *definition) bool {
+		return slices.ContainsFunc(task.rules, func(own rule) bool { return own.stem == stem })
+	})
+}
+
+// owns reports whether a rule is for this task, or has the name of one of its shared limits.
+func (d *definition) owns(found willow.Rule) bool {
+	if task, hasTask := found.KeyValues[taskKey]; hasTask {
+		return task == d.name
+	}
+	return slices.ContainsFunc(d.rules, func(own rule) bool {
+		return own.sharedAs != "" && strings.HasPrefix(found.Name, d.queue+"."+own.sharedAs+".")
+	})
 }
 
 // isForbidden lets a worker start without the permission to look for what it does not declare.
@@ -89,7 +105,7 @@ func (r rule) update(ctx context.Context, log *slog.Logger, rules willow.Rules, 
 		return fmt.Errorf("the rule %s has other key values or another unit; rename it, or the task or limit", found.Name)
 	case stemOf(found.Name) != r.stem:
 		log.Warn("willow: an equal rule of another name applies instead of a declared limit; " +
-			"to use the declared one, run `willow rule delete` and restart the worker")
+			"to use the declared one, run `willow rule delete`, which also removes its overrides, and restart the worker")
 	case !isAsDeclared || found.Mode != willow.RuleModeEnforce || orZero(found.Per) != r.Per || found.Each != "":
 		log.Warn("willow: an operator has changed a rule, so it is kept; "+
 			"declare the same limit, or run `willow rule delete`, which also removes its overrides, and restart the worker",

@@ -8,12 +8,18 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/rand/v2"
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/wait"
 )
+
+// racePause is the longest random pause that lets one of two workers go first.
+const racePause = 200 * time.Millisecond
 
 // A Schedule lets the server enqueue a job periodically, once per due time however many workers run.
 type Schedule[In any] struct {
@@ -39,17 +45,19 @@ func (t *Task[In, Out]) setSchedule(schedule Schedule[In]) error {
 }
 
 // applySchedules reconciles the schedules of a queue with those of its tasks.
-func applySchedules(ctx context.Context, log *slog.Logger, schedules willow.Schedules, tasks []*definition) error {
-	byTask := map[any][]willow.Schedule{}
-	// A condition would make the client warn of an unknown key while there are no schedules.
-	for found, err := range schedules.All(ctx, &willow.Search{Limit: 1000}) {
-		if isForbidden(err) && !slices.ContainsFunc(tasks, func(task *definition) bool { return task.schedule != nil }) {
-			return nil
-		} else if err != nil {
-			return fmt.Errorf("reading the schedules: %w", err)
-		}
-		if task := found.KeyValues[taskKey]; found.KeyValues[scheduleKey] != nil {
-			byTask[task] = append(byTask[task], found)
+func (a *App) applySchedules(ctx context.Context, log *slog.Logger, queue *willow.Queue, tasks []*definition) error {
+	schedules := queue.Schedules()
+	byTask, err := schedulesByTask(ctx, schedules)
+	if isForbidden(err) && !slices.ContainsFunc(tasks, func(task *definition) bool { return task.schedule != nil }) {
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for name, found := range byTask {
+		if !slices.ContainsFunc(a.declared(), func(task *definition) bool { return task.name == name && task.queue == queue.Name() }) {
+			// Not a warning, because programs can share a queue.
+			log.Info("willow: a schedule enqueues a task that this app does not have; "+
+				"unless another program runs it, remove it with `willow schedule delete`", "key_values", found[0].KeyValues)
 		}
 	}
 	for _, task := range tasks {
@@ -66,24 +74,70 @@ func applySchedules(ctx context.Context, log *slog.Logger, schedules willow.Sche
 	return nil
 }
 
-// applySchedule replaces the existing schedules of a task. It deletes last, so that a crash loses neither schedule nor pause.
+// schedulesByTask returns the schedules that code has declared.
+func schedulesByTask(ctx context.Context, schedules willow.Schedules) (map[any][]willow.Schedule, error) {
+	byTask := map[any][]willow.Schedule{}
+	// A condition would make the client warn of an unknown key while there are no schedules.
+	for found, err := range schedules.All(ctx, &willow.Search{Limit: 1000}) {
+		if err != nil {
+			return nil, fmt.Errorf("reading the schedules: %w", err)
+		}
+		if task := found.KeyValues[taskKey]; task != nil && found.KeyValues[scheduleKey] != nil {
+			byTask[task] = append(byTask[task], found)
+		}
+	}
+	return byTask, nil
+}
+
+// applySchedule ends when the task has one schedule. Two versions that start together can each add one, or delete each other's.
 func applySchedule(
 	ctx context.Context, log *slog.Logger, schedules willow.Schedules, wanted willow.SetScheduleRequest, existing []willow.Schedule,
 ) error {
-	keyValues, isPaused := wanted.Item.KeyValues, false
-	log = log.With("declared", keyValues[scheduleKey])
+	declared, isPaused := wanted.Item.KeyValues[scheduleKey], false
+	log = log.With("declared", declared)
+	isCurrent := len(existing) == 1 && reflect.DeepEqual(normalized(existing[0].Item), normalized(wanted.Item))
+	for try := range raceTries {
+		if isOperators(log, declared, existing) || isCurrent {
+			return nil
+		}
+		for _, found := range existing {
+			isPaused, wanted.IfMissed = isPaused || found.Paused, found.IfMissed
+		}
+		err := replaceSchedules(ctx, log, schedules, wanted, existing, isPaused)
+		if err != nil && !errors.Is(err, willow.ErrScheduleNotFound) {
+			return err
+		}
+		if try > 0 {
+			wait.For(ctx.Done(), rand.N(racePause))
+		}
+		byTask, err := schedulesByTask(ctx, schedules)
+		existing = byTask[wanted.Item.KeyValues[taskKey]]
+		if err != nil || len(existing) == 1 && (existing[0].Paused || !isPaused) {
+			return err
+		}
+	}
+	return errors.New("other clients keep changing it; start the worker again")
+}
+
+// isOperators reports whether an operator has changed the times of a schedule, and warns if so.
+func isOperators(log *slog.Logger, declared any, existing []willow.Schedule) bool {
 	for _, found := range existing {
-		if !runsAt(found, found.KeyValues[scheduleKey]) && !runsAt(found, keyValues[scheduleKey]) {
+		if !runsAt(found, found.KeyValues[scheduleKey]) && !runsAt(found, declared) {
 			log.Warn("willow: an operator has changed a schedule, so it is kept; "+
 				"declare the same times, or run `willow schedule delete` and restart the worker",
 				"cron", found.Cron, "time_zone", found.TimeZone, "key_values", found.KeyValues)
-			return nil
+			return true
 		}
-		isPaused, wanted.IfMissed = isPaused || found.Paused, found.IfMissed
 	}
-	if len(existing) == 1 && reflect.DeepEqual(normalized(existing[0].Item), normalized(wanted.Item)) {
-		return nil
-	}
+	return false
+}
+
+// replaceSchedules deletes last, so that a crash loses neither schedule nor pause.
+func replaceSchedules(
+	ctx context.Context, log *slog.Logger, schedules willow.Schedules, wanted willow.SetScheduleRequest, existing []willow.Schedule,
+	isPaused bool,
+) error {
+	keyValues := wanted.Item.KeyValues
 	_, err := schedules.Set(ctx, wanted)
 	if err == nil && isPaused {
 		_, err = schedules.Pause(ctx, willow.ScheduleActionRequest{KeyValues: keyValues})

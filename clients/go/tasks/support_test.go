@@ -3,9 +3,12 @@ package tasks_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"net/http"
 	"reflect"
 	"strings"
 	"sync"
@@ -106,4 +109,36 @@ func start(t *testing.T) (*tasks.App, *taskstest.Server, *logs) {
 	t.Parallel()
 	app, log := newApp(tasks.Config{})
 	return app, taskstest.Start(t, app), log
+}
+
+// clientsOf enables access control, and returns a client for "admin" and for each role or permission.
+func clientsOf(t *testing.T, server *taskstest.Server, roles ...string) map[string]*willow.Client {
+	clients := map[string]*willow.Client{"admin": server.Client(t)}
+	for _, role := range append([]string{"admin"}, roles...) {
+		request := willow.CreateIdentityRequest{Name: role, Grants: []willow.Grant{{Allow: []string{role}}}}
+		clients[role] = server.Client(t, willow.WithToken(must(clients["admin"].Access().CreateIdentity(t.Context(), request)).Token))
+	}
+	return clients
+}
+
+type roundTripper func(*http.Request) (*http.Response, error)
+
+func (r roundTripper) RoundTrip(request *http.Request) (*http.Response, error) { return r(request) }
+
+// afterResponse calls a function before the client gets a response for this path. The function may change the body.
+func afterResponse(path string, change func(body map[string]any)) willow.Option {
+	return willow.WithHTTPClient(&http.Client{Transport: roundTripper(func(request *http.Request) (*http.Response, error) {
+		response, err := http.DefaultTransport.RoundTrip(request)
+		if err != nil || request.URL.Path != path {
+			return response, err
+		}
+		defer response.Body.Close()
+		var body map[string]any
+		if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
+			return nil, err
+		}
+		change(body)
+		response.Body = io.NopCloser(bytes.NewReader(must(json.Marshal(body))))
+		return response, nil
+	})})
 }

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -65,6 +66,8 @@ type definition struct {
 	meteredUnits []string
 	schedule     *willow.SetScheduleRequest
 	handler      atomic.Pointer[Handler]
+	// Whether a worker has warned of a job that escapes a limit.
+	hasEscaped atomic.Bool
 }
 
 // Define adds a task with its function to the app. options can be nil. It panics if the name is taken or the options are invalid.
@@ -94,6 +97,7 @@ func (t *Task[In, Out]) configure(options Options[In]) error {
 		checkDuration("Backoff", options.Backoff), checkDuration("MaxBackoff", options.MaxBackoff),
 		checkDuration("Timeout", options.Timeout), checkDuration("Lease", options.Lease),
 		checkDuration("KeepResults of the app", t.app.config.KeepResults),
+		checkExported(reflect.TypeFor[In](), nil), checkExported(reflect.TypeFor[Out](), nil),
 	)
 	switch {
 	case err != nil:

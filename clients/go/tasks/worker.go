@@ -34,6 +34,41 @@ type WorkerOptions struct {
 	Grace time.Duration
 	// Runs only the tasks of these queues, and only those with these names. The default is all.
 	Queues, Tasks []string
+	// Leaves queues, limits and schedules to [App.Apply], for a worker that may not read or change them.
+	NoApply bool
+}
+
+// Apply creates missing queues, and applies the limits and schedules of the tasks that have a function. [App.Run] does this, too.
+// Call it during a deployment if workers lack the permissions.
+func (a *App) Apply(ctx context.Context) error {
+	byQueue, err := WorkerOptions{}.selectFrom(a.handled())
+	if err != nil {
+		return err
+	}
+	client, err := a.Client()
+	if err != nil {
+		return err
+	}
+	return a.apply(ctx, client, byQueue, true)
+}
+
+func (a *App) apply(ctx context.Context, client *willow.Client, byQueue map[string][]*definition, withSchedules bool) (err error) {
+	for name, tasks := range byQueue {
+		queue, log := client.Queue(name), a.Logger().With("queue", name)
+		if err = a.applyQueue(ctx, log, queue); err == nil {
+			err = a.applyRules(ctx, log, client.Rules(), name, tasks)
+		}
+		if err == nil && withSchedules {
+			err = a.applySchedules(ctx, log, queue, tasks)
+		}
+		if isForbidden(err) {
+			err = fmt.Errorf("%w; or call App.Apply with an identity that has this permission, and start workers with -no-apply", err)
+		}
+		if err != nil {
+			return fmt.Errorf("queue %q: %w", name, err)
+		}
+	}
+	return nil
 }
 
 // Run applies the limits and schedules of the tasks, and runs their jobs until ctx ends. Then it lets running jobs finish, and
@@ -103,18 +138,14 @@ func (a *App) prepare(ctx context.Context, options WorkerOptions, isService bool
 		return nil, err
 	}
 	options.Concurrency, options.Grace = cmp.Or(options.Concurrency, defaultConcurrency), cmp.Or(options.Grace, defaultGrace)
+	if !options.NoApply {
+		if err := a.apply(ctx, client, byQueue, isService); err != nil {
+			return nil, err
+		}
+	}
 	workers := &workerSet{client: client, options: options}
 	for name, tasks := range byQueue {
-		queue, log := client.Queue(name), a.Logger().With("queue", name)
-		if err = a.applyQueue(ctx, log, queue); err == nil {
-			err = applyRules(ctx, log, client.Rules(), name, tasks)
-		}
-		if err == nil && isService {
-			err = applySchedules(ctx, log, queue.Schedules(), tasks)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("queue %q: %w", name, err)
-		}
+		log := a.Logger().With("queue", name)
 		for fair, pool := range byFairKey(tasks) {
 			workers.addPool(name, fair, pool)
 			if isService {
@@ -196,6 +227,7 @@ func (w *workerSet) addPool(queue, fair string, tasks map[string]*definition) {
 		w.hasWorked.Store(true)
 		task := tasks[item.KeyValues[taskKey].(string)]
 		job, began := task.jobOf(w.client, item), time.Now()
+		job.warnOfEscape()
 		err := task.app.middleware.around(*task.handler.Load())(ctx, job)
 		if task.app.Logger().Enabled(ctx, slog.LevelDebug) {
 			job.Logger().DebugContext(ctx, "willow: an attempt has ended", "duration", time.Since(began), "error", err)

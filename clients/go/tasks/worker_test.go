@@ -113,3 +113,32 @@ func TestMainFinishesRunningJobsAfterSIGTERM(t *testing.T) {
 	contains(t, string(output), "tasks=[stop] concurrency=2")
 	equal(t, must(handle.Result(t.Context())), willow.ErrStopping.Error())
 }
+
+func TestAWorkerWarnsOnceOfJobsThatEscapeALimit(t *testing.T) {
+	app, server, log := start(t)
+	tasks.Define(app, "keyed", shout, &options{Limits: limits{{Concurrency: 1, Per: []string{"tenant"}}}})
+	tasks.Define(app, "shared", shout, &options{Limits: limits{{Concurrency: 1, Name: "db"}}})
+	free := tasks.Define(app, "free", shout, &options{Limits: limits{{Concurrency: 1, Cost: func(Page) int { return 0 }}}})
+	must(free.Enqueue(t.Context(), Page{"a", "x"}, nil))
+	older, _ := newApp(tasks.Config{})
+	older.SetClient(server.Client(t))
+	for _, name := range []string{"keyed", "shared"} {
+		must(tasks.Declare[Page, string](older, name, nil).EnqueueMany(t.Context(), []Page{{"a", "x"}, {"a", "y"}}, nil))
+	}
+	server.Drain(t)
+	contains(t, log, `missing="key tenant"`, `missing="cost in db"`)
+	equal(t, strings.Count(log.String(), "escapes a limit"), 2)
+}
+
+func TestAHandleRefusesTheJobOfAnotherTask(t *testing.T) {
+	app, server, _ := start(t)
+	job := must(tasks.Define(app, "shout", shout, nil).Enqueue(t.Context(), Page{"a", "x"}, nil))
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	contains(t, errorOf(job.Result(expired)), "willow why tasks "+string(job.ID))
+	wrong := tasks.Define(app, "other", shout, nil).Handle(job.ID)
+	equal(t, errors.Is(wrong.Cancel(t.Context()), willow.ErrItemNotFound), true)
+	server.Drain(t)
+	contains(t, errorOf(wrong.Status(t.Context())), "another task")
+	contains(t, errorOf(wrong.Result(t.Context())), "another task")
+}
