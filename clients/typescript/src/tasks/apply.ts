@@ -18,9 +18,12 @@ export async function apply(registry: Registry, all: Definition[], { hasSchedule
     const limits = new Map(tasks.flatMap(({ limits }) => limits).map((limit) => [limit.stem, limit]));
     await registry.inQueue(name, () => queue.get()).catch(optional);
     for (const limit of limits.values()) await applyLimit(client, logger, limit).catch(required);
-    await warnOfOldRules(client, logger, name, tasks).catch(optional);
+    const known = [...registry.tasks.values()].filter((task) => task.queue === name);
+    const declared = known.flatMap(({ limits }) => limits);
+    await warnOfOldRules(client, logger, name, tasks, declared).catch(optional);
     const isScheduled = tasks.some(({ schedule }) => schedule);
-    if (hasSchedules) await applySchedules(queue.schedules, logger, tasks).catch(isScheduled ? required : optional);
+    if (hasSchedules)
+      await applySchedules(queue.schedules, logger, tasks, known).catch(isScheduled ? required : optional);
   }
 }
 

@@ -17,5 +17,6 @@ export type {
   WaitOptions,
   WorkOptions,
 } from "./options.js";
-export type { JobHandle, Task } from "./task.js";
+export type { JobHandle } from "./handle.js";
+export type { Task } from "./task.js";
 export { GiveUp } from "../work/worker.js";

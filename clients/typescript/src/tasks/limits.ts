@@ -2,8 +2,9 @@
 // from a change by an operator. `clients/conformance/tasks` has the names on which all languages agree.
 
 import { any, type Willow } from "../client.js";
+import { stringify } from "../json.js";
 import { hasCode } from "../parts.js";
-import type { KeyValues, Rule } from "../types.js";
+import type { Delivery, KeyValues, Rule } from "../types.js";
 import { findAll } from "./find.js";
 import { checkInteger, type ConcurrencyLimit, type Logger, type RateLimit, refuseUnknown, toMs } from "./options.js";
 
@@ -18,6 +19,8 @@ const maxTries = 20;
 export interface Limit {
   /** The name of the rule before `.default-`, not yet cut. */
   stem: string;
+  /** The name of a shared limit. */
+  name?: string;
   per: string[];
   cost?: (input: any) => number;
   rule: { key_values: KeyValues; limit: number; per_ms?: number; unit?: string };
@@ -38,6 +41,7 @@ export function declareLimit(queue: string, task: string, declared: ConcurrencyL
   refuseUnknown(about, unknown);
   if (concurrency === undefined ? rate === undefined : (rate ?? window) !== undefined)
     throw new TypeError(`${about} needs either concurrency, or rate and window`);
+  if (unit === "weight") throw new TypeError(`${about} has the reserved unit "weight"; give it another unit`);
   const per = [...new Set([keys].flat())].sort();
   const per_ms = rate === undefined ? undefined : checkInteger("window", toMs("window", window), 1);
   const parts = [
@@ -50,7 +54,19 @@ export function declareLimit(queue: string, task: string, declared: ConcurrencyL
   const key_values: KeyValues = name ? { _willow_queue_name: queue } : { _willow_queue_name: queue, task };
   for (const key of per) key_values[key] = any;
   const rule = { key_values, limit: checkInteger(about, concurrency ?? rate, 0), per_ms, unit };
-  return { stem: parts.filter(Boolean).join("."), per, cost, rule };
+  return { stem: parts.filter(Boolean).join("."), name, per, cost, rule };
+}
+
+/** Returns a text that is equal for rules that count the same. */
+export function scopeOf({ key_values, unit }: Pick<Rule, "key_values" | "unit">): string {
+  return stringify([unit, Object.entries(key_values).sort()]);
+}
+
+/** Names a key or a cost without which a limit does not count a job. */
+export function missingFor({ per, rule: { unit } }: Limit, { key_values, costs }: Delivery): string | undefined {
+  const key = per.find((key) => !Object.hasOwn(key_values, key));
+  if (key) return `key ${key}`;
+  return unit && costs?.[unit] === undefined ? `cost in ${unit}` : undefined;
 }
 
 async function stemOf({ stem }: Limit): Promise<string> {
@@ -81,6 +97,10 @@ export async function applyLimit(client: Willow, logger: Logger, limit: Limit): 
         where: { _willow_limiter_rule_name: { prefix: `${stem}.default-` } },
       });
       const rule = named.find(({ name }) => name.replace(suffix, "") === stem) ?? (await create());
+      if (scopeOf(rule) !== scopeOf(wanted))
+        throw new TypeError(
+          `the rule ${rule.name} has other key values or another unit; rename it, or the task or limit`,
+        );
       // If the code now declares the operator's limit, the rule is the code's again.
       const hasOurLimit =
         rule.name === `${stem}.default-${rule.limit}` ||
@@ -105,7 +125,7 @@ function keptWarning(rule: Rule, declared: Limit): string {
       .join(" ");
   return (
     `an operator has set the rule ${rule.name} to ${text(rule)}, and the code declares ${text(declared.rule)}; keeping the rule. ` +
-    "Declare the same limit in the code, or delete the rule and restart the worker"
+    "Declare the same limit in the code, or delete the rule, which also removes its overrides, and restart the worker"
   );
 }
 
@@ -115,11 +135,16 @@ export async function warnOfOldRules(
   logger: Logger,
   queue: string,
   tasks: { name: string; limits: Limit[] }[],
+  declared: Limit[],
 ): Promise<void> {
-  const stems = await Promise.all(tasks.flatMap(({ limits }) => limits.map(stemOf)));
-  const where = { _willow_queue_name: { eq: queue }, task: { in: tasks.map(({ name }) => name) } };
-  for (const { name } of await findAll(client.rules, { where })) {
-    if (suffix.test(name) && !stems.includes(name.replace(suffix, "")))
+  const stems = await Promise.all(declared.map(stemOf));
+  const shared = tasks.flatMap(({ limits }) => limits).flatMap(({ name }) => (name ? `${queue}.${name}.` : []));
+  for (const { name, key_values } of await findAll(client.rules, { where: { _willow_queue_name: { eq: queue } } })) {
+    const isOwn =
+      "task" in key_values
+        ? tasks.some((task) => task.name === key_values.task)
+        : shared.some((prefix) => name.startsWith(prefix));
+    if (isOwn && suffix.test(name) && !stems.includes(name.replace(suffix, "")))
       logger.warn(
         `the code no longer declares the rule ${name}, but it still applies; remove it with \`willow rule delete ${name}\``,
       );

@@ -3,16 +3,23 @@
 import type { CallOptions } from "../core.js";
 import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../errors.js";
 import type { ItemGroupHandle } from "../groups.js";
-import type { Id, ItemGroup, KeyValues } from "../types.js";
+import type { Id, ItemGroup, ItemInfo, KeyValues } from "../types.js";
 import type { Definition } from "./definition.js";
 import { findAll } from "./find.js";
+import { handleOf, type JobHandle, waitOptions } from "./handle.js";
 import { type Duration, type NewJob, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import type { Registry } from "./registry.js";
-import type { JobHandle, Task } from "./task.js";
+import type { Task } from "./task.js";
 import { traceSend } from "./tracing.js";
 
 /** For so long, the server certainly remembers an idempotency key, in ms. */
 const idempotencyTime = 300_000;
+
+/** Iterators that a map has read. A second map would find them empty, and merge nothing. */
+const consumed = new WeakSet<object>();
+
+/** An item, a dead letter or a finished item. The age of a finished one stops at its end. */
+type KeptJob = Pick<ItemInfo, "id" | "age_ms" | "after_groups"> & { ended_ago_ms?: number };
 
 export interface MapOptions extends CallOptions {
   /** Identifies the map. A repeat with the same id and inputs adds only what is missing. The default is random. */
@@ -47,7 +54,8 @@ export class Mapping<Result> {
   merge<Merged>(into: Task<any, Merged> & ((results: Result[]) => unknown)): Merging<Merged> {
     const { registry, task } = this.core;
     const merge = registry.tasks.get(into.name);
-    if (!merge) throw new TypeError(`the task ${into.name} belongs to another app; declare it in that of ${task.name}`);
+    if (!merge || merge.queue !== into.queue)
+      throw new TypeError(`the task ${into.name} belongs to another app; declare it in that of ${task.name}`);
     if (task.output.schema && merge.run && !merge.input.schema)
       throw new TypeError(
         `the task ${merge.name} would get the results of ${task.name} as raw JSON; give it an input schema`,
@@ -55,7 +63,7 @@ export class Mapping<Result> {
     return {
       enqueue: async (options = {}) => {
         const { group, merged } = await traceSend(task, () => this.send(options, merge));
-        return withGroup(into.job(merged!), group);
+        return withGroup(handleOf<Merged>(registry, merge, merged!, [group.keyValues]), group);
       },
     };
   }
@@ -64,8 +72,9 @@ export class Mapping<Result> {
   async enqueue(options: MapOptions = {}): Promise<MapHandle<Result>> {
     const { registry, task } = this.core;
     const { group } = await traceSend(task, () => this.send(options));
-    const result = async ({ timeout, signal }: WaitOptions = {}) => {
-      await registry.clientForJobs.itemGroup(group.keyValues).wait({ timeout: optionalMs("timeout", timeout), signal });
+    const result = async (options: WaitOptions = {}) => {
+      const { timeout, signal } = waitOptions(options);
+      await registry.clientForJobs.itemGroup(group.keyValues).wait({ timeout, signal });
       const outputs = await outputsOf(group, signal);
       return (await Promise.all(outputs.map((output) => task.output.decode(output)))) as Result[];
     };
@@ -76,9 +85,11 @@ export class Mapping<Result> {
     const { registry, task } = this.core;
     const { id, onFailure, keep, signal, ...unknown } = options;
     refuseUnknown("a map", unknown);
+    if (id === "" || id === null)
+      throw new TypeError("the id of a map is empty; give each map its own, or leave it out");
     const group = registry.client.itemGroup({ task: task.name, map: id ?? crypto.randomUUID() });
     const jobs: NewJob[] = [];
-    for await (const input of this.inputs) jobs.push(await task.newJob(input));
+    for await (const input of claim(this.inputs)) jobs.push(await task.newJob(input));
     const last = merge?.newMergeJob(group.keyValues, jobs[0]?.input);
     for (const job of last ? [...jobs, last] : jobs) await registry.prepare(job);
     if (registry.captured) {
@@ -89,7 +100,7 @@ export class Mapping<Result> {
     try {
       const items = jobs.map(({ item }) => item);
       const total = await registry.inQueue(task.queue, () => group.add(task.queue, items, { signal }));
-      if (last) last.item.idempotency_key = `map:${created.id}`;
+      if (last) last.item.idempotency_key = `map:${(await firstMember(group, signal)) ?? created.id}`;
       const merged = last && ((await this.earlierMerge(created, last)) ?? (await registry.send(last, signal)));
       await group.seal({ total, signal });
       return { group, merged };
@@ -105,20 +116,37 @@ export class Mapping<Result> {
 
   /** Finds the merge job of an earlier call. Its idempotency key lasts only ten minutes. */
   private async earlierMerge(group: ItemGroup, { task, queue: name, item }: NewJob): Promise<Id | undefined> {
-    const dependent = group.dependents?.find(({ queue }) => queue === name);
-    if (dependent || !group.sealed || group.age_ms < idempotencyTime) return dependent?.item;
+    if (group.age_ms < idempotencyTime) return undefined;
+    if (!group.sealed && !group.dependents?.length) return undefined;
     const queue = this.core.registry.client.queue(name);
     const query = { where: Object.fromEntries(Object.entries(item.key_values).map(([key, eq]) => [key, { eq }])) };
     const isGroup = ({ task, map }: KeyValues) => task === group.key_values.task && map === group.key_values.map;
-    for (const part of [queue, queue.deadLetters, queue.finishedItems]) {
-      const items = await findAll<{ id: Id; after_groups?: KeyValues[] }>(part, query);
-      const found = items.find(({ after_groups }) => after_groups?.some(isGroup));
-      if (found) return found.id;
-    }
+    const merges: KeptJob[] = [];
+    for (const part of group.sealed ? [queue, queue.deadLetters, queue.finishedItems] : [queue, queue.deadLetters])
+      merges.push(...(await findAll<KeptJob>(part, query)).filter(({ after_groups }) => after_groups?.some(isGroup)));
+    // The newest one, because an earlier group may have had the same key values.
+    const ageOf = ({ age_ms, ended_ago_ms = 0 }: KeptJob) => age_ms + ended_ago_ms;
+    const [newest] = merges.sort((a, b) => ageOf(a) - ageOf(b));
+    if (newest || !group.sealed) return newest?.id;
     throw new WillowError(
       `the map ${group.key_values.map} was enqueued before, but no job of ${task} is kept for it; use a new id to run it again`,
     );
   }
+}
+
+/** Tells a group from a deleted one with the same key values, which had the same id. */
+async function firstMember(group: ItemGroupHandle, signal?: AbortSignal): Promise<Id | undefined> {
+  return (await group.results({ limit: 1, signal }).next()).value?.item;
+}
+
+/** Refuses inputs that would become other jobs than the caller means. */
+function claim<Inputs extends object>(inputs: Inputs): Inputs {
+  if (typeof inputs !== "object")
+    throw new TypeError(`map needs a list of inputs, but got ${typeof inputs}; pass an array`);
+  if (consumed.has(inputs))
+    throw new TypeError("an earlier map has used up these inputs; pass an array, or a new iterator");
+  if ("next" in inputs || "pipe" in inputs || "getReader" in inputs) consumed.add(inputs);
+  return inputs;
 }
 
 /** The group is not enumerable, so that a handle can be logged or sent as JSON without the client and its token. */

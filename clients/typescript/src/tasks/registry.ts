@@ -8,6 +8,7 @@ import { hasCode } from "../parts.js";
 import type { EnqueueReply, Id } from "../types.js";
 import { stackOf } from "../work/failures.js";
 import type { Definition } from "./definition.js";
+import { scopeOf } from "./limits.js";
 import type { AppOptions, Logger, Middleware, NewJob } from "./options.js";
 
 export class Registry {
@@ -15,6 +16,8 @@ export class Registry {
   readonly middleware: Middleware[] = [];
   readonly hooks: ((job: NewJob) => unknown)[] = [];
   readonly logger: Logger;
+  /** The tasks for which a worker has warned of a job that escapes a limit. */
+  readonly escaped = new Set<Definition>();
   target: AppOptions["client"];
   /** While a test captures jobs, they come here instead of going to a server. */
   captured?: NewJob[];
@@ -40,6 +43,10 @@ export class Registry {
       const other = limits.find((other) => other.stem === stem && other.rule.limit !== rule.limit);
       if (other)
         throw new TypeError(`the limit ${stem} is declared as ${other.rule.limit} and as ${rule.limit}; use one value`);
+      const isEqual = (other: typeof rule) => other.per_ms === rule.per_ms && scopeOf(other) === scopeOf(rule);
+      const twin = limits.find((other) => (other.stem === stem) !== isEqual(other.rule));
+      if (twin)
+        throw new TypeError(`the limits ${twin.stem} and ${stem} would be the same rule; give each its own unit`);
     }
     this.tasks.set(task.name, task);
   }

@@ -1,12 +1,12 @@
 // A task as producers see it.
 
-import { waitForResult } from "../results.js";
-import type { Id, ItemResult, NewItem } from "../types.js";
+import type { Id, NewItem } from "../types.js";
 import type { Definition } from "./definition.js";
 import { execute } from "./execute.js";
+import { handleOf, type JobHandle } from "./handle.js";
 import { localAttempt, TestJob } from "./job.js";
 import { Mapping } from "./map.js";
-import { type EnqueueOptions, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
+import { type EnqueueOptions, optionalMs, refuseUnknown } from "./options.js";
 import type { Registry } from "./registry.js";
 import { traceSend } from "./tracing.js";
 
@@ -19,19 +19,8 @@ export interface Task<Input, Result> {
   enqueue(input: Input, options?: EnqueueOptions): Promise<JobHandle<Result>>;
   /** Describes a job for each input. Nothing is sent before `enqueue`. */
   map(inputs: Iterable<Input> | AsyncIterable<Input>): Mapping<Result>;
-  /** Returns the handle of a job that was enqueued earlier. */
+  /** Returns the handle of a job that was enqueued earlier. For the job of another task, it throws `ITEM_NOT_FOUND`. */
   job(id: Id): JobHandle<Result>;
-}
-
-/** A job that was enqueued. */
-export interface JobHandle<Result> {
-  readonly id: Id;
-  /** Waits for the result. The errors are those of `Queue.result`. */
-  result(options?: WaitOptions): Promise<Result>;
-  /** Returns its state and progress, or how it has ended. */
-  status(): Promise<ItemResult>;
-  /** Removes the job, or tells its worker to stop. */
-  cancel(): Promise<void>;
 }
 
 export function newTask<Input, Result>(registry: Registry, task: Definition): Task<Input, Result> {
@@ -47,7 +36,7 @@ export function newTask<Input, Result>(registry: Registry, task: Definition): Ta
       const job = await task.newJob(input);
       if (options) addOptions(job.item, options);
       await registry.prepare(job);
-      return handleOf<Result>(registry, task, await registry.send(job, options?.signal), true);
+      return handleOf<Result>(registry, task, await registry.send(job, options?.signal), []);
     });
   return Object.assign(Object.defineProperty(call, "name", { value: task.name }), {
     queue: task.queue,
@@ -65,23 +54,4 @@ function addOptions(item: NewItem, options: EnqueueOptions): void {
   item.priority = priority ?? item.priority;
   item.expires_in_ms = optionalMs("expiresIn", expiresIn);
   item.idempotency_key = idempotencyKey;
-}
-
-/** If `isAdded`, a server has just answered, so a wait outlasts its restart. */
-function handleOf<Result>(
-  registry: Registry,
-  { queue, output }: Definition,
-  id: Id,
-  isAdded = false,
-): JobHandle<Result> {
-  const core = () => registry.clientForJobs["core"];
-  return {
-    id,
-    async result({ timeout, signal } = {}) {
-      const options = { timeout: optionalMs("timeout", timeout), signal };
-      return (await output.decode(await waitForResult(core(), queue, id, options, isAdded))) as Result;
-    },
-    status: async () => core().read("GET /v1/queues/{queue}/items/{item}/result", [queue, id], undefined, {}),
-    cancel: async () => void (await registry.clientForJobs.queue(queue).cancelItem(id)),
-  };
 }

@@ -10,6 +10,7 @@ import type { Definition } from "./definition.js";
 import { execute } from "./execute.js";
 import { ofTasks } from "./find.js";
 import { logLine } from "./job.js";
+import { missingFor } from "./limits.js";
 import { outputsOf } from "./map.js";
 import { checkInteger, optionalMs, refuseUnknown, type WorkOptions } from "./options.js";
 import type { Registry } from "./registry.js";
@@ -132,6 +133,7 @@ async function applyWhenReachable(
 async function handle(registry: Registry, item: Item, executor?: Executor, logJobs = false): Promise<unknown> {
   const { logger } = registry;
   const task = registry.tasks.get(item.keyValues.task as string)!;
+  if (task.limits.length) warnOfEscape(registry, task, item);
   const began = performance.now();
   try {
     if (item.delivery.data_base64) throw new GiveUp(task.input.invalid("it is not JSON").message);
@@ -145,6 +147,17 @@ async function handle(registry: Registry, item: Item, executor?: Executor, logJo
     else if (error instanceof Retry) logger.warn(logLine(task.queue, item, `failed: ${error.message}`));
     else if (error instanceof Snooze) logger.info(logLine(task.queue, item, `snoozed for ${error.delay} ms`));
     throw error;
+  }
+}
+
+/** Warns once per task. A job of an older producer, or from the command line, may lack what a limit counts. */
+function warnOfEscape({ logger, escaped }: Registry, task: Definition, item: Item): void {
+  for (const limit of task.limits) {
+    const missing = missingFor(limit, item.delivery);
+    if (!missing || escaped.has(task)) continue;
+    escaped.add(task);
+    const text = `has no ${missing}, so it escapes the limit ${limit.stem}; declare the same limits in its producer`;
+    logger.warn(logLine(task.queue, item, text));
   }
 }
 

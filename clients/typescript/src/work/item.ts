@@ -192,6 +192,7 @@ export function describe(queue: string, { key_values, attempt }: Pick<Delivery, 
 /** Returns as much of a text as the server accepts. */
 export function shortened(text: string): string {
   const bytes = new TextEncoder().encode(text);
-  if (bytes.length <= maxReason) return text;
+  // Half of a surrogate pair would be refused.
+  if (bytes.length <= maxReason) return text.replace(/\p{Surrogate}/gu, "?");
   return `${new TextDecoder().decode(bytes.slice(0, maxReason - 6)).replace(/\uFFFD$/, "")}…`;
 }

@@ -110,9 +110,9 @@ test("a merge in another queue gets all results in order, and a repeat adds noth
   // An hour later, the idempotency key is of no use.
   t.mock.method(ItemGroupHandle.prototype, "create", async () => ({
     ...(await job.group.get()),
-    id: "other",
     age_ms: 3_600_000,
   }));
+  t.mock.method(app["registry"], "send", () => assert.fail("the merge was sent again"));
   assert.equal((await submit()).id, job.id);
   pages[0]!.n = -1;
   await assert.rejects(submit(), /ITEM_GROUP_CONFLICT/);
@@ -132,10 +132,59 @@ test("maps that are empty, invalid, failing or refused", async () => {
   assert.equal((await drain(app)).length, 3);
   assert.equal(await empty.result(), 0);
   await assert.rejects(merged.result(), NotDoneError);
+  for (const job of [merged, count.job(merged.id)]) await assert.rejects(job.result(), /has failed; input 0: no/);
   await assert.rejects(plain.result(), /dead letter: no/);
   await queue.patch({ max_items: 1 });
   await assert.rejects(fail.map([1, 2]).enqueue(), /QUEUE_FULL/);
   await waitUntil(async () => !(await queue.get()).counts.waiting, "the incomplete map to be cancelled");
+});
+
+test("a careless repeat of a map never returns the wrong result", async (t) => {
+  const { app } = newApp();
+  const echo = app.task({ name: "echo", run: (text: string) => text });
+  const join = app.task({ name: "join", run: (all: string[]) => all.join() });
+  const count = app.task({ name: "count", run: (all: string[]) => all.length });
+  const once = echo.map(["a", "b"].values()).merge(join);
+  const first = await once.enqueue({ id: "doc" });
+  await assert.rejects(once.enqueue(), /used up/);
+  await assert.rejects(echo.map("ab").enqueue(), /pass an array/);
+  await assert.rejects(echo.map([]).enqueue({ id: "" }), /is empty/);
+  await assert.rejects(echo.map(["a", "b"]).merge(count).enqueue({ id: "doc" }), /IDEMPOTENCY_KEY_REUSED/);
+  await drain(app);
+  await first.group.delete();
+  await waitUntil(() => first.group.get().then(() => false, Boolean), "the group to be deleted");
+  const submit = () => echo.map(["c"]).merge(join).enqueue({ id: "doc" });
+  await submit();
+  await drain(app);
+  t.mock.method(ItemGroupHandle.prototype, "create", async () => ({ ...(await first.group.get()), age_ms: 3_600_000 }));
+  assert.equal(await (await submit()).result(), "c");
+});
+
+test("a handle refuses the job of another task, and says how to explain a wait", async () => {
+  const { app, name } = newApp();
+  const job = await app.task({ name: "a", run: () => 1 }).enqueue();
+  await assert.rejects(job.result({ timeout: "0s" }), new RegExp(`willow why ${name} ${job.id}`));
+  const wrong = app.task({ name: "b" }).job(job.id);
+  await assert.rejects(wrong.cancel(), { code: "ITEM_NOT_FOUND" });
+  await drain(app);
+  for (const call of [wrong.result, wrong.status]) await assert.rejects(call, /another task than b/);
+  for (const options of [5000, { timeoutMs: 5000 }]) await assert.rejects(job.result(options as never), TypeError);
+});
+
+test("a failure whose message ends within a character is recorded", async () => {
+  const { app } = newApp();
+  await app.task({ name: "cut", run: () => Promise.reject(new GiveUp("a😀".slice(0, 2))) }).enqueue();
+  assert.equal((await drain(app))[0]?.reason, "a?");
+});
+
+test("a worker warns once of jobs that escape a limit", async () => {
+  const { app, queue, warnings } = newApp();
+  app.task({ name: "keyed", input, limits: [{ concurrency: 1, per: "tenant" }], run() {} });
+  app.task({ name: "shared", limits: [{ concurrency: 1, name: "db" }], run() {} });
+  await app.task({ name: "free", limits: [{ concurrency: 1, cost: () => 0 }], run() {} }).enqueue();
+  for (const task of ["keyed", "keyed", "shared"]) await queue.enqueue({ key_values: { task }, data: page });
+  await drain(app);
+  assert.deepEqual(warnings.map((line) => /has no (.*?),/.exec(line)?.[1]).sort(), ["cost in db", "key tenant"]);
 });
 
 test("a worker waits for its server", async (t) => {

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { Schedules } from "../../src/parts.js";
 import type { TaskSettings } from "../../src/tasks/index.js";
 import { newApp, vectors } from "./setup.js";
 
@@ -74,7 +75,7 @@ test("a schedule follows the code, and keeps what an operator has done", async (
   assert.match(await deploy("b", first), /^created the schedule/);
   await schedules.pause({ key_values: { task: "t", schedule: "0 3 * * *" } });
   assert.equal(await deploy("b", first), "");
-  assert.match(await deploy("b", { ...first, retries: 2 }), /^changed the schedule/);
+  assert.match(await deploy("b", { ...first, retries: 2 }), /^changed the schedule.*: max_attempts from 2 to 3$/);
   await Promise.all([1, 2, 3].map(() => deploy("b", { schedule: "0 4 * * *" })));
   assert.deepEqual(await states(), ["0 4 * * * true"]);
   await schedules.set({ item: { key_values: { task: "t", schedule: "0 4 * * *" } }, cron: ["0 9 * * *"] });
@@ -82,4 +83,50 @@ test("a schedule follows the code, and keeps what an operator has done", async (
   assert.match(await deploy("b", {}), /^warning: .*no longer declares/);
   assert.deepEqual(await states(), ["0 9 * * * true"]);
   assert.match(await deploy("b", { schedule: "0 9 * * *" }), /^changed the schedule/);
+});
+
+test("two versions that start together leave one schedule", async (t) => {
+  const { schedules } = client.queue("c");
+  const setSecond: Schedules["set"] = async (request) => {
+    await deploy("c", { schedule: "0 3 * * *" });
+    return schedules.set(request);
+  };
+  const { mock } = t.mock.method(Schedules.prototype, "set", setSecond, { times: 1 });
+  await deploy("c", { schedule: "0 4 * * *" });
+  assert.deepEqual([mock.callCount(), (await schedules.find().all()).length], [1, 1]);
+});
+
+test("the spelling of a schedule is not taken for a change by an operator", async () => {
+  const schedule = { cron: " 0  3 * * mon", timeZone: "europe/berlin" };
+  await deploy("d", { schedule });
+  assert.equal(await deploy("d", { schedule }), "");
+});
+
+test("a worker names what a renamed task has left", async () => {
+  await deploy("e", { name: "old", schedule: "0 3 * * *", limits: [{ name: "llm", rate: 5, window: "1m" }] });
+  const log = await deploy("e", { limits: [{ name: "llm", rate: 5, window: "1s" }] });
+  assert.match(log, /the task old, which this app does not have.*no longer declares the rule e.llm.rate-60000ms/s);
+});
+
+test("different limits never become one rule", async () => {
+  const limit = (name?: string) => ({ concurrency: 1, unit: "u", name });
+  await assert.rejects(deploy("f", { limits: [limit("a"), limit("b")] }), /the same rule/);
+  await assert.rejects(deploy("f", { limits: [limit(), limit("t")] }), /the same rule/);
+  await assert.rejects(deploy("f", { limits: [{ concurrency: 1, unit: "weight" }] }), /reserved/);
+  await deploy("f", { limits: [limit()] });
+  await assert.rejects(deploy("f", { limits: [limit("t")] }), /other key values/);
+});
+
+test("a paused schedule survives if another version deletes it meanwhile", async (t) => {
+  const { schedules } = client.queue("g");
+  await deploy("g", { schedule: "0 3 * * *" });
+  await schedules.pause({ key_values: { task: "t", schedule: "0 3 * * *" } });
+  const pauseTooLate: Schedules["pause"] = async (request) => {
+    for (const { key_values } of await schedules.find().all()) await schedules.delete({ key_values });
+    return schedules.pause(request);
+  };
+  t.mock.method(Schedules.prototype, "pause", pauseTooLate, { times: 1 });
+  await deploy("g", { schedule: "0 4 * * *" });
+  const states = (await schedules.find().all()).map(({ cron, paused }) => `${cron} ${paused}`);
+  assert.deepEqual(states, ["0 4 * * * true"]);
 });

@@ -1,0 +1,96 @@
+// A job as producers see it.
+
+import type { Willow } from "../client.js";
+import { NotDoneError, RefusedError, UnfinishedError } from "../errors.js";
+import { untraced } from "../http/observers.js";
+import { hasCode } from "../parts.js";
+import { waitForResult } from "../results.js";
+import type { Id, ItemResult, KeyValues } from "../types.js";
+import type { Definition } from "./definition.js";
+import { optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
+import type { Registry } from "./registry.js";
+
+/** A job that was enqueued. */
+export interface JobHandle<Result> {
+  readonly id: Id;
+  /** Waits for the result. The errors are those of `Queue.result`. */
+  result(options?: WaitOptions): Promise<Result>;
+  /** Returns its state and progress, or how it has ended. */
+  status(): Promise<ItemResult>;
+  /** Removes the job, or tells its worker to stop. */
+  cancel(): Promise<void>;
+}
+
+/** For a job that was just added, `merged` has the groups that it merges, perhaps none. Any other id is checked first. */
+export function handleOf<Result>(
+  registry: Registry,
+  task: Definition,
+  id: Id,
+  merged?: KeyValues[],
+): JobHandle<Result> {
+  const connect = async (signal?: AbortSignal) => {
+    const client = registry.clientForJobs;
+    merged ??= await untraced(() => check(client, task, id, signal));
+    return client;
+  };
+  return {
+    id,
+    async result(given = {}) {
+      const options = waitOptions(given);
+      const client = await connect(options.signal);
+      const output = await waitForResult(client["core"], task.queue, id, options, true).catch(async (error) => {
+        if (error instanceof UnfinishedError) error.message += `; to see why, run \`willow why ${task.queue} ${id}\``;
+        if (!(error instanceof NotDoneError && error.result === "dead")) throw error;
+        throw new NotDoneError(id, error.result, error.reason + (await causeIn(client, merged!, options.signal)));
+      });
+      return (await task.output.decode(output)) as Result;
+    },
+    status: async () =>
+      (await connect())["core"].read("GET /v1/queues/{queue}/items/{item}/result", [task.queue, id], undefined, {}),
+    cancel: async () => void (await (await connect()).queue(task.queue).cancelItem(id)),
+  };
+}
+
+/** A misplaced timeout would make the wait endless. */
+export function waitOptions(options: WaitOptions): { timeout?: number; signal?: AbortSignal } {
+  if (typeof options !== "object")
+    throw new TypeError(`result(${options}) is not valid; write result({ timeout: "30s" })`);
+  const { timeout, signal, ...unknown } = options;
+  refuseUnknown("result", unknown);
+  return { timeout: optionalMs("timeout", timeout), signal };
+}
+
+/** Refuses the job of another task, and returns the groups that the job merges. */
+async function check(client: Willow, task: Definition, id: Id, signal?: AbortSignal): Promise<KeyValues[]> {
+  const queue = client.queue(task.queue);
+  const item = await queue
+    .getItem(id, { signal })
+    .catch((error) =>
+      hasCode(error, "ITEM_NOT_FOUND") ? queue.finishedItems.get(id, { signal }) : Promise.reject(error),
+    )
+    // A producer may read results, but not items. And the history of a queue can have the result of an item that is gone.
+    .catch((error) => (hasCode(error, "ITEM_NOT_FOUND", "FORBIDDEN") ? undefined : Promise.reject(error)));
+  if (!item || item.key_values.task === task.name) return item?.after_groups ?? [];
+  const [code, detail] = [
+    "ITEM_NOT_FOUND",
+    `the job ${id} belongs to another task than ${task.name}; ask that task for it`,
+  ] as const;
+  throw new RefusedError({
+    code,
+    detail,
+    status: 404,
+    retryable: false,
+    title: "There is no such item",
+    type: `/docs/errors/${code}`,
+  });
+}
+
+/** Describes the first dead letter in the groups of a merge, if the server still has it. */
+async function causeIn(client: Willow, groups: KeyValues[], signal?: AbortSignal): Promise<string> {
+  for (const key_values of groups) {
+    const page = await client.itemGroups.results({ key_values, result: "dead", limit: 1 }, { signal }).catch(() => {});
+    const dead = page?.items[0];
+    if (dead) return `; input ${dead.index}: ${dead.reason}`;
+  }
+  return "";
+}
