@@ -103,6 +103,7 @@ class ResponseReader {
   }
 
   onError(error: Error): void {
-    this.reject(error);
+    // Programs look for the socket error where `fetch` puts it.
+    this.reject(new TypeError("fetch failed", { cause: error }));
   }
 }
