@@ -861,7 +861,8 @@ export class History extends Part {
 export class Schedules extends Part {
   /**
    * Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if there
-   * is one. Items that were added already stay.
+   * is one. Items that were added already stay. If another request deletes the schedule meanwhile, the response has
+   * what was set, with the revision 0.
    */
   set(request: t.SetScheduleRequest, options: CallOptions = {}): Promise<t.Schedule> {
     return this.core.change("PUT /v1/queues/{queue}/schedules", [...this.scope], request, options);

@@ -1240,7 +1240,8 @@ class Schedules(Part[R]):
     @both
     async def set(self, **request: Unpack[t.SetScheduleRequest]) -> t.Schedule:
         """Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if
-        there is one. Items that were added already stay.
+        there is one. Items that were added already stay. If another request deletes the schedule meanwhile, the
+        response has what was set, with the revision 0.
 
         Arguments:
             cron (list[str], required): When it is added: 1 to 8 cron expressions with the fields minute, hour, day of

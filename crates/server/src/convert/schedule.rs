@@ -5,7 +5,8 @@ use willow_api::{
     queue::{Backoff, ItemDefaults},
     schedule::{LastDue, Schedule, SetScheduleRequest},
 };
-use willow_core::{limiter::Selector, queue as core};
+use willow_core::{id_of, limiter::Selector, queue as core};
+use willow_model::{Id, Kind, Revision};
 use willow_node::{next_due, on_the_clock};
 
 use super::{UTC, item, misplaced, queue};
@@ -74,6 +75,13 @@ pub(crate) fn set(request: SetScheduleRequest, queue: Selector, now_ms: u64) -> 
         ));
     }
     Ok(core::SetSchedule { queue, item, timetable, due_ms })
+}
+
+/// The schedule that a command has set. The reply of the command has no revision, so that is 0.
+pub(crate) fn as_set(set: core::SetSchedule) -> core::ScheduleView {
+    let core::SetSchedule { queue, item, timetable, due_ms } = set;
+    let channel = Id::derive(Kind::Channel, Some(id_of(&queue)), item.key_values.as_bytes());
+    core::ScheduleView { channel, item, timetable, revision: Revision(0), due_ms, last: None, is_paused: false }
 }
 
 pub(crate) fn schedule(view: core::ScheduleView) -> Schedule {

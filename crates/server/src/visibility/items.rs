@@ -110,7 +110,7 @@ macro_rules! with_filter {
     ($($read:ty),+) => {
         $(impl Restrict for $read {
             fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
-                self.within = visibility.in_queue(&self.queue, |visibility| Ok(visibility.scope.condition()))?;
+                self.within = visibility.in_queue(&self.queue, |visibility| Ok(visibility.scope.join(self.within.clone())))?;
                 Ok(())
             }
         })+

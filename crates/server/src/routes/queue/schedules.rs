@@ -1,7 +1,7 @@
 //! Schedules of recurring items.
 
 use willow_api::{
-    Consistency, QueryInput,
+    Consistency, ErrorCode, QueryInput,
     queue::DoneReply,
     schedule::{ScheduleActionRequest, SetScheduleRequest},
 };
@@ -26,8 +26,12 @@ pub(crate) async fn set_schedule(
 ) -> HandlerResult {
     let set = to::set(body.value, queue.clone(), app.backend.wall_clock_ms())?;
     let key_values = set.item.key_values.clone();
-    app.propose(set, body.caller).await?;
-    let view = app.read(GetSchedule { queue, key_values }, Consistency::default()).await?;
+    app.propose(set.clone(), body.caller).await?;
+    let view = match app.read(GetSchedule { queue, key_values }, Consistency::default()).await {
+        // The write has succeeded, and another request has deleted the schedule since.
+        Err(failure) if failure.0.code == ErrorCode::ScheduleNotFound => to::as_set(set),
+        view => view?,
+    };
     Ok(reply::json(&to::schedule(view)))
 }
 

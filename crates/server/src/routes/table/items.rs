@@ -279,7 +279,7 @@ endpoints! { "queue"
         allowed: ItemsAdd, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [ResultParams], body: [],
         answers: [200 "The result, or the progress" ItemResult],
-        errors: [OutOfBounds, QueueNotFound, ItemNotFound],
+        errors: [OutOfBounds, InvalidQuery, QueueNotFound, ItemNotFound],
     }
 
     /// Get a finished item

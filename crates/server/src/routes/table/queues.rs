@@ -192,7 +192,8 @@ endpoints! { "queue"
     /// Set a schedule
     ///
     /// Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if there
-    /// is one. Items that were added already stay.
+    /// is one. Items that were added already stay. If another request deletes the schedule meanwhile, the response has
+    /// what was set, with the revision 0.
     put "/v1/queues/{queue}/schedules" schedules::set_schedule {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [SetScheduleRequest],

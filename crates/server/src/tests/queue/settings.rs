@@ -7,6 +7,7 @@ use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
 use super::items::with_queue;
+use crate::tests::harness::Harness;
 
 /// The Rust client of earlier releases refuses a reply with other fields there.
 #[tokio::test]
@@ -72,4 +73,17 @@ async fn the_longest_delay_of_a_backoff_is_not_shorter_than_its_first() {
         assert_eq!(problem.facts.field.as_deref(), Some(field));
         assert_eq!(problem.facts.bounds.as_deref(), Some("at least backoff.initial_ms, which is 500"));
     }
+}
+
+#[tokio::test]
+async fn a_schedule_that_is_deleted_before_the_response_is_returned_as_it_was_set() {
+    let server = Harness::start().await;
+    server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+    let item = json!({"key_values": {"job": "report"}});
+    let request = json!({"item": item, "cron": ["0 0 29 2 *"], "request_id": "r1"});
+    let mut set = server.put("/v1/queues/q/schedules", &request).await.ok(200);
+    server.post("/v1/queues/q/schedules/delete", &item).await.ok(200);
+    // A retry writes nothing, so the deletion lies between the write and this read.
+    set["revision"] = json!(0);
+    assert_eq!(server.put("/v1/queues/q/schedules", &request).await.ok(200), set);
 }

@@ -170,3 +170,36 @@ async fn names_of_cursors_keys_and_sources_belong_to_who_chose_them() {
         guarded.post(token, "/v1/locks/query", pick(forged)).await.problem(ErrorCode::InvalidQuery);
     }
 }
+
+#[tokio::test]
+async fn the_query_of_a_result_narrows_the_scope_of_the_caller() {
+    let guarded = Guarded::start().await;
+    let admin = &guarded.admin;
+    let team = guarded.add("team", json!({"allow": ["producer"], "where": "team = \"a\""})).await;
+    guarded.post(admin, "/v1/queues", json!({"name": "q"})).await.ok(201);
+    let add = async |team: &str| {
+        let item = json!({"key_values": {"team": team, "task": 1}});
+        guarded.post(admin, "/v1/queues/q/items", item).await.ok(201)["item"].as_str().unwrap().to_owned()
+    };
+    let get = async |token: &str, item: &str, query: &str| {
+        let path = format!("/v1/queues/q/items/{item}/result?query={query}");
+        guarded.server.call_as(token, http::Method::GET, &path, &Value::Null).await
+    };
+    let (own, hidden) = (add("a").await, add("b").await);
+    for has_ended in [false, true] {
+        if has_ended {
+            for item in [&own, &hidden] {
+                let path = format!("/v1/queues/q/items/{item}");
+                guarded.server.call_as(admin, http::Method::DELETE, &path, &Value::Null).await.ok(200);
+            }
+        }
+        for token in [admin, &team] {
+            assert_eq!(get(token, &own, "task%3D1").await.ok(200)["ended"], has_ended);
+            get(token, &own, "task%3D2").await.problem(ErrorCode::ItemNotFound);
+        }
+        get(&team, &hidden, "task%3D1").await.problem(ErrorCode::ItemNotFound);
+    }
+    for query in ["task%3D", "limit+1", "%40attempts%3D1", "metadata.a%3D1"] {
+        get(admin, &own, query).await.problem(ErrorCode::InvalidQuery);
+    }
+}
