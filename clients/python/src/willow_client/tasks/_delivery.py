@@ -16,12 +16,16 @@ from .._drain import DrainTracker
 from .._failures import MAX_HISTORY_TRACEBACK, MAX_TRACEBACK, both_ends, shortened
 from .._tasks import Tasks
 from .._work.item import Item
-from .._work.outcomes import GiveUp, raised, returned
+from .._work.outcomes import GiveUp, Snooze, raised, returned
 from .._worker import Run, Worker
 from ..errors import NotDoneError, OutputError
-from ..types import Settlement
+from ..types import KeyValues, Settlement
+from ._connection import either
 from ._handles import outputs
 from ._job import Attempt, Job, describe, log_fields
+
+EARLY_MERGE_SNOOZE = 5.0
+"""The time between two checks of a merge whose group has not ended, in seconds."""
 
 
 class ProcessFailure(Exception):
@@ -34,7 +38,7 @@ async def attempt_of(client: AsyncClient, item: Item[Any]) -> Attempt:
         # The span of the job has not started yet.
         client = client._with(is_traced=False)
         try:
-            data = [output for group in item.after_groups for output in await outputs(client, group)]
+            data = [output for group in item.after_groups for output in await merge_input(client, group)]
         except (NotDoneError, OutputError) as error:
             raise GiveUp(f"an input of the merge {task} is missing: {error}") from error
     elif item.content:
@@ -50,6 +54,16 @@ async def attempt_of(client: AsyncClient, item: Item[Any]) -> Attempt:
         data=data,
         is_merge=bool(item.after_groups),
     )
+
+
+async def merge_input(client: AsyncClient, key_values: KeyValues) -> list[object]:
+    """An operator can reschedule a merge before its group has ended, or even has all its members."""
+    group = await either(client.item_group(key_values).get())
+    if "ended_ago_ms" not in group:
+        raise Snooze(EARLY_MERGE_SNOOZE)
+    if not group["sealed"]:
+        raise GiveUp("cannot merge: the map has ended before all its jobs were enqueued")
+    return await outputs(client, key_values)
 
 
 class ItemJob(Job):

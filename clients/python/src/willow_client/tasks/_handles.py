@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 from .._client import AsyncClient
 from .._core import GET_RESULT
 from .._runtime import run
-from ..errors import NotDoneError, OutputError, UnfinishedError, WillowError
+from ..errors import NotDoneError, OutputError, RefusedError, UnfinishedError, WillowError
 from ..types import ItemState, KeyValues, WorkResult
 from ._connection import either
 from ._durations import Duration, to_timeout
@@ -52,6 +52,8 @@ class Handle(Reference, Generic[R]):
 
     _merged: KeyValues | None = None
     """The group of a merge."""
+    _is_checked = True
+    """Whether the id is known to be that of a job of this task."""
 
     def result(self, timeout: Duration | None = None) -> R:
         """Waits for the result, by default without a time limit.
@@ -77,7 +79,13 @@ class Handle(Reference, Generic[R]):
     async def acancel(self) -> None:
         await self._cancel(self._client(blocking=False))
 
+    async def _check(self, client: AsyncClient) -> None:
+        if not self._is_checked:
+            await check_task(client._with(is_traced=False), self._task, self.id)
+            self._is_checked = True
+
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> R:
+        await self._check(client)
         try:
             output = await either(client.queue(self._task.queue).result(self.id, to_timeout(timeout)))
         except UnfinishedError as error:
@@ -90,11 +98,13 @@ class Handle(Reference, Generic[R]):
         return cast(R, self._task._signature.result.decode(output))
 
     async def _status(self, client: AsyncClient) -> Status:
+        await self._check(client)
         known = await client._core.repeatable(GET_RESULT, self._task.queue, self.id, wait_ms=0)
         state = known.get("result", "done") if known["ended"] else known["state"]
         return Status(state, known.get("progress"), known.get("reason"))
 
     async def _cancel(self, client: AsyncClient) -> None:
+        await self._check(client)
         await either(client.queue(self._task.queue).cancel_item(self.id))
 
 
@@ -123,6 +133,41 @@ class MapHandle(Reference, Generic[R]):
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> list[R]:
         await either(client.item_group(self.key_values).wait(to_timeout(timeout)))
         return [self._task._signature.result.decode(output) for output in await outputs(client, self.key_values)]
+
+
+async def check_task(client: AsyncClient, task: Task[..., Any], id: str) -> None:
+    """Refuses the job of another task."""
+    name = task.name.replace("\\", "\\\\").replace('"', '\\"')
+    try:
+        await client._core.repeatable(GET_RESULT, task.queue, id, query=f'task = "{name}"')
+        return
+    except RefusedError as error:
+        # An older server has no `query`, and an identity that cancels jobs may be unable to read results.
+        if error.code not in ("INVALID_PARAMETER", "FORBIDDEN"):
+            raise
+    key_values = await key_values_of(client, task.queue, id)
+    if key_values is not None and key_values.get("task") != task.name:
+        raise RefusedError(
+            {
+                "code": "ITEM_NOT_FOUND",
+                "detail": f"the job {id} belongs to another task than {task.name}; ask that task for it",
+                "status": 404,
+                "retryable": False,
+                "title": "There is no such item",
+                "type": "/docs/errors/ITEM_NOT_FOUND",
+            }
+        )
+
+
+async def key_values_of(client: AsyncClient, queue: str, id: str) -> KeyValues | None:
+    """Returns `None` if the queue no longer keeps the item, or the caller may not read it."""
+    for get in (client.queue(queue).get_item, client.queue(queue).finished_items.get):
+        try:
+            return (await either(get(id)))["key_values"]
+        except RefusedError as error:
+            if error.code not in ("ITEM_NOT_FOUND", "FORBIDDEN"):
+                raise
+    return None
 
 
 async def first_failure(client: AsyncClient, group: KeyValues) -> str | None:

@@ -6,9 +6,10 @@ import uuid
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
 from .._client import AsyncClient
+from .._core import GET_RESULT
 from .._runtime import run
 from .._work.item_group import chunks
-from ..errors import WillowError, refusal
+from ..errors import RefusedError, WillowError, refusal
 from ..types import ItemGroup
 from . import _tracing
 from ._codec import InvalidInputError
@@ -80,7 +81,7 @@ class Map(Generic[R]):
             created = await either(group.create())
             try:
                 first = await in_queue(client, task, lambda: send_members(client, created, jobs))
-                merge_id = await send_merge(client, created, first, merge) if merge else ""
+                merge_id = await send_merge(client, created, first, len(jobs), merge) if merge else ""
                 await either(group.seal(len(jobs)))
             except BaseException as error:
                 if not created["sealed"]:
@@ -130,30 +131,69 @@ async def send_members(client: AsyncClient, group: ItemGroup, jobs: list[NewJob]
     return first
 
 
-async def send_merge(client: AsyncClient, group: ItemGroup, first: str | None, merge: NewJob) -> str:
+async def send_merge(client: AsyncClient, group: ItemGroup, first: str | None, total: int, merge: NewJob) -> str:
     # A group that is deleted and created again keeps its id, but its members get new ones.
     merge.item["idempotency_key"] = f"map:{first or group['id']}"
-    return await earlier_merge(client, group, merge) or await send(client, merge)
+    if earlier := await earlier_merge(client, group, total, merge):
+        return earlier
+    id = await send(client, merge)
+    # A merge that has ended before the seal belongs to a deleted group.
+    if not total and await has_ended(client, merge.task.queue, id) and not (await reread(client, group))["sealed"]:
+        raise WillowError(
+            f"the empty map {group['key_values']['map']} would get the merge of an earlier map with this id; "
+            "use another id, or repeat it in ten minutes"
+        )
+    return id
 
 
-async def earlier_merge(client: AsyncClient, group: ItemGroup, merge: NewJob) -> str | None:
+async def earlier_merge(client: AsyncClient, group: ItemGroup, total: int, merge: NewJob) -> str | None:
     """Finds the merge of a repeated map whose idempotency key may have expired."""
     if group["age_ms"] < DEDUPLICATION_MS:
         return None
+    try:
+        return await in_queue(client, merge.task, lambda: find_merge(client, group, merge))
+    except RefusedError as error:
+        if error.code == "FORBIDDEN":
+            # The merge is sent after the last member.
+            if group["total"] < total:
+                return None
+            error.add_note("After five minutes, a repeated map needs the permission queues.read to find its merge.")
+        raise
+
+
+async def find_merge(client: AsyncClient, group: ItemGroup, merge: NewJob) -> str | None:
     queue = client.queue(merge.task.queue)
-    await in_queue(client, merge.task, queue.get)
     query: Any = {"where": {key: {"eq": value} for key, value in merge.item["key_values"].items()}}
-    # In the order in which an item moves, so that the search cannot miss it.
-    for results in (queue.find(query), queue.dead_letters.find(query), queue.finished_items.find(query)):
+
+    async def find_in(results: Any) -> str | None:
         async for item in results._all():
             if group["key_values"] in item.get("after_groups", ()):
                 # An older item belongs to a deleted group. The group's age is read last, so it cannot be too small.
-                current = await either(client.item_group(group["key_values"]).get())
-                if item["age_ms"] <= current["age_ms"]:
-                    return item["id"]
-    if group["sealed"]:
+                current = await reread(client, group)
+                if item["age_ms"] + item.get("ended_ago_ms", 0) <= current["age_ms"]:
+                    return str(item["id"])
+        return None
+
+    # In the order in which an item moves, so that the search cannot miss it.
+    id = await find_in(queue.find(query)) or await find_in(queue.dead_letters.find(query))
+    if not id and (await reread(client, group))["sealed"]:
+        id = await find_in(queue.finished_items.find(query))
+    if not id and group["sealed"]:
         raise WillowError(
             f"the map {group['key_values']['map']} was enqueued earlier, and the queue no longer keeps its merge; "
             "to run it again, use another id"
         )
-    return None
+    return id
+
+
+async def reread(client: AsyncClient, group: ItemGroup) -> ItemGroup:
+    return await either(client.item_group(group["key_values"]).get())
+
+
+async def has_ended(client: AsyncClient, queue: str, id: str) -> bool:
+    try:
+        return bool((await client._core.repeatable(GET_RESULT, queue, id))["ended"])
+    except RefusedError as error:
+        if error.code != "ITEM_NOT_FOUND":
+            raise
+        return True

@@ -110,8 +110,13 @@ class Task(Generic[P, R]):
         return Map(task, jobs)
 
     def handle(self, id: str) -> Handle[R]:
-        """Returns the handle of a job that was enqueued earlier, or by another process."""
-        return Handle(self, id)
+        """Returns the handle of a job that was enqueued earlier, or by another process.
+
+        For the job of another task, its methods raise `ITEM_NOT_FOUND`.
+        """
+        handle: Handle[R] = Handle(self, id)
+        handle._is_checked = False
+        return handle
 
     def _new_job(self, args: Sequence[object], kwargs: Mapping[str, object]) -> NewJob:
         data, arguments = self._signature.encode(args, kwargs)
