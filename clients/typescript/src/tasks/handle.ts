@@ -10,6 +10,8 @@ import type { Definition } from "./definition.js";
 import { optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import type { Registry } from "./registry.js";
 
+const getResult = "GET /v1/queues/{queue}/items/{item}/result";
+
 /** A job that was enqueued. */
 export interface JobHandle<Result> {
   readonly id: Id;
@@ -45,8 +47,7 @@ export function handleOf<Result>(
       });
       return (await task.output.decode(output)) as Result;
     },
-    status: async () =>
-      (await connect())["core"].read("GET /v1/queues/{queue}/items/{item}/result", [task.queue, id], undefined, {}),
+    status: async () => (await connect())["core"].read(getResult, [task.queue, id], undefined, {}),
     cancel: async () => void (await (await connect()).queue(task.queue).cancelItem(id)),
   };
 }
@@ -70,6 +71,7 @@ async function check(client: Willow, task: Definition, id: Id, signal?: AbortSig
     )
     // A producer may read results, but not items. And the history of a queue can have the result of an item that is gone.
     .catch((error) => (hasCode(error, "ITEM_NOT_FOUND", "FORBIDDEN") ? undefined : Promise.reject(error)));
+  if (!item) await checkByResult(client, task, id, signal);
   if (!item || item.key_values.task === task.name) return item?.after_groups ?? [];
   const [code, detail] = [
     "ITEM_NOT_FOUND",
@@ -83,6 +85,23 @@ async function check(client: Willow, task: Definition, id: Id, signal?: AbortSig
     title: "There is no such item",
     type: `/docs/errors/${code}`,
   });
+}
+
+/** Lets the server compare the task, which needs no permission to read items. */
+async function checkByResult(client: Willow, task: Definition, id: Id, signal?: AbortSignal): Promise<void> {
+  const parameters = { query: `task = "${task.name.replace(/["\\]/g, "\\$&")}"` };
+  await client["core"]
+    .call({ operation: getResult, path: [task.queue, id], parameters, signal })
+    // An older server has no `query`, and an identity that cancels jobs may be unable to read results.
+    .catch((error) => hasCode(error, "INVALID_PARAMETER", "FORBIDDEN") || Promise.reject(error));
+}
+
+/** Also true for a job that the server has forgotten. */
+export function hasEnded(client: Willow, queue: string, id: Id, signal?: AbortSignal): Promise<boolean> {
+  return client["core"].call({ operation: getResult, path: [queue, id], signal }).then(
+    (result) => (result as ItemResult).ended,
+    (error) => hasCode(error, "ITEM_NOT_FOUND") || Promise.reject(error),
+  );
 }
 
 /** Describes the first dead letter in the groups of a merge, if the server still has it. */

@@ -3,10 +3,11 @@
 import type { CallOptions } from "../core.js";
 import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../errors.js";
 import type { ItemGroupHandle } from "../groups.js";
+import { hasCode } from "../parts.js";
 import type { Id, ItemGroup, ItemInfo, KeyValues } from "../types.js";
 import type { Definition } from "./definition.js";
 import { findAll } from "./find.js";
-import { handleOf, type JobHandle, waitOptions } from "./handle.js";
+import { handleOf, hasEnded, type JobHandle, waitOptions } from "./handle.js";
 import { type Duration, type NewJob, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import type { Registry } from "./registry.js";
 import type { Task } from "./task.js";
@@ -100,8 +101,7 @@ export class Mapping<Result> {
     try {
       const items = jobs.map(({ item }) => item);
       const total = await registry.inQueue(task.queue, () => group.add(task.queue, items, { signal }));
-      if (last) last.item.idempotency_key = `map:${(await firstMember(group, signal)) ?? created.id}`;
-      const merged = last && ((await this.earlierMerge(created, last)) ?? (await registry.send(last, signal)));
+      const merged = last && (await this.sendMerge(created, total, last, signal));
       await group.seal({ total, signal });
       return { group, merged };
     } catch (error) {
@@ -114,20 +114,47 @@ export class Mapping<Result> {
     }
   }
 
+  private async sendMerge(created: ItemGroup, total: number, job: NewJob, signal?: AbortSignal): Promise<Id> {
+    const { registry } = this.core;
+    const group = registry.client.itemGroup(created.key_values);
+    job.item.idempotency_key = `map:${(await firstMember(group, signal)) ?? created.id}`;
+    const earlier = await registry
+      .inQueue(job.queue, () => this.earlierMerge(created, job))
+      .catch((error) => {
+        if (!hasCode(error, "FORBIDDEN")) throw error;
+        // The merge is sent after the last member.
+        if (created.total < total) return undefined;
+        error.message += "; after five minutes, a repeated map needs the permission queues.read to find its merge";
+        throw error;
+      });
+    if (earlier) return earlier;
+    const id = await registry.send(job, signal);
+    // A merge that has ended before the seal belongs to a deleted group.
+    if (!total && (await hasEnded(registry.client, job.queue, id, signal)) && !(await group.get({ signal })).sealed)
+      throw new WillowError(
+        `the empty map ${group.keyValues.map} would get the merge of an earlier map with this id; use a new id, or repeat it in ten minutes`,
+      );
+    return id;
+  }
+
   /** Finds the merge job of an earlier call. Its idempotency key lasts only ten minutes. */
   private async earlierMerge(group: ItemGroup, { task, queue: name, item }: NewJob): Promise<Id | undefined> {
     if (group.age_ms < idempotencyTime) return undefined;
-    if (!group.sealed && !group.dependents?.length) return undefined;
-    const queue = this.core.registry.client.queue(name);
+    const { client } = this.core.registry;
+    const [queue, current] = [client.queue(name), client.itemGroup(group.key_values)];
     const query = { where: Object.fromEntries(Object.entries(item.key_values).map(([key, eq]) => [key, { eq }])) };
     const isGroup = ({ task, map }: KeyValues) => task === group.key_values.task && map === group.key_values.map;
-    const merges: KeptJob[] = [];
-    for (const part of group.sealed ? [queue, queue.deadLetters, queue.finishedItems] : [queue, queue.deadLetters])
-      merges.push(...(await findAll<KeptJob>(part, query)).filter(({ after_groups }) => after_groups?.some(isGroup)));
-    // The newest one, because an earlier group may have had the same key values.
     const ageOf = ({ age_ms, ended_ago_ms = 0 }: KeptJob) => age_ms + ended_ago_ms;
-    const [newest] = merges.sort((a, b) => ageOf(a) - ageOf(b));
-    if (newest || !group.sealed) return newest?.id;
+    const { deadLetters, finishedItems } = queue;
+    // In the order in which an item moves. The group's `dependents` are empty unless the caller may read all items.
+    for (const part of [queue, deadLetters, finishedItems]) {
+      if (part === finishedItems && !(await current.get()).sealed) break;
+      const merges = (await findAll<KeptJob>(part, query)).filter(({ after_groups }) => after_groups?.some(isGroup));
+      const [newest] = merges.sort((a, b) => ageOf(a) - ageOf(b));
+      // An older job belongs to a deleted group. The group's age is read last, so it cannot be too small.
+      if (newest && ageOf(newest) <= (await current.get()).age_ms) return newest.id;
+    }
+    if (!group.sealed) return undefined;
     throw new WillowError(
       `the map ${group.key_values.map} was enqueued before, but no job of ${task} is kept for it; use a new id to run it again`,
     );

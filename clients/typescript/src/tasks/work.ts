@@ -18,6 +18,9 @@ import type { Registry } from "./registry.js";
 /** The pause between two tries to reach a server at the start, in ms. */
 const startPause = 2000;
 
+/** The time between two checks of a merge whose group has not ended, in ms. */
+const earlyMergeSnooze = 5000;
+
 /** Runs attempts in other processes. */
 export interface Executor {
   start(slots: number): Promise<void>;
@@ -162,6 +165,12 @@ function warnOfEscape({ logger, escaped }: Registry, task: Definition, item: Ite
 }
 
 async function mergeInput({ client }: Registry, item: Item): Promise<unknown[]> {
+  // An operator can reschedule a merge before its group has ended, or even has all its members.
+  for (const group of item.afterGroups) {
+    const { ended_ago_ms, sealed } = await client.itemGroup(group).get({ signal: item.signal });
+    if (ended_ago_ms === undefined) throw new Snooze(earlyMergeSnooze);
+    if (!sealed) throw new GiveUp("cannot merge: the map has ended before all its jobs were enqueued");
+  }
   try {
     return (await Promise.all(item.afterGroups.map((group) => outputsOf(client.itemGroup(group), item.signal)))).flat();
   } catch (error) {

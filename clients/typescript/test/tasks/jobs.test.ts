@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { test } from "node:test";
+import { test, type TestContext } from "node:test";
 
 import { context, propagation, trace } from "@opentelemetry/api";
 import { AsyncLocalStorageContextManager } from "@opentelemetry/context-async-hooks";
@@ -12,10 +12,11 @@ import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "
 import { z } from "zod";
 
 import { ItemGroupHandle } from "../../src/groups.js";
-import { NotDoneError } from "../../src/index.js";
+import { NotDoneError, Willow } from "../../src/index.js";
 import { GiveUp } from "../../src/tasks/index.js";
 import { drain } from "../../src/tasks/testing.js";
-import { waitUntil } from "../../src/testing.js";
+import { Server, waitUntil } from "../../src/testing.js";
+import type { Grant } from "../../src/types.js";
 import { newApp, server } from "./setup.js";
 
 const input = z.object({ tenant: z.string(), n: z.number() });
@@ -169,6 +170,72 @@ test("a handle refuses the job of another task, and says how to explain a wait",
   await drain(app);
   for (const call of [wrong.result, wrong.status]) await assert.rejects(call, /another task than b/);
   for (const options of [5000, { timeoutMs: 5000 }]) await assert.rejects(job.result(options as never), TypeError);
+});
+
+function withTasks(client?: Willow) {
+  const made = newApp(client && { client, queue: "tasks" });
+  const echo = made.app.task({ name: "echo", run: (text: string) => text });
+  return { ...made, echo, join: made.app.task({ name: "join", run: (all: string[]) => all.join() }) };
+}
+
+/** Starts a server with access control. Each call of the result adds a producer, with idempotency keys of its own. */
+async function producers(t: TestContext) {
+  const guarded = await Server.start();
+  t.after(() => guarded.stop());
+  const add = async (by: Willow, grants: Grant[]) => {
+    const { token } = await by.access.createIdentity({ name: `i-${crypto.randomUUID()}`, grants });
+    return new Willow(guarded.url, { token });
+  };
+  const admin = await add(new Willow(guarded.url), [{ allow: ["admin"] }]);
+  await admin.queues.create({ name: "tasks" });
+  return async (...grants: Grant[]) => withTasks(await add(admin, [{ allow: ["producer"] }, ...grants]));
+}
+
+function crashAtSeal(t: TestContext): void {
+  t.mock.method(ItemGroupHandle.prototype, "seal", () => Promise.reject(new Error("crash")), { times: 1 });
+}
+
+test("a handle checks its task without the permission to read", async (t) => {
+  const { echo, join } = await (await producers(t))();
+  const { id } = await echo.enqueue("a");
+  assert.equal((await echo.job(id).status()).state, "waiting");
+  await assert.rejects(join.job(id).result({ timeout: "0s" }), { code: "ITEM_NOT_FOUND" });
+});
+
+test("a late repeat of an unsealed map never adds a second merge", async (t) => {
+  const [producer, { create }] = [await producers(t), ItemGroupHandle.prototype];
+  t.mock.method(ItemGroupHandle.prototype, "create", async function (this: ItemGroupHandle) {
+    return { ...(await create.call(this)), age_ms: 3_600_000 };
+  });
+  const submit = ({ echo, join }: ReturnType<typeof withTasks>) => echo.map(["a"]).merge(join).enqueue({ id: "doc" });
+  crashAtSeal(t);
+  await assert.rejects(submit(await producer()), /crash/);
+  await assert.rejects(submit(await producer()), /queues.read to find its merge/);
+  const reader = await producer({ allow: ["queues.read"], queues: ["tasks"] });
+  await submit(reader);
+  assert.equal((await reader.queue.get()).counts.delayed, 1);
+});
+
+test("an empty map refuses the merge of a deleted one", async () => {
+  const { app, echo, join } = withTasks();
+  const submit = () => echo.map([]).merge(join).enqueue({ id: "empty" });
+  const first = await submit();
+  await drain(app);
+  assert.equal((await submit()).id, first.id);
+  await first.group.delete();
+  for (const _ of [1, 2]) await assert.rejects(submit(), /the merge of an earlier map/);
+});
+
+test("a rescheduled merge waits for its group", async (t) => {
+  const { app, queue, echo, join } = withTasks();
+  crashAtSeal(t);
+  await assert.rejects(echo.map(["a"]).merge(join).enqueue({ id: "early" }), /crash/);
+  await app.work({ untilEmpty: true });
+  await queue.reschedule({ query: { where: { task: { eq: "join" } } }, to: "now" });
+  await app.work({ untilEmpty: true });
+  const job = await echo.map(["a", "b"]).merge(join).enqueue({ id: "early" });
+  assert.deepEqual(await drain(app), []);
+  assert.equal(await job.result(), "a,b");
 });
 
 test("a failure whose message ends within a character is recorded", async () => {
