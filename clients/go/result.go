@@ -115,6 +115,13 @@ func (q *Queue) GetItemResult(ctx context.Context, item ID, options ...WaitOptio
 	}
 }
 
+// GetItemResultWhere is [Queue.GetItemResult] without a wait, for an item whose key values match a condition such as
+// `tenant = "acme"`. For any other item, the error is [ErrItemNotFound].
+func (q *Queue) GetItemResultWhere(ctx context.Context, item ID, condition string) (*ItemResult, error) {
+	call := q.call("GET /v1/queues/{queue}/items/{item}/result", string(item))
+	return sendIdempotent[ItemResult](ctx, q.client, call.parameter("query", condition))
+}
+
 // askForResult waits for a part of this time. If it isQueued, the wait goes on while servers restart.
 func (q *Queue) askForResult(ctx context.Context, item ID, wait time.Duration, isQueued bool) (*ItemResult, error) {
 	sent, part := time.Now(), min(wait, q.client.core.waitPart)

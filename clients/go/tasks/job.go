@@ -110,6 +110,9 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 	}
 	outputs := []json.RawMessage{}
 	for _, group := range j.Item.AfterGroups {
+		if err := j.checkEnded(ctx, group); err != nil {
+			return nil, err
+		}
 		more, err := outputsOf(ctx, j.client.ItemGroup(group))
 		_, hasFailed := errors.AsType[*willow.NotDoneError](err)
 		if _, isLost := errors.AsType[*willow.OutputError](err); isLost || hasFailed {
@@ -120,6 +123,23 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 		outputs = append(outputs, more...)
 	}
 	return json.Marshal(outputs)
+}
+
+// earlyMergeSnooze is the time between two checks of a merge whose group has not ended.
+const earlyMergeSnooze = 5 * time.Second
+
+// checkEnded holds back a merge that an operator has rescheduled before its group has ended, or even has all its members.
+func (j *Job) checkEnded(ctx context.Context, keyValues willow.KV) error {
+	group, err := j.client.ItemGroup(keyValues).Get(ctx)
+	switch {
+	case err != nil:
+		return err
+	case group.EndedAgo == nil:
+		return j.Snooze(earlyMergeSnooze)
+	case !group.Sealed:
+		return j.GiveUp(errors.New("cannot merge: the map has ended before all its jobs were enqueued"))
+	}
+	return nil
 }
 
 // warnOfEscape warns once per task. A job of an older producer, or from the command line, may lack what a limit counts.

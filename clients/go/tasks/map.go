@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"slices"
 	"time"
@@ -136,7 +137,8 @@ func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob
 	if err != nil {
 		return err
 	}
-	if err = f.fill(ctx, client, created, jobs); err != nil && !created.Sealed {
+	hasMembers := len(jobs) > 0 && jobs[0] != f.merge
+	if err = f.fill(ctx, client, created, jobs); err != nil && !created.Sealed && hasMembers {
 		return fmt.Errorf("%w; the jobs that were added still run, so pass this ID in MapOptions to add only the rest", err)
 	}
 	return err
@@ -154,7 +156,7 @@ func (f *fanOut) fill(ctx context.Context, client *willow.Client, created *willo
 			id = members[0].ID
 		}
 		f.merge.Request.IdempotencyKey = "map:" + string(id)
-		if err := f.sendMerge(ctx, client, created); err != nil {
+		if err := f.sendMerge(ctx, client, created, len(members)); err != nil {
 			return err
 		}
 	}
@@ -163,48 +165,81 @@ func (f *fanOut) fill(ctx context.Context, client *willow.Client, created *willo
 }
 
 // sendMerge adds the merge once. Its idempotency key needs no permission to read, but expires, so a late repeat looks for it.
-func (f *fanOut) sendMerge(ctx context.Context, client *willow.Client, group *willow.ItemGroup) (err error) {
-	isLate := group.Age.Duration() >= idempotencyTime
-	if isLate {
-		if f.merge.ID, err = f.findMerge(ctx, client); err != nil || f.merge.ID != "" {
-			f.merge.Status = willow.EnqueueStatusDuplicate
+func (f *fanOut) sendMerge(ctx context.Context, client *willow.Client, group *willow.ItemGroup, total int) error {
+	if group.Age.Duration() >= idempotencyTime {
+		id, err := f.findMerge(ctx, client)
+		switch {
+		case isForbidden(err) && int(group.Total) < total:
+			// There is no merge yet, because it is sent after the last member.
+		case isForbidden(err):
+			return fmt.Errorf("after five minutes, a repeat needs the permission queues.read to find its merge: %w", err)
+		case err != nil && !errors.Is(err, willow.ErrQueueNotFound):
 			return err
+		case id != "":
+			f.merge.ID, f.merge.Status = id, willow.EnqueueStatusDuplicate
+			return nil
+		case group.Sealed:
+			return errors.New("it was enqueued earlier, without this merge or with one whose result has expired; use a new ID to run it again")
 		}
 	}
-	if isLate && group.Sealed {
-		return errors.New("it was enqueued earlier, without this merge or with one whose result has expired; use a new ID to run it again")
+	if err := f.app.sendOne(ctx, client, f.merge); err != nil || total > 0 {
+		return err
 	}
-	return f.app.sendOne(ctx, client, f.merge)
+	return f.refuseStaleMerge(ctx, client)
 }
 
-// findMerge returns the id of the merge, or nothing. It reads the finished items last, because the merge may finish meanwhile.
+// refuseStaleMerge fails if an empty map has got the merge of a deleted group. Such a merge has ended before the seal.
+func (f *fanOut) refuseStaleMerge(ctx context.Context, client *willow.Client) error {
+	result, err := client.Queue(f.merge.Queue).GetItemResult(ctx, f.merge.ID)
+	if hasEnded := errors.Is(err, willow.ErrItemNotFound) || err == nil && result.Ended; !hasEnded {
+		return err
+	}
+	if group, err := client.ItemGroup(f.keyValues).Get(ctx); err != nil || group.Sealed {
+		return err
+	}
+	return errors.New("it is empty, and would get the merge of an earlier map with this ID; use a new ID, or repeat it in ten minutes")
+}
+
+// findMerge returns the id of the merge, or nothing. It searches in the order in which an item moves, so it cannot miss it. The
+// group's Dependents would be empty unless the caller may read all items.
 func (f *fanOut) findMerge(ctx context.Context, client *willow.Client) (willow.ID, error) {
-	group, err := client.ItemGroup(f.keyValues).Get(ctx)
-	if err != nil {
-		return "", err
-	}
-	for _, dependent := range group.Dependents {
-		item, err := client.Queue(dependent.Queue).GetItem(ctx, dependent.Item)
-		if err == nil && dependent.Queue == f.merge.Queue && item.KeyValues[taskKey] == f.merge.Task {
-			return item.ID, nil
-		} else if err != nil && !errors.Is(err, willow.ErrItemNotFound) {
-			return "", err
-		}
-	}
-	if !group.Sealed {
-		return "", nil
-	}
-	// Newest first, because an earlier group may have had the same key values.
-	search := &willow.Search{Where: map[string]willow.Tests{}, OrderBy: []willow.OrderBy{{Key: "_willow_ended_ago_ms"}}, Limit: 1000}
+	queue, group := client.Queue(f.merge.Queue), client.ItemGroup(f.keyValues)
+	search := &willow.Search{Where: map[string]willow.Tests{}, Limit: 1000}
 	for key, value := range f.merge.Request.KeyValues {
 		search.Where[key] = willow.Tests{Eq: value}
 	}
-	for item, err := range client.Queue(f.merge.Queue).FinishedItems().All(ctx, search) {
-		if err != nil || len(item.AfterGroups) == 1 && maps.Equal(item.AfterGroups[0], f.keyValues) {
+	for _, items := range []iter.Seq2[willow.ItemInfo, error]{queue.Items(ctx, search), queue.DeadLetters().All(ctx, search)} {
+		for item, err := range items {
+			if err != nil {
+				return "", err
+			}
+			if isMerge, err := f.isMerge(ctx, group, item.AfterGroups, item.Age); isMerge || err != nil {
+				return item.ID, err
+			}
+		}
+	}
+	if current, err := group.Get(ctx); err != nil || !current.Sealed {
+		return "", err
+	}
+	for item, err := range queue.FinishedItems().All(ctx, search) {
+		if err != nil {
+			return "", err
+		}
+		if isMerge, err := f.isMerge(ctx, group, item.AfterGroups, item.Age+item.EndedAgo); isMerge || err != nil {
 			return item.ID, err
 		}
 	}
 	return "", nil
+}
+
+// isMerge reports whether an item depends on this group, and not on a deleted one with the same key values.
+func (f *fanOut) isMerge(ctx context.Context, group *willow.ItemGroupHandle, after []willow.KV, age willow.Millis) (bool, error) {
+	if len(after) != 1 || !maps.Equal(after[0], f.keyValues) {
+		return false, nil
+	}
+	// The group's age is read last, so it cannot be too small.
+	current, err := group.Get(ctx)
+	return err == nil && age <= current.Age, err
 }
 
 // Results waits until all members have ended, and returns their outputs in the order of the inputs. If one has not succeeded,

@@ -107,3 +107,59 @@ func TestTheIDOfADeletedMapGetsANewMerge(t *testing.T) {
 		}
 	}
 }
+
+func TestALateRepeatOfAnUnsealedMapNeverAddsASecondMerge(t *testing.T) {
+	app, server, _ := start(t)
+	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
+	admin := clientsOf(t, server)["admin"]
+	must(admin.Queue("tasks").Create(t.Context(), willow.CreateQueueRequest{}))
+	// Each call has its own identity, and so its own idempotency keys.
+	enqueue := func(ctx context.Context, grants ...willow.Grant) (*tasks.Handle[string], error) {
+		request := willow.CreateIdentityRequest{Name: strings.ToLower(rand.Text()), Grants: append(grants, willow.Grant{Allow: []string{"producer"}})}
+		late := afterResponse("/v1/item-groups", func(body map[string]any) { body["age_ms"] = time.Hour.Milliseconds() })
+		app.SetClient(server.Client(t, late, willow.WithToken(must(admin.Access().CreateIdentity(ctx, request)).Token)))
+		return tasks.MapThen(ctx, task, []Page{{"a", "x"}}, merge, &tasks.MapOptions{ID: "doc"})
+	}
+	first := unsealedMap(t, admin)
+	contains(t, errorOf(enqueue(t.Context())), "needs the permission queues.read to find its merge")
+	equal(t, must(enqueue(t.Context(), willow.Grant{Allow: []string{"queues.read"}, Queues: []string{"tasks"}})).ID, first)
+}
+
+var docGroup = willow.KV{"task": "shout", "map": "doc"}
+
+// unsealedMap adds what a producer leaves if it crashes before the seal, and returns the id of the merge.
+func unsealedMap(t *testing.T, client *willow.Client) willow.ID {
+	ctx, queue := t.Context(), client.Queue("tasks")
+	must(client.ItemGroup(docGroup).Create(ctx, willow.CreateItemGroupRequest{}))
+	must(queue.Enqueue(ctx, willow.EnqueueRequest{KeyValues: willow.KV{"task": "shout"}, Data: Page{"a", "x"}, Group: docGroup}))
+	return must(queue.Enqueue(ctx, willow.EnqueueRequest{KeyValues: willow.KV{"task": "join"}, After: []willow.Earlier{{Group: docGroup}}})).Item
+}
+
+func TestAnEmptyMapRefusesTheMergeOfADeletedOne(t *testing.T) {
+	app, server, _ := start(t)
+	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
+	enqueue := func() (*tasks.Handle[string], error) {
+		return tasks.MapThen(t.Context(), task, nil, merge, &tasks.MapOptions{ID: "doc"})
+	}
+	first := must(enqueue())
+	server.Drain(t)
+	equal(t, must(enqueue()).ID, first.ID)
+	must(server.Client(t).ItemGroup(docGroup).Delete(t.Context()))
+	for range 2 {
+		contains(t, errorOf(enqueue()), "the merge of an earlier map")
+	}
+}
+
+func TestARescheduledMergeWaitsForItsGroup(t *testing.T) {
+	app, server, _ := start(t)
+	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
+	ctx, client := t.Context(), server.Client(t)
+	must(client.Queue("tasks").Create(ctx, willow.CreateQueueRequest{}))
+	id := unsealedMap(t, client)
+	equal(t, app.RunUntilEmpty(ctx, nil), nil)
+	must(client.Queue("tasks").Reschedule(ctx, willow.RescheduleRequest{Item: id, To: willow.RescheduleToNow}))
+	equal(t, app.RunUntilEmpty(ctx, nil), nil)
+	must(task.Map(ctx, []Page{{"a", "x"}, {"a", "y"}}, &tasks.MapOptions{ID: "doc"}))
+	equal(t, server.Drain(t), nil)
+	contains(t, must(merge.Handle(id).Result(ctx)), ":X,Y")
+}

@@ -142,3 +142,14 @@ func TestAHandleRefusesTheJobOfAnotherTask(t *testing.T) {
 	contains(t, errorOf(wrong.Status(t.Context())), "another task")
 	contains(t, errorOf(wrong.Result(t.Context())), "another task")
 }
+
+func TestAHandleChecksItsTaskWithoutReadPermission(t *testing.T) {
+	app, server, _ := start(t)
+	task := tasks.Define(app, "shout", shout, nil)
+	job := must(task.Enqueue(t.Context(), Page{"a", "x"}, nil))
+	server.Drain(t)
+	app.SetClient(clientsOf(t, server, "producer")["producer"])
+	equal(t, must(task.Handle(job.ID).Result(t.Context())), "X")
+	wrong := tasks.Define(app, "other", shout, nil).Handle(job.ID)
+	equal(t, errors.Is(errorOf(wrong.Result(t.Context())), willow.ErrItemNotFound), true)
+}
