@@ -144,6 +144,33 @@ fn a_group_is_retried_and_its_dependent_reads_the_results() {
 }
 
 #[test]
+fn a_group_retry_notes_the_members_that_have_not_returned() {
+    let script = r"
+        willow group create doc=1
+        for n in 1 2 3; do willow item enqueue q n=$n --group doc=1; done
+        willow group cancel doc=1
+        willow queue update q --max-items 1
+        willow group retry doc=1
+        willow queue update q --max-items 3
+        willow group retry doc=1 2> notes
+        fails grep returned notes
+    ";
+    check(script, &["note: 2 members have not returned yet"]);
+}
+
+#[test]
+fn a_duplicate_unit_is_refused_and_an_unknown_one_is_noted() {
+    let script = r"
+        willow rule create llm 'tenant=*' --unit tokens --limit 10
+        fails willow item enqueue q tenant=a --cost tokens=1 --cost tokens=2
+        willow item enqueue q tenant=a --cost tokns=1
+        willow item enqueue q tenant=a --cost tokens=1 --cost tokens=1 2> notes
+        fails grep unit notes
+    ";
+    check(script, &["--cost has two amounts of tokens", "note: no rule has the unit tokns"]);
+}
+
+#[test]
 fn a_finished_item_has_its_traceback_and_can_run_again() {
     let script = r#"
         willow queue update q --keep-results 7d --backoff 1h --max-backoff 1h
