@@ -22,7 +22,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("willow-core", &["willow-encoding", "willow-model", "willow-query"]),
     ("willow-forecast", &["willow-core", "willow-model", "willow-query"]),
     ("willow-storage", &[]),
-    ("willow-node", &["willow-core", "willow-encoding", "willow-model", "willow-storage"]),
+    ("willow-node", &["willow-core", "willow-encoding", "willow-model", "willow-query", "willow-storage"]),
     ("willow-input", &[]),
     ("willow-peer", &["willow-input", "willow-node"]),
     ("willow-api", &["willow-model", "willow-query"]),

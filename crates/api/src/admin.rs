@@ -5,4 +5,5 @@ pub mod access;
 pub mod changes;
 pub mod cluster;
 pub mod login;
+pub mod partition;
 pub mod space;

@@ -178,6 +178,10 @@ error_codes! {
     CannotLead "CANNOT_LEAD" 409 Never "The node cannot lead";
     ChangePending "CHANGE_PENDING" 409 ByCaller "The change has not finished yet";
     NodeRemoved "NODE_REMOVED" 503 Elsewhere "The node was removed from the cluster";
+    // Partitioned spaces.
+    PartitionKeyMissing "PARTITION_KEY_MISSING" 400 Never "The resource lacks the partition key of its space";
+    AcrossPartitions "ACROSS_PARTITIONS" 400 Never "The request needs several values of the partition key in one step";
+    PartitionConflict "PARTITION_CONFLICT" 409 Never "The partitioning of the space does not allow this";
     // Access control.
     IdentityNotFound "IDENTITY_NOT_FOUND" 404 Never "There is no such identity or issuer";
     InvalidGrant "INVALID_GRANT" 400 Never "The grant is not valid";

@@ -38,7 +38,7 @@ pub mod request;
 pub mod schedule;
 mod taint;
 
-pub use admin::{access, changes, cluster, login, space};
+pub use admin::{access, changes, cluster, login, partition, space};
 pub use code::ErrorCode;
 pub use keys::{Costs, Id, KeyValues, KeyValuesInput, Revision};
 pub use object::read_reply;

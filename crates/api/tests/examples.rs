@@ -13,7 +13,7 @@ use serde_json::Value;
 use utoipa::{PartialSchema, ToSchema};
 use willow_api::{
     access, calls, cause, chain, changes, channel, cluster, facets, history, item, limiter, lock, lock_history, login,
-    overview, page, problem, query_text, queue, request, schedule, space,
+    overview, page, partition, problem, query_text, queue, request, schedule, space,
 };
 
 /// The example of a type's schema.
@@ -96,6 +96,9 @@ fn requests() {
         space::CreateSpaceRequest,
         space::IsolateSpaceRequest,
         space::IsolateQueueRequest,
+        partition::SetPartitionsRequest,
+        partition::IsolateValueRequest,
+        partition::RejoinValueRequest,
         access::CreateIdentityRequest,
         access::UpdateIdentityRequest,
         access::CreateTokenRequest,
@@ -147,6 +150,12 @@ fn replies() {
         item::CancelReply,
         item::ItemResult,
         item::Item,
+    );
+}
+
+#[test]
+fn replies_about_channels_and_operations() {
+    check!(
         channel::Channel,
         channel::PatchMetadataReply,
         channel::TaintChannelsReply,
@@ -181,6 +190,12 @@ fn replies() {
         page::Plan,
         space::Space,
         space::Spaces,
+        partition::Partitions,
+        partition::Partition,
+        partition::HashRange,
+        partition::Scaling,
+        partition::TopValues,
+        partition::ValueLoad,
         problem::Problem,
     );
 }

@@ -2,6 +2,7 @@
 
 use willow_model::Revision;
 
+use crate::types::partition::TotalUsage;
 use crate::{
     Refusal, SpaceNumber,
     context::changes::Changes,
@@ -74,4 +75,6 @@ pub struct Lookup<'a> {
     pub(crate) waits_no_longer: bool,
     /// What has changed lately, and the number of the space. `None` if the space is read without its machine.
     pub(crate) changes: Option<(&'a Changes, SpaceNumber)>,
+    /// What all partitions together use of some global limits.
+    pub(crate) totals: &'a [TotalUsage],
 }

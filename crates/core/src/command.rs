@@ -3,6 +3,7 @@
 pub(crate) mod machine;
 #[macro_use]
 pub(crate) mod operation;
+pub(crate) mod partition;
 pub mod request;
 
 use serde::{Deserialize, Serialize};
@@ -77,6 +78,10 @@ pub enum Command {
     AddEntry(AddEntry),
     /// Changes the settings of a space.
     ConfigureSpace(ConfigureSpace),
+    /// A client's command in a partitioned space.
+    Routed(Box<partition::Routed>),
+    /// The upkeep of a partitioned space.
+    Partition(Box<partition::PartitionCommand>),
 }
 
 /// Changes the settings of a space.
@@ -114,13 +119,20 @@ impl Command {
     /// The command itself, without the identity for which it is done.
     #[must_use]
     pub fn itself(&self) -> &Self {
-        if let Self::OnBehalf(on_behalf) = self { &on_behalf.command } else { self }
+        match self.unrouted() {
+            Self::OnBehalf(on_behalf) => &on_behalf.command,
+            command => command,
+        }
+    }
+
+    fn unrouted(&self) -> &Self {
+        if let Self::Routed(routed) = self { &routed.command } else { self }
     }
 
     /// The identity for which it is done.
     #[must_use]
     pub fn identity(&self) -> Option<access::IdentityNumber> {
-        if let Self::OnBehalf(on_behalf) = self { Some(on_behalf.right.identity) } else { None }
+        if let Self::OnBehalf(on_behalf) = self.unrouted() { Some(on_behalf.right.identity) } else { None }
     }
 
     /// Whether a node may retry the command at a new leader, even if it has no request id. True for renewing a lease.
@@ -132,6 +144,7 @@ impl Command {
             Self::CallerGone(_)
                 | Self::CancelRequest(_)
                 | Self::Machine(_)
+                | Self::Partition(_)
                 | Self::Lock(locker::Command::HeartbeatLock(_) | locker::Command::HeartbeatSession(_))
                 | Self::Limit(limiter::Command::HeartbeatHold(_))
                 | Self::Queue(queue::Command::Extend(_))
@@ -144,6 +157,11 @@ impl Command {
         match self {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(Feature::AccessControl.since()),
             Self::Access(command) => command.since(),
+            Self::Routed(routed) => routed.command.since().max(Feature::Partitions.since()),
+            Self::Partition(_)
+            | Self::SpaceList(
+                space_list::Command::MarkPartitioned { .. } | space_list::Command::CreatePartition { .. },
+            ) => Feature::Partitions.since(),
             Self::ConfigureSpace(_) => Feature::SpaceByteLimits.since(),
             Self::Machine(machine::Command::ForkQueue(_)) => Feature::PreparedMoves.since(),
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
@@ -355,6 +373,10 @@ impl Command {
             }
             Self::Queue(queue::Command::Ack(ack)) => ack.items.len(),
             Self::Queue(queue::Command::ResolveSources(resolve)) => resolve.items.len(),
+            Self::Partition(command) => match &**command {
+                partition::PartitionCommand::Import { shipment, .. } => shipment.rows.len(),
+                _ => 1,
+            },
             _ => 1,
         };
         things.clamp(1, limits::BATCH_ITEMS)
@@ -458,7 +480,7 @@ impl Command {
             ) => return true,
             _ => 0,
         };
-        wait_ms > 0
+        wait_ms > 0 || matches!(self, Self::Routed(routed) if routed.route.borrow_ms > 0)
     }
 }
 

@@ -9,6 +9,7 @@ pub(crate) mod work;
 
 use willow_model::Revision;
 
+use crate::partition_map::ValueHash;
 use crate::{
     Effect, Feature, LogVersion, Reply, WaiterId,
     access::identity::IdentityNumber,
@@ -52,6 +53,10 @@ pub(crate) struct Context {
     pub(crate) identity: Option<IdentityNumber>,
     /// Its name, if the command is for the journal.
     pub(crate) identity_name: Option<Box<str>>,
+    /// In a partition: the value that the current command is about. New ids contain it.
+    pub(crate) value_hash: Option<ValueHash>,
+    /// Whether the current command also waits in another partition, which counts it.
+    pub(crate) is_copy: bool,
     /// Deadlines.
     pub(crate) timers: Timers,
     /// What all spaces share, while this one works: see [`Shared`].

@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
+use crate::partition_map::ValueHash;
 use crate::{
     CallId, Feature, LogVersion, Outcome, Reply, Request, RequestId, WaiterId,
     access::identity::IdentityNumber,
@@ -38,6 +39,9 @@ pub(crate) struct Record {
     expires_ms: u64,
     /// Number of answers that were recorded before this one.
     number: u64,
+    /// In a partition: the value with which it moves.
+    #[serde(rename = "+16 value_hash")]
+    pub(crate) value_hash: Option<ValueHash>,
 }
 
 impl Row for Record {
@@ -126,7 +130,10 @@ impl Dedup {
             Outcome::Waiting(waiter) => (Answer::Waiting(*waiter), 0),
             outcome => (Answer::Known(RecordedAnswer::of(outcome).encode(version)), expires_ms(id, now_ms)),
         };
-        self.insert(Record { id, command, answer, calls: [call].into(), expires_ms, number: 0 }, version);
+        self.insert(
+            Record { id, command, answer, calls: [call].into(), expires_ms, number: 0, value_hash: None },
+            version,
+        );
     }
 
     /// Records the answer of a wait that has ended, or forgets the request if nothing was changed.
@@ -178,7 +185,7 @@ impl Dedup {
         let left = record.as_ref().and_then(Record::left);
         let (command, calls) = (Fingerprint::default(), Box::default());
         let (answer, expires_ms) = (Answer::Cancelled, expires_ms(id, now_ms));
-        self.insert(Record { id, command, answer, calls, expires_ms, number: 0 }, version);
+        self.insert(Record { id, command, answer, calls, expires_ms, number: 0, value_hash: None }, version);
         left
     }
 
@@ -255,7 +262,7 @@ impl Dedup {
         self.all_bytes += bytes;
     }
 
-    fn remove(&mut self, slot: Slot<Record>) -> Option<Record> {
+    pub(crate) fn remove(&mut self, slot: Slot<Record>) -> Option<Record> {
         let record = self.records.remove(slot)?;
         if let Answer::Waiting(waiter) = record.answer {
             self.waits.remove(&(record.id.identity(), waiter));
@@ -305,6 +312,30 @@ impl Record {
             Answer::Cancelled => None,
         }
     }
+
+    pub(crate) const fn is_waiting(&self) -> bool {
+        matches!(self.answer, Answer::Waiting(_))
+    }
+
+    /// Whether it is a dequeue that got no item.
+    pub(crate) fn got_nothing(&self) -> bool {
+        let nothing = RecordedAnswer::of(&crate::queue::Outcome::Dequeued(Vec::new()).into());
+        matches!(&self.answer, Answer::Known(bytes) if RecordedAnswer::decode(bytes) == nothing)
+    }
+
+    /// The session, counter or items that the answer has granted. A retry and a cancellation need them in the same partition.
+    pub(crate) fn granted(&self) -> Vec<willow_model::Id> {
+        let Answer::Known(bytes) = &self.answer else { return Vec::new() };
+        match RecordedAnswer::decode(bytes) {
+            RecordedAnswer::Whole(outcome) => match *outcome {
+                Outcome::Lock(crate::locker::Outcome::Acquired(it)) => vec![willow_model::Id::from_u128(it.session.0)],
+                _ => Vec::new(),
+            },
+            RecordedAnswer::Incremented { counter, .. } => vec![counter.id()],
+            RecordedAnswer::Dequeued(deliveries) => deliveries.iter().map(|it| it.item).collect(),
+            _ => Vec::new(),
+        }
+    }
 }
 
 impl CallId {
@@ -317,6 +348,30 @@ impl CallId {
 fn expires_ms(id: RequestId, now_ms: u64) -> u64 {
     let kept_ms = if id.is_unnamed() { limits::UNNAMED_RETENTION_MS } else { limits::REQUEST_ID_RETENTION_MS };
     now_ms.saturating_add(kept_ms)
+}
+
+/// Transfers between partitions.
+impl Dedup {
+    pub(crate) fn set_value_hash(&mut self, id: &RequestId, hash: ValueHash) {
+        if let Some(record) = self.records.slot(id).and_then(|slot| self.records.get_mut(slot)) {
+            record.value_hash = Some(hash);
+        }
+    }
+
+    /// The first wait from this one on, and its record.
+    pub(crate) fn wait_from(&self, from: WaiterId) -> Option<(WaiterId, &Record)> {
+        self.waiting.range(from..).next().and_then(|(waiter, slot)| Some((*waiter, self.records.get(*slot)?)))
+    }
+
+    /// Adds the record of another partition. If it is that of a wait, the wait has this id here. Returns false if the id of the
+    /// request is taken.
+    pub(crate) fn import(&mut self, record: Record, waiter: Option<WaiterId>, version: LogVersion) -> bool {
+        let is_new = self.records.slot(&record.id).is_none();
+        if is_new {
+            self.insert(Record { answer: waiter.map_or(record.answer, Answer::Waiting), ..record }, version);
+        }
+        is_new
+    }
 }
 
 #[cfg(test)]

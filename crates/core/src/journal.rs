@@ -276,6 +276,8 @@ pub enum AddEntry {
     SpaceIsolated,
     /// This queue gets nodes of its own.
     QueueIsolated(Box<str>),
+    /// The plan for its partitions has changed, as this text says. Only a partitioned space gets this.
+    PartitionsChanged(Box<str>),
 }
 
 #[cfg(test)]

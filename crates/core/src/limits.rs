@@ -107,6 +107,14 @@ pub const LOCK_COST: usize = 40;
 pub const SPACES_DUE: usize = in_tests(3, 64);
 /// Spaces of one cluster. An empty one takes about 10 KB.
 pub const SPACES: usize = in_tests(20, 10_000);
+/// Hash partitions of a space. A query without the partition key asks each of them.
+pub const PARTITIONS: u32 = 256;
+/// Values of a space that have a partition of their own.
+pub const ISOLATED_VALUES: usize = 64;
+/// Changes of queues and rules that some partition has not applied yet.
+pub const PENDING_DEFINITIONS: usize = 256;
+/// Buckets of global limits for which a partition keeps borrowed capacity. Beyond that, it borrows more often.
+pub const LOANS: usize = 20_000;
 /// Rows that jobs may read in one entry.
 pub const JOB_ROWS: usize = 4_000;
 /// Pause between two entries that are made only for jobs, in ms. This leaves time for commands.

@@ -206,6 +206,7 @@ impl Machine {
         self.snapshots.before_change(&mut other.space);
         let done = other.space.work_with(&mut self.shared, work);
         self.changes.take_from(number, other.space.locker.changes(), other.space.queues.changes());
+        self.changes.has_new |= other.space.limiter.may_need_loans();
         let due_ms = other.space.next_due_ms();
         let was_ms = std::mem::replace(&mut other.due_ms, due_ms);
         if was_ms != due_ms {
@@ -218,6 +219,12 @@ impl Machine {
     fn execute(&mut self, envelope: Envelope, time_ms: u64) -> Reply {
         let Envelope { space, request_id, entropy, command } = envelope;
         let identity = command.identity();
+        let (command, route) = match command {
+            crate::Command::Routed(routed) => (routed.command, Some(routed.route)),
+            command => (command, None),
+        };
+        // Reads that wait in a partition must notice that it pauses.
+        self.changes.has_new |= matches!(command, crate::Command::Partition(_));
         let (command, name) = match command {
             crate::Command::OnBehalf(on_behalf) => {
                 if self.default.fences.refuses(on_behalf.right) || !self.default.access.is_current(on_behalf.right) {
@@ -237,6 +244,9 @@ impl Machine {
         }
         let executed = self.in_space(space, move |space| {
             (space.cx.identity, space.cx.identity_name) = (identity, name);
+            if route.is_some() || space.is_partitioned() {
+                return space.execute_routed(route, request_id, entropy, command);
+            }
             space.execute(request_id, entropy, command)
         });
         executed.unwrap_or_else(|| Err(self.missing(space)))

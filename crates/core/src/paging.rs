@@ -78,7 +78,7 @@ pub struct PageRead<V> {
     /// The time to which ages and other durations in the query refer. It is that of the first page.
     pub(crate) at_ms: Option<u64>,
     round_robin: Option<Box<RoundRobin<V>>>,
-    /// Set if the page will be merged with those of other spaces. Only searches with `FirstPositions` support this.
+    /// Set if the page will be merged with those of other spaces.
     pub(crate) positions: Option<Box<Positions>>,
 }
 
@@ -91,6 +91,8 @@ pub(crate) struct Positions {
     pub(crate) shown: Vec<Position>,
     /// The last position that was looked at. Its resource may be gone.
     pub(crate) last: Option<Position>,
+    /// The time of the first page, if it is known.
+    pub(crate) at_ms: Option<u64>,
 }
 
 impl<V> Default for PageRead<V> {
@@ -127,6 +129,20 @@ impl<V> PageRead<V> {
         let rows = view.rows() + bytes / BYTES_PER_ROW;
         self.listing.items.push(view);
         rows
+    }
+
+    /// Notes the position of the next resource, if the page will be merged.
+    pub(crate) fn note_position(&mut self, position: impl FnOnce() -> Position) {
+        if let Some(positions) = &mut self.positions {
+            positions.shown.push(position());
+        }
+    }
+
+    /// Notes where the page ends, if it will be merged.
+    pub(crate) fn note_end(&mut self, position: impl FnOnce() -> Option<Position>) {
+        if let Some(positions) = &mut self.positions {
+            positions.last = position();
+        }
     }
 
     /// Whether the page has reached its limit in bytes.

@@ -17,7 +17,7 @@ use crate::{
     ids::id_of,
     journal::QueryJournal,
     limiter::{
-        CheckHold, GetCounter, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds, QueryOverrides,
+        CheckHold, GetCounter, GetLoans, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds, QueryOverrides,
         QueryRules, reads::gather::ExplainLimits,
     },
     limits,
@@ -32,8 +32,11 @@ use crate::{
     },
     read::all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
     read::isolated::{BucketsAfter, CountersAfter},
+    read::partitions::{FindWork, GetLoad, GetPartition, GetSharedCursor, Locate, RoutedRead},
+    read::transfer::{CheckPartitioning, ExportRows, MeasureRange},
     space::GetSpace,
     types::outcome::Advanced,
+    types::partition::PartitionError,
 };
 use input::Input;
 
@@ -244,6 +247,26 @@ reads! {
     QueryItemGroups,
     /// A page of the members of an item group.
     GetGroupResults,
+    /// Another read, in a partitioned space.
+    RoutedRead,
+    /// The state of a partition.
+    GetPartition,
+    /// The value of a resource.
+    Locate,
+    /// Whether a partition may have work.
+    FindWork,
+    /// A round-robin cursor over all partitions.
+    GetSharedCursor,
+    /// The busiest values of a partition.
+    GetLoad,
+    /// What a partition uses and needs of global limits.
+    GetLoans,
+    /// Whether a space can be partitioned.
+    CheckPartitioning,
+    /// The size of a range of values.
+    MeasureRange,
+    /// Rows that move to another partition.
+    ExportRows,
 }
 
 impl Read {
@@ -251,6 +274,7 @@ impl Read {
     #[must_use]
     pub fn since(&self) -> LogVersion {
         let has_rule_fields = match self {
+            Self::RoutedRead(routed) => return routed.read.since().max(Feature::Partitions.since()),
             Self::GetFinishedItem(_) | Self::QueryFinishedItems(_) => return Feature::KeptResults.since(),
             Self::GetItemGroup(_) | Self::QueryItemGroups(_) | Self::GetGroupResults(_) => {
                 return Feature::ItemGroups.since();
@@ -341,6 +365,9 @@ impl Reading {
     /// If the space refuses the read.
     pub fn step(&mut self, machine: &Machine, clock_ms: u64) -> Answered<ReadReply> {
         let space = machine.space(self.space).ok_or_else(|| machine.missing(self.space))?;
+        if space.is_partitioned() && !matches!(self.state, State::RoutedRead(..)) {
+            return Err(PartitionError::StaleMap.into());
+        }
         let lookup = space.lookup(self.seed);
         let rows = if std::mem::replace(&mut self.has_begun, true) { limits::READ_ROWS } else { lookup.rows };
         let now_ms = lookup.now_ms.max(clock_ms);
@@ -402,6 +429,7 @@ impl Space {
             advanced: None,
             waits_no_longer: false,
             changes: None,
+            totals: &[],
         }
     }
 }
@@ -411,5 +439,7 @@ pub(crate) mod collections;
 pub mod facets;
 mod input;
 pub mod isolated;
+pub(crate) mod partitions;
 #[cfg(test)]
 mod tests;
+pub(crate) mod transfer;

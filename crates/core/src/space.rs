@@ -2,6 +2,7 @@
 
 mod fork;
 pub(crate) mod journal;
+pub(crate) mod partition;
 pub(crate) mod placement;
 pub(crate) mod retry;
 
@@ -85,6 +86,11 @@ pub struct Space {
     pub(crate) locker: Locker,
     pub(crate) limiter: Limiter,
     pub(crate) queues: Queues,
+    /// Set in the home and in the partitions of a partitioned space.
+    pub(crate) partition: Table<partition::Partition>,
+    pub(crate) home: partition::home::Home,
+    /// Not replicated.
+    pub(crate) load: partition::load::RecentLoad,
     /// Not replicated.
     pub(crate) snapshot: SpaceSnapshot,
 }
@@ -94,14 +100,14 @@ impl Space {
     /// an empty batch.
     #[must_use]
     pub fn next_deadline_ms(&self) -> Option<u64> {
-        let job_ms = self.has_jobs().then(|| self.cx.after(limits::JOB_EVERY_MS));
-        self.cx.timers.next_ms().into_iter().chain(job_ms).min()
+        let job_ms = (self.has_jobs() && !self.is_frozen()).then(|| self.cx.after(limits::JOB_EVERY_MS));
+        self.cx.timers.next_ms().filter(|_| !self.is_paused()).into_iter().chain(job_ms).min()
     }
 
     /// When the space needs an entry of the log, if no client uses it any more. Besides its deadlines, this is the time when
     /// all of its recorded requests are old. Otherwise, an idle space would keep them for ever.
     pub(crate) fn next_due_ms(&self) -> Option<u64> {
-        self.next_deadline_ms().into_iter().chain(self.dedup.all_expired_ms()).min()
+        self.next_deadline_ms().into_iter().chain(self.dedup.all_expired_ms().filter(|_| !self.is_paused())).min()
     }
 
     /// Whether a job is running. It continues in the next entry.
@@ -165,6 +171,9 @@ impl Space {
     /// at the oldest remaining deadline. So no command sees an ended lease as valid.
     pub(crate) fn advance_to(&mut self, time_ms: u64) {
         self.cx.clock_ms = self.cx.clock_ms.max(time_ms);
+        if self.is_paused() {
+            return;
+        }
         while !self.cx.work.is_spent() {
             let Some((at_ms, timer)) = self.cx.timers.pop_due(time_ms) else {
                 self.cx.now_ms = self.cx.now_ms.max(time_ms);
@@ -204,6 +213,7 @@ impl Space {
     /// Continues one job after the other, until the budget is used up or no job is left.
     pub(crate) fn do_jobs(&mut self) {
         while !self.cx.work.is_spent()
+            && !self.is_frozen()
             && let Some(job) = self.cx.jobs.next()
         {
             self.cx.entropy = u128::from(self.cx.revision);
@@ -269,7 +279,8 @@ impl Space {
 
     fn dispatch(&mut self, command: Command) -> Reply {
         let note = self.begin_note(&command);
-        let reply = self.apply(command);
+        let reply =
+            if self.is_partitioned() && command.is_definition() { self.define(command) } else { self.apply(command) };
         if let (Some(note), Ok(outcome)) = (note, &reply) {
             self.finish_note(note, outcome);
         }
@@ -283,7 +294,8 @@ impl Space {
         match command {
             Command::Initialize(command) => self.initialize(&command),
             // The machine handles these: see `Machine::apply`.
-            Command::NewLeader | Command::Machine(_) | Command::OnBehalf(_) => Ok(Outcome::Done),
+            Command::NewLeader | Command::Machine(_) | Command::OnBehalf(_) | Command::Routed(_) => Ok(Outcome::Done),
+            Command::Partition(command) => self.apply_to_partition(*command),
             // Its note adds the entry.
             Command::AddEntry(_) => Ok(Outcome::Done),
             Command::ConfigureSpace(configure) => {

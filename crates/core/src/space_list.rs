@@ -61,6 +61,18 @@ pub enum Command {
         /// The last revision that it had.
         revision: Revision,
     },
+    /// Makes all nodes ask a space for its partition map.
+    MarkPartitioned {
+        /// Its name.
+        name: Box<str>,
+    },
+    /// Adds the hidden space of a partition to the first group with data, unless it exists.
+    CreatePartition {
+        /// The home.
+        home: SpaceNumber,
+        /// The index of the partition.
+        index: u32,
+    },
 }
 
 /// Gives a queue a space of its own.
@@ -91,6 +103,20 @@ impl QueueOfSpace {
     }
 }
 
+/// The part of a space in a partitioned space.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PartitionRole {
+    /// It has the name that clients use, and may have a partition map.
+    Home,
+    /// It is hidden from clients.
+    Partition {
+        /// The home.
+        home: SpaceNumber,
+        /// Its index in the map.
+        index: u32,
+    },
+}
+
 /// A space of a backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoredSpace {
@@ -100,6 +126,8 @@ pub struct RestoredSpace {
     pub name: Box<str>,
     /// See [`SpaceRecord::made_for`].
     pub made_for: Option<QueueOfSpace>,
+    /// See [`SpaceRecord::role`].
+    pub role: Option<PartitionRole>,
 }
 
 /// A space in the list.
@@ -119,6 +147,9 @@ pub struct SpaceRecord {
     pub after: Revision,
     /// The queue for which the space was made, and the space from which the queue came.
     pub made_for: Option<Box<QueueOfSpace>>,
+    /// Its part in a partitioned space.
+    #[serde(rename = "+16 role")]
+    pub role: Option<PartitionRole>,
 }
 
 impl SpaceRecord {
@@ -133,6 +164,18 @@ impl SpaceRecord {
     #[must_use]
     pub fn queue_from(&self) -> Option<SpaceNumber> {
         self.made_for.as_ref().map(|queue| queue.space)
+    }
+
+    /// The home, if this is a partition.
+    #[must_use]
+    pub fn partition_of(&self) -> Option<SpaceNumber> {
+        if let Some(PartitionRole::Partition { home, .. }) = self.role { Some(home) } else { None }
+    }
+
+    /// The space with which it is deleted and backed up.
+    #[must_use]
+    pub fn parent(&self) -> Option<SpaceNumber> {
+        self.queue_from().or_else(|| self.partition_of())
     }
 }
 
@@ -285,7 +328,7 @@ impl SpaceList {
     ) -> Self {
         let mut list = Self::default();
         let mut past = Past { last, revision };
-        for RestoredSpace { space, name, made_for } in spaces {
+        for RestoredSpace { space, name, made_for, role } in spaces {
             past.last = past.last.max(space);
             list.spaces.insert(SpaceRecord {
                 name,
@@ -295,6 +338,7 @@ impl SpaceList {
                 after: Revision(0),
                 moving_to: None,
                 made_for: made_for.map(Box::new),
+                role,
             });
         }
         list.past.insert(past);
@@ -319,6 +363,24 @@ impl SpaceList {
                 self.find(&name).cloned().ok_or(Error::NoSuchSpace { name })?
             }
             Command::Create { name, group } => self.create(name, group)?,
+            Command::MarkPartitioned { name } => {
+                let mark = |record: &mut SpaceRecord| {
+                    record.role.get_or_insert(PartitionRole::Home);
+                    record.clone()
+                };
+                self.change(&name, mark).ok_or(Error::NoSuchSpace { name })?
+            }
+            Command::CreatePartition { home, index } => {
+                let Some(parent) = self.get(home).filter(|home| home.state != SpaceState::Deleting) else {
+                    return Ok(None);
+                };
+                // Clients cannot create a name with a slash.
+                let (name, role) = (format!("{}/{index}", parent.name), Some(PartitionRole::Partition { home, index }));
+                match self.find(&name).filter(|known| known.role == role) {
+                    Some(known) => known.clone(),
+                    None => self.add(name.into(), FIRST_GROUP - 1, role)?,
+                }
+            }
             Command::Activate { space } => {
                 let creating = self.iter().find(|record| record.space == space && record.state == SpaceState::Creating);
                 let Some(creating) = creating.map(|record| record.name.clone()) else { return Ok(None) };
@@ -338,6 +400,10 @@ impl SpaceList {
         if !is_name(&name) {
             return Err(Error::BadName);
         }
+        self.add(name, group, None)
+    }
+
+    fn add(&mut self, name: Box<str>, group: u32, role: Option<PartitionRole>) -> Result<SpaceRecord, Error> {
         match self.find(&name) {
             Some(SpaceRecord { state: SpaceState::Deleting, .. }) => return Err(Error::Deleting { name }),
             Some(_) => return Err(Error::AlreadyExists { name }),
@@ -349,14 +415,14 @@ impl SpaceList {
         let space = SpaceNumber(past.last.0 + 1);
         self.set_past(Past { last: space, ..past });
         let (state, after) = (SpaceState::Creating, past.revision);
-        let record = SpaceRecord { name, space, group, moving_to: None, state, after, made_for: None };
+        let record = SpaceRecord { name, space, group, moving_to: None, state, after, made_for: None, role };
         self.spaces.insert(record.clone());
         Ok(record)
     }
 
-    /// Marks the spaces of queues that come from this space as deleting, because they belong to it.
-    pub(crate) fn delete_queues_of(&mut self, space: SpaceNumber) {
-        let queues = self.spaces.iter().filter(|(_, record)| record.queue_from() == Some(space));
+    /// Marks the partitions of this space and the spaces of its isolated queues as deleting, because they belong to it.
+    pub(crate) fn delete_children_of(&mut self, space: SpaceNumber) {
+        let queues = self.spaces.iter().filter(|(_, record)| record.parent() == Some(space));
         for slot in queues.map(|(slot, _)| slot).collect::<Vec<_>>() {
             self.spaces.get_mut(slot).into_iter().for_each(|record| record.state = SpaceState::Deleting);
         }

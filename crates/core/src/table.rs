@@ -278,6 +278,33 @@ impl<V: Row> Table<V> {
         Slot::of_doc(low)
     }
 
+    /// The first slot from this number on that has a row.
+    pub(crate) fn next_used(&self, from: u64) -> Option<u64> {
+        let from = u32::try_from(from).ok().filter(|from| *from < self.end)?;
+        let (mut low, mut high) = (from, if self.row(Slot::of_doc(from)).is_some() { from } else { self.end });
+        while low < high {
+            let middle = low + (high - low) / 2;
+            if self.free.contains_range(from..=middle) { low = middle + 1 } else { high = middle }
+        }
+        (low < self.end).then_some(low.into())
+    }
+
+    /// The row that [`Table::next_used`] has found.
+    pub(crate) fn at(&self, number: u64) -> &V {
+        self.get(Slot::of_doc(number as u32)).expect("the row was just found")
+    }
+
+    /// Stores a row, in place of the one with its key.
+    pub(crate) fn replace(&mut self, row: V) {
+        self.slot(&row.key()).and_then(|old| self.remove(old));
+        self.insert(row);
+    }
+
+    /// The row of a table that has at most one.
+    pub(crate) fn only(&self) -> Option<&V> {
+        self.row(Slot::MIN)
+    }
+
     /// Number of rows.
     #[must_use]
     pub(crate) fn len(&self) -> usize {

@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(15);
+    pub const NEWEST: Self = Self(16);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -221,6 +221,8 @@ features! {
     DependentsReturnInSteps = 15,
     /// A queue's history has its recent pauses, and the groups of its entries.
     PausesAndGroupsInHistory = 15,
+    /// Spaces can be partitioned.
+    Partitions = 16,
 }
 
 /// This build is too old for the log.

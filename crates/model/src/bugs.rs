@@ -142,6 +142,14 @@ pub enum Bug {
     LearnerPromotedEarly,
     /// Upgrades: the version of the log rises as soon as the leader can follow it.
     VersionRaisedEarly,
+    /// A partition executes a command for a value that has moved away.
+    StaleMapAccepted,
+    /// The lender counts only loans, and forgets that a partition still uses recalled capacity.
+    CapacityLentTwice,
+    /// A partition accepts loans from a lender that was replaced.
+    OldLenderAccepted,
+    /// A partition that receives values continues with its own, lower revision.
+    TokensRestartAfterTransfer,
 }
 
 impl Bug {

@@ -25,6 +25,7 @@ use std::fmt::Display;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use willow_core::snapshot::backup::space_start;
+use willow_core::space_list::PartitionRole;
 use willow_core::space_list::{QueueOfSpace, SpaceList, SpaceRecord, SpaceState};
 use willow_core::{LogVersion, SpaceNumber};
 
@@ -116,6 +117,9 @@ pub struct BackupSpace {
     /// The queue for which it was made, if it was made for one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub made_for: Option<QueueOfSpace>,
+    /// Its part in a partitioned space.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub role: Option<PartitionRole>,
 }
 
 /// The spaces of a backup.
@@ -130,21 +134,22 @@ impl ChosenSpaces {
     /// Chooses the spaces with the names in `only`, or all if there are none. `all` includes `default`.
     pub(crate) fn new(mut all: Vec<SpaceRecord>, only: &[String]) -> Result<Self, BackupError> {
         all.retain(|space| space.state != SpaceState::Deleting);
-        let is_listed = |name: &&String| all.iter().any(|space| *space.name == ***name);
+        let is_listed =
+            |name: &&String| all.iter().any(|space| *space.name == ***name && space.partition_of().is_none());
         if let Some(unknown) = only.iter().find(|name| !is_listed(name)) {
             return Err(BackupError::NoSuchSpace(unknown.clone()));
         }
         let is_named = |space: &SpaceRecord| only.is_empty() || only.iter().any(|name| **name == *space.name);
         let named = all.iter().filter(|space| is_named(space)).map(|space| space.space).collect();
         let mut chosen = Self { named, spaces: Vec::new() };
-        all.retain(|space| is_named(space) || chosen.has_queue_of(space));
+        all.retain(|space| is_named(space) || chosen.has_parent_of(space));
         chosen.spaces = all;
         Ok(chosen)
     }
 
     /// Isolated queues belong to the space that they come from.
-    pub(crate) fn has_queue_of(&self, space: &SpaceRecord) -> bool {
-        space.queue_from().is_some_and(|from| self.named.contains(&from))
+    pub(crate) fn has_parent_of(&self, space: &SpaceRecord) -> bool {
+        space.parent().is_some_and(|from| self.named.contains(&from))
     }
 }
 
@@ -156,6 +161,7 @@ pub struct Backup {
     contents: BackupContents,
     /// The queues for which some spaces were made.
     made_for: BTreeMap<SpaceNumber, QueueOfSpace>,
+    roles: BTreeMap<SpaceNumber, PartitionRole>,
     writer: Option<file::Writer>,
 }
 
@@ -181,7 +187,8 @@ impl Backup {
         };
         let made_for =
             spaces.iter().filter_map(|space| Some((space.space, space.made_for.as_deref()?.clone()))).collect();
-        Self { parts: VecDeque::new(), contents, made_for, writer: Some(file::Writer::default()) }
+        let roles = spaces.iter().filter_map(|space| Some((space.space, space.role?))).collect();
+        Self { parts: VecDeque::new(), contents, made_for, roles, writer: Some(file::Writer::default()) }
     }
 
     /// What the backup contains. This is complete at the end of the file.
@@ -234,7 +241,14 @@ impl Backup {
         if let Some(start) = space_start(chunk).map_err(failed)? {
             let (name, number, revision) = (start.name.into(), start.space.0, start.revision.0);
             let made_for = self.made_for.remove(&start.space);
-            self.contents.spaces.push(BackupSpace { name, number, revision, time_ms, made_for });
+            self.contents.spaces.push(BackupSpace {
+                name,
+                number,
+                revision,
+                time_ms,
+                made_for,
+                role: self.roles.remove(&start.space),
+            });
         }
         Ok(())
     }

@@ -132,6 +132,7 @@ pub(crate) fn all_spaces(catalogue: &Machine) -> Vec<SpaceRecord> {
         state: SpaceState::Active,
         after: Revision(0),
         made_for: None,
+        role: None,
     });
     spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     spaces

@@ -69,7 +69,7 @@ pub use error::{BackupError, PayloadError, ProposeError, ReadError, SnapshotErro
 pub use membership::join::finds_cluster;
 pub use net::transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 pub use net::wire::SpaceRead;
-pub use node::{AccessChanged, Node};
+pub use node::{AccessChanged, Node, PartitionPlace, Partitions};
 pub use record::RecordError;
 pub use runtime::clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, SystemEntropy};
 #[cfg(feature = "sim")]

@@ -6,6 +6,7 @@ mod background;
 mod backups;
 mod balancing;
 mod broadcast;
+mod cancel;
 mod digests;
 mod disk;
 mod groups;
@@ -15,6 +16,7 @@ mod log_version;
 #[cfg(all(test, feature = "sim"))]
 mod membership_tests;
 mod memory;
+mod partitions;
 mod payload_upkeep;
 mod peer_calls;
 mod problems;
@@ -37,9 +39,9 @@ use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 use willow_core::access::Directory;
 use willow_core::catalogue::{self, NodeFacts, NodeRecord, NodeState};
-use willow_core::command::CancelRequest;
+
 use willow_core::space_list::{QueueOfSpace, SpaceRecord};
-use willow_core::{Command, Machine, Operation as _, Outcome, ReadReply, Refusal, RequestId, Space, SpaceNumber};
+use willow_core::{Command, Machine, Outcome, ReadReply, Refusal, RequestId, Space, SpaceNumber};
 use willow_model::Id;
 use willow_storage::log::Log;
 
@@ -58,7 +60,7 @@ use crate::status::health::Health;
 use crate::status::stats::Stats;
 use crate::write::caller::Caller;
 use crate::write::pending_outcome::Proposed;
-use crate::{Config, GroupId, NodeId, ProposeError, ReadError, Receipt, StartError, Unavailable};
+use crate::{Config, GroupId, NodeId, ProposeError, ReadError, StartError, Unavailable};
 
 pub use self::access::AccessChanged;
 use self::addresses::Announcement;
@@ -66,6 +68,7 @@ use self::balancing::LoadSamples;
 use self::digests::DigestChecks;
 use self::disk::DiskWatch;
 use self::groups::ListedGroups;
+pub use self::partitions::{PartitionPlace, Partitions};
 use self::problems::Seen;
 use self::repair::RepairWatch;
 use self::sleeping::IdleGroups;
@@ -110,6 +113,7 @@ struct Inner {
     /// Notified when the list of groups may have changed.
     groups_changed: Arc<Notify>,
     loads: LoadSamples,
+    partitioned: partitions::PartitionedSpaces,
     disk_watch: DiskWatch,
     repair_watch: RepairWatch,
     digest_checks: DigestChecks,
@@ -227,6 +231,9 @@ impl Node {
         if let Some(outage) = inner.peers.outage.get() {
             return Box::pin(std::future::ready(Err(ProposeError::Unavailable(outage))));
         }
+        if self.is_partitioned(space) {
+            return self.propose_partitioned(space, command, request_id, caller);
+        }
         let since = command.complete_since();
         if !inner.data.has_version(since) {
             return Box::pin(async move {
@@ -256,6 +263,7 @@ impl Node {
         }
         let leads_alone = data.peers.is_single_node() && data.leader.is_this_node();
         leads_alone
+            && !self.is_partitioned(space)
             && inner.group_of(space) == GroupId::DATA
             && data.has_version(command.complete_since())
             && !command.may_wait()
@@ -274,6 +282,18 @@ impl Node {
             Command::CancelRequest(cancel) => return Box::pin(inner.cancel_everywhere(space, *cancel, caller)),
             _ => space,
         };
+        self.propose_at(space, command, request_id, caller)
+    }
+
+    /// Proposes in the group that has exactly this space.
+    fn propose_at(
+        &self,
+        space: SpaceNumber,
+        command: Command,
+        request_id: Option<RequestId>,
+        caller: Caller,
+    ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
+        let inner = &self.inner;
         match inner.group_of(space) {
             GroupId::DATA => inner.data.propose_in(space, command, request_id, caller),
             group => Box::pin(async move {
@@ -287,7 +307,12 @@ impl Node {
     /// # Errors
     /// If no member of its group can be sure that it has the newest state. The inner result is the answer of the machine,
     /// and [`Refusal::NoSuchSpace`] if the space does not exist.
-    pub fn read_in(&self, mut read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
+    pub fn read_in(&self, read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
+        if self.is_partitioned(read.space) { self.read_partitioned(read) } else { self.read_at(read) }
+    }
+
+    /// Reads a space without regard to its partitions.
+    fn read_at(&self, mut read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
         let inner = &self.inner;
         Box::pin(async move {
             inner.check_in_service()?;
@@ -494,44 +519,6 @@ impl Inner {
         queue().and_then(|queue| moved.get(&(space, queue)).copied()).unwrap_or(space)
     }
 
-    /// Cancels a request that may have been about one of the queues that have moved from this space.
-    ///
-    /// The old space comes first: a queue that leaves it later takes the note of the cancelled request along. Those that have
-    /// left before are in the catalogue by then, but maybe not yet in the catalogue of this node.
-    async fn cancel_everywhere(
-        &self,
-        space: SpaceNumber,
-        cancel: CancelRequest,
-        caller: Caller,
-    ) -> Result<Proposed, ProposeError> {
-        let mut undone = self.cancel_in(space, cancel, caller).await?;
-        // Also those that are just moving.
-        let of_queues = |machine: &Machine| {
-            let list = machine.space_list().iter();
-            let made = list.filter(|record| record.queue_from() == Some(space));
-            made.map(|record| record.space).collect::<Vec<_>>()
-        };
-        let of_queues = self.catalogue.read(of_queues).await.map_err(|error| {
-            let reason = format!("the request may still be active in a queue that has moved: {error}");
-            ProposeError::OutcomeUnknown { reason }
-        })?;
-        for space in of_queues {
-            undone |= match self.cancel_in(space, cancel, caller).await {
-                // The queue has not left yet, or was deleted.
-                Err(ProposeError::Refused(Refusal::NoSuchSpace)) => false,
-                answer => answer?,
-            };
-        }
-        Ok(Proposed::Done(Outcome::Cancelled { undone }, Receipt::default()))
-    }
-
-    /// Returns whether there was something to end or undo.
-    async fn cancel_in(&self, space: SpaceNumber, cancel: CancelRequest, caller: Caller) -> Result<bool, ProposeError> {
-        let group = self.space_destination(self.group_of(space)).await?;
-        let proposed = group.propose_in(space, cancel.into(), None, caller).await?;
-        Ok(CancelRequest::reply(proposed.outcome().await?).unwrap_or(false))
-    }
-
     /// Like [`Inner::destination`]. If there is no such group, the space was deleted.
     async fn space_destination(&self, group: GroupId) -> Result<Destination, ProposeError> {
         self.destination(group).await.map_err(|error| match error {
@@ -551,6 +538,7 @@ impl Inner {
     fn update_space_groups(&self) {
         let (groups, moved_queues) = self.catalogue.replica.blocking_read(|state| {
             let list = state.machine.space_list();
+            self.partitioned.follow(list);
             let isolated = list.iter().filter(is_isolated);
             (isolated.map(|record| (record.space, GroupId(record.group))).collect(), list.moved_queues())
         });

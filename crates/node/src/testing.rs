@@ -259,6 +259,13 @@ impl Cluster {
         cluster
     }
 
+    /// Starts one more node.
+    pub(crate) async fn add(&mut self) {
+        self.nodes.push(None);
+        self.computers.push(Computer::new(self.nodes.len() as u64, &self.network));
+        self.start(self.nodes.len() - 1).await;
+    }
+
     pub(crate) async fn start(&mut self, at: usize) {
         let start = match at {
             0 => Start::Bootstrap { others: vec![] },

@@ -47,12 +47,16 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
         self.node().refresh_directory()
     }
 
-    /// See [`Node::spaces`] and [`Node::spaces_stale`].
+    /// See [`Node::spaces`] and [`Node::spaces_stale`]. Without the hidden spaces of partitions.
     fn spaces(&self, consistency: Consistency) -> BoxFuture<'_, Result<Vec<SpaceRecord>, ReadError>> {
-        match consistency {
-            Consistency::Linearizable => self.node().spaces(),
-            Consistency::Stale => Box::pin(async { Ok(self.node().spaces_stale().await) }),
-        }
+        Box::pin(async move {
+            let mut spaces = match consistency {
+                Consistency::Linearizable => self.node().spaces().await?,
+                Consistency::Stale => self.node().spaces_stale().await,
+            };
+            spaces.retain(|space| space.partition_of().is_none());
+            Ok(spaces)
+        })
     }
 
     /// See [`Node::delete_space`], and [`Node::delete_lost_space`] for `force`.

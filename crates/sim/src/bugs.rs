@@ -83,6 +83,10 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::EmptyReplicaRefuses
         | Bug::SecondClusterServes
         | Bug::MirrorMissesSteps
+        | Bug::StaleMapAccepted
+        | Bug::CapacityLentTwice
+        | Bug::OldLenderAccepted
+        | Bug::TokensRestartAfterTransfer
         | Bug::DraftMissesChanges
         | Bug::ExcessUsageIgnored
         | Bug::HeartbeatOutlivesTimeout

@@ -26,6 +26,8 @@ const SLOW: &[&str] = &[
     "backups::tests::",
     "isolate::tests::",
     "membership_tests::",
+    "partitions::tests::",
+    "tests::partitions::",
     "repair::tests::",
     "solo::tests::",
 ];

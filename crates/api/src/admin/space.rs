@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::partition::Scaling;
 use crate::limiter::Limit;
 
 pub use willow_model::words::SpaceState;
@@ -121,6 +122,18 @@ pub struct Space {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue_from: Option<String>,
+    /// Its partition key. Absent if it is not partitioned.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub partition_by: Option<String>,
+    /// The number of its hash partitions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub partitions: Option<u32>,
+    /// Present while its data moves to other partitions or nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub scaling: Option<Scaling>,
 }
 
 /// All spaces, or a page of them.

@@ -12,6 +12,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque, btree_map::Entry};
 use willow_model::Id;
 
 use super::Holding;
+use crate::types::partition::TotalUsage;
 use crate::{
     Space, WaiterId,
     limiter::{BucketNumber, Demand, LimitNeed},
@@ -77,6 +78,7 @@ pub(super) struct Search<'a> {
     pub(super) rows: usize,
     /// Whether links have [`Link::is_reserved`]. A refusal is recorded, so it must be the same on older nodes.
     pub(super) shows_reservations: bool,
+    pub(super) totals: Vec<TotalUsage>,
     /// Each need with its index in `users`.
     waits: BTreeMap<WaiterId, Vec<(Need, usize)>>,
     /// The first list is empty, for unused resources.
@@ -96,6 +98,7 @@ impl<'a> Search<'a> {
             now_ms,
             rows,
             shows_reservations: true,
+            totals: Vec::new(),
             waits,
             users,
             users_of_buckets: None,
@@ -148,7 +151,11 @@ impl<'a> Search<'a> {
 
     fn limit_needs(&mut self, (needs, limits): (Vec<crate::types::chain::Need<LimitNeed>>, usize)) -> Vec<Need> {
         self.spend(COST_OF_LIMIT * limits);
-        needs.into_iter().map(|need| need.map(Resource::Limit)).collect()
+        needs
+            .into_iter()
+            .filter(|need| !self.space.limiter.lacks_only_loan(&need.resource, &self.totals))
+            .map(|need| need.map(Resource::Limit))
+            .collect()
     }
 
     /// The limits that have no capacity for an item. `None` if it is in flight.

@@ -98,7 +98,8 @@ struct Walk<'a> {
 
 impl<'a> Walk<'a> {
     fn new(space: &'a Space, lookup: Lookup<'_>) -> Self {
-        let search = Search::new(space, lookup.now_ms, limits::DEADLOCK_ROWS);
+        let mut search = Search::new(space, lookup.now_ms, limits::DEADLOCK_ROWS);
+        search.totals = lookup.totals.to_vec();
         Self { search, links: Vec::new(), visited: BTreeSet::new(), is_required: true, open_end: None }
     }
 

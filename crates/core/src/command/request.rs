@@ -99,6 +99,12 @@ impl RequestId {
         Self { request: first(&hasher), ..self }
     }
 
+    /// A number that is evenly distributed over the ids that [`RequestId::part`] derives.
+    #[must_use]
+    pub fn spread(&self) -> u64 {
+        u128::from_le_bytes(self.request) as u64
+    }
+
     /// Whether the client gave the request no id. Then only a node can retry it.
     #[must_use]
     pub fn is_unnamed(&self) -> bool {

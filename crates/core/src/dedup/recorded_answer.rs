@@ -4,6 +4,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Kind, Revision};
 
+use crate::partition_map::ValueHash;
 use crate::{
     LogVersion, Outcome,
     ids::id_of,
@@ -208,7 +209,11 @@ fn items(answers: &[Result<Enqueued, queue::Error>]) -> Vec<RecordedItem> {
 }
 
 /// The original answers to an enqueue.
-pub(crate) fn enqueued(recorded: Vec<RecordedItem>, command: &queue::Enqueue) -> Vec<Result<Enqueued, queue::Error>> {
+pub(crate) fn enqueued(
+    recorded: Vec<RecordedItem>,
+    command: &queue::Enqueue,
+    hash: Option<ValueHash>,
+) -> Vec<Result<Enqueued, queue::Error>> {
     let queue = id_of(&command.queue);
     let (mut revision, mut updated) = (0_u64, None);
     let channel = |item: &queue::NewItem| Id::derive(Kind::Channel, Some(queue), item.key_values.as_bytes());
@@ -223,7 +228,7 @@ pub(crate) fn enqueued(recorded: Vec<RecordedItem>, command: &queue::Enqueue) ->
         };
         revision = revision.wrapping_add(after);
         let channel = channel(new);
-        let item = item.unwrap_or_else(|| queue::item_id(channel, Revision(revision)));
+        let item = item.unwrap_or_else(|| queue::item_id(channel, Revision(revision), hash));
         Ok(Enqueued::new(item, channel, Revision(revision), how))
     };
     recorded.into_iter().zip(&command.items).map(answer).collect()

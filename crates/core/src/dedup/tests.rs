@@ -206,7 +206,7 @@ fn failure_20_batches_are_remembered_compactly() {
             _ => Ok(queue::Enqueued {
                 waits_for: (number == 200).then_some(3),
                 unknown_after: (number == 200).then(|| [1].into()),
-                ..queue::Enqueued::new(queue::item_id(channel, created), channel, revision, how)
+                ..queue::Enqueued::new(queue::item_id(channel, created, None), channel, revision, how)
             }),
         }
     };
@@ -215,7 +215,7 @@ fn failure_20_batches_are_remembered_compactly() {
     // In half of the updates, the item differs from the one before.
     assert!(bytes.len() < 12_000, "{} bytes", bytes.len());
     let RecordedAnswer::Enqueued(recorded) = RecordedAnswer::decode(&bytes) else { panic!("another answer") };
-    assert_eq!(enqueued(recorded, &command), answers);
+    assert_eq!(enqueued(recorded, &command, None), answers);
 
     let acks: Vec<_> =
         (0..1000).map(|number| if number == 7 { Err(queue::Error::NoSuchItem) } else { Ok(()) }).collect();

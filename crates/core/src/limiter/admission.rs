@@ -4,6 +4,7 @@
 pub(super) mod claim;
 pub(super) mod denial;
 pub(super) mod fairness;
+pub(super) mod loans;
 pub(super) mod preemption;
 pub(super) mod shares;
 pub(super) mod wait;
@@ -137,8 +138,8 @@ impl Limiter {
             return true;
         }
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
-        self.has_capacity_for(self.used(applied), line, terms, applied.requested, age)
-            && !self.is_behind(target, applied, age)
+        let taken = self.used(applied) + self.withheld_from(applied.limit, &target.key_values);
+        self.has_capacity_for(taken, line, terms, applied.requested, age) && !self.is_behind(target, applied, age)
     }
 
     /// The first limit that blocks the request.

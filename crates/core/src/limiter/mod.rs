@@ -27,10 +27,12 @@ pub(crate) mod reads;
 mod retry;
 mod rules;
 pub(crate) mod state;
+mod transfer;
 
 pub(crate) use crate::types::costs::Demand;
 pub(crate) use admission::claim::Claim;
 pub(crate) use admission::claim::Denied;
+pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
 pub(crate) use admission::preemption::NextItem;
 pub use command::Command;
 pub use commands::create_override::CreateOverride;
@@ -96,6 +98,9 @@ pub struct Limiter {
     watched: Table<state::rows::WatchedBucket>,
     starts: Table<state::rows::BucketStarts>,
     item_scans: Table<state::rows::ItemScan>,
+    loans: Table<admission::loans::Loan>,
+    /// Set in a partition.
+    borrower: Table<admission::loans::Borrower>,
     /// Derived, like all below.
     buckets: state::bucket::Buckets,
     /// Buckets whose ids the queue has been given.
@@ -169,6 +174,8 @@ impl Limiter {
             (tables::WINDOWS, &mut self.rule_set.windows),
             (tables::STARTS, &mut self.starts),
             (tables::ITEM_SCANS, &mut self.item_scans),
+            (70, &mut self.loans),
+            (71, &mut self.borrower),
         ]
     }
 

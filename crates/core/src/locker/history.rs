@@ -41,7 +41,7 @@ const REMEMBERED_MAX_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct LockHistory {
     lock: Id,
-    key_values: KeyValues,
+    pub(super) key_values: KeyValues,
     /// In the order in which they ended.
     grants: VecDeque<PastGrant>,
     /// The lock with the smallest number is forgotten first.
@@ -113,6 +113,23 @@ impl Histories {
         // Most locks have a single grant, and would get space for four.
         row.grants.reserve_exact(usize::from(row.grants.is_empty()));
         row.grants.push_back(grant);
+        self.trim();
+    }
+
+    pub(super) fn insert(&mut self, row: LockHistory) {
+        self.bytes += row.bytes();
+        self.by_rank.insert((row.rank, self.rows.insert(row)));
+        self.trim();
+    }
+
+    pub(super) fn remove(&mut self, slot: Slot<LockHistory>) {
+        if let Some(row) = self.rows.remove(slot) {
+            self.bytes -= row.bytes();
+            self.by_rank.remove(&(row.rank, slot));
+        }
+    }
+
+    fn trim(&mut self) {
         while self.bytes > limits::LOCK_HISTORY_BYTES
             && let Some((_, forgotten)) = self.by_rank.pop_first()
         {
@@ -181,14 +198,22 @@ struct GrantRow<'a> {
     end: GrantEnd,
 }
 
+impl QueryLockHistory {
+    /// The query, with the default order if it has none.
+    #[must_use]
+    pub fn ordered(&self) -> Cow<'_, Query> {
+        let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
+        if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(latest_first(&self.query)) }
+    }
+}
+
 impl Answer for QueryLockHistory {
     type Input<'a> = &'a Locker;
     type Reply = Listing<PastHolder>;
     type Progress = PageRead<PastHolder>;
 
     fn answer(&self, page: &mut PageRead<PastHolder>, locker: &Locker, lookup: Lookup<'_>) -> Answered<Self::Reply> {
-        let has_order = !self.query.order_by.is_empty() || self.query.pick.is_some();
-        let query = if has_order { Cow::Borrowed(&self.query) } else { Cow::Owned(latest_first(&self.query)) };
+        let query = self.ordered();
         // Even numbers are slots of histories, and odd ones are slots of locks.
         let past = |number: usize| locker.histories.rows.get(Slot::at(number / 2)).filter(|_| number.is_multiple_of(2));
         let held = |number: usize| locker.locks.get(Slot::at(number / 2)).filter(|_| !number.is_multiple_of(2));

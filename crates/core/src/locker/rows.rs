@@ -9,6 +9,7 @@ use super::{
     Mode, SessionId,
     holders::{Holder, Holders},
 };
+use crate::partition_map::ValueHash;
 use crate::{
     WaiterId,
     table::{Row, Slot, tag::tagged},
@@ -38,6 +39,9 @@ pub(crate) struct SessionRow {
     /// Whether it ends because its lease has.
     #[serde(rename = "+7 has_expired")]
     pub(super) has_expired: bool,
+    /// In a partitioned space: the value that all its locks have.
+    #[serde(rename = "+16 value_hash")]
+    pub(super) value_hash: Option<ValueHash>,
 }
 
 impl SessionRow {

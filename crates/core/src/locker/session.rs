@@ -128,9 +128,12 @@ impl Locker {
     ) -> Slot<SessionRow> {
         // The id looks like a version 4 UUID (RFC 9562), as all ids for clients do. If the same entropy comes twice,
         // the next free id is used, which is just as secret.
-        let mut id = SessionId(uuid_v4(cx.entropy));
+        let id_from = |random| {
+            SessionId(cx.value_hash.map_or_else(|| uuid_v4(random), |hash| hash.tagged_session(uuid_v4(random))))
+        };
+        let mut id = id_from(cx.entropy);
         while self.sessions.slot(&id).is_some() {
-            id = SessionId(uuid_v4(id.0.wrapping_add(1)));
+            id = id_from(id.0.wrapping_add(1));
         }
         let slot = self.sessions.insert(SessionRow {
             id,
@@ -140,6 +143,7 @@ impl Locker {
             implicit,
             ending: false,
             has_expired: false,
+            value_hash: cx.value_hash,
             held_anew: BTreeSet::new(),
             held: BTreeSet::new(),
             wanted: BTreeSet::new(),

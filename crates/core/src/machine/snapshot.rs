@@ -360,13 +360,14 @@ impl Space {
         self.access.rebuild();
         self.cx.callers.rebuild(&mut self.cx.timers);
         self.locker.rebuild(&mut self.cx);
+        self.void_loans_after_restore();
         self.limiter.rebuild(&mut self.cx);
         self.queues.rebuild(&mut self.limiter, &mut self.cx);
         self.limiter.finish_rebuild();
     }
 
     /// All tables with their tags in snapshots. Tags are never reused: 0–9 belong to the space itself, 10–19 to the
-    /// Locker, 20–29 to the Limiter, 30–49 to the Queue, 50–59 to access control.
+    /// Locker, 20–29 to the Limiter, 30–49 to the Queue, 50–59 to access control, 70–79 to partitions.
     fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
         let mut tables: Vec<(u8, &mut dyn Snapshot)> = vec![
             (tables::REQUESTS, &mut self.dedup.records),
@@ -382,6 +383,10 @@ impl Space {
             (51, &mut self.access.issuers),
             (52, &mut self.access.last_number),
             (53, &mut self.fences.0),
+            (72, &mut self.partition),
+            (73, &mut self.home.state),
+            (74, &mut self.home.definitions),
+            (75, &mut self.home.cursors),
         ];
         tables.extend(self.locker.tables());
         tables.extend(self.limiter.tables());

@@ -74,7 +74,9 @@ impl<R: Default> FirstPositions<R> {
         lookup: Lookup<'_>,
     ) -> Result<Self, Refusal> {
         let after = query.page_token.as_ref().map(|token| tokens.open_with::<u64>(token)).transpose()?;
-        page.at_ms = Some(after.as_ref().map_or(lookup.now_ms, |(_, at_ms)| *at_ms));
+        page.at_ms = Some(
+            after.as_ref().map(|(_, at_ms)| *at_ms).or_else(|| page.positions.as_ref()?.at_ms).unwrap_or(lookup.now_ms),
+        );
         let after = after.map(|(place, _)| place).or_else(|| page.positions.as_ref()?.after.clone());
         Ok(match query.pick {
             Some(Pick::Random) => Self::at_random(Draw::new(lookup.seed), query.page_limit()),

@@ -5,6 +5,7 @@
 use std::borrow::Cow;
 
 use roaring::RoaringBitmap;
+use willow_query::OrderBy;
 use willow_query::{Index, PageSearch, Plan, Position, Query, Run};
 
 use super::{Listing, PageRead, Shown, Source};
@@ -37,6 +38,7 @@ impl<F> Indexed<'_, F> {
     pub(crate) fn read_on<V: Shown>(
         &self,
         mut search: Box<PageSearch>,
+        order_by: &[OrderBy],
         page: &mut PageRead<V>,
         mut rows: usize,
     ) -> Option<Box<PageSearch>>
@@ -48,6 +50,7 @@ impl<F> Indexed<'_, F> {
             let (found, looked_at) = index.search_on(&mut search, *within, rows);
             rows = rows.saturating_sub(looked_at.max(1));
             for (used, &doc) in (1..).zip(&found) {
+                page.note_position(|| index.position(doc, order_by));
                 rows = rows.saturating_sub(page.show(view(doc)));
                 if page.is_large() || rows == 0 {
                     index.give_back(&mut search, &found, used);
@@ -76,9 +79,13 @@ impl<V: Shown, F: Fn(u32) -> V> Source<V> for Indexed<'_, F> {
         let run = Run { seed: lookup.seed, ..Run::new(lookup.secret, scope) };
         let search = match page.take_search() {
             Some(search) => search,
-            None => Box::new(index.search(query, &run)?),
+            None => Box::new(match page.positions.as_ref().and_then(|positions| positions.after.clone()) {
+                Some(after) => index.search_after(query, Some(after), run.budget),
+                None => index.search(query, &run)?,
+            }),
         };
-        let Some(search) = self.read_on(search, page, lookup.rows) else { return Ok(Step::Continue) };
+        let Some(search) = self.read_on(search, &query.order_by, page, lookup.rows) else { return Ok(Step::Continue) };
+        page.note_end(|| search.next().cloned());
         let willow_query::Page { next_page_token, count, plan, .. } = search.page(Vec::new(), &run);
         let unknown_keys = index.unknown_keys(query, *within);
         let listing = std::mem::take(&mut page.listing);

@@ -127,7 +127,8 @@ where
 
 /// The keys of a query, without fields.
 fn keys_of(query: &Query) -> Vec<Key> {
-    query.keys().filter(|key| fields::field(key.as_str()).is_none()).cloned().collect()
+    let mut seen = BTreeSet::new();
+    query.keys().filter(|key| fields::field(key.as_str()).is_none() && seen.insert(key.as_str())).cloned().collect()
 }
 
 fn matches(query: &Query, ids: Option<&BTreeSet<Id>>, row: &impl ScannedRow) -> bool {

@@ -30,6 +30,7 @@ pub(crate) mod reads;
 pub(super) mod rebuild;
 mod retry;
 pub(crate) mod state;
+mod transfer;
 mod validate;
 
 pub use crate::types::{
@@ -108,6 +109,7 @@ pub use state::history::{HistoryEntry, Minute, WorkResult};
 pub use state::items::Position;
 pub use state::query_taints::{GetQueryTaints, QueryTaints};
 pub use state::schedules::{DueSchedule, GetSchedule, IfMissed, QuerySchedules};
+pub(crate) use transfer::check_size_limits;
 pub use willow_model::words::{ItemGroupState, OnFailure};
 
 use std::{
@@ -118,6 +120,7 @@ use std::{
 use willow_model::{Id, Kind, Revision};
 use willow_query::{Index, Options};
 
+use crate::partition_map::ValueHash;
 use crate::{
     Context, Reply,
     access::identity::IdentityNumber,
@@ -221,6 +224,8 @@ struct QueueState {
     /// The channels that are in pools, sorted by the keys that consumers ask for.
     fair_orders: BTreeMap<Slot<FairKey>, FairOrder>,
     groups: Groups,
+    /// Waiting consumers that another partition counts, and whose callers are here.
+    consumer_copies: usize,
     searches: SearchOrders,
     pauses: PauseIndex,
     query_taints: Vec<CompiledTaints>,
@@ -241,12 +246,18 @@ struct QueueState {
 }
 
 impl QueueState {
+    /// The waiting consumers that readers see.
+    fn consumers_waiting(&self) -> u64 {
+        self.groups.waiting().saturating_sub(self.consumer_copies) as u64
+    }
+
     fn new(config: &QueueConfig) -> Self {
         Self {
             index: Index::new(Options::default()),
             pools: Pools::default(),
             fair_orders: BTreeMap::new(),
             groups: Groups::default(),
+            consumer_copies: 0,
             searches: SearchOrders::default(),
             pauses: PauseIndex::default(),
             query_taints: vec![],
@@ -408,6 +419,10 @@ impl Queues {
 }
 
 /// The id of an item by its channel and the revision of its creation.
-pub(crate) fn item_id(channel: Id, created: Revision) -> Id {
-    Id::derive(Kind::Item, Some(channel), &created.0.to_be_bytes())
+/// In a partition, it has the hash of its value instead of the channel. The revisions of a value never repeat.
+pub(crate) fn item_id(channel: Id, created: Revision, hash: Option<ValueHash>) -> Id {
+    hash.map_or_else(
+        || Id::derive(Kind::Item, Some(channel), &created.0.to_be_bytes()),
+        |hash| hash.tagged_id(created.0),
+    )
 }

@@ -86,7 +86,7 @@ impl Queues {
         self.cursors.rebuild();
     }
 
-    fn index_channel(&mut self, slot: Slot<Channel>) {
+    pub(super) fn index_channel(&mut self, slot: Slot<Channel>) {
         let channel = self.channel_row(slot);
         let (queue, id, key_values) = (channel.queue, channel.id, channel.key_values.clone());
         let pairs: Vec<(String, Value)> = channel
@@ -100,7 +100,7 @@ impl Queues {
     }
 
     /// Lets an item share its options and content type with the previous one, as when it was enqueued.
-    fn share_options(&mut self, slot: Slot<Item>) {
+    pub(super) fn share_options(&mut self, slot: Slot<Item>) {
         let item = self.items.get_mut(slot).expect("the caller's item is stored");
         let queue = self.channels.get(item.channel).expect("an item's channel is stored").queue;
         let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");

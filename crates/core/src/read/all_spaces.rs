@@ -133,7 +133,9 @@ impl<Q: Collection> Answer for PartOf<Q> {
             Some(search) => search,
             None => Box::new(self.search(index, &lookup)?),
         };
-        let Some(search) = (Indexed { scope, index, within, view: placed }).read_on(search, page, lookup.rows) else {
+        let Some(search) =
+            (Indexed { scope, index, within, view: placed }).read_on(search, &query.order_by, page, lookup.rows)
+        else {
             return Ok(Step::Continue);
         };
         let end = self.end(search.next());

@@ -3,6 +3,8 @@
 //! [`willow_query::Index::facets`] counts them. It sees documents, and this says which resources they stand for: the index of
 //! items has one document for each channel, and no index has fields.
 
+mod sum;
+
 use willow_query::Facets;
 
 use super::collections::Collection;
@@ -14,6 +16,7 @@ use crate::{
 };
 
 pub use crate::paging::facets::{FacetRead, FacetsOf, FindFacets};
+pub use sum::sum;
 
 impl Answer for FindFacets {
     type Input<'a> = &'a Space;

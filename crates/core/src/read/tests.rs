@@ -8,6 +8,7 @@ use willow_model::{Id, Key, KeyValues, Kind, Origin, Revision};
 use willow_query::{Filter, Query};
 
 use super::{all_spaces::PartOf, *};
+use crate::partition::{Expectation, HashRange, PartitionCommand, RowPosition, Transfer};
 use crate::{
     Batch, Command, Envelope, LogVersion, SpaceNumber,
     limiter::{CreateOverride, CreateRule, NamedBucket, RuleMode, Selector},
@@ -144,7 +145,45 @@ fn part<Q>(query: Q) -> PartOf<Q> {
     PartOf { query, after: None, until: None }
 }
 
+const TRANSFER: Transfer = Transfer {
+    epoch: 1,
+    range: HashRange::ALL,
+    from: (1, SpaceNumber::DEFAULT),
+    to: (2, SpaceNumber(2)),
+    is_first: true,
+    is_last: true,
+};
+
+fn frozen_partition() -> Machine {
+    let (mut machine, pause) = (machine(), PartitionCommand::Pause(TRANSFER, Key::new("job").unwrap()));
+    while !machine.default.is_frozen() {
+        let envelope =
+            Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: 0, command: pause.clone().into() };
+        machine.apply(Batch { time_ms: 0, envelopes: vec![envelope] });
+    }
+    machine
+}
+
+fn routed(read: Read) -> Read {
+    RoutedRead { expects: Expectation::Any, read: read.into(), page: None, totals: Vec::new() }.into()
+}
+
+fn reads_of_partitions() -> Vec<Read> {
+    vec![
+        routed(GetSpace.into()),
+        GetPartition.into(),
+        Locate::default().into(),
+        FindWork { queue: id_of(&named("q")), requests: vec![] }.into(),
+        GetSharedCursor([0; 16]).into(),
+        GetLoad.into(),
+        GetLoans::default().into(),
+        MeasureRange { range: HashRange::ALL, max_rows: 1 }.into(),
+        ExportRows { transfer: TRANSFER, from: RowPosition::default(), max_rows: 100 }.into(),
+    ]
+}
+
 fn answer(machine: &Machine, read: Read) -> ReadReply {
+    let read = if machine.default.is_partitioned() { routed(read) } else { read };
     let mut reading = Reading::new(read, 0);
     loop {
         match reading.step(machine, 0).unwrap() {
@@ -158,7 +197,7 @@ fn answer(machine: &Machine, read: Read) -> ReadReply {
 #[test]
 #[expect(clippy::too_many_lines, reason = "one line for each read")]
 fn every_read_and_its_reply_come_through_unchanged() {
-    let machine = machine();
+    let (machine, frozen) = (machine(), frozen_partition());
     let lock = locker::id(&kv("a=1"));
     let members = GetGroupResults { key_values: kv("g=1"), from: 0, limit: 1, result: None };
     let finished = machine.read(&members).unwrap().members[0].item;
@@ -233,11 +272,22 @@ fn every_read_and_its_reply_come_through_unchanged() {
         FindFacets { of: FacetsOf::Items(queue), query: query(), key: None, prefix: "".into(), values: 10 }.into(),
         QueryJournal { limit: 9, ..QueryJournal::default() }.into(),
     ];
+    let (check, empty) = (Read::from(CheckPartitioning(Key::new("job").unwrap())), Machine::default());
+    let reads = [reads, reads_of_partitions(), vec![check.clone()]].concat();
     let kinds = reads.iter().filter_map(|read| format!("{read:?}").split('(').next().map(str::to_owned));
     assert_eq!(kinds.collect::<BTreeSet<_>>().len(), Read::KINDS, "one of each");
     for read in reads {
         assert_eq!(sent(&read), read);
-        let reply = answer(&machine, read);
+        let reply = answer(
+            if reads_of_partitions().contains(&read) {
+                &frozen
+            } else if read == check {
+                &empty
+            } else {
+                &machine
+            },
+            read,
+        );
         assert_eq!(sent(&reply), reply);
     }
 }

@@ -74,6 +74,9 @@ impl Note {
             Command::AddEntry(add) => Some(match add {
                 AddEntry::SpaceCreated => Self::new(Kind::Space, Action::Created, Target::Space),
                 AddEntry::SpaceIsolated => Self::new(Kind::Space, Action::Isolated, Target::Space),
+                AddEntry::PartitionsChanged(how) => {
+                    Self { reason: Some(how.clone()), ..Self::new(Kind::Space, Action::Updated, Target::Space) }
+                }
                 AddEntry::QueueIsolated(queue) => {
                     Self::new(Kind::Queue, Action::Isolated, Target::Queue(Selector::Name(queue.clone())))
                 }
@@ -213,7 +216,7 @@ impl Space {
         let action = if action == Action::Updated && before.is_none() { Action::Created } else { action };
         let has_changed = match action {
             // A schedule that stays the same has no note.
-            Action::Updated => kind == Kind::Schedule || old != new,
+            Action::Updated => kind == Kind::Schedule || old != new || reason.is_some(),
             Action::TaintsChanged => old != new,
             Action::Paused | Action::Draining | Action::Resumed => self.revision() > revision,
             Action::ForceReleased => !matches!(outcome, Outcome::Lock(locker::Outcome::Forced { holders: 0 })),

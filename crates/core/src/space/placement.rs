@@ -9,6 +9,7 @@
 
 use willow_model::{Id, Revision};
 
+use crate::types::partition::PartitionError;
 use crate::{
     Outcome, Refusal, Reply, Space, SpaceNumber,
     catalogue::{CreateGroup, FIRST_GROUP, GroupCommand, GroupError, GroupOrigin, GroupRecord, GroupState},
@@ -31,7 +32,7 @@ impl Space {
             space_list::Command::Delete { .. } => {
                 let reply = self.change_list(command);
                 if let Ok(Outcome::Space(record)) = &reply {
-                    self.space_list.delete_queues_of(record.space);
+                    self.space_list.delete_children_of(record.space);
                 }
                 reply
             }
@@ -99,6 +100,13 @@ impl Space {
             }
             Some(SpaceRecord { name, state: SpaceState::Deleting, .. }) => {
                 return Err(space_list::Error::Deleting { name: name.clone() }.into());
+            }
+            Some(record) if record.role.is_some() => {
+                return Err(PartitionError::inexact(
+                    "isolated queues",
+                    "isolate a value with `willow space isolate --where`",
+                )
+                .into());
             }
             Some(record) if record.group >= FIRST_GROUP || record.moving_to.is_some() => {
                 return Err(space_list::Error::IsIsolated { name: record.name.clone() }.into());

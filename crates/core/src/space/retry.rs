@@ -45,7 +45,7 @@ impl Space {
     }
 
     /// Sets a waiter aside until its caller is back. It may keep its position in the wait queues for locks and limits for a moment.
-    fn leaves(&mut self, waiter: WaiterId, until_ms: u64, is_in_line: bool) {
+    pub(super) fn leaves(&mut self, waiter: WaiterId, until_ms: u64, is_in_line: bool) {
         if self.cx.callers.leaves(waiter, until_ms, is_in_line, &mut self.cx.timers) {
             if !is_in_line {
                 self.leaves_lines(waiter);
@@ -185,7 +185,7 @@ impl Space {
                 Some(queue::Outcome::Channel(queues.channel_now(&command.queue, channel, cx)).into())
             }
             (RecordedAnswer::Enqueued(items), Command::Queue(queue::Command::Enqueue(command))) => {
-                Some(queue::Outcome::Enqueued(dedup::enqueued(items, command)).into())
+                Some(queue::Outcome::Enqueued(dedup::enqueued(items, command, cx.value_hash)).into())
             }
             (RecordedAnswer::Dequeued(deliveries), _) => {
                 Some(queue::Outcome::Dequeued(queues.running(&deliveries, cx)).into())

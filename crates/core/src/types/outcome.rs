@@ -5,6 +5,7 @@ use willow_model::{Id, Revision};
 use willow_query::PageTokenError;
 
 use super::{chain, limit, limit_error, lock, lock_error, queue_error, queue_outcome};
+use crate::types::partition::{PartitionError, PartitionOutcome};
 use crate::{
     LogVersion, SpaceNumber, access, catalogue,
     space_list::{self, SpaceRecord},
@@ -48,6 +49,8 @@ pub enum Outcome {
     Group(catalogue::GroupRecord),
     /// Access control: the new record of an identity.
     Identity(Box<access::Identity>),
+    /// A step of the upkeep of a partitioned space.
+    Partition(PartitionOutcome),
 }
 
 /// Why a command was refused. Each family of operations has its own error enum. The API maps each error to a code.
@@ -119,6 +122,9 @@ pub enum Refusal {
     /// The call would wait for itself.
     #[error("the request would deadlock")]
     Circle(Box<chain::Circle>),
+    /// The space is partitioned.
+    #[error(transparent)]
+    Partition(#[from] PartitionError),
 }
 
 impl Outcome {

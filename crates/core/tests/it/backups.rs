@@ -100,8 +100,12 @@ fn spaces_of_several_groups_continue_in_one_machine() {
 #[test]
 fn the_catalogue_lists_the_spaces_and_gives_new_groups_new_numbers() {
     let to = Initialize { cluster: 9, secret: [3; 32] };
-    let space =
-        |(number, name): (u64, &str)| RestoredSpace { space: SpaceNumber(number), name: name.into(), made_for: None };
+    let space = |(number, name): (u64, &str)| RestoredSpace {
+        space: SpaceNumber(number),
+        name: name.into(),
+        made_for: None,
+        role: None,
+    };
     let spaces = || [(0, "default"), (4, "a")].into_iter().map(space);
     for (last_waiter, next_group) in [(7, 2), ((5 << 48) + 7, 6)] {
         let new = NewCluster::new(&to, LogVersion::FIRST, last_waiter, Revision(70)).unwrap();

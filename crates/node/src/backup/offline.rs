@@ -14,6 +14,7 @@ use std::sync::Arc;
 use willow_core::catalogue::NodeRecord;
 use willow_core::detach::Detached;
 use willow_core::snapshot::Restore;
+use willow_core::space_list::PartitionRole;
 use willow_core::space_list::{SpaceRecord, SpaceState};
 use willow_core::{Applied, Batch, Command, Effect, Envelope, Machine, SpaceNumber};
 use willow_model::Revision;
@@ -96,7 +97,21 @@ pub(crate) async fn salvaged_backup(config: Config) -> Result<Backup, OfflineBac
         // An older space of this name was deleted.
         spaces.retain(|older| *older.name != *name);
         let (group, state, after) = (GroupId::DATA.0, SpaceState::Active, Revision(0));
-        spaces.push(SpaceRecord { name: name.into(), space, group, moving_to: None, state, after, made_for: None });
+        let role = name.split_once('/').and_then(|(home, index)| {
+            let home = spaces.iter_mut().find(|space| *space.name == *home)?;
+            home.role = Some(PartitionRole::Home);
+            Some(PartitionRole::Partition { home: home.space, index: index.parse().ok()? })
+        });
+        spaces.push(SpaceRecord {
+            name: name.into(),
+            space,
+            group,
+            moving_to: None,
+            state,
+            after,
+            made_for: None,
+            role,
+        });
         last = space;
     }
     let mut backup = back_up(found, spaces, &[]).await?;

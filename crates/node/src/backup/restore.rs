@@ -8,6 +8,7 @@ use std::sync::Arc;
 use willow_core::access::AccessControl;
 use willow_core::command::Initialize;
 use willow_core::snapshot::backup::{NewCluster, RestoringSpace, check, space_start};
+use willow_core::space_list::PartitionRole;
 use willow_core::space_list::RestoredSpace;
 use willow_core::{LogVersion, Machine, SpaceNumber};
 use willow_model::Revision;
@@ -144,7 +145,8 @@ fn choose(mut contents: BackupContents, only: &[String]) -> Result<BackupContent
     let chosen: BTreeSet<u64> = contents.spaces.iter().filter(|it| is_chosen(it)).map(|space| space.number).collect();
     // Isolated queues belong to the space that they come from.
     let has_queue_of = |space: &BackupSpace| space.made_for.as_ref().is_some_and(|of| chosen.contains(&of.space.0));
-    contents.spaces.retain(|space| is_chosen(space) || has_queue_of(space));
+    let is_partition = |space: &BackupSpace| matches!(space.role, Some(PartitionRole::Partition { home, .. }) if chosen.contains(&home.0));
+    contents.spaces.retain(|space| is_chosen(space) || has_queue_of(space) || is_partition(space));
     if !only.is_empty() {
         contents.access.clear();
     }
@@ -163,6 +165,9 @@ impl ChosenSpace {
     pub(crate) fn find(file: PathBuf, name: String) -> Result<Self, RestoreSpaceError> {
         let contents = choose(read_all(&file)?, std::slice::from_ref(&name))?;
         match contents.spaces.as_slice() {
+            spaces if spaces.iter().any(|space| matches!(space.role, Some(PartitionRole::Partition { .. }))) => {
+                Err(RestoreSpaceError::IsPartitioned(name))
+            }
             [BackupSpace { number, made_for: None, .. }] => Ok(Self { file, number: SpaceNumber(*number), contents }),
             _ => Err(RestoreSpaceError::HasIsolatedQueues(name)),
         }
@@ -239,6 +244,7 @@ fn write_catalogue(
         space: SpaceNumber(space.number),
         name: space.name.as_str().into(),
         made_for: space.made_for.clone(),
+        role: space.role,
     });
     let access = match &*contents.access {
         [] => AccessControl::default(),
@@ -281,6 +287,9 @@ pub enum RestoreSpaceError {
          `willow server --restore`"
     )]
     HasIsolatedQueues(String),
+    /// The space consists of several.
+    #[error("the space {0} is partitioned. Create a new cluster from the backup, with `willow server --restore`")]
+    IsPartitioned(String),
     /// The backup does not fit this cluster.
     #[error("the backup comes from a cluster that {0}. Create a new cluster from it, with `willow server --restore`")]
     OtherCluster(&'static str),

@@ -135,8 +135,12 @@ impl Group {
         // The command is encoded before there is a future, so that the future needs no memory for it.
         let new = |command| NewCommand::new(self.entropy.draw(), self.version(), space, command, request_id);
         match self.readable(command).and_then(new) {
-            Ok(command) if stays => Box::pin(self.propose_alone(command.encoded, request_id.is_none(), caller)),
-            Ok(command) => Box::pin(self.propose_anywhere(command, request_id.is_none(), caller)),
+            Ok(command) if stays => {
+                Box::pin(self.propose_alone(command.encoded, request_id.is_none_or(|id| id.is_unnamed()), caller))
+            }
+            Ok(command) => {
+                Box::pin(self.propose_anywhere(command, request_id.is_none_or(|id| id.is_unnamed()), caller))
+            }
             Err(error) => Box::pin(std::future::ready(Err(error))),
         }
     }
@@ -335,7 +339,8 @@ impl Destination {
         let NewCommand { encoded, is_retryable, may_wait } =
             NewCommand::new(self.entropy().draw(), group.version(), space, command, request_id)?;
         let reporter = || Arc::new(RemoteReporter(group)) as _;
-        let receipt = NewCommand::receipt(&encoded, CallId::whole, request_id.is_none(), reporter);
+        let receipt =
+            NewCommand::receipt(&encoded, CallId::whole, request_id.is_none_or(|id| id.is_unnamed()), reporter);
         let envelope = encoded.bytes().clone();
         let (moved_to, was_attempted) = (None, false);
         let command = RoutedCommand {

@@ -25,6 +25,9 @@ const AT_ONCE: usize = 3;
 /// applies.
 const BUSY: u64 = 500;
 
+/// A partition has this many replicas, if the cluster has enough nodes.
+const REPLICAS: usize = 3;
+
 /// The load of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct GroupLoad {
@@ -138,6 +141,32 @@ fn loads(nodes: &[NodeId], groups: &[GroupLoad]) -> BTreeMap<NodeId, u64> {
         }
     }
     loads
+}
+
+/// Whether there is too little load to balance by.
+pub(crate) fn is_quiet(nodes: &[NodeId], groups: &[GroupLoad]) -> bool {
+    loads(nodes, groups).values().all(|load| *load < BUSY)
+}
+
+/// New nodes for a few of these groups, so that each has enough replicas. In a quiet cluster, it also evens out the number of replicas
+/// per node. In a busy one, that would undo the moves by load.
+pub(crate) fn spread_evenly(nodes: &[NodeId], groups: Vec<(u32, Vec<u64>)>, is_quiet: bool) -> Vec<(u32, Vec<u64>)> {
+    let count = |node: &NodeId| (node.0, groups.iter().filter(|(_, members)| members.contains(&node.0)).count());
+    let mut counts: BTreeMap<u64, usize> = nodes.iter().map(count).collect();
+    let place = |(group, mut members): (u32, Vec<u64>)| {
+        let (&to, &fewest) =
+            counts.iter().filter(|(node, _)| !members.contains(node)).min_by_key(|(_, count)| **count)?;
+        if members.len() >= REPLICAS {
+            let fullest = counts.iter_mut().filter(|(node, _)| members.contains(node)).max_by_key(|(_, count)| **count);
+            let (from, most) = fullest.filter(|(_, most)| is_quiet && **most > fewest + 1)?;
+            members.retain(|node| node != from);
+            *most -= 1;
+        }
+        counts.insert(to, fewest + 1);
+        members.push(to);
+        Some((group, members))
+    };
+    groups.into_iter().filter_map(place).take(AT_ONCE).collect()
 }
 
 #[cfg(test)]

@@ -83,7 +83,12 @@ impl Inner {
                 node.free_queue_names(&node.data).await;
             })
         });
-        self.every(RECONCILE_MS, |node| Box::pin(async move { node.settle_spaces().await }));
+        self.every(RECONCILE_MS, |node| {
+            Box::pin(async move {
+                node.start_partition_upkeep();
+                node.settle_spaces().await
+            })
+        });
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.remove_unfinished_restores().await }));
         self.every(CHECK_MS, |node| Box::pin(async move { node.add_due_items().await }));
         self.every(NOTE_CLOCKS_MS, |node| Box::pin(async move { node.note_clock_offsets().await }));

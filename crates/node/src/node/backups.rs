@@ -44,6 +44,7 @@ impl Node {
     async fn begin_backup(&self, only: &[String]) -> Result<Option<Backup>, BackupError> {
         let chosen = ChosenSpaces::new(self.spaces().await?, only)?;
         let spaces = &chosen.spaces;
+        let Some(versions) = self.partition_versions(spaces).await else { return Ok(None) };
         let inner = &self.inner;
         let cluster = inner.peers.cluster();
         let mut backup = inner
@@ -70,8 +71,8 @@ impl Node {
             backup.add(&head, part);
         }
         // A queue may have left its space after the list was read, and before its old group was opened.
-        let is_new = |space: &SpaceRecord| chosen.has_queue_of(space) && space.space > last;
-        if self.spaces().await?.iter().any(is_new) {
+        let is_new = |space: &SpaceRecord| chosen.has_parent_of(space) && space.space > last;
+        if self.spaces().await?.iter().any(is_new) || self.partition_versions(spaces).await != Some(versions) {
             return Ok(None);
         }
         Ok(Some(backup))

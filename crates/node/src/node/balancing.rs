@@ -9,6 +9,7 @@ use willow_core::catalogue::{GroupCommand, GroupRecord, GroupState, NodeState};
 use super::Inner;
 use crate::cluster::{GroupReport, Role};
 use crate::membership::balance::{GroupLoad, Move, next_moves};
+use crate::membership::balance::{is_quiet, spread_evenly};
 use crate::status::disks::DiskState;
 use crate::{GroupId, NodeId};
 
@@ -74,6 +75,9 @@ impl Inner {
         let now_ms = self.catalogue.clock.monotonic_ms();
         let is_good = |node: &NodeId| self.peers.disks.of(*node, now_ms) == DiskState::GOOD;
         let good: Vec<NodeId> = nodes.iter().copied().filter(is_good).collect();
+        if self.spread_partitions(&good, is_quiet(&good, &loads)).await {
+            return;
+        }
         let moves = next_moves(&good, loads).into_iter().map(|next| async move {
             tracing::info!(?next, "moving load to another node");
             match next {
@@ -93,6 +97,24 @@ impl Inner {
         let commands = self.loads.rate(report.group, leader, at_ms, report.commands)?;
         let is_movable = self.group_record(report.group).is_some_and(|record| !record.is_pinned);
         Some(GroupLoad { group: report.group, leader, voters: report.voters.clone(), commands, is_movable })
+    }
+
+    /// Gives new nodes their share of the partitions, even without load. Returns whether a group moves.
+    async fn spread_partitions(&self, nodes: &[NodeId], is_quiet: bool) -> bool {
+        let groups = self.catalogue.replica.blocking_read(|state| {
+            let partitions = state.machine.space_list().iter().filter(|space| space.partition_of().is_some());
+            let groups = partitions
+                .filter_map(|space| state.machine.catalogue().group(space.group))
+                .filter(|group| !group.is_pinned);
+            groups.map(|group| (group.group, group.nodes.clone())).collect()
+        });
+        let places = spread_evenly(nodes, groups, is_quiet);
+        for (group, nodes) in places.clone() {
+            if let Err(error) = self.change_group(GroupCommand::Place { group, nodes, pin: false }).await {
+                tracing::debug!(%group, %error, "could not move the partition");
+            }
+        }
+        !places.is_empty()
     }
 
     /// Whether some group does not have the members that it should have.

@@ -100,7 +100,7 @@ impl Node {
 }
 
 impl Inner {
-    async fn isolate(
+    pub(super) async fn isolate(
         &self,
         isolate: space_list::Command,
         request_id: Option<RequestId>,

@@ -49,9 +49,15 @@ impl Inner {
             _ => space,
         };
         // The first group with data has no record, because every node has it.
-        let group = self.group_record(self.group_of(space));
+        let spaces = self.partitioned.storing(space, command).unwrap_or_else(|| vec![space]);
+        let groups: std::collections::BTreeSet<_> = spaces.into_iter().map(|space| self.group_of(space)).collect();
+        let groups: Vec<_> = groups.into_iter().map(|group| self.group_record(group)).collect();
         let stores = |node: &NodeId| {
-            group.as_ref().is_none_or(|group| group.nodes.contains(&node.0) || group.members.nodes.contains(&node.0))
+            groups.iter().any(|group| {
+                group
+                    .as_ref()
+                    .is_none_or(|group| group.nodes.contains(&node.0) || group.members.nodes.contains(&node.0))
+            })
         };
         let reports = reports.current(self.catalogue.clock.monotonic_ms());
         reports.into_iter().find(|(node, used)| stores(node) && used.refuses(command))

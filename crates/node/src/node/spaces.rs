@@ -38,7 +38,9 @@ impl Node {
         outdated: Option<SpaceNumber>,
     ) -> BoxFuture<'a, Result<Option<SpaceNumber>, ReadError>> {
         let find = move |machine: &Machine| {
-            let is_there = |record: &&SpaceRecord| record.state != SpaceState::Deleting && !record.is_being_restored();
+            let is_there = |record: &&SpaceRecord| {
+                record.state != SpaceState::Deleting && !record.is_being_restored() && record.partition_of().is_none()
+            };
             let record = machine.space_list().find(name).filter(is_there);
             record.map(|record| record.space)
         };
@@ -153,7 +155,7 @@ impl Inner {
         }
     }
 
-    async fn add_space(&self, record: &SpaceRecord) -> Result<(), ProposeError> {
+    pub(super) async fn add_space(&self, record: &SpaceRecord) -> Result<(), ProposeError> {
         let SpaceRecord { name, space, after, .. } = record.clone();
         let add = machine::Command::AddSpace(AddSpace { space, name, after });
         self.data.propose(add.into(), None, Caller::default()).await?.outcome().await?;

@@ -77,6 +77,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         data,
         listed,
         idle: IdleGroups::default(),
+        partitioned: super::partitions::PartitionedSpaces::default(),
         peers,
         tasks,
         config,

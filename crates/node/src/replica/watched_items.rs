@@ -24,6 +24,7 @@ pub(crate) struct Watch<'a> {
 impl WatchedItems {
     /// `None` if the read does not wait for certain items.
     pub(crate) fn watch(&self, read: &Read) -> Option<Watch<'_>> {
+        let read = if let Read::RoutedRead(routed) = read { &routed.read } else { read };
         let Read::WatchDeliveries(read) = read else { return None };
         Some(self.watch_items(read.items.iter().map(|delivered| delivered.item).collect()))
     }

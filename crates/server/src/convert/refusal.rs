@@ -1,6 +1,7 @@
 //! Converts errors of the core and the node to problems. Each variant has one code.
 
 use willow_api::{ErrorCode, Problem, limiter::Blocking};
+use willow_core::partition::PartitionError;
 use willow_core::{Refusal, access, catalogue, chain, limiter, locker, queue, space_list};
 use willow_node::{BackupError, ClusterError, ProposeError, ReadError, SnapshotError, Unavailable};
 
@@ -137,6 +138,7 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
         Refusal::Catalogue(error) => catalogue(&error, detail),
         Refusal::Group(error) => Problem::new(group(&error), detail),
         Refusal::SpaceList(error) => space(&error, detail),
+        Refusal::Partition(error) => partition(&error, detail),
         Refusal::RightsChanged => {
             Problem::new(ErrorCode::RightsChanged, detail).with(|facts| facts.retry_after_ms = Some(100))
         }
@@ -401,4 +403,18 @@ pub(crate) fn no_such_space(name: &str) -> Problem {
     let name: String = name.chars().take(100).collect();
     Problem::new(ErrorCode::SpaceNotFound, format!("there is no space {name}"))
         .advise("create it with `POST /v1/spaces`, or list all with `GET /v1/spaces`")
+}
+
+fn partition(error: &PartitionError, detail: String) -> Problem {
+    let code = match error {
+        // Released clients retry this code by themselves.
+        PartitionError::StaleMap | PartitionError::Paused => {
+            return Problem::new(ErrorCode::Overloaded, detail).with(|facts| facts.retry_after_ms = Some(100));
+        }
+        PartitionError::Scaling => ErrorCode::ChangePending,
+        PartitionError::KeyMissing { .. } => ErrorCode::PartitionKeyMissing,
+        PartitionError::AcrossValues { .. } => ErrorCode::AcrossPartitions,
+        PartitionError::Unsupported(_) => ErrorCode::PartitionConflict,
+    };
+    Problem::new(code, detail)
 }

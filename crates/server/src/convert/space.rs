@@ -16,6 +16,9 @@ pub(crate) fn space(record: SpaceRecord, all: &[SpaceRecord]) -> space::Space {
         state,
         data_bytes: None,
         max_bytes: None,
+        partition_by: None,
+        partitions: None,
+        scaling: None,
         queue_from: from.map(|from| from.name.to_string()),
         queue: made_for.map(|queue| queue.queue.into()),
     }

@@ -5,6 +5,7 @@ use http::{HeaderMap, header};
 use http_body_util::BodyExt;
 use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
+use willow_api::partition;
 use willow_api::{
     ErrorCode, Problem, access, changes, channel, cluster, facets, history, item, item_group, limiter, lock, login,
     page, query_text, queue, request, schedule, space,
@@ -196,6 +197,17 @@ wire! {
     };
     space::IsolateSpaceRequest;
     space::PatchSpaceRequest;
+    partition::SetPartitionsRequest;
+    partition::IsolateValueRequest {
+        fn subject(&self) -> Option<String> {
+            subject::pairs(&self.key_values)
+        }
+    };
+    partition::RejoinValueRequest {
+        fn subject(&self) -> Option<String> {
+            subject::pairs(&self.key_values)
+        }
+    };
     space::IsolateQueueRequest {
         fn subject(&self) -> Option<String> {
             self.space.clone()

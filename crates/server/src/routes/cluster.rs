@@ -62,7 +62,7 @@ pub(crate) async fn transfer_leader(
     body: extract::Body<TransferLeaderRequest>,
 ) -> HandlerResult {
     let (id, group) = (group, GroupId(group));
-    let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
+    let spaces = app.backend.spaces_stale().await;
     // Group 1 has the space `default`.
     if group != GroupId::CATALOGUE && !spaces.iter().any(|space| space.group == id) {
         let detail = format!("there is no group {group}; `willow cluster status` lists them");

@@ -5,6 +5,7 @@ use willow_api::{
     Consistency, ErrorCode, Problem,
     space::{IsolateQueueRequest, IsolateSpaceRequest},
 };
+use willow_core::partition::PlanChange;
 use willow_core::{
     RequestId,
     catalogue::GROUP_NODES,
@@ -21,7 +22,7 @@ use super::changes::add_entry;
 use crate::{
     access::{Allowed, InCluster, SpacesManage},
     app::App,
-    convert::{invalid, refusal, space as to},
+    convert::{invalid, refusal},
     extract::{Args, Body, Named},
     reply::{self, Failure, HandlerResult},
     space::InSpace,
@@ -40,7 +41,7 @@ fn check_nodes(nodes: &[u64]) -> Result<Vec<NodeId>, Failure> {
 async fn moves(app: &App, isolated: Result<SpaceRecord, ProposeError>, request_id: Option<RequestId>) -> HandlerResult {
     let isolated = isolated.map_err(|error| refusal::propose_error(error, request_id.is_some()))?;
     let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
-    Ok(reply::json_with(StatusCode::ACCEPTED, &to::space(isolated, &spaces)))
+    Ok(reply::json_with(StatusCode::ACCEPTED, &super::spaces::describe(app, isolated, &spaces).await))
 }
 
 pub(crate) async fn isolate_space(
@@ -50,7 +51,19 @@ pub(crate) async fn isolate_space(
 ) -> HandlerResult {
     let request_id = body.caller.request_id;
     let nodes = check_nodes(&body.value.nodes)?;
-    let isolated = app.backend.isolate_space(&name, &nodes, request_id).await;
+    super::spaces::check_visible(&name)?;
+    let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
+    let isolated = match spaces.into_iter().find(|space| *space.name == *name && space.role.is_some()) {
+        Some(home) if !matches!(app.backend.partitions(home.space, false).await, Ok(None)) => {
+            if !nodes.is_empty() {
+                let detail =
+                    "Willow places the partitions of a space itself; leave out the nodes, or isolate one value on them";
+                return Err(Problem::new(ErrorCode::PartitionConflict, detail).at("nodes").into());
+            }
+            app.backend.change_partitions(home.space, PlanChange::Spread).await.map(|()| home)
+        }
+        _ => app.backend.isolate_space(&name, &nodes, request_id).await,
+    };
     if let Ok(space) = &isolated {
         add_entry(&app, (&name, space.space), AddEntry::SpaceIsolated, body.caller).await;
     }

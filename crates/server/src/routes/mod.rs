@@ -15,6 +15,7 @@ mod login;
 pub(crate) mod operations;
 mod overview;
 mod paging;
+pub(crate) mod partitions;
 mod query_text;
 pub(crate) mod queue;
 pub(crate) mod requests;

@@ -5,11 +5,13 @@ use std::time::Duration;
 use futures_util::{StreamExt as _, stream};
 use http::StatusCode;
 use serde::Deserialize;
+use willow_api::partition::Scaling;
 use willow_api::{
     Consistency,
     limiter::Limit,
     space::{CreateSpaceRequest, PatchSpaceRequest, Space, Spaces},
 };
+use willow_core::space_list::SpaceRecord;
 use willow_core::{Command, SpaceNumber, command::ConfigureSpace, journal::AddEntry, space::GetSpace};
 use willow_model::limits::PAGE_LIMIT;
 
@@ -42,11 +44,34 @@ async fn add_sizes(app: &App, spaces: Vec<&mut Space>, consistency: Consistency)
     let _late = tokio::time::timeout(SIZES_TIMEOUT, adding).await;
 }
 
+/// A space with its partitions and the progress of its move, but without its size.
+pub(super) async fn describe(app: &App, record: SpaceRecord, all: &[SpaceRecord]) -> Space {
+    let moved = app.backend.percent_moved(&record);
+    let partitions = match record.role {
+        Some(_) => tokio::time::timeout(SIZES_TIMEOUT, app.backend.partitions(record.space, false))
+            .await
+            .ok()
+            .and_then(|read| read.ok()?),
+        None => None,
+    };
+    Space {
+        partition_by: partitions.as_ref().map(|it| it.state.map.key.to_string()),
+        partitions: partitions.as_ref().map(|it| it.state.hashed.widths().len() as u32),
+        scaling: partitions.and_then(|it| it.percent_done).or(moved).map(|percent| Scaling { percent }),
+        ..to::space(record, all)
+    }
+}
+
+/// Refuses the names of the hidden spaces that store partitions.
+pub(super) fn check_visible(name: &str) -> Result<(), Failure> {
+    if name.contains('/') { Err(no_such_space(name).into()) } else { Ok(()) }
+}
+
 /// The space with this name, without its size.
 async fn find(app: &App, name: &str) -> Result<Space, Failure> {
     let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
     let found = spaces.iter().find(|space| *space.name == *name).cloned().ok_or_else(|| no_such_space(name))?;
-    Ok(to::space(found, &spaces))
+    Ok(describe(app, found, &spaces).await)
 }
 
 pub(crate) async fn create_space(
@@ -88,7 +113,7 @@ pub(crate) async fn list_spaces(
     let mut shown =
         all.iter().filter(|space| after.as_ref().is_none_or(|after| space.name > *after) && app.shows(&space.name));
     let page = shown.by_ref().take(limit.map_or(usize::MAX, |limit| limit as usize));
-    let mut spaces: Vec<_> = page.map(|space| to::space(space.clone(), &all)).collect();
+    let mut spaces = futures_util::future::join_all(page.map(|space| describe(&app, space.clone(), &all))).await;
     let next_page_token = shown.next().and_then(|_| spaces.last()).map(|last| tokens.seal(&last.name));
     let with_sizes = spaces.iter_mut().filter(|space| app.shows_size(&space.name)).collect();
     // A linearizable read would wake every sleeping group.
@@ -152,6 +177,7 @@ pub(crate) async fn delete_space(
     Parameters(DeleteParams { force }): Parameters<DeleteParams>,
     caller: Caller,
 ) -> HandlerResult {
+    check_visible(&name)?;
     let deleted = app.backend.delete_space(&name, force, caller.request_id).await;
     let deleted = deleted.map_err(|error| refusal::propose_error(error, caller.request_id.is_some()))?;
     Ok(reply::json_with(StatusCode::ACCEPTED, &to::space(deleted, &[])))

@@ -267,10 +267,11 @@ mod limiter;
 mod locks;
 mod login;
 mod operations;
+mod partitions;
 mod queues;
 mod spaces;
 
-static PARTS: [&Part; 10] = [
+static PARTS: [&Part; 11] = [
     &locks::PART,
     &limiter::PART,
     &queues::PART,
@@ -278,6 +279,7 @@ static PARTS: [&Part; 10] = [
     &item_groups::PART,
     &forecast::PART,
     &spaces::PART,
+    &partitions::PART,
     &access::PART,
     &login::PART,
     &operations::PART,

@@ -6,8 +6,6 @@
 //! A read arrives here after it was restricted to what its caller may see in the original space. An unreachable queue does not
 //! fail a list: the page says how many are missing. Reads about one queue need none of this, because the node forwards them.
 
-mod facets;
-
 use std::time::Duration;
 
 use futures_util::{StreamExt as _, stream};
@@ -174,7 +172,8 @@ impl<'a> WithIsolated<'a> {
         let ask =
             |_, queue: Option<&str>| Some(FindFacets { query: counters_of(queue, read.query.clone()), ..read.clone() });
         let Replies { replies, missing_queues } = self.read_each(ask).await?;
-        let sum = facets::sum(replies.into_iter().map(|(_, facets)| facets).collect(), read.values as usize);
+        let sum =
+            willow_core::facets::sum(replies.into_iter().map(|(_, facets)| facets).collect(), read.values as usize);
         Ok(Facets { is_estimate: sum.is_estimate || missing_queues > 0, ..sum })
     }
 

@@ -50,6 +50,7 @@ async fn every_code_is_produced() {
     limits(&mut seen).await;
     queues(&mut seen).await;
     item_groups(&mut seen).await;
+    partitions(&mut seen).await;
     cluster(&mut seen).await;
     refusals(&mut seen);
     access(&mut seen).await;
@@ -182,6 +183,16 @@ async fn item_groups(seen: &mut Seen) {
     seen.server.post("/v1/queues/other/items", &json!({"key_values": {"a": 1}, "group": {"doc": 1}})).await.ok(201);
     seen.post("/v1/item-groups/delete", &group, C::ItemGroupConflict).await;
     seen.post("/v1/queues/other/isolate", &json!({}), C::QueueHasDependencies).await;
+}
+
+async fn partitions(seen: &mut Seen) {
+    seen.server.enter_shop().await;
+    seen.post("/v1/partitions/isolate", &json!({"key_values": {"tenant": 1}}), C::PartitionConflict).await;
+    seen.server.partition("tenant", 2).await;
+    seen.post("/v1/locks", &json!({"key_values": {"a": 1}}), C::PartitionKeyMissing).await;
+    let locks = json!({"locks": [{"key_values": {"tenant": 1}}, {"key_values": {"tenant": 2}}]});
+    seen.post("/v1/locks", &locks, C::AcrossPartitions).await;
+    seen.server.space = None;
 }
 
 async fn cluster(seen: &mut Seen) {

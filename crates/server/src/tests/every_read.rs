@@ -30,7 +30,10 @@ fn text(value: &Value) -> String {
 impl Scene {
     /// `name` is that of the queue, its rule and its worker.
     async fn new(name: &str, key: &str, value: &str) -> Self {
-        let server = Harness::start().await;
+        Self::on(Harness::start().await, name, key, value).await
+    }
+
+    async fn on(server: Harness, name: &str, key: &str, value: &str) -> Self {
         let post = async |path: &str, body: Value| {
             let reply = server.post(path, &body).await;
             assert!(reply.status.is_success(), "{path}: {}", reply.json());
@@ -56,7 +59,7 @@ impl Scene {
             (settled["item"], settled["lease_token"]) = (delivery["item"].clone(), delivery["lease_token"].clone());
             post(&format!("{queue}/settle"), json!({"items": [settled]})).await;
         }
-        let other = json!({"other": 1});
+        let other = if server.space.is_some() { json!({key: "other"}) } else { json!({"other": 1}) };
         post("/v1/limiter/rules", json!({"name": "other", "key_values": other, "limit": 3})).await;
         take("/v1/queues/other", &other).await;
         let running = take(&queue, &key_values).await;
@@ -123,7 +126,10 @@ impl Scene {
         let mut replies = BTreeMap::new();
         for endpoint in table::all().filter(|endpoint| endpoint.effect.is_read() && !endpoint.path.ends_with("/events"))
         {
-            if !placement::is_in_space(endpoint.path) {
+            // A partitioned space refuses forecasts.
+            let is_refused =
+                self.server.space.is_some() && ["/when", "/what-if"].iter().any(|end| endpoint.path.ends_with(end));
+            if !placement::is_in_space(endpoint.path) || endpoint.path.starts_with("/v1/partitions") || is_refused {
                 continue;
             }
             let fill = |path: String, (argument, value): (&&str, &String)| path.replace(argument, value);
@@ -148,7 +154,7 @@ impl Scene {
 }
 
 /// Removes the fields with these names, at any depth.
-fn without(value: &mut Value, fields: &[&str]) {
+pub(super) fn without(value: &mut Value, fields: &[&str]) {
     match value {
         Value::Object(object) => {
             object.retain(|field, _| !fields.contains(&field.as_str()));
@@ -203,4 +209,30 @@ async fn every_read_works_with_the_longest_names_keys_and_values() {
             .extend(parts.into_iter().filter(is_missing).map(|(stand_in, _)| format!("{stand_in} in {read}: {short}")));
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));
+}
+
+#[tokio::test]
+async fn every_read_gives_the_same_answer_after_a_space_is_partitioned() {
+    let mut server = Harness::start().await;
+    server.enter_shop().await;
+    let scene = Scene::on(server, "q", "repo", "willow").await;
+    let before = scene.read_all("stale").await;
+    scene.server.partition("repo", 4).await;
+    scene.server.post("/v1/partitions/isolate", &json!({"key_values": scene.key_values})).await.ok(202);
+    scene.server.scaled().await;
+    let mut differences = Vec::new();
+    for ((read, mut before), mut after) in before.into_iter().zip(scene.read_all("linearizable").await.into_values()) {
+        for reply in [&mut before, &mut after] {
+            // A move raises revisions.
+            without(reply, &["age_ms", "revision"]);
+            // Work that ends in the same millisecond has no order.
+            if read.starts_with("/v1/queues/{queue}/history/query") {
+                reply["items"].as_array_mut().unwrap().sort_by_key(Value::to_string);
+            }
+        }
+        if before != after {
+            differences.push(format!("{read}\n  before: {before}\n  after:  {after}"));
+        }
+    }
+    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

@@ -107,6 +107,7 @@ async fn every_request_example_succeeds() {
     for id in ["get_space", "delete_space"] {
         walk.call(id, &["team-a"], as_it_is).await;
     }
+    partitions(&mut walk).await;
     access(&mut walk).await;
     assert_eq!(walk.left, BTreeSet::new(), "calls that were not tried");
 }
@@ -315,4 +316,13 @@ async fn item_groups(walk: &mut Walk) {
     ] {
         walk.call(id, &[], as_it_is).await;
     }
+}
+
+async fn partitions(walk: &mut Walk) {
+    walk.server.enter_shop().await;
+    for id in ["set_partitions", "isolate_value", "get_partitions", "get_top_values", "rejoin_value"] {
+        walk.call(id, &[], |body| drop(body.as_object_mut().unwrap().remove("nodes"))).await;
+        walk.server.scaled().await;
+    }
+    walk.server.space = None;
 }

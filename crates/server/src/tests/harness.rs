@@ -54,6 +54,8 @@ pub(super) struct Harness {
     pub(super) token: String,
     /// How calls start TLS, if the server has a certificate.
     pub(super) tls: Option<TlsConnector>,
+    /// The space to which requests go, if not the usual one.
+    pub(super) space: Option<&'static str>,
     config: Config,
     control: Control,
     stop: Option<oneshot::Sender<()>>,
@@ -94,8 +96,19 @@ impl Harness {
             let _stop = stopped.await;
         }));
         let (stop, task) = (Some(stop), Some(task));
-        let server =
-            Self { addr, clock, faults, token: String::new(), tls: None, config, control, stop, task, _dir: dir };
+        let server = Self {
+            addr,
+            clock,
+            faults,
+            token: String::new(),
+            tls: None,
+            space: None,
+            config,
+            control,
+            stop,
+            task,
+            _dir: dir,
+        };
         if *PLACEMENT == Placement::OtherSpace {
             server.post("/v1/spaces", &serde_json::json!({"name": OTHER_SPACE})).await.ok(201);
         }
@@ -122,6 +135,11 @@ impl Harness {
         headers: &[(&str, &str)],
         body: impl Into<Bytes>,
     ) -> Reply {
+        let in_space = self
+            .space
+            .filter(|_| placement::is_in_space(path))
+            .map(|space| path.replacen("/v1", &format!("/v1/spaces/{space}"), 1));
+        let path = in_space.as_deref().unwrap_or(path);
         let Some(tls) = &self.tls else {
             let reply = send(self.addr, method, path, headers, body.into()).await;
             if *PLACEMENT == Placement::IsolatedQueues && path == "/v1/queues" && reply.status == StatusCode::CREATED {
@@ -181,6 +199,28 @@ impl Harness {
             }
         };
         assert!(tokio::time::timeout(PATIENCE, reached).await.is_ok(), "{name} did not become {value}");
+    }
+
+    /// Creates the space `shop`, and sends all further requests there.
+    pub(super) async fn enter_shop(&mut self) {
+        self.post("/v1/spaces", &serde_json::json!({"name": "shop"})).await.ok(201);
+        self.space = Some("shop");
+    }
+
+    /// Partitions the space, and waits until that is done.
+    pub(super) async fn partition(&self, key: &str, partitions: u32) {
+        self.put("/v1/partitions", &serde_json::json!({"key": key, "partitions": partitions})).await.ok(202);
+        self.scaled().await;
+    }
+
+    /// Waits until no values move.
+    pub(super) async fn scaled(&self) {
+        let done = async {
+            while !self.get("/v1/partitions").await.ok(200)["scaling"].is_null() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+        };
+        tokio::time::timeout(PATIENCE, done).await.expect("it scales in time");
     }
 }
 

@@ -20,6 +20,7 @@ mod limits;
 mod locks;
 mod other_values;
 mod pages;
+mod partitions;
 mod placement;
 mod query_support;
 mod queue;

@@ -12,13 +12,14 @@ use super::harness::{PATIENCE, POLL_INTERVAL};
 const VARIABLE: &str = "WILLOW_TEST_PLACEMENT";
 pub(super) const OTHER_SPACE: &str = "other";
 /// The parts of the API that belong to a space.
-const IN_SPACE: [&str; 10] = [
+const IN_SPACE: [&str; 11] = [
     "item-groups",
     "changes",
     "deadlocks",
     "limiter",
     "locks",
     "overview",
+    "partitions",
     "queues",
     "requests",
     "sessions",

@@ -32,7 +32,7 @@ use crate::{
 const MAX_CONCURRENT: usize = 64;
 
 pub(crate) async fn query(app: &InSpace, query: Query, consistency: Consistency) -> Result<Listing<Queue>, Failure> {
-    if query.fields().next().is_some() && !app.isolated_queues(consistency).await?.is_empty() {
+    if query.fields().next().is_some() && has_counts_elsewhere(app, consistency).await? {
         return query_by_fields(app, query, consistency).await;
     }
     let mut page = app.read(QueryQueues { query }, consistency).await?;
@@ -42,7 +42,7 @@ pub(crate) async fn query(app: &InSpace, query: Query, consistency: Consistency)
 
 /// Counts the keys and values of queues.
 pub(crate) async fn facets(app: &InSpace, find: FindFacets, consistency: Consistency) -> Result<Facets, Failure> {
-    if !find.has_fields() || app.isolated_queues(consistency).await?.is_empty() {
+    if !find.has_fields() || !has_counts_elsewhere(app, consistency).await? {
         return app.read(find, consistency).await;
     }
     let (queues, _) = with_suitable_labels(app, &find.query, consistency).await?;
@@ -163,4 +163,9 @@ async fn with_isolated(app: &InSpace, views: Vec<QueueView>, consistency: Consis
     };
     let queues: Vec<Option<Queue>> = stream::iter(views).map(read).buffered(MAX_CONCURRENT).try_collect().await?;
     Ok(queues.into_iter().flatten().collect())
+}
+
+/// Whether the space itself lacks the numbers of some of its queues.
+async fn has_counts_elsewhere(app: &InSpace, consistency: Consistency) -> Result<bool, Failure> {
+    Ok(app.backend.is_partitioned(app.number()) || !app.isolated_queues(consistency).await?.is_empty())
 }

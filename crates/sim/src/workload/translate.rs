@@ -201,7 +201,8 @@ pub(super) fn answer(action: &Action, outcome: Outcome) -> Result<Answer, Refuse
         | Outcome::Space(_)
         | Outcome::SpaceRemoved { .. }
         | Outcome::Group(_)
-        | Outcome::Identity(_) => Answer::Ended,
+        | Outcome::Identity(_)
+        | Outcome::Partition(_) => Answer::Ended,
     })
 }
 

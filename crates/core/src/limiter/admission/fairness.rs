@@ -63,9 +63,9 @@ impl Limiter {
         let terms = self.rule_set.terms(bucket.limit);
         match &bucket.line {
             _ if !terms.denies() => u64::MAX,
-            None => terms.room(self.used_in(bucket, now_ms)),
+            None => terms.room(self.unavailable_in(bucket, now_ms)),
             Some(line) if line.blocked_here.is_empty() => {
-                terms.room(self.used_in(bucket, now_ms) + self.reserved(line, NEWCOMER).room)
+                terms.room(self.unavailable_in(bucket, now_ms) + self.reserved(line, NEWCOMER).room)
             }
             Some(_) => 0,
         }

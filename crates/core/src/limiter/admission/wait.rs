@@ -248,7 +248,7 @@ impl Limiter {
         let (id, slot) = self.first_entitled(bucket, now_ms).unwrap_or(oldest);
         let amount = self.wanted(slot, bucket.limit);
         let terms = self.rule_set.terms(bucket.limit);
-        let has_capacity = self.has_capacity_for(self.used_in(bucket, now_ms), Some(line), terms, amount, id);
+        let has_capacity = self.has_capacity_for(self.unavailable_in(bucket, now_ms), Some(line), terms, amount, id);
         (has_capacity || !terms.could_fit(amount)).then_some((id, slot))
     }
 

@@ -86,6 +86,11 @@ impl Limiter {
         bucket.is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
     }
 
+    /// The smallest weight that the queue waits for, and that is larger than `room`.
+    pub(in crate::limiter) fn watched_weight_above(&self, bucket: BucketId, room: u64) -> Option<u64> {
+        self.known_buckets.get(&bucket)?.weights.range(room.checked_add(1)?..).next().copied()
+    }
+
     /// Whether the queue waits for capacity in this bucket.
     pub(in crate::limiter) fn is_watched(&self, bucket: Slot<Bucket>) -> bool {
         let id = self.buckets.get(bucket).line.as_ref().and_then(|line| line.bucket_id);

@@ -2,6 +2,7 @@
 
 use willow_model::KeyValues;
 
+use crate::answer::Lookup;
 use crate::{
     limiter::{
         BlockedItems, BucketId, BucketView, Claim, Limiter,
@@ -68,9 +69,16 @@ impl Limiter {
     }
 
     /// The first limit that has no capacity for a claim.
-    pub(crate) fn limit_in_the_way(&self, claim: &Claim, now_ms: u64) -> Option<(BucketId, BucketOfLimit)> {
+    pub(crate) fn limit_in_the_way(
+        &self,
+        claim: &Claim,
+        Lookup { now_ms, totals, .. }: Lookup<'_>,
+    ) -> Option<(BucketId, BucketOfLimit)> {
         let target = self.target_for(&claim.counter, &claim.demand, now_ms);
-        let applied = self.first_blocking(&target, claim.waiter.unwrap_or(NEWCOMER))?;
+        let applied = target.limits.iter().find(|applied| {
+            !self.allows(&target, **applied, claim.waiter.unwrap_or(NEWCOMER))
+                && !self.fits_in_total(applied.limit, &claim.counter, applied.requested, totals)
+        })?;
         let mut values = Vec::new();
         values_of(self.rule_set.pattern(applied.limit), &pairs(&claim.counter), &mut values);
         let bucket =

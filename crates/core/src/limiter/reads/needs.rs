@@ -3,6 +3,7 @@
 use willow_model::{Id, KeyValues};
 
 use super::users::User;
+use crate::types::partition::TotalUsage;
 use crate::{
     WaiterId,
     limiter::{
@@ -32,6 +33,7 @@ pub(crate) struct LimitNeed {
     /// The key values of the request that needs it.
     key_values: KeyValues,
     used: u64,
+    requested: u64,
     /// The request would fit, if no other one went first.
     pub(crate) is_reserved: bool,
 }
@@ -75,6 +77,7 @@ impl Limiter {
             key_values: key_values.clone(),
             used: u64::try_from(used).unwrap_or(u64::MAX),
             is_reserved,
+            requested: applied.requested,
         };
         Need {
             resource: need,
@@ -82,6 +85,10 @@ impl Limiter {
             has_capacity: terms.fits(used, amount),
             first_in_line: None,
         }
+    }
+
+    pub(crate) fn lacks_only_loan(&self, need: &LimitNeed, totals: &[TotalUsage]) -> bool {
+        self.fits_in_total(need.limit, &need.key_values, need.requested, totals)
     }
 
     /// The id of a hold's counter, and what the hold counts.

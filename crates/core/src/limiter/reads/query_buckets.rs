@@ -70,6 +70,43 @@ pub struct BucketView {
     pub unit: Option<Unit>,
 }
 
+impl BucketView {
+    /// The id that orders it among equal buckets.
+    #[must_use]
+    pub fn id(&self) -> Id {
+        let mut values = Vec::new();
+        values_of(&self.key_values, &pairs(&self.key_values), &mut values);
+        Id::derive(Kind::Bucket, self.override_.or(Some(self.rule)), &values)
+    }
+
+    /// Sets the usage, and the fullness that follows from it.
+    pub fn set_used(&mut self, used: u64) {
+        (self.used, self.fullness) = (used, fullness(used, self.limit));
+    }
+
+    /// The value of a key or a field, for queries on the sums of several partitions.
+    #[must_use]
+    pub fn value(&self, key: &str) -> Option<ValueRef<'_>> {
+        Some(match if key == reserved::RULE_NAME { Some("rule") } else { fields::field(key) } {
+            None => self.key_values.get(key)?,
+            Some("rule") => ValueRef::String(&self.rule_name),
+            Some("unit") => ValueRef::String(self.unit.as_deref()?),
+            Some("mode") => ValueRef::String(self.mode.as_str()),
+            Some("used") => ValueRef::U64(self.used),
+            Some("limit") => self.limit.most().map_or(ValueRef::String("unlimited"), ValueRef::U64),
+            Some("fullness") => ValueRef::U64(self.fullness?),
+            Some("waiting") => ValueRef::U64(self.waiting),
+            Some("held_back") => ValueRef::U64(self.held_back),
+            Some(_) => return None,
+        })
+    }
+}
+
+/// In percent.
+fn fullness(used: u64, limit: Limit) -> Option<u64> {
+    Some((u128::from(used) * 100).checked_div(limit.most()?.into()).map_or(100, clamp))
+}
+
 impl Shown for BucketView {
     fn bytes(&self) -> usize {
         self.key_values.as_bytes().len()
@@ -269,8 +306,7 @@ impl BucketRow<'_> {
 
     /// In percent.
     fn fullness(&self) -> Option<u64> {
-        let most = self.terms.limit.most()?;
-        if most == 0 { Some(100) } else { Some(clamp(u128::from(self.used) * 100 / u128::from(most))) }
+        fullness(self.used, self.terms.limit)
     }
 
     /// Items and callers that wait because there is no capacity.

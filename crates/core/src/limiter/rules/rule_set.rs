@@ -57,6 +57,8 @@ pub(in crate::limiter) struct RuleSet {
     overrides_by_rule: BTreeMap<Slot<Rule>, RoaringBitmap>,
     /// Those of them that are shares.
     shares_by_rule: BTreeMap<Slot<Rule>, BTreeSet<Slot<Override>>>,
+    /// Set while a partition applies a definition: the revision at which the home did. So windows have the same ids in all partitions.
+    pub(in crate::limiter) defined_at: Option<Revision>,
 }
 
 impl Default for RuleSet {
@@ -78,6 +80,7 @@ impl Default for RuleSet {
             with_unit: 0,
             on_waiting_items: 0,
             changing: 0,
+            defined_at: None,
             overrides_by_rule: BTreeMap::new(),
             shares_by_rule: BTreeMap::new(),
         }
@@ -382,7 +385,7 @@ impl RuleSet {
     }
 
     pub(in crate::limiter) fn insert_rule(&mut self, rule: Rule, zone: Option<Box<Zone>>) -> Slot<Rule> {
-        let (since, has_window) = (rule.revision, rule.limit.per_ms().is_some());
+        let (since, has_window) = (self.defined_at.unwrap_or(rule.revision), rule.limit.per_ms().is_some());
         let slot = self.rules.insert(rule);
         if has_window {
             self.windows.insert(RuleWindow { rule: slot, since, from_ms: 0, zone });
@@ -436,7 +439,12 @@ impl RuleSet {
                 }
             }
             (Some(_), None) => {
-                self.windows.insert(RuleWindow { rule: slot, since: revision, from_ms: 0, zone: None });
+                self.windows.insert(RuleWindow {
+                    rule: slot,
+                    since: self.defined_at.unwrap_or(revision),
+                    from_ms: 0,
+                    zone: None,
+                });
             }
             _ => {}
         }

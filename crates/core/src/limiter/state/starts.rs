@@ -107,6 +107,23 @@ impl Starts {
         }
     }
 
+    /// Adds the starts of another partition, each `shift_ms` later.
+    pub(in crate::limiter) fn add_all(&mut self, other: &Self, shift_ms: u64, window: Window, now_ms: u64) {
+        self.0.extend(
+            other.0.iter().map(|start| Start { at_ms: start.at_ms.saturating_add(shift_ms), amount: start.amount }),
+        );
+        self.0.retain(|start| window.contains(start.at_ms, now_ms));
+        self.0.sort_by_key(|start| start.at_ms);
+        if self.0.len() > limits::STARTS {
+            self.merge(window.per_ms);
+        }
+    }
+
+    /// Only what counts now.
+    pub(in crate::limiter) fn current(&self, window: Window, now_ms: u64) -> Self {
+        Self(self.within(window, now_ms).copied().collect())
+    }
+
     /// Lets neighbours count together, until at least a fifth of the slots is free.
     fn merge(&mut self, per_ms: u64) {
         let mut part_ms = per_ms.div_ceil(limits::WINDOW_PARTS).max(1);

@@ -78,7 +78,7 @@ impl Queues {
     }
 
     /// `until_ms` gets the same pause, if it exists.
-    fn set_pause(
+    pub(in crate::queue) fn set_pause(
         &mut self,
         slot: Slot<QueueRow>,
         kind: PauseKind,

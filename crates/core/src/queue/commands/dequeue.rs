@@ -66,6 +66,7 @@ impl Queues {
             entropy: seed,
             batch: vec![],
             batch_bytes: 0,
+            is_copy: cx.is_copy,
         });
         self.link_consumer(slot, cx);
         if !taken.items.is_empty() {
@@ -86,26 +87,29 @@ impl Queues {
             state.groups.away.insert(consumer.waiter);
         } else {
             state.groups.insert(consumer.waiter, &consumer.dequeue, &state.index);
+            state.consumer_copies += usize::from(consumer.is_copy);
         }
         cx.timers.set(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
     }
 
     /// Sets a consumer aside whose caller has gone away. Does nothing if it is not a waiter of the Queue.
     pub(crate) fn caller_leaves(&mut self, waiter: WaiterId) {
-        let Some(Consumer { queue, dequeue, .. }) = self.consumers.by_key(&waiter) else { return };
+        let Some(Consumer { queue, dequeue, is_copy, .. }) = self.consumers.by_key(&waiter) else { return };
         let dequeue = Arc::clone(dequeue);
         let state = self.queue_states[queue.index()].as_mut().expect("a consumer's queue is stored");
         state.groups.remove(waiter, &dequeue);
         state.groups.away.insert(waiter);
+        state.consumer_copies -= usize::from(*is_copy);
         self.hand_on_search(waiter, &dequeue);
     }
 
     /// Searches again for a consumer whose caller is back. It waits at its old position. Does nothing if it is not a
     /// waiter of the Queue.
     pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(Consumer { queue, dequeue, .. }) = self.consumers.by_key(&waiter) else { return };
+        let Some(Consumer { queue, dequeue, is_copy, .. }) = self.consumers.by_key(&waiter) else { return };
         let state = self.queue_states[queue.index()].as_mut().expect("a consumer's queue is stored");
         state.groups.away.remove(&waiter);
+        state.consumer_copies += usize::from(*is_copy);
         state.groups.insert(waiter, dequeue, &state.index);
         self.serve_returned(waiter, limiter, cx);
     }
@@ -113,7 +117,9 @@ impl Queues {
     /// Removes a waiting consumer.
     pub(in crate::queue) fn remove_consumer(&mut self, slot: Slot<Consumer>) -> Option<Consumer> {
         let consumer = self.consumers.remove(slot)?;
-        self.state_mut(consumer.queue).groups.remove(consumer.waiter, &consumer.dequeue);
+        let state = self.state_mut(consumer.queue);
+        state.consumer_copies -= usize::from(consumer.is_copy && !state.groups.away.contains(&consumer.waiter));
+        state.groups.remove(consumer.waiter, &consumer.dequeue);
         self.hand_on_search(consumer.waiter, &consumer.dequeue);
         Some(consumer)
     }

@@ -142,7 +142,7 @@ impl Queues {
                 .map(|key| (key, cx.has(Feature::IdempotencyFingerprints).then(|| fingerprint(id, &new.data)))),
         };
         if let Some(key) = &key
-            && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx.now_ms)?
+            && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx)?
         {
             self.check_duplicate_is_member(&new, known.item)?;
             return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
@@ -300,7 +300,7 @@ impl Queues {
             None => self.create_channel(queue, id, new.key_values, cx),
         };
         let revision = cx.next_revision();
-        let item_id = crate::queue::item_id(id, revision);
+        let item_id = crate::queue::item_id(id, revision, cx.value_hash);
         let content_type = self.shared_content_type(queue, &new.content_type);
         let (data, payload) = cx.store(new.data);
         let slot = self.insert_item(

@@ -96,6 +96,11 @@ pub(in crate::queue) struct Pools {
 }
 
 impl Pools {
+    /// Whether some channel may have an item to deliver.
+    pub(in crate::queue) fn has_candidates(&self) -> bool {
+        self.ready.len() > 0 || !self.open.is_empty() || !self.emptying.is_empty()
+    }
+
     /// Adds a channel. It must be in the index as it is now, and must not change there while it is in the pool.
     pub(in crate::queue) fn insert(
         &mut self,

@@ -172,6 +172,14 @@ impl Answer for GetGroupResults {
     }
 }
 
+impl QueryItemGroups {
+    /// The query, with the default order if it has none.
+    #[must_use]
+    pub fn ordered(&self) -> Cow<'_, Query> {
+        or_ordered_by(&self.query, "age_ms")
+    }
+}
+
 impl Answer for QueryItemGroups {
     type Input<'a> = &'a Queues;
     type Reply = Listing<ItemGroupView>;
@@ -181,7 +189,7 @@ impl Answer for QueryItemGroups {
         let table = &queues.item_groups.rows;
         let rows = |number, now_ms| Some(Listed { queues, group: table.get(Slot::at(number))?, now_ms });
         ScannedRows { scope: b"item groups", end: table.end().index(), rows, cost: |_| 1 }.read(
-            &or_ordered_by(&self.query, "age_ms"),
+            &self.ordered(),
             page,
             lookup,
         )

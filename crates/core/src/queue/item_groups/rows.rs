@@ -183,4 +183,31 @@ impl ItemGroups {
             .filter_map(|item| item.membership().map(|member| ((self.slot_of(member), member.index), item.id)))
             .collect();
     }
+
+    pub(in crate::queue) const fn rows(&self) -> &Table<ItemGroup> {
+        &self.rows
+    }
+
+    /// Adds a group of another partition. It has no task.
+    pub(in crate::queue) fn import(&mut self, group: ItemGroup, cx: &mut Context) {
+        cx.timers.reset(Timer::ItemGroup(self.rows.vacant().tag()), None, group.check_ms);
+        self.rows.insert(group);
+    }
+
+    /// Removes a group that has moved to another partition, after its members.
+    pub(in crate::queue) fn remove_moved(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
+        self.set_check(slot, None, cx);
+        self.rows.remove(slot);
+    }
+
+    /// Notes that an item has arrived or left. The counts of its group do not change.
+    pub(in crate::queue) fn member_moved(&mut self, item: &Item, is_here: bool) {
+        if let Some(member) = item.membership().map(|member| (self.slot_of(member), member.index)) {
+            if is_here {
+                self.members.insert(member, item.id)
+            } else {
+                self.members.remove(&member)
+            };
+        }
+    }
 }

@@ -17,6 +17,7 @@ use willow_model::Id;
 use willow_query::Query;
 
 use super::Services;
+use crate::answer::Lookup;
 use crate::{
     limiter::{AwaitedPosition, BlockedItems, BucketId, BucketOfLimit, BucketView, Limiter},
     locker::{self, rows::Lock},
@@ -116,7 +117,12 @@ impl CauseSearch {
     }
 
     /// Notes what is in the way of the items of one queue, except limits that have blocked channels. Returns the cost in rows.
-    pub(in crate::queue) fn look_at_queue(&mut self, space: Services<'_>, slot: Slot<QueueRow>, now_ms: u64) -> usize {
+    pub(in crate::queue) fn look_at_queue(
+        &mut self,
+        space: Services<'_>,
+        slot: Slot<QueueRow>,
+        lookup: Lookup<'_>,
+    ) -> usize {
         let queues = space.queues;
         let (row, state) = (queues.queue_row(slot), queues.state(slot));
         let name = &row.name;
@@ -145,7 +151,7 @@ impl CauseSearch {
                     && !taints.is_empty()
                 {
                     *tainted.entry(taints.into_owned()).or_default() += items;
-                } else if let Some((id, bucket)) = queues.limit_before(*slot, space.limiter, now_ms) {
+                } else if let Some((id, bucket)) = queues.limit_before(*slot, space.limiter, lookup) {
                     let limited = self.untried.entry(id).or_insert_with(|| Candidate {
                         found: Found::Limit(bucket),
                         waiting: 0,
@@ -259,8 +265,8 @@ impl Queues {
     }
 
     /// The limit that has no capacity for the next item of a channel.
-    fn limit_before(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<(Id, BucketOfLimit)> {
-        limiter.limit_in_the_way(&self.next_claim(slot)?, now_ms)
+    fn limit_before(&self, slot: Slot<Channel>, limiter: &Limiter, lookup: Lookup<'_>) -> Option<(Id, BucketOfLimit)> {
+        limiter.limit_in_the_way(&self.next_claim(slot)?, lookup)
     }
 }
 

@@ -99,6 +99,17 @@ pub enum Reason {
     },
 }
 
+impl ChannelExplanation {
+    /// Removes the reason [`Reason::Limited`] if no limit is left in it.
+    pub fn remove_empty_limits(&mut self) {
+        self.reasons.retain(|reason| !matches!(reason, Reason::Limited(limits) if limits.is_empty()));
+        let excludes_only_some = |reason: &Reason| {
+            matches!(reason, Reason::Tainted(_) | Reason::TaintedByQuery { .. } | Reason::NoConsumerMatches { .. })
+        };
+        self.eligible = self.reasons.iter().all(excludes_only_some);
+    }
+}
+
 impl Answer for ExplainChannel {
     type Input<'a> = Services<'a>;
     type Reply = ChannelExplanation;

@@ -143,7 +143,7 @@ impl Queues {
             "channels" => state.index.len() as u64,
             "data_bytes" => state.data_bytes,
             "dead_letters" => state.dead_letters_by_age.len() as u64,
-            "consumers_waiting" => state.groups.waiting() as u64,
+            "consumers_waiting" => state.consumers_waiting(),
             "revision" => row.revision.0,
             _ => return None,
         };

@@ -78,6 +78,14 @@ impl Answer for GetFinishedItem {
     }
 }
 
+impl QueryFinishedItems {
+    /// The query, with the default order if it has none.
+    #[must_use]
+    pub fn ordered(&self) -> Cow<'_, Query> {
+        or_ordered_by(&self.query, "ended_ago_ms")
+    }
+}
+
 impl Answer for QueryFinishedItems {
     type Input<'a> = &'a Queues;
     type Reply = Listing<FinishedView>;
@@ -90,11 +98,7 @@ impl Answer for QueryFinishedItems {
             Some(Listed { queues, row, now_ms, with_data: self.with_data })
         };
         let scope = &scope(b"finished items", queues.queue_row(queue).id);
-        ScannedRows { scope, end: table.end().index(), rows, cost: |_| 1 }.read(
-            &or_ordered_by(&self.query, "ended_ago_ms"),
-            page,
-            lookup,
-        )
+        ScannedRows { scope, end: table.end().index(), rows, cost: |_| 1 }.read(&self.ordered(), page, lookup)
     }
 }
 

@@ -177,7 +177,10 @@ impl Queues {
         if selection.query.pick.is_some() {
             return Ok(Some(self.begin_pick(selection, lookup.seed)));
         }
-        let (after, places) = selection.open_token(lookup)?;
+        let (mut after, places) = selection.open_token(lookup)?;
+        if let Some(positions) = &page.positions {
+            (after, selection.at_ms) = (positions.after.clone(), positions.at_ms.unwrap_or(selection.at_ms));
+        }
         if places == Places::OfItems {
             return Ok(Some(self.scan_for_page(selection, after)));
         }
@@ -210,6 +213,7 @@ impl Queues {
         lookup: Lookup<'_>,
     ) -> Option<ItemSearch> {
         let seal = |(position, entry)| selection.seal(&join(position, entry), Places::InChannels, lookup);
+        page.note_end(|| next.clone().map(|(position, entry)| join(position, entry)));
         page.listing.next_page_token = next.map(seal);
         let count = || match selection.is_by_channel() {
             true => ItemSearch::Count(ItemCount::default()),
@@ -288,6 +292,9 @@ impl Queues {
                 if selection.is_full(page) {
                     return Stop::Full(last);
                 }
+                page.note_position(|| {
+                    join(self.state(selection.queue).index.position(channel.doc(), &selection.channels.order_by), entry)
+                });
                 looked_at += page.show(selection.show(entry.item, lookup));
             }
             *rows = rows.saturating_sub(looked_at);
@@ -322,6 +329,7 @@ impl Queues {
             if selection.is_full(page) {
                 return last;
             }
+            page.note_position(|| join(place.0.clone(), place.1));
             page.show(selection.show(place.1.item, lookup));
             last = Some(place);
         }

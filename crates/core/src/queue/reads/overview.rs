@@ -126,7 +126,7 @@ impl Answer for GetOverview {
                     rows = rows.saturating_sub(QUEUE_ROWS);
                     queues.add_to(&mut sum.overview, slot);
                     if queue.moved_to.is_none() {
-                        rows = rows.saturating_sub(sum.causes.look_at_queue(space, slot, now_ms));
+                        rows = rows.saturating_sub(sum.causes.look_at_queue(space, slot, Lookup { now_ms, ..lookup }));
                     }
                     sum.pool = Some(PoolKey::default());
                 }
@@ -162,7 +162,7 @@ impl Queues {
             queues: 1,
             counts: state.counts,
             dead_letters: state.dead_letters_by_age.len() as u64,
-            consumers_waiting: state.groups.waiting() as u64,
+            consumers_waiting: state.consumers_waiting(),
         });
         let minutes = self.histories.row(slot).into_iter().flat_map(|row| &row.minutes);
         minutes.for_each(|minute| overview.add_minute(minute));

@@ -69,7 +69,7 @@ impl Answer for QueryConsumers {
         let away = &queues.state(queue).groups.away;
         let row = |number, now_ms| {
             let consumer = queues.consumers.get(Slot::at(number)).filter(|consumer| consumer.queue == queue)?;
-            (!away.contains(&consumer.waiter)).then_some(ConsumerRow { consumer, now_ms })
+            (!away.contains(&consumer.waiter) && !consumer.is_copy).then_some(ConsumerRow { consumer, now_ms })
         };
         let consumers = ScannedRows {
             scope: &scope(b"consumers", queues.queue_row(queue).id),

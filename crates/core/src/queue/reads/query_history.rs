@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, Value, ValueRef, fields};
 use willow_query::{Count, Missing, PageTokens, Pick, Position, Query, eval::pattern_matches};
 
+use crate::paging::Positions;
 use crate::{
     Refusal,
     answer::{Answer, Answered, Lookup, Step},
@@ -95,6 +96,8 @@ pub struct HistorySearch {
     draw: Option<Draw>,
     /// Keys of the query that no entry had so far. `None` before the first step.
     unknown_keys: Option<Vec<Key>>,
+    /// Set if the page will be merged with those of other partitions.
+    pub(crate) positions: Option<Box<Positions>>,
 }
 
 /// The value of each key.
@@ -127,22 +130,26 @@ impl Answer for QueryHistory {
                 Some(Pick::Random) => Some(Draw::new(lookup.seed)),
                 Some(Pick::RoundRobin { .. }) => return Err(bad_query(NO_ROUND_ROBIN)),
             };
-            search.after = query.page_token.as_ref().map(|token| tokens().open(token)).transpose()?;
+            let after = query.page_token.as_ref().map(|token| tokens().open(token)).transpose()?;
+            search.after = after.or_else(|| search.positions.as_ref()?.after.clone());
             let is_known = |key: &Key| fields::field(key).is_some();
             search.unknown_keys = Some(query.keys().filter(|key| !is_known(key)).cloned().collect());
         }
         let limit = query.page_limit();
-        let HistorySearch { before, after, found, count, draw, unknown_keys } = search;
+        let HistorySearch { before, after, found, count, draw, unknown_keys, positions } = search;
+        let is_part = positions.is_some();
         let is_complete = queues.read_history(queue, query, before, lookup.rows, |entry, is_match| {
             unknown_keys.iter_mut().for_each(|keys| keys.retain(|key| entry.value(key).is_none()));
-            let Some(position) = position(query, entry).filter(|_| is_match) else { return ControlFlow::Continue(()) };
+            let Some(position) = position(query, entry, is_part).filter(|_| is_match) else {
+                return ControlFlow::Continue(());
+            };
             *count += 1;
             if let Some(draw) = draw {
                 draw.sample(found, limit, *count, || (position, entry.clone()));
                 return ControlFlow::Continue(());
             }
             // Without an order, the entries come in the order of the page.
-            let is_full = query.order_by.is_empty() && found.len() > limit;
+            let is_full = query.order_by.is_empty() && !is_part && found.len() > limit;
             if !is_full && after.as_ref().is_none_or(|after| position.compare(after, &query.order_by).is_gt()) {
                 found.push((position, entry.clone()));
                 if found.len() > 2 * limit + 1 {
@@ -169,6 +176,9 @@ impl Answer for QueryHistory {
             let view = HistoryView { ended_ago_ms: lookup.now_ms.saturating_sub(entry.ended_ms), entry };
             listing.bytes += view.bytes();
             listing.items.push(view);
+            positions
+                .iter_mut()
+                .for_each(|positions| positions.shown.push(positions.last.insert(position.clone()).clone()));
             last = Some(position);
         }
         listing.count = query.count.then_some(Count { value: *count, exact: true });
@@ -268,8 +278,11 @@ fn matches(query: &Query, entry: &HistoryEntry) -> bool {
 }
 
 /// The position of an entry. Equal ones are ordered by age, the newest first. `None` if the order excludes the entry.
-fn position(query: &Query, entry: &HistoryEntry) -> Option<Position> {
-    let id = Id::from_u128(u128::MAX - u128::from(entry.number));
+fn position(query: &Query, entry: &HistoryEntry, is_part: bool) -> Option<Position> {
+    // The numbers of different partitions cannot be compared, and change when entries move.
+    let by_time =
+        u128::from(entry.ended_ms) << 80 | u128::from(entry.attempt as u16) << 64 | entry.item.to_u128() >> 64;
+    let id = Id::from_u128(u128::MAX - if is_part { by_time } else { entry.number.into() });
     let position = position_of(&query.order_by, id, |key| entry.value(key));
     let mut values = query.order_by.iter().zip(&position.values);
     let is_excluded = values.any(|(order, value)| value.is_none() && order.missing == Missing::Exclude);

@@ -147,7 +147,7 @@ impl Queues {
             counts: state.counts,
             channels: state.index.len() as u64,
             dead_letters: state.dead_letters_by_age.len() as u64,
-            consumers_waiting: state.groups.waiting() as u64,
+            consumers_waiting: state.consumers_waiting(),
             data_bytes: state.data_bytes,
             pause_ends_ms: row.pauses.iter().map(|pause| pause.until_ms).collect(),
             finished: self.finished_counts(slot),

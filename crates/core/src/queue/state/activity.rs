@@ -60,7 +60,7 @@ pub(in crate::queue) fn last_hour(now_ms: u64) -> RangeInclusive<u64> {
 
 impl Minute {
     /// Adds what another queue did in the same minute.
-    pub(in crate::queue) fn add(&mut self, other: &Self) {
+    pub fn add(&mut self, other: &Self) {
         let Self { number: _, enqueued, started, done, failed, dead, cancelled, waited_ms, worked_ms } = *other;
         for (sum, count) in [
             (&mut self.enqueued, enqueued),

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringBitmap;
+use willow_model::Revision;
 use willow_model::{KeyValues, ValueRef, reserved};
 use willow_query::{Index, Options};
 
@@ -13,6 +14,7 @@ use crate::table::Slot;
 #[derive(Debug)]
 pub(in crate::queue) struct Directory {
     by_name: BTreeMap<Box<str>, Slot<QueueRow>>,
+    by_creation: BTreeMap<Revision, Slot<QueueRow>>,
     /// By labels and name.
     index: Index,
     here: RoaringBitmap,
@@ -23,6 +25,7 @@ impl Default for Directory {
     fn default() -> Self {
         Self {
             by_name: BTreeMap::new(),
+            by_creation: BTreeMap::new(),
             index: Index::new(Options::default()),
             here: RoaringBitmap::new(),
             moved: BTreeSet::new(),
@@ -33,6 +36,7 @@ impl Default for Directory {
 impl Directory {
     pub(in crate::queue) fn insert(&mut self, slot: Slot<QueueRow>, row: &QueueRow) {
         self.by_name.insert(row.name.clone(), slot);
+        self.by_creation.insert(row.created, slot);
         let labels = row.key_values.clone().unwrap_or_else(KeyValues::none);
         self.index.insert(slot.doc(), row.id, &labels, &[(reserved::QUEUE_NAME, ValueRef::String(&row.name))]);
         self.set_moved(slot, row.moved_to.is_some());
@@ -40,6 +44,7 @@ impl Directory {
 
     pub(in crate::queue) fn remove(&mut self, slot: Slot<QueueRow>, row: &QueueRow) {
         self.by_name.remove(&row.name);
+        self.by_creation.remove(&row.created);
         self.index.remove(slot.doc());
         self.moved.remove(&slot);
         self.here.remove(slot.doc());
@@ -70,5 +75,9 @@ impl Directory {
 
     pub(in crate::queue) const fn moved(&self) -> &BTreeSet<Slot<QueueRow>> {
         &self.moved
+    }
+
+    pub(in crate::queue) fn created_at(&self, revision: Revision) -> Option<Slot<QueueRow>> {
+        self.by_creation.get(&revision).copied()
     }
 }

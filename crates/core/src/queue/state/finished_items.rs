@@ -129,7 +129,7 @@ impl FinishedItems {
         &mut self.rows
     }
 
-    fn insert(&mut self, row: FinishedItem) {
+    pub(in crate::queue) fn insert(&mut self, row: FinishedItem) {
         let slot = self.rows.insert(row);
         self.link(slot);
     }
@@ -300,7 +300,7 @@ impl Queues {
         is_done
     }
 
-    fn schedule_expiry(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
+    pub(in crate::queue) fn schedule_expiry(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
         let QueueRow { config, finished_check_ms, .. } = self.queue_row(queue);
         let Some((ended_ms, _)) = self.finished.oldest(queue).min() else { return };
         let due_ms = ended_ms.saturating_add(config.keep_results_ms.unwrap_or(0)).max(cx.after(CHECK_EVERY_MS));

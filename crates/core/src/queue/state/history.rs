@@ -9,6 +9,8 @@
 //!
 //! All queues of a machine share [`limits::HISTORY_BYTES`]. If that is not enough, the longest history loses its oldest part.
 
+mod transfer;
+
 use std::collections::{BTreeMap, VecDeque, btree_map::Entry};
 
 use serde::{Deserialize, Serialize};

@@ -7,11 +7,11 @@
 //!
 //! The keys of a [`Period`] stay until it has ended. So they have capacity of their own, and are refused if there is none.
 
+use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
 
 use willow_model::{Id, Revision};
 
-use super::rows::IdempotencyKey;
 use crate::{
     Context, Feature, LogVersion,
     access::identity::IdentityNumber,
@@ -21,6 +21,7 @@ use crate::{
     table::{Slot, Table},
     types::{item::Period, queue_outcome::Enqueued},
 };
+use crate::{partition_map::ValueHash, table::Row};
 
 /// The memory of a key beside its text, which is stored twice.
 const ROW_BYTES: usize = 240;
@@ -55,9 +56,11 @@ impl IdempotencyKeys {
         &self,
         queue: Revision,
         (name, fingerprint): &Key,
-        now_ms: u64,
+        cx: &Context,
     ) -> Result<Option<&Enqueued>, Error> {
-        let row = self.rows.by_key(&(queue, name.clone())).filter(|row| row.expires_ms > now_ms);
+        let find = |hash| self.rows.by_key(&(queue, name.clone(), hash)).filter(|row| row.expires_ms > cx.now_ms);
+        // In a partition, each value has its own keys. Those from before the partitions apply to all values.
+        let row = cx.value_hash.and_then(|hash| find(Some(hash))).or_else(|| find(None));
         match row {
             Some(row) if row.fingerprint.is_some() && row.fingerprint != *fingerprint => {
                 Err(Error::IdempotencyKeyReused { item: row.enqueued.item })
@@ -83,7 +86,7 @@ impl IdempotencyKeys {
     /// Remembers the answer to the first use of a key.
     pub(in crate::queue) fn remember(&mut self, queue: Revision, key: Key, enqueued: Enqueued, cx: &Context) {
         let (name, fingerprint) = key;
-        if let Some(slot) = self.rows.slot(&(queue, name.clone())) {
+        if let Some(slot) = self.rows.slot(&(queue, name.clone(), cx.value_hash)) {
             // It is too old. Otherwise the item would not have been enqueued.
             self.forget(slot);
         }
@@ -95,7 +98,14 @@ impl IdempotencyKeys {
         }
         let expires_ms = period
             .map_or_else(|| cx.after(limits::REQUEST_ID_RETENTION_MS), |period| period.remembered_until_ms(cx.now_ms));
-        let row = IdempotencyKey { queue, name, enqueued, expires_ms, fingerprint };
+        self.insert(IdempotencyKey { queue, name, enqueued, expires_ms, fingerprint, value_hash: cx.value_hash });
+    }
+
+    pub(in crate::queue) const fn rows(&self) -> &Table<IdempotencyKey> {
+        &self.rows
+    }
+
+    pub(in crate::queue) fn insert(&mut self, row: IdempotencyKey) {
         self.ages.insert(self.rows.vacant(), &row);
         self.rows.insert(row);
     }
@@ -110,7 +120,7 @@ impl IdempotencyKeys {
         }
     }
 
-    fn forget(&mut self, slot: Slot<IdempotencyKey>) {
+    pub(in crate::queue) fn forget(&mut self, slot: Slot<IdempotencyKey>) {
         if let Some(row) = self.rows.remove(slot) {
             self.ages.remove(slot, &row);
         }
@@ -225,4 +235,27 @@ impl KeyAges {
 
 fn bytes(row: &IdempotencyKey) -> usize {
     ROW_BYTES + 2 * row.name.len()
+}
+
+/// An idempotency key, and the answer to its first use.
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::queue) struct IdempotencyKey {
+    /// Identifies the queue. A new queue with the same name has another revision.
+    pub(in crate::queue) queue: Revision,
+    pub(in crate::queue) name: Box<str>,
+    pub(in crate::queue) enqueued: Enqueued,
+    pub(in crate::queue) expires_ms: u64,
+    /// A hash of the item's key values and data. `None` for the key of a period, which stands for any data.
+    #[serde(rename = "+9 fingerprint")]
+    pub(in crate::queue) fingerprint: Option<u64>,
+    /// The value of its item, if it was added to a partitioned space.
+    #[serde(rename = "+16 value_hash")]
+    pub(in crate::queue) value_hash: Option<ValueHash>,
+}
+
+impl Row for IdempotencyKey {
+    type Key = (Revision, Box<str>, Option<ValueHash>);
+    fn key(&self) -> Self::Key {
+        (self.queue, self.name.clone(), self.value_hash)
+    }
 }

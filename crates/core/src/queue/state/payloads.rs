@@ -37,7 +37,7 @@ pub(crate) fn collect(table: u8, layout: Layout, row: &[u8], found: &mut Vec<Pay
 }
 
 impl Item {
-    fn payloads(&self) -> impl Iterator<Item = PayloadRef> {
+    pub(in crate::queue) fn payloads(&self) -> impl Iterator<Item = PayloadRef> {
         let past = self.notes.iter().flat_map(|notes| notes.past.blobs()).filter_map(HasPayload::payload);
         self.payload.as_deref().copied().into_iter().chain(past)
     }

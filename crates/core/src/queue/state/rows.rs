@@ -27,7 +27,7 @@ use crate::{
         item::{Data, ItemOptions},
         payload::PayloadRef,
         queue::{QueueConfig, Taint},
-        queue_outcome::{Delivered, Enqueued, LeaseToken},
+        queue_outcome::{Delivered, LeaseToken},
     },
 };
 
@@ -444,6 +444,9 @@ pub(crate) struct Consumer {
     pub(in crate::queue) batch: Vec<Delivered>,
     #[serde(rename = "+14 batch_bytes")]
     pub(in crate::queue) batch_bytes: usize,
+    /// It also waits in another partition, which counts it.
+    #[serde(rename = "+16 is_copy")]
+    pub(in crate::queue) is_copy: bool,
 }
 
 /// A search that reads every channel once, in the order of their rows.
@@ -501,26 +504,6 @@ impl Row for DeadLetter {
     type Key = Id;
     fn key(&self) -> Id {
         self.item.id
-    }
-}
-
-/// An idempotency key, and the answer to its first use.
-#[derive(Debug, Serialize, Deserialize)]
-pub(in crate::queue) struct IdempotencyKey {
-    /// Identifies the queue. A new queue with the same name has another revision.
-    pub(in crate::queue) queue: Revision,
-    pub(in crate::queue) name: Box<str>,
-    pub(in crate::queue) enqueued: Enqueued,
-    pub(in crate::queue) expires_ms: u64,
-    /// A hash of the item's key values and data. `None` for the key of a period, which stands for any data.
-    #[serde(rename = "+9 fingerprint")]
-    pub(in crate::queue) fingerprint: Option<u64>,
-}
-
-impl Row for IdempotencyKey {
-    type Key = (Revision, Box<str>);
-    fn key(&self) -> (Revision, Box<str>) {
-        (self.queue, self.name.clone())
     }
 }
 

@@ -151,6 +151,10 @@ pub struct DueSchedule {
 }
 
 impl Schedules {
+    pub(in crate::queue) const fn rows(&self) -> &Table<Schedule> {
+        &self.rows
+    }
+
     /// The schedule of the channel with this id.
     pub(in crate::queue) fn of_channel(&self, channel: Id) -> Option<Slot<Schedule>> {
         self.rows.slot(&channel)

@@ -68,11 +68,11 @@ endpoints! { "spaces"
     /// Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it. The
     /// space stays available. Its callers notice a pause of less than a second. The response is sent as soon as the
     /// move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to
-    /// the given nodes.
+    /// the given nodes. In a partitioned space, every partition gets a Raft group of its own instead.
     post "/v1/spaces/{space}/isolate" isolate::isolate_space {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [Option<IsolateSpaceRequest>],
         answers: [202 "The space is moving" Space],
-        errors: [SpaceNotFound, SpaceDeleting, InvalidName, NodeNotFound, TooManySpaces, ChangePending],
+        errors: [SpaceNotFound, SpaceDeleting, InvalidName, NodeNotFound, TooManySpaces, ChangePending, PartitionConflict],
     }
 }

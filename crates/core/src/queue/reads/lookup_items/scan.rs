@@ -50,7 +50,7 @@ impl Queues {
         search: ItemSearch,
         page: &mut PageRead<ItemView>,
     ) -> ItemSearch {
-        let can_scan = !selection.is_by_channel() && selection.query.page_token.is_none();
+        let can_scan = !selection.is_by_channel() && selection.query.page_token.is_none() && page.positions.is_none();
         match search {
             ItemSearch::Walk(walk) if can_scan && walk.steps == WALK_STEPS => {
                 (page.listing.items, page.listing.bytes) = (Vec::new(), 0);

@@ -6,7 +6,8 @@ use willow_model::Value;
 use willow_query::{FACETS_SHOWN, Facet, Facets, TypeSet};
 
 /// Each part has only its most frequent values. If one has left some out, the sum for that key is an estimate.
-pub(super) fn sum(parts: Vec<Facets>, most_values: usize) -> Facets {
+#[must_use]
+pub fn sum(parts: Vec<Facets>, most_values: usize) -> Facets {
     let total = parts.iter().map(|part| part.total).sum();
     let mut is_estimate = parts.iter().any(|part| part.is_estimate);
     let mut by_key: BTreeMap<Box<str>, Vec<Facet>> = BTreeMap::new();

@@ -1,0 +1,254 @@
+//! The commands that nodes send to the home and the partitions of a partitioned space. Each can be repeated without harm.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Key, KeyValues, Revision, Value};
+use willow_query::Position;
+
+use super::Command;
+use crate::{
+    ids::SpaceNumber,
+    journal::Entry,
+    limiter::{self, SetLoans},
+    locker::{self, SessionId},
+    partition_map::{HashRange, PartitionIndex, ValueHash},
+    queue::{self, Data},
+    types::{
+        partition::BoundSession,
+        transfer::{RowPosition, Shipment},
+    },
+};
+
+/// What the sender believes of the partition. If that is wrong, the request is refused.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Expectation {
+    /// Nothing: the request is for the home, or for upkeep.
+    #[default]
+    Any,
+    /// It owns this value.
+    Owns(ValueHash),
+    /// It has the values that it had at this epoch.
+    Epoch(u64),
+}
+
+/// How a client's command was routed. It is no part of the fingerprint of the request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Route {
+    /// See [`Expectation`].
+    pub expects: Expectation,
+    /// Whether the same dequeue waits in another partition, which counts it.
+    pub is_copy: bool,
+    /// Whether to record a dequeue that gets nothing. A retry then gets nothing here, too, and finds its items where it got them.
+    pub records_empty: bool,
+    /// How long an increment without `wait_ms` waits for a loan.
+    pub borrow_ms: u64,
+}
+
+/// A client's command, or the part of it that belongs to one partition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Routed {
+    /// How it came here.
+    pub route: Route,
+    /// The command.
+    pub command: Command,
+}
+
+/// A change of a queue or a rule that the home has applied. All partitions apply these in order.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Definition {
+    /// Counts from 1.
+    pub number: u64,
+    pub(crate) revision: Revision,
+    pub(crate) command: Command,
+}
+
+/// One step of scaling: some values move from one partition to another, while both are paused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Transfer {
+    /// The epoch of the map after it.
+    pub epoch: u64,
+    /// The hashes that move.
+    pub range: HashRange,
+    /// The sender.
+    pub from: (PartitionIndex, SpaceNumber),
+    /// The receiver.
+    pub to: (PartitionIndex, SpaceNumber),
+    /// Whether the receiver has no values yet.
+    pub is_first: bool,
+    /// Whether the sender has none left afterwards.
+    pub is_last: bool,
+}
+
+/// What an operator wants of the partitions.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PlanChange {
+    /// Partitions the space, or raises the number of its hash partitions.
+    Resize {
+        /// The partition key.
+        key: Key,
+        /// The number of hash partitions.
+        partitions: u32,
+    },
+    /// Gives a value a partition of its own.
+    Isolate {
+        /// The value.
+        value: Value,
+        /// The nodes for its group. If there are none, the catalogue chooses them.
+        nodes: Vec<u64>,
+    },
+    /// Returns an isolated value to its hash partition.
+    Rejoin(Value),
+    /// Gives every partition a Raft group of its own.
+    Spread,
+}
+
+/// A command for the home.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum HomeCommand {
+    /// Changes the plan.
+    Plan {
+        /// The number of the home's own space.
+        home: SpaceNumber,
+        /// The change.
+        change: PlanChange,
+        /// Whether the value stays where it is, and its neighbours move instead, because they have fewer rows.
+        moves_neighbours: bool,
+    },
+    /// The space has turned out to be unsuitable before its first transfer. It is no longer partitioned.
+    Abandon,
+    /// Starts a transfer. Until it ends, definitions are refused.
+    BeginTransfer(Transfer),
+    /// Changes the map, because both partitions have completed the transfer with this epoch.
+    EndTransfer(u64),
+    /// All partitions have the definitions up to this one.
+    TrimDefinitions(u64),
+    /// Returns the fencing token for a new lender.
+    NewTicket,
+    /// Gives a session the value of its first lock.
+    BindSession(SessionId, ValueHash),
+    /// The partition with this value has adopted the session.
+    ForgetSession(SessionId, ValueHash),
+    /// Copies entries from the journal of a partition, the oldest first.
+    CopyJournal(PartitionIndex, Vec<Entry>),
+    /// Moves a round-robin cursor, unless another request has moved it.
+    MoveCursor {
+        /// A hash of its name, its collection and its conditions.
+        cursor: [u8; 16],
+        /// The revision of its last move.
+        if_match: Revision,
+        /// The new position.
+        to: Position,
+    },
+}
+
+/// A command for a partition.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PartitionCommand {
+    /// See [`HomeCommand`].
+    Home(HomeCommand),
+    /// Applies the next definition.
+    Define(Box<Definition>),
+    /// Sets loans.
+    SetLoans(SetLoans),
+    /// Takes over a session from the home.
+    AdoptSession(BoundSession),
+    /// Stops all work for a transfer. An empty space becomes a partition with this key.
+    Pause(Transfer, Key),
+    /// Adds rows to the receiver.
+    Import {
+        /// That of the transfer.
+        epoch: u64,
+        /// Where the shipment starts. It is ignored unless it is the next one.
+        from: RowPosition,
+        /// The rows.
+        shipment: Shipment,
+        /// The bytes of its payloads.
+        payloads: Vec<Data>,
+    },
+    /// The sender gives up the values, removes their rows, and resumes.
+    Release(Transfer),
+    /// The receiver takes over the values, and resumes.
+    Resume(Transfer),
+}
+
+impl From<PartitionCommand> for Command {
+    fn from(command: PartitionCommand) -> Self {
+        Self::Partition(Box::new(command))
+    }
+}
+
+impl From<HomeCommand> for Command {
+    fn from(command: HomeCommand) -> Self {
+        PartitionCommand::Home(command).into()
+    }
+}
+
+impl Command {
+    /// The same command with a route.
+    #[must_use]
+    pub fn routed(self, route: Route) -> Self {
+        Self::Routed(Box::new(Routed { route, command: self }))
+    }
+
+    /// Whether it changes what all partitions share: a rule, an override, or the settings of a queue.
+    #[must_use]
+    pub fn is_definition(&self) -> bool {
+        use {limiter::Command as L, queue::Command as Q};
+        matches!(
+            self.itself(),
+            Self::Limit(
+                L::CreateRule(_)
+                    | L::UpdateRule(_)
+                    | L::DeleteRule(_)
+                    | L::CreateOverride(_)
+                    | L::UpdateOverride(_)
+                    | L::DeleteOverride(_)
+            ) | Self::Queue(
+                Q::CreateQueue(_) | Q::UpdateQueue(_) | Q::PatchQueue(_) | Q::ConfigureQueue(_) | Q::DeleteQueue(_)
+            ) | Self::Queue(Q::Pause(_) | Q::Resume(_) | Q::TaintChannels(_))
+                | Self::ConfigureSpace(_)
+        )
+    }
+
+    /// Revisions differ between partitions, and the home has checked its own.
+    pub(crate) fn without_if_match(mut self) -> Self {
+        use {
+            limiter::Command as L,
+            queue::{Command as Q, ConfigureQueue, QueueChange},
+        };
+        match &mut self {
+            Self::Limit(L::UpdateRule(it)) => it.if_match = None,
+            Self::Limit(L::DeleteRule(it)) => it.if_match = None,
+            Self::Limit(L::UpdateOverride(it)) => it.if_match = None,
+            Self::Limit(L::DeleteOverride(it)) => it.if_match = None,
+            Self::Queue(Q::DeleteQueue(it)) => it.if_match = None,
+            Self::Queue(
+                Q::UpdateQueue(it) | Q::ConfigureQueue(ConfigureQueue { change: QueueChange::Update(it), .. }),
+            ) => it.if_match = None,
+            Self::Queue(
+                Q::PatchQueue(it) | Q::ConfigureQueue(ConfigureQueue { change: QueueChange::Patch(it), .. }),
+            ) => it.if_match = None,
+            _ => {}
+        }
+        self
+    }
+
+    /// The first resource that it names by key values: a word for its kind, and these.
+    #[must_use]
+    pub fn resource(&self) -> Option<(&'static str, &KeyValues)> {
+        use {limiter::Command as L, queue::Command as Q};
+        Some(match self.itself() {
+            Self::Lock(locker::Command::Acquire(it)) => ("lock", &it.locks.first()?.key_values),
+            Self::Limit(L::Increment(it)) => ("counter", &it.key_values),
+            Self::Limit(L::Decrement(it)) => ("counter", &it.key_values),
+            Self::Limit(L::SetCounter(it)) => ("counter", &it.key_values),
+            Self::Queue(Q::Enqueue(it)) => ("item", &it.items.first()?.key_values),
+            Self::Queue(Q::PrepareChannel(it)) => ("channel", &it.key_values),
+            Self::Queue(Q::SetSchedule(it)) => ("schedule", &it.item.key_values),
+            Self::Queue(Q::DeleteSchedule(it)) => ("schedule", &it.key_values),
+            Self::Queue(Q::PauseSchedule(it)) => ("schedule", &it.key_values),
+            Self::Queue(Q::CreateItemGroup(it)) => ("item group", &it.key_values),
+            Self::Queue(Q::ChangeItemGroup(it)) => ("item group", &it.key_values),
+            _ => return None,
+        })
+    }
+}

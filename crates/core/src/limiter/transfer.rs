@@ -1,0 +1,245 @@
+//! Copies rules to new partitions, and moves counters, holds, windows and waiters between partitions.
+//!
+//! What a counter has of holds and items is not exported with it. It is counted again when these arrive.
+
+use willow_model::{Id, Key, KeyValues, Revision};
+
+use super::{
+    Command, Demand, Limiter, RuleMode,
+    state::{
+        counters::Amounts,
+        rows::{BucketStarts, Counter, Hold, Override, Rule, RuleWindow, Waiter, WaiterKind, is_for_waiting},
+        starts::Starts,
+    },
+};
+use crate::{
+    WaiterId,
+    context::{Context, timer::Timer},
+    table::Slot,
+    types::{
+        partition::PartitionError,
+        transfer::{LimitRows, Parcel, RowOwner},
+    },
+};
+
+impl Limiter {
+    pub(crate) fn next_row(&self, kind: LimitRows, from: u64) -> Option<u64> {
+        match kind {
+            LimitRows::Rules => self.rule_set.rules.next_used(from),
+            LimitRows::Overrides => self.rule_set.overrides.next_used(from),
+            LimitRows::Counters => self.counters.rows.next_used(from),
+            LimitRows::Holds => self.counters.holds.next_used(from),
+            LimitRows::Windows => self.starts.next_used(from),
+        }
+    }
+
+    pub(crate) fn owner_of_row(&self, kind: LimitRows, row: u64, key: &Key) -> RowOwner<'_> {
+        match kind {
+            LimitRows::Rules | LimitRows::Overrides => RowOwner::Definition,
+            LimitRows::Counters if self.counters.rows.at(row).free == 0 => RowOwner::Nobody,
+            LimitRows::Counters => RowOwner::Resource(&self.counters.rows.at(row).key_values),
+            LimitRows::Holds => RowOwner::Resource(&self.counters.row(self.counters.holds.at(row).counter).key_values),
+            LimitRows::Windows => owner_of_window(self.starts.at(row), key),
+        }
+    }
+
+    /// The owner of the counter or the hold with this id.
+    pub(crate) fn owner_of_id(&self, id: Id) -> Option<RowOwner<'_>> {
+        let counter = self.counters.rows.slot(&id).or_else(|| Some(self.counters.holds.by_key(&id)?.counter))?;
+        Some(RowOwner::Resource(&self.counters.row(counter).key_values))
+    }
+
+    /// Whether a partitioned space can have this row.
+    pub(crate) fn check_row(&self, kind: LimitRows, row: u64, key: &Key) -> Result<(), PartitionError> {
+        match (kind, self.owner_of_row(kind, row, key)) {
+            (LimitRows::Rules, _) => {
+                let Rule { name, key_values, mode, .. } = self.rule_set.rules.at(row);
+                check_rule(name, key_values, *mode, self.rule_set.has_shares(Slot::at(row as usize)), key)
+            }
+            (_, RowOwner::Resource(counter)) if counter.get(key).is_none() => {
+                Err(PartitionError::key_missing(key, "counter", counter))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Whether a partitioned space can apply this command.
+    pub(crate) fn check_definition(&self, command: &Command, key: &Key) -> Result<(), PartitionError> {
+        let (rule, mode, has_shares) = match command {
+            Command::CreateRule(rule) => return check_rule(&rule.name, &rule.key_values, rule.mode, false, key),
+            Command::UpdateRule(update) => (&update.rule, update.mode, false),
+            Command::CreateOverride(create) => (&create.rule, RuleMode::Enforce, create.guarantee.is_some()),
+            _ => return Ok(()),
+        };
+        let rule = self.rule_set.find_rule(rule).map(|rule| self.rule_set.rule(rule));
+        rule.map_or(Ok(()), |rule| check_rule(&rule.name, &rule.key_values, mode, has_shares, key))
+    }
+
+    /// Whether some rule lacks this key. With very many rules, this is assumed.
+    pub(crate) fn may_have_rule_without(&self, key: &Key) -> bool {
+        let rules = &self.rule_set.rules;
+        rules.end().index() > crate::limits::READ_ROWS
+            || rules.iter().any(|(_, rule)| rule.key_values.get_encoded(key).is_none())
+    }
+
+    /// Whether a rule or an override is still being created or deleted.
+    pub(crate) const fn is_changing(&self) -> bool {
+        self.rule_set.changing > 0
+    }
+
+    /// See `RuleSet::defined_at`.
+    pub(crate) fn set_defined_at(&mut self, revision: Option<Revision>) {
+        self.rule_set.defined_at = revision;
+    }
+
+    /// Without the windows of global limits, because these stay behind.
+    pub(crate) fn moving_windows(&self, windows: &[Id], key: &Key) -> Box<[Id]> {
+        let stays = |id: &Id| {
+            self.starts.by_key(id).is_some_and(|row| matches!(owner_of_window(row, key), RowOwner::Partition))
+        };
+        windows.iter().copied().filter(|id| !stays(id)).collect()
+    }
+
+    pub(crate) fn export_row(&self, kind: LimitRows, row: u64, key: &Key, now_ms: u64) -> Option<Parcel> {
+        let rules = &self.rule_set;
+        Some(match kind {
+            LimitRows::Rules => Parcel::of(&(rules.rules.at(row), rules.windows.by_key(&Slot::at(row as usize)))),
+            LimitRows::Overrides => Parcel::of(&(rules.overrides.at(row), rules.rule(rules.overrides.at(row).rule).id)),
+            LimitRows::Counters => Parcel::of(self.counters.rows.at(row)),
+            LimitRows::Holds => {
+                let hold = self.counters.holds.at(row);
+                let windows = self.moving_windows(hold.charged.as_ref().map_or(&[], |charged| &charged.windows), key);
+                Parcel::of(&(hold, &self.counters.row(hold.counter).key_values, windows))
+            }
+            LimitRows::Windows => {
+                let row = self.starts.at(row);
+                let (_, window) =
+                    rules.window(row.rule, row.anchor, now_ms).filter(|(since, _)| *since == row.since)?;
+                Parcel::of(&(row, rules.rule(row.rule).id, row.starts.current(window, now_ms)))
+            }
+        })
+    }
+
+    pub(crate) fn import_row(&mut self, kind: LimitRows, parcel: &Parcel, shift_ms: u64, cx: &mut Context) {
+        match kind {
+            LimitRows::Rules => {
+                let (rule, window): (Rule, Option<RuleWindow>) = parcel.open();
+                let rule = self.rule_set.insert_rule(Rule { shadow_denials: 0, ..rule }, None);
+                window.into_iter().for_each(|window| self.rule_set.windows.replace(RuleWindow { rule, ..window }));
+            }
+            LimitRows::Overrides => {
+                let (override_, rule): (Override, Id) = parcel.open();
+                self.rule_set.insert_override(Override { rule: self.imported_rule(rule), ..override_ });
+            }
+            LimitRows::Counters => {
+                let Counter { key_values, free, free_costs, .. } = parcel.open();
+                self.add(&self.target(&key_values, cx.now_ms), Amounts::free(Demand::new(free, &free_costs)), cx);
+            }
+            LimitRows::Holds => {
+                let (mut hold, key_values, windows): (Hold, KeyValues, Box<[Id]>) = parcel.open();
+                hold.charged.iter_mut().for_each(|charged| charged.windows.clone_from(&windows));
+                let counter = self.add(&self.target(&key_values, cx.now_ms), Amounts::held(hold.demand()), cx);
+                let expires_ms = hold.expires_ms.saturating_add(shift_ms);
+                let slot = self.counters.holds.insert(Hold { counter, expires_ms, give_back_ms: None, ..hold });
+                self.counters.holds_by_end.insert((counter, expires_ms, slot));
+                cx.timers.set(expires_ms, Timer::Hold(slot.tag()));
+            }
+            LimitRows::Windows => self.import_window(parcel.open(), shift_ms, cx),
+        }
+    }
+
+    fn imported_rule(&self, rule: Id) -> Slot<Rule> {
+        self.rule_set.rules.slot(&rule).expect("both partitions have the same rules")
+    }
+
+    fn import_window(&mut self, (row, rule, starts): (BucketStarts, Id, Starts), shift_ms: u64, cx: &mut Context) {
+        let rule = self.imported_rule(rule);
+        let Some((_, window)) = self.rule_set.window(rule, row.anchor, cx.now_ms) else { return };
+        let slot = self.starts.slot(&row.id).unwrap_or_else(|| {
+            cx.timers.set(row.due_ms, Timer::Starts(self.starts.vacant().tag()));
+            self.starts.insert(BucketStarts { rule, starts: Starts::default(), awaited_by: Vec::new(), ..row })
+        });
+        // Usage must stay in its calendar period.
+        let shift_ms = if window.until_ms.is_some() { 0 } else { shift_ms };
+        self.starts
+            .get_mut(slot)
+            .expect("its slot was just found")
+            .starts
+            .add_all(&starts, shift_ms, window, cx.now_ms);
+    }
+
+    /// Counts an item that arrives in flight, whatever the limits say.
+    pub(crate) fn import_claim(&mut self, counter: &KeyValues, demand: Demand, cx: &mut Context) {
+        if demand.weight > 0 {
+            self.add(&self.target(counter, cx.now_ms), Amounts::held(demand), cx);
+        }
+    }
+
+    pub(crate) fn remove_row(&mut self, kind: LimitRows, row: u64, cx: &mut Context) {
+        match kind {
+            LimitRows::Rules | LimitRows::Overrides => {}
+            LimitRows::Counters => {
+                let with_room =
+                    self.subtract(Slot::at(row as usize), Amounts::free(self.counters.rows.at(row).free), cx);
+                self.serve_due(with_room, cx);
+            }
+            LimitRows::Holds => drop(self.release_if_held(self.counters.holds.at(row).id, cx)),
+            LimitRows::Windows => {
+                let slot = Slot::at(row as usize);
+                let due_ms = self.starts.remove(slot).map(|row| row.due_ms);
+                cx.timers.reset(Timer::Starts(slot.tag()), due_ms, None);
+            }
+        }
+    }
+
+    pub(crate) fn owner_of_wait(&self, waiter: WaiterId) -> Option<RowOwner<'_>> {
+        Some(RowOwner::Resource(&self.waiters.by_key(&waiter)?.key_values))
+    }
+
+    pub(crate) fn export_wait(&self, waiter: WaiterId) -> Option<Parcel> {
+        self.waiters.by_key(&waiter).map(Parcel::of)
+    }
+
+    pub(crate) fn import_wait(&mut self, id: WaiterId, parcel: &Parcel, shift_ms: u64, cx: &mut Context) {
+        let mut waiter: Waiter = parcel.open();
+        let slot = self.waiters.vacant();
+        if let WaiterKind::Increment { deadline_ms, within, .. } = &mut waiter.kind {
+            *deadline_ms = deadline_ms.saturating_add(shift_ms);
+            cx.timers.set(*deadline_ms, Timer::IncrementWait(slot.tag()));
+            cx.links.add(id, within);
+        }
+        let is_blocked = self.first_blocking(&self.target_of_waiter(&waiter, cx.now_ms), id).is_some();
+        self.waiters_by_age.insert(id, self.waiters.insert(Waiter { id, lines: None, ..waiter }));
+        // Otherwise, it is granted when its caller is back.
+        if is_blocked && cx.callers.is_in_line(id) {
+            self.join_lines(slot, cx);
+        }
+    }
+}
+
+/// A window with very long values does not store them. A copy too many can only refuse more.
+fn owner_of_window<'a>(row: &'a BucketStarts, key: &Key) -> RowOwner<'a> {
+    match &row.key_values {
+        Some(key_values) if key_values.get_encoded(key).is_some() => RowOwner::Resource(key_values),
+        Some(_) => RowOwner::Partition,
+        None => RowOwner::Everyone,
+    }
+}
+
+/// Loans cannot make these kinds of rules exact.
+fn check_rule(
+    name: &str,
+    key_values: &KeyValues,
+    mode: RuleMode,
+    has_shares: bool,
+    key: &Key,
+) -> Result<(), PartitionError> {
+    let feature = match () {
+        () if key_values.get_encoded(key).is_some() => return Ok(()),
+        () if has_shares => "shares of a global limit",
+        () if mode == RuleMode::Shadow => "a global limit in shadow mode",
+        () if is_for_waiting(key_values) => "a global limit on waiting items",
+        () => return Ok(()),
+    };
+    Err(PartitionError::inexact(feature, &format!("add the partition key `{key}` to the rule {name:?}")))
+}

@@ -1,0 +1,23 @@
+//! Partitioned spaces: everything that a node needs to route their requests, to lend capacity and to move values.
+//! docs/internals/partitions.md explains the design.
+
+pub use crate::types::partition::TotalUsage;
+pub use crate::{
+    command::partition::{Definition, Expectation, HomeCommand, PartitionCommand, PlanChange, Route, Routed, Transfer},
+    partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, PartitionMap, ValueHash},
+    read::{
+        partitions::{
+            FindWork, FoundWork, GetLoad, GetPartition, GetSharedCursor, Locate, Location, PageStart, PartitionView,
+            RoutedRead, RoutedReply, ValueLoad,
+        },
+        transfer::{CheckPartitioning, ExportRows, MeasureRange, RangeSize},
+    },
+    space::partition::{
+        PauseStage,
+        home::{IsolatedValue, Partitioning},
+    },
+    types::{
+        partition::{BoundSession, PartitionError, PartitionOutcome},
+        transfer::{RowPosition, Shipment},
+    },
+};

@@ -1,0 +1,213 @@
+//! A partition's steps in a transfer.
+//!
+//! ```text
+//!  sender    Pause ─► Settling ─► Frozen ── export (reads) ──────► Release ─► Removing ─► runs
+//!  receiver  Pause ─► Settling ─► Frozen ── Import, Import, … ─────────────────► Resume ─► runs
+//! ```
+//! Every command names the epoch of its transfer, so late and repeated ones change nothing.
+
+use willow_model::{
+    Key,
+    bugs::{self, Bug},
+};
+
+use super::{PauseStage, rows::ROW_TESTED};
+use crate::{
+    Effect, Outcome, Reply, Space, WaiterId,
+    command::partition::Transfer,
+    context::callers::NOT_DATED_MS,
+    dedup::Record,
+    limits,
+    queue::Data,
+    table::Slot,
+    types::{
+        partition::{PartitionError, PartitionOutcome},
+        payload::PayloadRef,
+        transfer::{Parcel, RowKind, RowPosition, Shipment},
+    },
+};
+
+/// What it costs to remove a row, in rows of the work budget.
+const ROW_REMOVED: usize = 10;
+
+/// A wait: its record, whether it keeps its position, and its row in the Locker or in the Limiter.
+type MovedWait = (Record, bool, Option<Parcel>, Option<Parcel>);
+
+const UNFINISHED: Reply = Ok(Outcome::Partition(PartitionOutcome::Unfinished));
+
+impl Space {
+    pub(super) fn pause(&mut self, transfer: Transfer, key: Key) -> Reply {
+        if !self.is_partitioned() {
+            self.become_partition(key, false);
+        }
+        if self.as_partition()?.epoch >= transfer.epoch || self.is_frozen() {
+            return Ok(Outcome::Done);
+        }
+        self.partition_mut().pause = Some((transfer.epoch, PauseStage::Settling));
+        self.void_loans();
+        // It freezes only in a step that finds nothing to do, because each of these may cause more work.
+        let mut is_settled = !self.has_jobs();
+        while let Some(waiter) = self.queues.any_consumer().or_else(|| self.cx.callers.first_here()) {
+            is_settled = false;
+            if self.cx.work.is_spent() {
+                break;
+            }
+            self.cx.work.spend(limits::DEADLINE_COST);
+            self.send_away(waiter);
+        }
+        if !is_settled {
+            return UNFINISHED;
+        }
+        self.partition_mut().pause = Some((transfer.epoch, PauseStage::Frozen(Some(RowPosition::default()))));
+        Ok(Outcome::Done)
+    }
+
+    /// Tells a waiting caller to retry. In the wait queue of a lock or a limit, it keeps its position, as after a change of the leader.
+    fn send_away(&mut self, waiter: WaiterId) {
+        let reply = Err(PartitionError::Paused.into());
+        if self.queues.is_waiting(waiter) {
+            return self.queues.end_wait(waiter, reply, &mut self.cx);
+        }
+        self.dedup.forget_calls(waiter);
+        self.leaves(waiter, NOT_DATED_MS, true);
+        self.cx.effect(Effect::Resolve { waiter, reply });
+    }
+
+    pub(crate) fn export_row(
+        &self,
+        RowPosition { kind, row }: RowPosition,
+        key: &Key,
+        payloads: &mut Vec<PayloadRef>,
+    ) -> Option<Parcel> {
+        match kind {
+            RowKind::Lock(kind) => self.locker.export_row(kind, row, key),
+            RowKind::Limit(kind) => self.limiter.export_row(kind, row, key, self.cx.now_ms),
+            RowKind::Queue(kind) => self.queues.export_row((kind, row), key, &self.limiter, payloads),
+            RowKind::Requests => Some(Parcel::of(&(
+                self.dedup.records.at(row),
+                self.owner_of_row(RowPosition { kind, row }, key).hash(key),
+            ))),
+            RowKind::Waits => {
+                let (waiter, record) = self.dedup.wait_from(WaiterId(row))?;
+                let wait = (
+                    record,
+                    self.cx.callers.is_in_line(waiter),
+                    self.locker.export_wait(waiter),
+                    self.limiter.export_wait(waiter),
+                );
+                Some(Parcel::of(&(wait, self.owner_of_row(RowPosition { kind, row }, key).hash(key))))
+            }
+        }
+    }
+
+    pub(super) fn import(
+        &mut self,
+        (epoch, from): (u64, RowPosition),
+        shipment: &Shipment,
+        payloads: Vec<Data>,
+    ) -> Result<(), PartitionError> {
+        if self.as_partition()?.pause != Some((epoch, PauseStage::Frozen(Some(from)))) {
+            return Err(PartitionError::StaleMap);
+        }
+        let partition = self.partition_mut();
+        partition.pause = Some((epoch, PauseStage::Frozen(shipment.next)));
+        (partition.defined, partition.limits_defined) = (shipment.defined, shipment.limits_defined);
+        if !bugs::is_on(Bug::TokensRestartAfterTransfer) {
+            self.cx.revision = self.cx.revision.max(shipment.revision);
+        }
+        payloads.into_iter().for_each(|data| drop(self.cx.store(data)));
+        // The time of this group may be ahead of the sender's. No lease and no window may end earlier because of that.
+        let shift_ms = self.cx.clock_ms.saturating_sub(shipment.time_ms);
+        for (kind, parcel) in &shipment.rows {
+            match *kind {
+                RowKind::Lock(kind) => self.locker.import_row(kind, parcel, shift_ms, &mut self.cx),
+                RowKind::Limit(kind) => self.limiter.import_row(kind, parcel, shift_ms, &mut self.cx),
+                RowKind::Queue(kind) => self.queues.import_row(kind, parcel, shift_ms, &mut self.limiter, &mut self.cx),
+                RowKind::Requests => {
+                    let (mut record, hash): (Record, _) = parcel.open();
+                    record.value_hash = hash;
+                    self.dedup.import(record, None, self.cx.version);
+                }
+                RowKind::Waits => {
+                    let (mut wait, hash): (MovedWait, _) = parcel.open();
+                    wait.0.value_hash = hash;
+                    self.import_wait(wait, shift_ms);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits arrive in the order of their ids, so their new ids keep their order.
+    fn import_wait(&mut self, (record, is_in_line, of_lock, of_limit): MovedWait, shift_ms: u64) {
+        let Self { cx, dedup, locker, limiter, .. } = self;
+        let waiter = cx.new_waiter_without_caller();
+        if dedup.import(record, Some(waiter), cx.version) {
+            cx.callers.add(waiter);
+            cx.callers.leaves(waiter, NOT_DATED_MS, is_in_line, &mut cx.timers);
+            of_lock.iter().for_each(|parcel| locker.import_wait(waiter, parcel, shift_ms, cx));
+            of_limit.iter().for_each(|parcel| limiter.import_wait(waiter, parcel, shift_ms, cx));
+        }
+    }
+
+    pub(super) fn release(&mut self, transfer: Transfer) -> Reply {
+        let partition = self.as_partition()?;
+        let mut at = match partition.pause {
+            _ if partition.epoch >= transfer.epoch => return Ok(Outcome::Done),
+            Some((_, PauseStage::Frozen(_))) => RowPosition { kind: RowKind::Waits, row: 0 },
+            Some((_, PauseStage::Removing(at))) => at,
+            _ => return Err(PartitionError::StaleMap.into()),
+        };
+        let key = partition.key.clone();
+        self.partition_mut().owns.assign(transfer.range, false);
+        // The value of a request may be known only from what it has granted, so it goes before that.
+        let first = [RowKind::Waits, RowKind::Requests];
+        let kinds = || first.into_iter().chain(RowKind::ALL.into_iter().rev().filter(|kind| !first.contains(kind)));
+        while let Some(found) = self.row_from(at, kinds()) {
+            if self.cx.work.is_spent() {
+                self.partition_mut().pause = Some((transfer.epoch, PauseStage::Removing(found)));
+                return UNFINISHED;
+            }
+            self.cx.work.spend(ROW_TESTED);
+            if transfer.takes(self.owner_of_row(found, &key), &key) {
+                self.cx.work.spend(ROW_REMOVED);
+                self.remove_row(found, &key);
+            }
+            at = RowPosition { row: found.row + 1, ..found };
+        }
+        self.resume(transfer.epoch);
+        Ok(Outcome::Done)
+    }
+
+    fn remove_row(&mut self, RowPosition { kind, row }: RowPosition, key: &Key) {
+        match kind {
+            RowKind::Lock(kind) => self.locker.remove_row(kind, row, key, &mut self.cx),
+            RowKind::Limit(kind) => self.limiter.remove_row(kind, row, &mut self.cx),
+            RowKind::Queue(kind) => self.queues.remove_row(kind, row, &mut self.limiter, &mut self.cx),
+            RowKind::Requests => drop(self.dedup.remove(Slot::at(row as usize))),
+            RowKind::Waits => {
+                self.locker.pin_session_of_wait(WaiterId(row), key);
+                self.end_wait(WaiterId(row));
+            }
+        }
+    }
+
+    pub(super) fn take_over(&mut self, transfer: Transfer) -> Result<(), PartitionError> {
+        let partition = self.as_partition()?;
+        if partition.epoch >= transfer.epoch {
+            return Ok(());
+        }
+        if partition.pause != Some((transfer.epoch, PauseStage::Frozen(None))) {
+            return Err(PartitionError::StaleMap);
+        }
+        self.partition_mut().owns.assign(transfer.range, true);
+        self.resume(transfer.epoch);
+        Ok(())
+    }
+
+    fn resume(&mut self, epoch: u64) {
+        let partition = self.partition_mut();
+        (partition.epoch, partition.pause) = (epoch, None);
+        self.void_loans();
+    }
+}

@@ -1,0 +1,105 @@
+//! The outcomes and refusals of partitioned spaces.
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Key, KeyValues};
+
+use crate::partition_map::ValueHash;
+
+/// The result of a command that only nodes send.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub enum PartitionOutcome {
+    /// A step was done. Send the command again for the next one.
+    Unfinished,
+    /// The fencing token of a new lender.
+    Ticket(u64),
+    /// The session that a partition has to adopt.
+    Session(BoundSession),
+}
+
+/// A session that has got its value of the partition key.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct BoundSession {
+    /// The value.
+    pub hash: ValueHash,
+    pub(crate) id: super::lock::SessionId,
+    pub(crate) ttl_ms: u64,
+    pub(crate) expires_in_ms: u64,
+    pub(crate) owner: Option<Box<str>>,
+}
+
+/// Why a partitioned space has refused a request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize, thiserror::Error)]
+pub enum PartitionError {
+    /// The request was routed by an outdated map.
+    #[error("the partitions of the space have just changed; retry the request")]
+    StaleMap,
+    /// The partition takes part in a transfer, or is still applying a definition.
+    #[error("a partition of the space is busy with a move or a change of settings; retry the request")]
+    Paused,
+    /// The last change of the partitions is not complete.
+    #[error("the space is still scaling; retry when `willow space partitions` shows that it is done")]
+    Scaling,
+    /// A resource lacks the partition key.
+    #[error("the partition key of the space is `{key}`, but {resource} does not have this key; add it")]
+    KeyMissing {
+        /// The key.
+        key: Key,
+        /// Names the resource.
+        resource: Box<str>,
+    },
+    /// One step would need several partitions.
+    #[error(
+        "{what} must have the same value of the partition key `{key}`; split the request, or use a space without partitions"
+    )]
+    AcrossValues {
+        /// The key.
+        key: Key,
+        /// What has different values.
+        what: Box<str>,
+    },
+    /// The feature cannot be exact across partitions, or the change of the partitions is not possible. The text has the cure.
+    #[error("{0}")]
+    Unsupported(Box<str>),
+}
+
+impl PartitionError {
+    /// Refuses a resource without the key. `kind` is a word such as "lock".
+    #[must_use]
+    pub fn key_missing(key: &Key, kind: &str, key_values: &KeyValues) -> Self {
+        let mut resource = format!("the {kind} {key_values}");
+        resource.truncate(resource.floor_char_boundary(crate::limits::LABEL_BYTES));
+        Self::KeyMissing { key: key.clone(), resource: resource.into() }
+    }
+
+    /// See [`Self::AcrossValues`].
+    #[must_use]
+    pub fn across_values(key: &Key, what: &str) -> Self {
+        Self::AcrossValues { key: key.clone(), what: what.into() }
+    }
+
+    /// Refuses a feature that only a space without partitions has.
+    #[must_use]
+    pub fn inexact(feature: &str, cure: &str) -> Self {
+        Self::Unsupported(
+            format!("a partitioned space does not support {feature}, because the result would not be exact; {cure}")
+                .into(),
+        )
+    }
+
+    /// Refuses what only a partitioned space can do.
+    #[must_use]
+    pub fn not_partitioned() -> Self {
+        Self::Unsupported("the space has no partitions; add them with `willow space partition`".into())
+    }
+}
+
+/// What all partitions together use of a global bucket. Without it, a partition cannot tell a full bucket from a missing loan.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TotalUsage {
+    /// The rule.
+    pub rule: willow_model::Id,
+    /// The values of the bucket.
+    pub key_values: KeyValues,
+    /// The sum.
+    pub used: u64,
+}

@@ -1,0 +1,49 @@
+//! Cancels a request in a space and in its isolated queues.
+
+use willow_core::{Machine, Operation as _, Outcome, Refusal, SpaceNumber, command::CancelRequest};
+
+use super::Inner;
+use crate::{
+    ProposeError,
+    write::{caller::Caller, pending_outcome::Proposed, receipt::Receipt},
+};
+
+impl Inner {
+    /// Cancels a request that may have been about one of the queues that have moved from this space.
+    ///
+    /// The old space comes first: a queue that leaves it later takes the note of the cancelled request along. Those that have
+    /// left before are in the catalogue by then, but maybe not yet in the catalogue of this node.
+    pub(super) async fn cancel_everywhere(
+        &self,
+        space: SpaceNumber,
+        cancel: CancelRequest,
+        caller: Caller,
+    ) -> Result<Proposed, ProposeError> {
+        let mut undone = self.cancel_in(space, cancel, caller).await?;
+        // Also those that are just moving.
+        let of_queues = |machine: &Machine| {
+            let list = machine.space_list().iter();
+            let made = list.filter(|record| record.queue_from() == Some(space));
+            made.map(|record| record.space).collect::<Vec<_>>()
+        };
+        let of_queues = self.catalogue.read(of_queues).await.map_err(|error| {
+            let reason = format!("the request may still be active in a queue that has moved: {error}");
+            ProposeError::OutcomeUnknown { reason }
+        })?;
+        for space in of_queues {
+            undone |= match self.cancel_in(space, cancel, caller).await {
+                // The queue has not left yet, or was deleted.
+                Err(ProposeError::Refused(Refusal::NoSuchSpace)) => false,
+                answer => answer?,
+            };
+        }
+        Ok(Proposed::Done(Outcome::Cancelled { undone }, Receipt::default()))
+    }
+
+    /// Returns whether there was something to end or undo.
+    async fn cancel_in(&self, space: SpaceNumber, cancel: CancelRequest, caller: Caller) -> Result<bool, ProposeError> {
+        let group = self.space_destination(self.group_of(space)).await?;
+        let proposed = group.propose_in(space, cancel.into(), None, caller).await?;
+        Ok(CancelRequest::reply(proposed.outcome().await?).unwrap_or(false))
+    }
+}

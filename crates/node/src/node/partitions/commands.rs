@@ -1,0 +1,368 @@
+//! Decides where each command goes. The matches list every command, so a new one cannot be forgotten.
+
+use std::collections::BTreeMap;
+
+use futures_util::future::join_all;
+use willow_core::partition::{HomeCommand, Route};
+use willow_core::{
+    Command, Outcome, Refusal,
+    command::CancelRequest,
+    limiter, locker,
+    partition::{Locate, Location, PartitionError, PartitionMap, ValueHash},
+    queue::{self, Outcome as Done},
+};
+use willow_query::{Filter, Query};
+
+use super::{
+    locate::hash_of,
+    router::{Call, Executed, Part, Result, Router, all, is_paused, is_stale, matching, owner, unexpected, whole},
+};
+use crate::{ProposeError, write::receipt::Receipt};
+
+/// What earlier attempts of a command for many values have achieved, so that it is not done twice.
+#[derive(Debug, Default)]
+pub(super) struct Progress {
+    pub(super) by_value: BTreeMap<ValueHash, Outcome>,
+    /// By the space and the epoch of a partition.
+    by_partition: BTreeMap<(u64, u64), Result<Outcome>>,
+    /// Whether the client has sent the request before. `None` until that is known.
+    is_retry: Option<bool>,
+}
+
+impl Router {
+    pub(super) async fn execute(&self, call: &Call, command: &Command) -> Executed {
+        let (mut retries, mut progress) = (self.retries(), Progress::default());
+        let error = loop {
+            let attempt = match self.state.known_map() {
+                Some(map) => self.attempt(&map, call, command, &mut progress).await,
+                None => self.propose(self.home, None, call, command.clone()).await,
+            };
+            let Err(error) = attempt else { return attempt };
+            if let Err(error) = self.recover(error, &mut retries).await {
+                break error;
+            }
+        };
+        let is_untouched = progress.by_value.is_empty() && progress.by_partition.values().all(Result::is_err);
+        if is_untouched
+            || matches!(
+                error,
+                ProposeError::Refused(
+                    Refusal::Queue(_) | Refusal::RequestIdReused | Refusal::Partition(PartitionError::Unsupported(_))
+                )
+            )
+        {
+            return Err(error);
+        }
+        Err(ProposeError::OutcomeUnknown { reason: format!("only some partitions have executed the request: {error}") })
+    }
+
+    async fn attempt(&self, map: &PartitionMap, call: &Call, command: &Command, progress: &mut Progress) -> Executed {
+        if command.is_definition() {
+            return Box::pin(self.define(map, call, command)).await;
+        }
+        if let Some(request) =
+            call.request.filter(|id| !id.is_unnamed() && map.old_requests_until_ms > self.log_time_ms())
+            && !is_renewal(command)
+            && self.is_recorded_at_home(Some(request)).await?
+        {
+            return self.send(self.at_home(), call, command.clone()).await;
+        }
+        let executed = match command {
+            Command::Lock(of_locker) => self.lock_command(map, call, of_locker).await,
+            Command::Limit(of_limiter) => Box::pin(self.limit_command(map, call, of_limiter, progress)).await,
+            Command::Queue(of_queue) => Box::pin(self.queue_command(map, call, of_queue, progress)).await,
+            Command::CancelRequest(cancel) => Box::pin(self.cancel(map, call, *cancel)).await,
+            _ => return self.propose(self.home, None, call, command.clone()).await,
+        }?;
+        if command.is_for_journal() {
+            // What fails here is copied when the journal is read.
+            let _later = Box::pin(self.copy_journals()).await;
+        }
+        Ok(executed)
+    }
+
+    async fn lock_command(&self, map: &PartitionMap, call: &Call, command: &locker::Command) -> Executed {
+        use locker::Command as C;
+        let of_session = |session| self.locate_session(map, session, None, call.request);
+        let hash = match command {
+            C::CreateSession(_) => None,
+            C::Acquire(acquire) => self.value_of_locks(map, acquire).await?,
+            C::Release(locker::Release { session, .. })
+            | C::Downgrade(locker::Downgrade { session, .. })
+            | C::HeartbeatLock(locker::HeartbeatLock { session, .. })
+            | C::HeartbeatSession(locker::HeartbeatSession { session })
+            | C::EndSession(locker::EndSession { session }) => of_session(*session).await?,
+            C::ForceRelease(force) => Some(self.locate(map, force.lock, None, call.request).await?),
+        };
+        self.send(hash.map_or_else(|| self.at_home(), |hash| owner(map, hash)), call, Command::Lock(command.clone()))
+            .await
+    }
+
+    async fn value_of_locks(&self, map: &PartitionMap, acquire: &locker::Acquire) -> Result<Option<ValueHash>> {
+        let mut common = None;
+        for lock in &acquire.locks {
+            let hash = hash_of(map, "lock", &lock.key_values)?;
+            if *common.get_or_insert(hash) != hash {
+                return Err(PartitionError::across_values(&map.key, "all locks of a request").into());
+            }
+        }
+        if let (Some(session), Some(hash)) = (acquire.session, common)
+            && self.locate_session(map, session, common, None).await?.is_some_and(|own| own != hash)
+        {
+            return Err(PartitionError::across_values(&map.key, "all locks that a session ever acquires").into());
+        }
+        Ok(common)
+    }
+
+    async fn limit_command(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        command: &limiter::Command,
+        progress: &mut Progress,
+    ) -> Executed {
+        use limiter::Command as C;
+        let hash = match command {
+            C::Increment(increment) => return self.increment(map, call, increment).await,
+            // This resets a global quota.
+            C::SetCounter(set) if set.only_begun && set.amount == 0 && set.key_values.get(&map.key).is_none() => {
+                return self.in_each(map, call, &set.clone().into(), None, progress).await;
+            }
+            C::Decrement(limiter::Decrement { key_values, .. })
+            | C::SetCounter(limiter::SetCounter { key_values, .. }) => hash_of(map, "counter", key_values)?,
+            C::HeartbeatHold(limiter::HeartbeatHold { hold, .. })
+            | C::ReleaseHold(limiter::ReleaseHold { hold, .. }) => self.locate(map, *hold, None, call.request).await?,
+            C::CreateRule(_)
+            | C::UpdateRule(_)
+            | C::DeleteRule(_)
+            | C::CreateOverride(_)
+            | C::UpdateOverride(_)
+            | C::DeleteOverride(_) => {
+                unreachable!("definitions go to the home")
+            }
+        };
+        self.send(owner(map, hash), call, Command::Limit(command.clone())).await
+    }
+
+    async fn queue_command(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        command: &queue::Command,
+        progress: &mut Progress,
+    ) -> Executed {
+        use queue::Command as C;
+        let id = match command {
+            C::Enqueue(enqueue) => return self.enqueue(map, call, enqueue, &mut progress.by_value).await,
+            C::Ack(ack) => return self.ack(map, call, ack, &mut progress.by_value).await,
+            C::Settle(settle) => return self.settle(map, call, settle, &mut progress.by_value).await,
+            C::Dequeue(dequeue) => return self.dequeue(map, call, dequeue).await,
+            C::Nack(queue::Nack { delivered, .. })
+            | C::Release(queue::Release { delivered, .. })
+            | C::Extend(queue::Extend { delivered, .. }) => delivered.item,
+            C::CancelItem(queue::CancelItem { item, .. })
+            | C::AwaitResult(queue::AwaitResult { item, .. })
+            | C::Reschedule(queue::Reschedule { item: Some(item), .. }) => *item,
+            C::Redrive(queue::Redrive { corrected: Some(corrected), .. }) => corrected.item,
+            C::PatchMetadata(queue::PatchMetadata { channel, .. })
+            | C::DeleteChannel(queue::DeleteChannel { channel, .. })
+            | C::AddDueItem(queue::AddDueItem { channel, .. }) => *channel,
+            C::Purge(queue::Purge { query, .. })
+            | C::Cancel(queue::Cancel { query, .. })
+            | C::Reschedule(queue::Reschedule { query, .. })
+            | C::Redrive(queue::Redrive { query, .. })
+            | C::PurgeDeadLetters(queue::PurgeDeadLetters { query, .. }) => {
+                return Box::pin(self.in_each(map, call, &command.clone().into(), query.as_ref(), progress)).await;
+            }
+            C::SetSchedule(set) => {
+                let hash = self.value_of_item(map, &set.queue, &set.item).await?;
+                return self.send(owner(map, hash), call, set.clone().into()).await;
+            }
+            C::PrepareChannel(_)
+            | C::DeleteSchedule(_)
+            | C::PauseSchedule(_)
+            | C::CreateItemGroup(_)
+            | C::ChangeItemGroup(_) => {
+                let command = Command::from(command.clone());
+                let (kind, key_values) = command.resource().ok_or_else(unexpected)?;
+                return self.send(owner(map, hash_of(map, kind, key_values)?), call, command).await;
+            }
+            C::ResolveSources(_) => return Err(super::batches::no_sources().into()),
+            C::CreateQueue(_)
+            | C::UpdateQueue(_)
+            | C::PatchQueue(_)
+            | C::ConfigureQueue(_)
+            | C::DeleteQueue(_)
+            | C::Pause(_)
+            | C::Resume(_)
+            | C::TaintChannels(_) => {
+                unreachable!("definitions go to the home")
+            }
+        };
+        let hash = self.locate(map, id, command.queue(), call.request).await?;
+        self.send(owner(map, hash), call, command.clone().into()).await
+    }
+
+    async fn is_recorded_at_home(&self, request: Option<willow_core::RequestId>) -> Result<bool> {
+        Ok(self.read(self.at_home(), Locate { request, ..Locate::default() }).await? == Location::Here)
+    }
+
+    /// The records of a command for all partitions do not move with any value. So after a transfer, a retry would execute it again,
+    /// and might purge items that were added since. It is refused instead.
+    async fn check_repeatable(&self, map: &PartitionMap, call: &Call, progress: &mut Progress) -> Result<()> {
+        if call.request.is_none() {
+            return Ok(());
+        }
+        let [used_map, begun] = [Part::Map(map.epoch), Part::Begun].map(|part| call.part(part).request);
+        if progress.is_retry.is_none() {
+            progress.is_retry = Some(self.is_recorded_at_home(begun).await?);
+        }
+        if progress.is_retry == Some(false) {
+            let route = Route { expects: self.at_home().1, records_empty: true, ..Route::default() };
+            for note in [used_map, begun] {
+                // Only the record of this command matters.
+                self.propose(
+                    self.home,
+                    Some(route),
+                    &Call::default().with_request(note),
+                    HomeCommand::NewTicket.into(),
+                )
+                .await?;
+            }
+        } else if !self.is_recorded_at_home(used_map).await? {
+            self.read_home(false).await?;
+            let why = "values have moved since the first attempt of this request, which may have been executed in whole or in part; \
+           check what is left, and send it again with a new request id";
+            return Err(if self.map()?.epoch == map.epoch {
+                PartitionError::Unsupported(why.into())
+            } else {
+                PartitionError::StaleMap
+            }
+            .into());
+        }
+        Ok(())
+    }
+
+    /// Executes a command in one partition after the other, and adds up the outcomes. A partition whose values change meanwhile
+    /// executes it again.
+    async fn in_each(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        command: &Command,
+        query: Option<&Query>,
+        progress: &mut Progress,
+    ) -> Executed {
+        Box::pin(self.check_repeatable(map, call, progress)).await?;
+        let (done, mut is_cut_short) = (&mut progress.by_partition, false);
+        for partition in matching(map, query.map_or(&Filter::all(), |query| &query.filter)) {
+            if done.contains_key(&(partition.space.0, partition.epoch)) {
+                continue;
+            }
+            let mut command = command.clone();
+            if let Command::Queue(
+                queue::Command::Redrive(queue::Redrive { max_items, .. })
+                | queue::Command::PurgeDeadLetters(queue::PurgeDeadLetters { max_items, .. }),
+            ) = &mut command
+                && !done.is_empty()
+            {
+                *max_items = u64::from(*max_items).saturating_sub(done.values().flatten().map(affected).sum()) as u32;
+                is_cut_short = *max_items == 0;
+            }
+            if is_cut_short {
+                break;
+            }
+            let outcome = match self.send(whole(partition), &call.part(Part::Epoch(partition.epoch)), command).await {
+                // The dead letters of this partition cannot return yet, but those of others may.
+                Err(
+                    error @ ProposeError::Refused(Refusal::Queue(
+                        queue::Error::UnmetDependency { .. } | queue::Error::BacklogFull { .. },
+                    )),
+                ) => Err(error),
+                executed => Ok(executed?.0),
+            };
+            done.insert((partition.space.0, partition.epoch), outcome);
+        }
+        let refused = done.values().find_map(|outcome| outcome.as_ref().err());
+        let mut sum = match (done.values().flatten().cloned().reduce(add), refused) {
+            (Some(sum), _) if refused.is_none() || affected(&sum) > 0 => sum,
+            _ => return Err(refused.cloned().unwrap_or_else(unexpected)),
+        };
+        if let Outcome::Queue(
+            Done::Redriven(queue::Redriven { more, .. }) | Done::Removed(queue::Removed { continuing: more, .. }),
+        ) = &mut sum
+        {
+            *more |= is_cut_short || refused.is_some();
+        }
+        Ok((sum, Receipt::default()))
+    }
+
+    /// Cancels a request and its parts wherever they may be.
+    async fn cancel(&self, map: &PartitionMap, call: &Call, cancel: CancelRequest) -> Executed {
+        let own = call.with_request(Some(cancel.request));
+        let with_choices =
+            |call: Call| [call.part(Part::FirstChoice).request, call.part(Part::OtherChoice).request, call.request];
+        let requests = [own.part(Part::Next), own].map(with_choices).concat();
+        let mut sending = vec![self.send(self.at_home(), call, cancel.into())];
+        for partition in all(map) {
+            sending.extend(
+                requests
+                    .iter()
+                    .flatten()
+                    .map(|request| self.send(whole(partition), call, CancelRequest { request: *request }.into())),
+            );
+        }
+        let (mut undone, mut failed) = (false, None);
+        for executed in join_all(sending).await {
+            match executed {
+                Ok((outcome, _)) => undone |= outcome == Outcome::Cancelled { undone: true },
+                Err(error) => failed = Some(error),
+            }
+        }
+        // A paused partition has no waiting workers, and every other request is in one partition only.
+        match failed.filter(|error| !(undone && (is_paused(error) || is_stale(error)))) {
+            Some(error) => Err(error),
+            None => Ok((Outcome::Cancelled { undone }, Receipt::default())),
+        }
+    }
+}
+
+/// A renewal can be executed twice, but only where its lease is.
+const fn is_renewal(command: &Command) -> bool {
+    matches!(
+        command,
+        Command::Lock(locker::Command::HeartbeatLock(_) | locker::Command::HeartbeatSession(_))
+            | Command::Limit(limiter::Command::HeartbeatHold(_))
+            | Command::Queue(queue::Command::Extend(_))
+    )
+}
+
+fn affected(outcome: &Outcome) -> u64 {
+    match outcome {
+        Outcome::Queue(Done::Removed(queue::Removed { items, .. }) | Done::Redriven(queue::Redriven { items, .. })) => {
+            *items
+        }
+        _ => 0,
+    }
+}
+
+fn add(mut sum: Outcome, part: Outcome) -> Outcome {
+    let (Outcome::Queue(total), Outcome::Queue(part)) = (&mut sum, part) else { return sum };
+    match (total, part) {
+        (Done::Removed(sum), Done::Removed(part)) => {
+            (sum.items, sum.continuing) = (sum.items + part.items, sum.continuing || part.continuing)
+        }
+        (Done::Rescheduled(sum), Done::Rescheduled(part)) => {
+            (sum.items, sum.continuing) = (sum.items + part.items, sum.continuing || part.continuing)
+        }
+        (Done::Redriven(sum), Done::Redriven(part)) => {
+            *sum = queue::Redriven {
+                items: sum.items + part.items,
+                more: sum.more || part.more,
+                blocked: sum.blocked + part.blocked,
+            };
+        }
+        _ => {}
+    }
+    sum
+}

@@ -1,0 +1,356 @@
+//! The means of routing: the cached map, requests to one partition or to several, and retries while the map changes.
+
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+use futures_util::future::{BoxFuture, try_join_all};
+use parking_lot::{Mutex, RwLock};
+use willow_core::{
+    Command, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
+    access::Right,
+    changes::ChangePlace,
+    command::OnBehalf,
+    partition::{
+        Expectation, GetPartition, MappedPartition, PageStart, PartitionCommand, PartitionError, PartitionMap,
+        PartitionOutcome, PartitionView, Route, RoutedRead, RoutedReply, ValueHash,
+    },
+};
+use willow_model::Id;
+use willow_query::Filter;
+
+use crate::{
+    Node, ProposeError, Unavailable,
+    group::leader::LEADER_TIMEOUT_MS,
+    net::wire::SpaceRead,
+    runtime::tasks::timeout,
+    write::{caller::Caller, pending_outcome::Proposed, receipt::Receipt},
+};
+
+/// The longest pause between two attempts while a partition is paused. Each attempt is a log entry, and slows the transfer.
+const RETRY_MAX_MS: u64 = 250;
+/// A refusal comes sooner than this, unless the request has waited.
+const LONG_ATTEMPT_MS: u64 = 1000;
+
+pub(super) type Result<T> = std::result::Result<T, ProposeError>;
+/// The outcome of a client's command.
+pub(super) type Executed = Result<(Outcome, Receipt)>;
+
+/// What this node remembers of one partitioned space. All of it may be lost.
+#[derive(Debug, Default)]
+pub(super) struct RoutingState {
+    /// `None` until the home has refused a request that came without a route.
+    map: RwLock<Option<Arc<PartitionMap>>>,
+    /// The values of ids that do not contain them.
+    pub(super) located: Mutex<BTreeMap<Id, ValueHash>>,
+    /// Until when dequeues skip a partition that did not answer.
+    pub(super) unreachable: Mutex<BTreeMap<SpaceNumber, u64>>,
+    /// The positions of event streams in each partition, by the position that their clients have.
+    pub(super) streams: Mutex<BTreeMap<(u64, u64), StreamPosition>>,
+    pub(super) page_token_key: tokio::sync::OnceCell<willow_core::all_spaces::PageTokenKey>,
+    /// Held by the task that scales the space and lends its capacity.
+    pub(super) upkeep: Arc<tokio::sync::Mutex<()>>,
+}
+
+pub(super) type StreamPosition = Vec<(MappedPartition, ChangePlace)>;
+
+impl RoutingState {
+    pub(super) fn known_map(&self) -> Option<Arc<PartitionMap>> {
+        self.map.read().clone()
+    }
+}
+
+/// Who sends a command. The parts of a command have the same sender, but request ids of their own.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Call {
+    pub(super) request: Option<RequestId>,
+    caller: Caller,
+    identity: Option<(Right, Option<Box<str>>)>,
+}
+
+/// A part of a command.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Part {
+    /// A dequeue in the partition that its request id chooses.
+    FirstChoice,
+    /// A dequeue in a partition that has reported work.
+    OtherChoice,
+    /// The dequeue of a settlement.
+    Next,
+    Value(ValueHash),
+    Epoch(u64),
+    /// Notes in the home: a command for all partitions has begun, and has used the map with this epoch.
+    Begun,
+    Map(u64),
+}
+
+impl Call {
+    /// Separates the identity from a command.
+    pub(super) fn of(command: Command, request: Option<RequestId>, caller: Caller) -> (Self, Command) {
+        match command {
+            Command::OnBehalf(it) => (Self { request, caller, identity: Some((it.right, it.name)) }, it.command),
+            command => (Self { request, caller, identity: None }, command),
+        }
+    }
+
+    pub(super) fn part(&self, part: Part) -> Self {
+        // The server numbers the parts of large requests from 0.
+        let (kind, number) = match part {
+            Part::FirstChoice => (1, 0),
+            Part::OtherChoice => (2, 0),
+            Part::Next => (3, 0),
+            Part::Value(hash) => (4, hash.0.into()),
+            Part::Epoch(epoch) => (5, epoch),
+            Part::Begun => (6, 0),
+            Part::Map(epoch) => (7, epoch),
+        };
+        Self { request: self.request.map(|id| id.part((kind << 48 | number) as usize)), ..self.clone() }
+    }
+
+    pub(super) fn with_request(&self, request: Option<RequestId>) -> Self {
+        Self { request, ..self.clone() }
+    }
+}
+
+/// Where a request goes, and what it expects there.
+pub(super) type Target = (SpaceNumber, Expectation);
+
+pub(super) fn owner(map: &PartitionMap, hash: ValueHash) -> Target {
+    (map.owner(hash).space, Expectation::Owns(hash))
+}
+
+pub(super) const fn whole(partition: MappedPartition) -> Target {
+    (partition.space, Expectation::Epoch(partition.epoch))
+}
+
+/// The partitions in which something can pass a filter. Never empty, so that a bad request is always refused.
+pub(super) fn matching(map: &PartitionMap, filter: &Filter) -> Vec<MappedPartition> {
+    let Some(hashes) = ValueHash::allowed_by(&map.key, filter).filter(|hashes| !hashes.is_empty()) else {
+        return all(map);
+    };
+    let by_space: BTreeMap<_, _> = hashes.into_iter().map(|hash| (map.owner(hash).space, map.owner(hash))).collect();
+    by_space.into_values().collect()
+}
+
+pub(super) fn all(map: &PartitionMap) -> Vec<MappedPartition> {
+    map.partitions.values().copied().collect()
+}
+
+impl From<PartitionError> for ProposeError {
+    fn from(error: PartitionError) -> Self {
+        Self::Refused(error.into())
+    }
+}
+
+pub(super) const fn is_paused(error: &ProposeError) -> bool {
+    matches!(error, ProposeError::Refused(Refusal::Partition(PartitionError::Paused)))
+}
+
+pub(super) const fn is_stale(error: &ProposeError) -> bool {
+    matches!(error, ProposeError::Refused(Refusal::Partition(PartitionError::StaleMap)))
+}
+
+pub(super) fn unexpected() -> ProposeError {
+    ProposeError::OutcomeUnknown { reason: "a partition sent an unexpected answer".to_owned() }
+}
+
+/// Routes the requests of one space.
+#[derive(Clone, Debug)]
+pub(super) struct Router {
+    pub(super) node: Node,
+    pub(super) home: SpaceNumber,
+    pub(super) state: Arc<RoutingState>,
+    /// Whether reads may be answered by this node's replicas alone.
+    pub(super) is_stale: bool,
+    /// Sent along with each read.
+    pub(super) totals: Vec<willow_core::partition::TotalUsage>,
+}
+
+/// The attempts of one request.
+#[derive(Debug)]
+pub(super) struct Retries {
+    began_ms: u64,
+    attempted_ms: u64,
+}
+
+impl Router {
+    pub(super) fn now_ms(&self) -> u64 {
+        self.node.inner.catalogue.clock.monotonic_ms()
+    }
+
+    /// The log time of the home, or of the group that it came from.
+    pub(super) fn log_time_ms(&self) -> u64 {
+        self.node.inner.data.clock.now_ms()
+    }
+
+    pub(super) fn random(&self) -> u128 {
+        self.node.inner.config.entropy.draw()
+    }
+
+    pub(super) fn random_below(&self, end: u64) -> u64 {
+        let hash = blake3::hash(&self.random().to_le_bytes());
+        u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")) % end
+    }
+
+    pub(super) fn sleep(&self, ms: u64) -> BoxFuture<'static, ()> {
+        self.node.inner.tasks.sleep(Duration::from_millis(ms))
+    }
+
+    pub(super) async fn within<T>(&self, limit_ms: u64, work: impl Future<Output = Result<T>>) -> Result<T> {
+        timeout(self.node.inner.tasks.as_ref(), Duration::from_millis(limit_ms), work)
+            .await
+            .unwrap_or(Err(ProposeError::NoQuorum { limit_ms }))
+    }
+
+    pub(super) const fn at_home(&self) -> Target {
+        (self.home, Expectation::Any)
+    }
+
+    /// Reads the home, and notes its map.
+    pub(super) async fn read_home(&self, is_stale: bool) -> Result<PartitionView> {
+        let view = Self { is_stale, ..self.clone() }.read(self.at_home(), GetPartition).await?;
+        let (mut known, read) = (self.state.map.write(), view.partitioning.as_ref().map(|state| &state.map));
+        // Before its first transfer, a space can lose its map again.
+        if known.as_ref().is_none_or(|known| known.epoch == 0 || read.is_some_and(|map| map.epoch > known.epoch)) {
+            *known = read.cloned().map(Arc::new);
+        }
+        drop(known);
+        Ok(view)
+    }
+
+    pub(super) fn map(&self) -> Result<Arc<PartitionMap>> {
+        Ok(self.state.known_map().ok_or(PartitionError::StaleMap)?)
+    }
+
+    pub(super) fn retries(&self) -> Retries {
+        let now_ms = self.now_ms();
+        Retries { began_ms: now_ms, attempted_ms: now_ms }
+    }
+
+    /// Prepares the next attempt, if the error is one that passes. Otherwise, returns it.
+    pub(super) fn recover<'a>(&'a self, error: ProposeError, retries: &'a mut Retries) -> BoxFuture<'a, Result<()>> {
+        Box::pin(async move {
+            let now_ms = self.now_ms();
+            // The attempt was a wait, and that time does not count.
+            if now_ms - retries.attempted_ms > LONG_ATTEMPT_MS {
+                retries.began_ms = now_ms;
+            }
+            let spent_ms = now_ms - retries.began_ms;
+            if !(is_paused(&error) || is_stale(&error)) || spent_ms > LEADER_TIMEOUT_MS {
+                return Err(error);
+            }
+            let before = self.state.known_map();
+            if is_stale(&error) {
+                self.read_home(self.is_stale).await?;
+            }
+            if self.state.known_map() == before {
+                self.sleep((spent_ms / 4).clamp(2, RETRY_MAX_MS)).await;
+            }
+            retries.attempted_ms = self.now_ms();
+            Ok(())
+        })
+    }
+
+    /// A partition is deleted after it has lost its last values.
+    fn refusal_in(&self, space: SpaceNumber, error: ProposeError) -> ProposeError {
+        match error {
+            ProposeError::Refused(Refusal::NoSuchSpace) if space != self.home => PartitionError::StaleMap.into(),
+            error => error,
+        }
+    }
+
+    /// Proposes a command, and waits for its final outcome.
+    pub(super) fn propose<'a>(
+        &'a self,
+        space: SpaceNumber,
+        route: Option<Route>,
+        call: &'a Call,
+        mut command: Command,
+    ) -> BoxFuture<'a, Executed> {
+        if let Some((right, name)) = call.identity.clone() {
+            command = Command::OnBehalf(Box::new(OnBehalf { right, name, command }));
+        }
+        let proposing = match route {
+            Some(route) => self.node.propose_at(space, command.routed(route), call.request, call.caller),
+            None => self.node.route(space, command, call.request, call.caller),
+        };
+        Box::pin(async move {
+            let executed = match proposing.await {
+                Ok(Proposed::Done(outcome, receipt)) => Ok((outcome, receipt)),
+                Ok(Proposed::Waiting(pending)) => pending.await,
+                Err(error) => Err(error),
+            };
+            executed.map_err(|error| self.refusal_in(space, error))
+        })
+    }
+
+    /// Sends a client's command.
+    pub(super) fn send<'a>(
+        &'a self,
+        (space, expects): Target,
+        call: &'a Call,
+        command: Command,
+    ) -> BoxFuture<'a, Executed> {
+        self.propose(space, Some(Route { expects, ..Route::default() }), call, command)
+    }
+
+    /// Sends a command of the node itself.
+    pub(super) async fn order(&self, space: SpaceNumber, command: impl Into<Command>) -> Result<Outcome> {
+        Ok(self.propose(space, None, &Call::default(), command.into()).await?.0)
+    }
+
+    /// Repeats a command until the partition has completed it.
+    pub(super) async fn complete(&self, space: SpaceNumber, command: PartitionCommand) -> Result<()> {
+        let began_ms = self.now_ms();
+        while self.order(space, command.clone()).await? == Outcome::Partition(PartitionOutcome::Unfinished) {
+            let spent_ms = self.now_ms() - began_ms;
+            if spent_ms > LEADER_TIMEOUT_MS {
+                return Err(PartitionError::Paused.into());
+            }
+            // The others wait for jobs of the partition.
+            if !matches!(command, PartitionCommand::Release(_)) {
+                self.sleep((spent_ms / 4).clamp(1, RETRY_MAX_MS)).await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads a space as it is, without a route.
+    pub(super) async fn read_plain(&self, space: SpaceNumber, read: Read) -> Result<ReadReply> {
+        let read = SpaceRead { space, read, seed: self.random_below(u64::MAX), is_stale: self.is_stale };
+        let answer = self.node.read_at(read).await.map_err(|_| ProposeError::Unavailable(Unavailable::NoLeader))?;
+        answer.map_err(|refusal| self.refusal_in(space, refusal.into()))
+    }
+
+    pub(super) fn read_routed(
+        &self,
+        (space, expects): Target,
+        read: Read,
+        page: Option<PageStart>,
+    ) -> BoxFuture<'_, Result<RoutedReply>> {
+        let routed = RoutedRead { expects, read: Box::new(read), page, totals: self.totals.clone() };
+        Box::pin(async move { RoutedRead::reply(self.read_plain(space, routed.into()).await?).ok_or_else(unexpected) })
+    }
+
+    pub(super) async fn read<R: ReadOperation>(&self, target: Target, read: R) -> Result<R::Reply> {
+        R::reply(*self.read_routed(target, read.into(), None).await?.reply).ok_or_else(unexpected)
+    }
+
+    /// Reads several partitions at once.
+    pub(super) async fn read_each<R: ReadOperation>(
+        &self,
+        partitions: &[MappedPartition],
+        read: R,
+    ) -> Result<Vec<R::Reply>> {
+        let replies = self.read_each_erased(partitions, &read.into()).await?;
+        replies.into_iter().map(|routed| R::reply(*routed.reply).ok_or_else(unexpected)).collect()
+    }
+
+    pub(super) fn read_each_erased(
+        &self,
+        partitions: &[MappedPartition],
+        read: &Read,
+    ) -> BoxFuture<'_, Result<Vec<RoutedReply>>> {
+        Box::pin(try_join_all(
+            partitions.iter().map(|partition| self.read_routed(whole(*partition), read.clone(), None)),
+        ))
+    }
+}

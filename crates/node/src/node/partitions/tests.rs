@@ -1,0 +1,5 @@
+//! Partitioned spaces in simulated clusters. The server's tests compare their answers with those of unpartitioned ones.
+
+mod faults;
+mod scenarios;
+mod shop;

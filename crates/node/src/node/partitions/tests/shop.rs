@@ -1,0 +1,201 @@
+//! The space `shop`, and a client for it that retries as the real ones do.
+
+use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use willow_core::limiter::{self, CreateRule, Increment, Limit, RuleMode};
+use willow_core::locker::{Acquire, LockRequest, Mode};
+use willow_core::partition::{PartitionError, PlanChange};
+use willow_core::queue::{self, Delivery, Enqueue, NewItem};
+use willow_core::{Command, Outcome, ReadOperation, Refusal, RequestId, SpaceNumber};
+use willow_model::{Id, KeyValues, Origin, Value, ValueType};
+
+use crate::testing::queue::{create, queue};
+use crate::testing::{Cluster, sleep_ms};
+use crate::{Caller, Node, Partitions, ProposeError, SpaceRead};
+
+/// Attempts of one call, with a pause of 100 ms after each.
+const ATTEMPTS: usize = 600;
+
+pub(super) struct Shop {
+    pub(super) space: SpaceNumber,
+    /// The nodes to which calls go, in turn.
+    pub(super) nodes: Mutex<BTreeMap<u64, Node>>,
+    calls: AtomicU64,
+}
+
+impl Shop {
+    /// Not partitioned yet. It has the queue `builds`.
+    pub(super) async fn create(cluster: &Cluster) -> Self {
+        let space = cluster.node(1).create_space("shop", None).await.expect("a space").space;
+        let nodes = Mutex::new(cluster.running().map(|node| (node.id().0, node.clone())).collect());
+        let shop = Self { space, nodes, calls: AtomicU64::default() };
+        shop.run(create()).await;
+        shop
+    }
+
+    fn next(&self) -> u64 {
+        self.calls.fetch_add(1, Ordering::Relaxed)
+    }
+
+    async fn retry<T>(
+        &self,
+        call: impl for<'a> Fn(&'a Node) -> BoxFuture<'a, Result<T, ProposeError>>,
+    ) -> Result<T, Refusal> {
+        let mut last = None;
+        for _ in 0..ATTEMPTS {
+            let nodes: Vec<_> = self.nodes.lock().values().cloned().collect();
+            let node = nodes.iter().cycle().nth(self.next() as usize % 997).cloned().expect("a node runs");
+            drop(nodes);
+            let crashed = async {
+                while self.nodes.lock().contains_key(&node.id().0) {
+                    sleep_ms(200).await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = crashed => {}
+                answer = call(&node) => match answer {
+                    Ok(answer) => return Ok(answer),
+                    Err(error @ ProposeError::Refused(Refusal::Partition(PartitionError::StaleMap | PartitionError::Paused))) => last = Some(error),
+                    Err(ProposeError::Refused(refusal)) => return Err(refusal),
+                    Err(error) => last = Some(error),
+                }
+            }
+            sleep_ms(100).await;
+        }
+        panic!("no answer: {last:?}");
+    }
+
+    pub(super) async fn try_run(&self, command: impl Into<Command>) -> Result<Outcome, Refusal> {
+        let (space, command, request) = (self.space, command.into(), RequestId::new(&self.next().to_string()));
+        self.retry(|node| {
+            let proposing = node.propose_in(space, command.clone(), request, Caller::default());
+            Box::pin(async move { proposing.await?.outcome().await })
+        })
+        .await
+    }
+
+    pub(super) async fn run(&self, command: impl Into<Command>) -> Outcome {
+        let command = command.into();
+        self.try_run(command.clone()).await.unwrap_or_else(|refusal| panic!("{refusal:?}: {command:?}"))
+    }
+
+    pub(super) async fn read<R: ReadOperation>(&self, read: R) -> R::Reply {
+        let read = SpaceRead { space: self.space, read: read.into(), seed: self.next(), is_stale: false };
+        let reply = self.retry(|node| {
+            let reading = node.read_in(read.clone());
+            Box::pin(async move { Ok(reading.await.map_err(|_| PartitionError::Paused)??) })
+        });
+        R::reply(reply.await.expect("it is not refused")).expect("the reply fits")
+    }
+
+    /// Changes the plan, and waits until the space has followed it.
+    pub(super) async fn change(&self, change: PlanChange) -> Partitions {
+        self.retry(|node| node.change_partitions(self.space, change.clone())).await.expect("the change is accepted");
+        self.settled().await
+    }
+
+    pub(super) async fn settled(&self) -> Partitions {
+        let mut last = None;
+        for _ in 0..ATTEMPTS {
+            let partitions =
+                self.retry(|node| node.partitions(self.space, false)).await.expect("a map").expect("a map");
+            if partitions.percent_done.is_none() {
+                return partitions;
+            }
+            last = Some(partitions);
+            sleep_ms(300).await;
+        }
+        panic!("it still scales: {last:?}");
+    }
+
+    /// The number of an item, after a check of all its bytes.
+    pub(super) async fn number_of(&self, delivery: &Delivery) -> u32 {
+        let mut data = delivery.data.clone();
+        if let Some(payload) = delivery.payload {
+            let loaded = self.retry(|node| {
+                let loading = node.load_payloads(&[payload]);
+                Box::pin(async move { Ok(loading.await.remove(0).map_err(|_| PartitionError::Paused)?) })
+            });
+            data = loaded.await.expect("it is stored");
+        }
+        let number = u32::from_be_bytes(*data.first_chunk().expect("a number"));
+        assert_eq!(*data, *data_of(number));
+        number
+    }
+}
+
+pub(super) fn key_values(text: &str) -> KeyValues {
+    KeyValues::parse(Origin::User, text).expect("well-formed")
+}
+
+pub(super) fn resize(partitions: u32) -> PlanChange {
+    PlanChange::Resize { key: "tenant".parse().expect("a key"), partitions }
+}
+
+pub(super) fn value(tenant: u32) -> Value {
+    Value::parse_as(&format!("t{tenant}"), ValueType::String).expect("a string")
+}
+
+pub(super) fn isolate(tenant: u32) -> PlanChange {
+    PlanChange::Isolate { value: value(tenant), nodes: Vec::new() }
+}
+
+pub(super) fn lock(tenant: u32, name: u32, wait_ms: u64) -> Acquire {
+    let locks =
+        vec![LockRequest { key_values: key_values(&format!("tenant=t{tenant} name={name}")), mode: Mode::Exclusive }];
+    Acquire { locks, session: None, ttl_ms: Some(3_600_000), wait_ms, owner: None, within: Box::default() }
+}
+
+/// A global limit on all items and holds of this module.
+pub(super) fn global(limit: Limit) -> CreateRule {
+    let key_values = key_values("pool=all");
+    CreateRule {
+        name: "global".into(),
+        key_values,
+        limit,
+        mode: RuleMode::default(),
+        zone: None,
+        beside: false,
+        unit: None,
+        anchor: None,
+    }
+}
+
+fn in_pool(tenant: u32) -> KeyValues {
+    key_values(&format!("tenant=t{tenant} pool=all"))
+}
+
+pub(super) fn hold(tenant: u32, wait_ms: u64) -> Increment {
+    let (owner, within, costs) = Default::default();
+    Increment { key_values: in_pool(tenant), amount: 1, hold_ttl_ms: Some(3_600_000), wait_ms, owner, within, costs }
+}
+
+pub(super) fn release_hold(held: &Outcome) -> limiter::ReleaseHold {
+    let Outcome::Limit(limiter::Outcome::Incremented(done)) = held else { panic!("{held:?}") };
+    let hold: Id = done.hold.as_ref().expect("a hold").id;
+    limiter::ReleaseHold { hold, used: Default::default() }
+}
+
+/// Every tenth item is large enough for the payload store.
+fn data_of(number: u32) -> Vec<u8> {
+    number.to_be_bytes().repeat(if number.is_multiple_of(10) { 1_100 } else { 1 })
+}
+
+/// Items by their tenant and number.
+pub(super) fn enqueue(items: impl IntoIterator<Item = (u32, u32)>) -> Enqueue {
+    let item = |(tenant, number)| NewItem::new(in_pool(tenant), data_of(number).into(), "text/plain");
+    Enqueue { queue: queue(), items: items.into_iter().map(item).collect() }
+}
+
+pub(super) fn deliveries(outcome: Outcome) -> Vec<Delivery> {
+    let Outcome::Queue(queue::Outcome::Dequeued(deliveries)) = outcome else { panic!("{outcome:?}") };
+    deliveries
+}
+
+pub(super) fn ack(delivery: &Delivery) -> queue::Ack {
+    queue::Ack { queue: queue(), items: vec![queue::Delivered { item: delivery.item, token: delivery.token }] }
+}
