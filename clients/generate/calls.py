@@ -47,6 +47,7 @@ PARTS = {
     "finish_login=finish_login log_out=log_out",
     "Cluster": "get=get_cluster remove_node=remove_node transfer_leader=transfer_leader",
     "Spaces": "create=create_space get=get_space list=list_spaces patch=patch_space isolate=isolate_space delete=delete_space",
+    "Partitions": "get=get_partitions set=set_partitions isolate=isolate_value rejoin=rejoin_value top=get_top_values",
 }
 # What an object of such a class is about. Its calls do not ask for this again.
 SCOPES = {"Overrides": 1, "Queue": 1, "Channels": 1, "DeadLetters": 1, "FinishedItems": 1, "History": 1, "Schedules": 1}

@@ -67,6 +67,7 @@ ABOUT = {
     "DeletedIdentity": "is the answer when an identity was deleted.",
     "EndSessionReply": "says how many locks were released.",
     "ForceReleaseReply": "says how many have lost the lock.",
+    "HashRange": "has the consecutive hashes of one partition.",
     "HealthReply": "is the answer of /livez and /readyz.",
     "HistoryGroup": "has the number of entries with the same values.",
     "Identity": "is somebody who may call Willow: a person or a program.",
@@ -89,6 +90,7 @@ ABOUT = {
     "Rule": "limits how much may be in use at the same time, or in a window of time.",
     "SettleReply": "says what became of the deliveries, and has the next items.",
     "Space": "is a part of the data that has nothing in common with other spaces.",
+    "TopValues": "are the values that cause the most load.",
 }
 
 

@@ -18,6 +18,7 @@ NAMES = {
     "Lock": "LockInfo",
     "Minute": "ActivityMinute",
     "Mistake": "QueryMistake",
+    "Partitions": "PartitionMap",
     "Queue": "QueueInfo",
     "Role": "NodeRole",
     "Spaces": "SpaceList",

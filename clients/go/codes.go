@@ -166,6 +166,12 @@ const (
 	ErrChangePending Code = "CHANGE_PENDING"
 	// ErrNodeRemoved: the node was removed from the cluster.
 	ErrNodeRemoved Code = "NODE_REMOVED"
+	// ErrPartitionKeyMissing: the resource lacks the partition key of its space.
+	ErrPartitionKeyMissing Code = "PARTITION_KEY_MISSING"
+	// ErrAcrossPartitions: the request needs several values of the partition key in one step.
+	ErrAcrossPartitions Code = "ACROSS_PARTITIONS"
+	// ErrPartitionConflict: the partitioning of the space does not allow this.
+	ErrPartitionConflict Code = "PARTITION_CONFLICT"
 	// ErrIdentityNotFound: there is no such identity or issuer.
 	ErrIdentityNotFound Code = "IDENTITY_NOT_FOUND"
 	// ErrInvalidGrant: the grant is not valid.

@@ -54,6 +54,7 @@ type core struct {
 	callBatcher  *callBatcher
 	heartbeats   heartbeats
 	watchSupport routeSupport
+	routings     routings
 }
 
 type server struct {
@@ -61,6 +62,8 @@ type server struct {
 	url string
 	// For small requests. Nil with an HTTP client of the user.
 	pool *direct.Pool
+	// Whether it is skipped as the leader of a partition, until it answers a probe.
+	hasFailed *atomic.Bool
 }
 
 func newCore(servers string, settings settings) (*core, error) {
@@ -79,7 +82,7 @@ func newCore(servers string, settings settings) (*core, error) {
 		if err := checkURL(text, core.token != nil); err != nil {
 			return nil, err
 		}
-		server := server{url: text}
+		server := server{url: text, hasFailed: new(atomic.Bool)}
 		if settings.http == nil {
 			parsed, _ := url.Parse(text)
 			// A transport changes its TLS settings at its first request, so the pool needs a copy.
@@ -253,7 +256,10 @@ type failure struct {
 
 // attempt sends the call once, and waits for the response for at most this time.
 func (c *Client) attempt(ctx context.Context, call *call, limit time.Duration) ([]byte, *failure) {
-	index := c.core.index.Load()
+	return c.attemptAt(ctx, c.serverFor(call), call, limit)
+}
+
+func (c *Client) attemptAt(ctx context.Context, index int64, call *call, limit time.Duration) ([]byte, *failure) {
 	server := c.core.servers[index]
 	if call.wait > 0 {
 		// Only the context of the caller shows whether the call ends with the work around it.
@@ -419,6 +425,8 @@ func (c *Client) switchServer(ctx context.Context, index int64, failed *failure)
 	if count < 2 || ctx.Err() != nil || !isServersFault(failed.err) {
 		return failed
 	}
+	c.core.servers[index].hasFailed.Store(true)
+	c.core.routings.refreshSoon(c.space)
 	// This does nothing if another call has already switched.
 	c.core.index.CompareAndSwap(index, (index+1)%count)
 	failed.goesElsewhere = true

@@ -1294,6 +1294,14 @@ type GroupMember struct {
 	State ItemState `json:"state,omitzero"`
 }
 
+// HashRange has the consecutive hashes of one partition.
+type HashRange struct {
+	// The first hash.
+	First uint64 `json:"first"`
+	// The index of the partition.
+	Partition uint32 `json:"partition"`
+}
+
 // HealthReply is the answer of /livez and /readyz.
 type HealthReply struct {
 	// Whether it accepts writes.
@@ -1538,6 +1546,16 @@ type IsolateQueueRequest struct {
 type IsolateSpaceRequest struct {
 	// The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
 	// the fewest groups.
+	Nodes []uint64 `json:"nodes,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
+// IsolateValueRequest gives one value of the partition key a partition and a Raft group of its own.
+type IsolateValueRequest struct {
+	// The partition key with the value.
+	KeyValues KV `json:"key_values"`
+	// The ids of 1 to 7 nodes. Without this, Willow chooses the three nodes that have the fewest groups.
 	Nodes []uint64 `json:"nodes,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
@@ -2356,6 +2374,40 @@ type ParseQueryRequest struct {
 	Text string `json:"text"`
 }
 
+// Partition is a partition.
+type Partition struct {
+	// The Raft group that has its data.
+	Group uint32 `json:"group"`
+	// Its number, which is never reused. 0 has the values that have not moved yet when a space is first partitioned.
+	Index uint32 `json:"index"`
+	// The value for which it exists. Absent for a hash partition, and if you may not see everything in the space.
+	Isolated KV `json:"isolated,omitzero"`
+	// The node that leads its group. Absent if that is unknown.
+	Leader *uint64 `json:"leader,omitzero"`
+	// The URL of that node. Any node accepts any request, but this one does not have to forward it.
+	LeaderURL string `json:"leader_url,omitzero"`
+	// The nodes that store it.
+	Nodes []uint64 `json:"nodes"`
+	// Its part of all hashes, from 0 to 1.
+	Share float64 `json:"share"`
+}
+
+// PartitionMap is the partition map of a space.
+type PartitionMap struct {
+	// Grows whenever values have moved.
+	Epoch uint64 `json:"epoch"`
+	// How many hash partitions the space has when it is done scaling. Isolated values have further ones.
+	HashPartitions uint32 `json:"hash_partitions"`
+	// The partition key. Absent if the space is not partitioned.
+	Key string `json:"key,omitzero"`
+	// The partitions that have values now.
+	Partitions []Partition `json:"partitions"`
+	// Which partition has which hashes, in ascending order. A range ends where the next one starts.
+	Ranges []HashRange `json:"ranges"`
+	// Present while values or Raft groups move.
+	Scaling *Scaling `json:"scaling,omitzero"`
+}
+
 // Party is a party that blocks a waiter.
 type Party struct {
 	// For how long it has held the item, the lock or the hold, in ms.
@@ -2769,6 +2821,14 @@ type RedriveReply struct {
 	Blocked *uint64 `json:"blocked,omitzero"`
 }
 
+// RejoinValueRequest returns an isolated value to its hash partition.
+type RejoinValueRequest struct {
+	// The partition key with the value.
+	KeyValues KV `json:"key_values"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
 // ReleaseHoldReply says how much a hold had.
 type ReleaseHoldReply struct {
 	// The amount it held.
@@ -2950,6 +3010,12 @@ const (
 	RuleStateDeleting RuleState = "deleting"
 )
 
+// Scaling is the progress of a move.
+type Scaling struct {
+	// How much is done, from 0 to 99.
+	Percent uint32 `json:"percent"`
+}
+
 // Schedule is the schedule of a recurring item.
 type Schedule struct {
 	// The id of the item's channel.
@@ -3033,6 +3099,17 @@ type SetCounterRequest struct {
 	OnlyBegun bool `json:"only_begun,omitzero"`
 	// With only_begun: sets the windows that count this unit, instead of those without one.
 	Unit string `json:"unit,omitzero"`
+}
+
+// SetPartitionsRequest partitions a space, or raises the number of its partitions.
+type SetPartitionsRequest struct {
+	// The partition key. Every lock, counter and item of the space must have it. It cannot change, and is needed only
+	// the first time.
+	Key string `json:"key,omitzero"`
+	// The number of hash partitions. It can only grow.
+	Partitions uint32 `json:"partitions"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
 }
 
 // SetScheduleRequest adds an item on a cron schedule.
@@ -3196,6 +3273,12 @@ type Space struct {
 	Queue string `json:"queue,omitzero"`
 	// The space that the queue comes from. Requests that name the queue there are forwarded.
 	QueueFrom string `json:"queue_from,omitzero"`
+	// Its partition key. Absent if it is not partitioned.
+	PartitionBy string `json:"partition_by,omitzero"`
+	// The number of its hash partitions.
+	Partitions *uint32 `json:"partitions,omitzero"`
+	// Present while its data moves to other partitions or nodes.
+	Scaling *Scaling `json:"scaling,omitzero"`
 }
 
 // SpaceList has all spaces, or a page of them.
@@ -3302,6 +3385,12 @@ const (
 	TolerationOperatorEqual  TolerationOperator = "Equal"
 	TolerationOperatorExists TolerationOperator = "Exists"
 )
+
+// TopValues are the values that cause the most load.
+type TopValues struct {
+	// Those with the most operations or the most items, in the order of their operations.
+	Values []ValueLoad `json:"values"`
+}
 
 // TransferLeaderRequest makes another node the leader of a group.
 type TransferLeaderRequest struct {
@@ -3428,6 +3517,21 @@ type ValidateReply struct {
 type ValidateRequest struct {
 	// The token that a client has presented to the protected resource.
 	Token uint64 `json:"token"`
+}
+
+// ValueLoad is the load of one value. With more than 512 active values in its partition, the numbers are lower
+// bounds.
+type ValueLoad struct {
+	// Whether it is isolated.
+	Isolated bool `json:"isolated"`
+	// Its unfinished items in all queues.
+	Items uint64 `json:"items"`
+	// The partition key with the value.
+	KeyValues KV `json:"key_values"`
+	// Its writes in the last 15 to 30 seconds, scaled to a minute. Each item of a batch counts.
+	OperationsPerMinute uint64 `json:"operations_per_minute"`
+	// The index of its partition.
+	Partition uint32 `json:"partition"`
 }
 
 // Verdict says whether a rule applies.

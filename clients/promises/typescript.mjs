@@ -59,10 +59,10 @@ function addMember(name, parts, member, isOptions) {
   if (member.name === "begin") return;
   if (ts.isMethodDeclaration(declaration)) {
     const own = new Set();
-    offers.set(`${name}.${member.name.replace(/^__@(\w+?)@\d+$/, "[$1]")}`, own);
+    offers.set(`${name}.${memberName(member)}`, own);
     addParameters(own, declaration);
   } else if (isOptions) {
-    parts.add(`${member.flags & ts.SymbolFlags.Optional ? "takes" : "needs"} ${member.name}`);
+    parts.add(`${member.flags & ts.SymbolFlags.Optional ? "takes" : "needs"} ${memberName(member)}`);
   } else {
     parts.add(`has ${member.name}`);
   }
@@ -78,4 +78,9 @@ function addParameters(parts, declaration) {
 
     parts.add(`${isOptional ? "takes" : "needs"} argument ${index + 1}`);
   }
+}
+
+/** The compiler's name for a symbol key ends with a number that changes with unrelated code. */
+function memberName(member) {
+  return member.name.replace(/^__@(\w+?)@\d+$/, "[$1]");
 }

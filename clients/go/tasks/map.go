@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"iter"
-	"maps"
 	"slices"
 	"time"
 
@@ -134,6 +133,11 @@ func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob
 		request.OnFailure = willow.OnFailureCancel
 	}
 	created, err := client.ItemGroup(f.keyValues).Create(ctx, request)
+	if errors.Is(err, willow.ErrPartitionKeyMissing) {
+		if err = f.addPartitionKey(ctx, client, jobs); err == nil {
+			created, err = client.ItemGroup(f.keyValues).Create(ctx, request)
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -142,6 +146,28 @@ func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob
 		return fmt.Errorf("%w; the jobs that were added still run, so pass this ID in MapOptions to add only the rest", err)
 	}
 	return err
+}
+
+// addPartitionKey gives the group the value that all jobs share. Their requests refer to the same map of key values.
+func (f *fanOut) addPartitionKey(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
+	partitions, err := client.Partitions().Get(ctx)
+	if err != nil {
+		return err
+	}
+	// An empty map can be in any partition.
+	key, shared := partitions.Key, any("")
+	for i, job := range jobs {
+		value, ok := job.Request.KeyValues[key]
+		switch {
+		case !ok:
+			return fmt.Errorf("the space is partitioned by %s; add it to the Keys of the task %s", key, job.Task)
+		case i > 0 && value != shared:
+			return fmt.Errorf("%w: the space is partitioned by %s; enqueue one map for each %[2]s", ErrInvalidInput, key)
+		}
+		shared = value
+	}
+	f.keyValues[key] = shared
+	return nil
 }
 
 func (f *fanOut) fill(ctx context.Context, client *willow.Client, created *willow.ItemGroup, jobs []*NewJob) error {
@@ -234,7 +260,8 @@ func (f *fanOut) findMerge(ctx context.Context, client *willow.Client) (willow.I
 
 // isMerge reports whether an item depends on this group, and not on a deleted one with the same key values.
 func (f *fanOut) isMerge(ctx context.Context, group *willow.ItemGroupHandle, after []willow.KV, age willow.Millis) (bool, error) {
-	if len(after) != 1 || !maps.Equal(after[0], f.keyValues) {
+	// The search has compared the partition key, if there is one.
+	if len(after) != 1 || after[0][taskKey] != f.keyValues[taskKey] || after[0][mapKey] != f.ID {
 		return false, nil
 	}
 	// The group's age is read last, so it cannot be too small.

@@ -1104,7 +1104,7 @@ export class Spaces extends Part {
    * Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it. The
    * space stays available. Its callers notice a pause of less than a second. The response is sent as soon as the move
    * is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it moves to the
-   * given nodes.
+   * given nodes. In a partitioned space, every partition gets a Raft group of its own instead.
    */
   isolate(space: string, request: t.IsolateSpaceRequest = {}, options: CallOptions = {}): Promise<t.Space> {
     return this.core.change("POST /v1/spaces/{space}/isolate", [space], request, options);
@@ -1116,5 +1116,48 @@ export class Spaces extends Part {
    */
   delete(space: string, options: CallOptions & { force?: boolean; } = {}): Promise<t.Space> {
     return this.core.change("DELETE /v1/spaces/{space}", [space], undefined, options);
+  }
+}
+
+/** The calls for partitions. */
+export class Partitions extends Part {
+  /**
+   * Shows which partition has which hashes, and which node leads it. Clients can use this to send a request straight
+   * to that node. An outdated map costs only a detour.
+   */
+  get(options: CallOptions = {}): Promise<t.PartitionMap> {
+    return this.core.read("GET /v1/partitions", [], undefined, options);
+  }
+
+  /**
+   * Spreads the locks, counters and items of a space over partitions by the value of one key, or raises the number of
+   * its partitions. The space stays available, and shows `scaling` until its values have moved. This cannot be
+   * undone. The space `default` cannot be partitioned.
+   */
+  set(request: t.SetPartitionsRequest, options: CallOptions = {}): Promise<t.PartitionMap> {
+    return this.core.change("PUT /v1/partitions", [], request, options);
+  }
+
+  /**
+   * Gives one value of the partition key a partition and a Raft group of its own, so that its load does not affect
+   * the other values. If it is isolated already, its group moves to the given nodes.
+   */
+  isolate(request: t.IsolateValueRequest, options: CallOptions = {}): Promise<t.PartitionMap> {
+    return this.core.change("POST /v1/partitions/isolate", [], request, options);
+  }
+
+  /**
+   * Returns an isolated value to its hash partition. Nothing changes if it is not isolated.
+   */
+  rejoin(request: t.RejoinValueRequest, options: CallOptions = {}): Promise<t.PartitionMap> {
+    return this.core.change("POST /v1/partitions/rejoin", [], request, options);
+  }
+
+  /**
+   * Names the values of the partition key with the most writes and the largest backlogs. You must be allowed to read
+   * all locks, limits and queues of the space.
+   */
+  top(options: CallOptions & { limit?: number; } = {}): Promise<t.TopValues> {
+    return this.core.repeatable("GET /v1/partitions/top", [], undefined, options, { limit: options.limit });
   }
 }

@@ -125,6 +125,9 @@ export class Willow {
   get spaces() {
     return new api.Spaces(this.core);
   }
+  get partitions() {
+    return new api.Partitions(this.core);
+  }
 
   /** Returns the calls for one queue. */
   queue(name: string): Queue {

@@ -6,6 +6,7 @@ import { CallBatcher } from "./http/batching.js";
 import { defaultTransport } from "./http/dispatcher.js";
 import { areRequestsObserved, untraced } from "./http/observers.js";
 import { routeOf, searchOf } from "./http/routes.js";
+import { type FetchMap, refreshTimeout, Servers } from "./http/servers.js";
 import { type Answer, Cancellation, fetchTransport, type Outgoing, type Transport } from "./http/transport.js";
 import { parse, stringify } from "./json.js";
 import type { Lease } from "./lease.js";
@@ -191,7 +192,7 @@ export class Core {
   /** When workers may watch their items again, after a server did not know this call. */
   readonly watches = { notBefore: 0 };
   private readonly warnings = { quietUntil: 0 };
-  private readonly servers: { urls: string[]; index: number };
+  private readonly servers: Servers;
   private readonly transport: Transport;
   private readonly batcher: CallBatcher;
   private readonly retry: { attempts: number; firstDelay: number; maxDelay: number; patience: number };
@@ -206,7 +207,7 @@ export class Core {
   ) {
     const urls = servers.split(",").map((url) => url.trim().replace(/\/+$/, ""));
     for (const url of urls) checkUrl(url, options.token !== undefined);
-    this.servers = { urls, index: 0 };
+    this.servers = new Servers(urls);
     this.transport = transportOf(urls, options);
     this.batcher = new CallBatcher(this.transport, () => !!options.fetch || areRequestsObserved());
     this.timeout = milliseconds(options.timeout ?? "30s");
@@ -229,7 +230,7 @@ export class Core {
 
   /** Whether calls that are ready together leave in one request. */
   get sendsTogether(): boolean {
-    return this.batcher.areOn(this.servers.urls[this.servers.index]!);
+    return this.batcher.areOn(this.servers.current);
   }
 
   /** Warns of an outage, but not again and again. */
@@ -301,11 +302,11 @@ export class Core {
 
   /** Sends a call without retries and without warnings. There is no response if it still waits. */
   async once(call: Call): Promise<any> {
-    const url = this.servers.urls[this.servers.index]!;
+    const url = this.serverFor(call);
     const result = await this.attempt(url, call, stringify(call.body), this.attemptTimeout + waitOf(call));
     if (result === stillWaits) return undefined;
     if ("text" in result) return valueOf(result);
-    if (isServersFault(result)) this.leave(url);
+    if (isServersFault(result)) this.servers.leave(url, this.space);
     throw result.error;
   }
 
@@ -366,7 +367,7 @@ export class Core {
     for (;;) {
       // The cluster remembers a waiting call, so the call can go on at another server. Its body must stay the same,
       // because the server recognizes the retry by it. Only our own time limit becomes shorter.
-      const [sent, url] = [performance.now(), this.servers.urls[this.servers.index]!];
+      const [sent, url] = [performance.now(), this.serverFor(call)];
       const result = await this.attempt(url, call, body, Math.min(total - (sent - began), mayTake));
       const took = performance.now() - sent;
       if (result !== stillWaits && "text" in result) return result;
@@ -380,7 +381,7 @@ export class Core {
       }
       trouble.attempts++;
       call.hasLostAnswer ||= !result.isUnsent && !isAnswer(result.error);
-      const goesElsewhere = isServersFault(result) && this.leave(url);
+      const goesElsewhere = isServersFault(result) && this.servers.leave(url, this.space);
       const delay = this.delay(result, trouble, goesElsewhere);
       if (delay === undefined || performance.now() - began + delay >= total)
         throw (result.isUnsent && received) || result.error;
@@ -391,11 +392,15 @@ export class Core {
     }
   }
 
-  /** Goes on to the next server, unless another call has already done so. Returns whether there is one. */
-  private leave(url: string): boolean {
-    const { urls, index } = this.servers;
-    if (urls[index] === url) this.servers.index = (index + 1) % urls.length;
-    return urls.length > 1;
+  private serverFor(call: Call): string {
+    return this.servers.choose(call, this.space, (url) => this.with({ isUntraced: true }).fetchMap(url));
+  }
+
+  private async fetchMap(url: string): ReturnType<FetchMap> {
+    const call = { operation: "GET /v1/partitions", path: [], parameters: { consistency: "stale" } };
+    const result = (await this.attempt(url, call, undefined, refreshTimeout)) as Answer | Failure;
+    if ("text" in result) return valueOf(result);
+    return isServersFault(result) ? "failed" : undefined;
   }
 
   /** Returns how long to wait before the next attempt, or nothing if there should be none. */

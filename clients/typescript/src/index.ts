@@ -9,6 +9,7 @@ export type {
   ItemGroups,
   Locks,
   Overrides,
+  Partitions,
   Spaces,
 } from "./api.js";
 export type { Event, Events, Page, Results } from "./calls.js";

@@ -1269,6 +1269,9 @@ export type ErrorCode =
   | "CANNOT_LEAD"
   | "CHANGE_PENDING"
   | "NODE_REMOVED"
+  | "PARTITION_KEY_MISSING"
+  | "ACROSS_PARTITIONS"
+  | "PARTITION_CONFLICT"
   | "IDENTITY_NOT_FOUND"
   | "INVALID_GRANT"
   | "NO_ADMINISTRATOR"
@@ -1619,6 +1622,14 @@ export interface GroupMember {
   state?: ItemState;
 }
 
+/** Consecutive hashes that one partition has. */
+export interface HashRange {
+  /** The first hash. */
+  first: number;
+  /** The index of the partition. */
+  partition: number;
+}
+
 /** The response of `/livez` and `/readyz`. */
 export interface HealthReply {
   /** If it does not: why, and what to do. */
@@ -1867,6 +1878,16 @@ export interface IsolateSpaceRequest {
    * The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
    * the fewest groups.
    */
+  nodes?: number[];
+  /** Idempotency key: a retry with the same id is not applied twice. */
+  request_id?: string;
+}
+
+/** Gives one value of the partition key a partition and a Raft group of its own. */
+export interface IsolateValueRequest {
+  /** The partition key with the value. */
+  key_values: KeyValues;
+  /** The ids of 1 to 7 nodes. Without this, Willow chooses the three nodes that have the fewest groups. */
   nodes?: number[];
   /** Idempotency key: a retry with the same id is not applied twice. */
   request_id?: string;
@@ -2734,6 +2755,42 @@ export interface ParseQueryRequest {
   text: string;
 }
 
+/** A partition. */
+export interface Partition {
+  /** The Raft group that has its data. */
+  group: number;
+  /**
+   * Its number, which is never reused. 0 has the values that have not moved yet when a space is first partitioned.
+   */
+  index: number;
+  /** The value for which it exists. Absent for a hash partition, and if you may not see everything in the space. */
+  isolated?: KeyValues;
+  /** The node that leads its group. Absent if that is unknown. */
+  leader?: number;
+  /** The URL of that node. Any node accepts any request, but this one does not have to forward it. */
+  leader_url?: string;
+  /** The nodes that store it. */
+  nodes: number[];
+  /** Its part of all hashes, from 0 to 1. */
+  share: number;
+}
+
+/** The partition map of a space. */
+export interface PartitionMap {
+  /** Grows whenever values have moved. */
+  epoch: number;
+  /** How many hash partitions the space has when it is done scaling. Isolated values have further ones. */
+  hash_partitions: number;
+  /** The partition key. Absent if the space is not partitioned. */
+  key?: string;
+  /** The partitions that have values now. */
+  partitions: Partition[];
+  /** Which partition has which hashes, in ascending order. A range ends where the next one starts. */
+  ranges: HashRange[];
+  /** Present while values or Raft groups move. */
+  scaling?: Scaling;
+}
+
 /** A party that blocks a waiter. */
 export interface Party {
   /** For how long it has held the item, the lock or the hold, in ms. */
@@ -3263,6 +3320,14 @@ export interface RedriveReply {
   more: boolean;
 }
 
+/** Returns an isolated value to its hash partition. */
+export interface RejoinValueRequest {
+  /** The partition key with the value. */
+  key_values: KeyValues;
+  /** Idempotency key: a retry with the same id is not applied twice. */
+  request_id?: string;
+}
+
 /** A hold was released. */
 export interface ReleaseHoldReply {
   /** The amount it held. */
@@ -3454,6 +3519,12 @@ export type RuleMode = "enforce" | "shadow";
 /** The state of a rule or an override. */
 export type RuleState = "counting" | "active" | "deleting";
 
+/** The progress of a move. */
+export interface Scaling {
+  /** How much is done, from 0 to 99. */
+  percent: number;
+}
+
 /** The schedule of a recurring item. */
 export interface Schedule {
   /** The id of the item's channel. */
@@ -3561,6 +3632,19 @@ export interface SetCounterRequest {
   request_id?: string;
   /** With `only_begun`: sets the windows that count this unit, instead of those without one. */
   unit?: string;
+}
+
+/** Partitions a space, or raises the number of its partitions. */
+export interface SetPartitionsRequest {
+  /**
+   * The partition key. Every lock, counter and item of the space must have it. It cannot change, and is needed only
+   * the first time.
+   */
+  key?: string;
+  /** The number of hash partitions. It can only grow. */
+  partitions: number;
+  /** Idempotency key: a retry with the same id is not applied twice. */
+  request_id?: string;
 }
 
 /** Adds an item on a cron schedule. */
@@ -3722,10 +3806,16 @@ export interface Space {
   name: string;
   /** Its number. No other space ever gets the same. */
   number: number;
+  /** Its partition key. Absent if it is not partitioned. */
+  partition_by?: string;
+  /** The number of its hash partitions. */
+  partitions?: number;
   /** The queue for which the space was made, when it was isolated. */
   queue?: string;
   /** The space that the queue comes from. Requests that name the queue there are forwarded. */
   queue_from?: string;
+  /** Present while its data moves to other partitions or nodes. */
+  scaling?: Scaling;
   /** Its state. */
   state: SpaceState;
 }
@@ -3848,6 +3938,12 @@ export interface Toleration {
 
 /** How a toleration's value compares. */
 export type TolerationOperator = "Equal" | "Exists";
+
+/** The values that cause the most load. */
+export interface TopValues {
+  /** Those with the most operations or the most items, in the order of their operations. */
+  values: ValueLoad[];
+}
 
 /** Makes another node the leader of a group. */
 export interface TransferLeaderRequest {
@@ -4025,6 +4121,20 @@ export interface TypedValue {
  * `{"u8": 4}` and `4` are different values.
  */
 export type Value = string | boolean | Integer | number | TypedValue;
+
+/** The load of one value. With more than 512 active values in its partition, the numbers are lower bounds. */
+export interface ValueLoad {
+  /** Whether it is isolated. */
+  isolated: boolean;
+  /** Its unfinished items in all queues. */
+  items: number;
+  /** The partition key with the value. */
+  key_values: KeyValues;
+  /** Its writes in the last 15 to 30 seconds, scaled to a minute. Each item of a batch counts. */
+  operations_per_minute: number;
+  /** The index of its partition. */
+  partition: number;
+}
 
 /** A type of values. */
 export type ValueType =
@@ -4253,4 +4363,4 @@ export const repeats: Record<string, string> = {
 };
 
 /** How the paths of calls about a part of a space begin. */
-export const inSpace = ["/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];
+export const inSpace = ["/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/partitions", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];

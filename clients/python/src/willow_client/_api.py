@@ -1546,7 +1546,7 @@ class Spaces(Part[R]):
         """Gives a space dedicated nodes, so that its load does not affect other spaces, and theirs does not affect it.
         The space stays available. Its callers notice a pause of less than a second. The response is sent as soon as
         the move is certain. The space has arrived when `moving_to` is gone. If the space was isolated before, it
-        moves to the given nodes.
+        moves to the given nodes. In a partitioned space, every partition gets a Raft group of its own instead.
 
         Arguments:
             nodes (list[int]): The ids of 1 to 7 nodes.
@@ -1561,3 +1561,56 @@ class Spaces(Part[R]):
         cannot be deleted.
         """
         return await self._core.change("DELETE /v1/spaces/{space}", space, force=flag(force))
+
+
+class Partitions(Part[R]):
+    """The calls for partitions."""
+
+    @both
+    async def get(self) -> t.PartitionMap:
+        """Shows which partition has which hashes, and which node leads it. Clients can use this to send a request
+        straight to that node. An outdated map costs only a detour.
+        """
+        return await self._core.read("GET /v1/partitions")
+
+    @both
+    async def set(self, **request: Unpack[t.SetPartitionsRequest]) -> t.PartitionMap:
+        """Spreads the locks, counters and items of a space over partitions by the value of one key, or raises the number
+        of its partitions. The space stays available, and shows `scaling` until its values have moved. This cannot be
+        undone. The space `default` cannot be partitioned.
+
+        Arguments:
+            partitions (int, required): The number of hash partitions.
+            key (str): The partition key.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
+        """
+        return await self._core.change("PUT /v1/partitions", body=request)
+
+    @both
+    async def isolate(self, **request: Unpack[t.IsolateValueRequest]) -> t.PartitionMap:
+        """Gives one value of the partition key a partition and a Raft group of its own, so that its load does not affect
+        the other values. If it is isolated already, its group moves to the given nodes.
+
+        Arguments:
+            key_values (KeyValues, required): The partition key with the value.
+            nodes (list[int]): The ids of 1 to 7 nodes.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
+        """
+        return await self._core.change("POST /v1/partitions/isolate", body=request)
+
+    @both
+    async def rejoin(self, **request: Unpack[t.RejoinValueRequest]) -> t.PartitionMap:
+        """Returns an isolated value to its hash partition. Nothing changes if it is not isolated.
+
+        Arguments:
+            key_values (KeyValues, required): The partition key with the value.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
+        """
+        return await self._core.change("POST /v1/partitions/rejoin", body=request)
+
+    @both
+    async def top(self, *, limit: int | None = None) -> t.TopValues:
+        """Names the values of the partition key with the most writes and the largest backlogs. You must be allowed to
+        read all locks, limits and queues of the space.
+        """
+        return await self._core.repeatable("GET /v1/partitions/top", limit=limit)

@@ -65,6 +65,7 @@ class Calls(Part[R]):
         self.access = api.Access[R](core)
         self.cluster = api.Cluster[R](core)
         self.spaces = api.Spaces[R](core)
+        self.partitions = api.Partitions[R](core)
 
     def space(self: C, name: str) -> C:
         """Returns a client of another space, with the same connections. "-" stands for all spaces: then only some

@@ -25,6 +25,7 @@ from ._batching import BATCH, CallBatcher, ServerSupport
 from ._clock import now
 from ._event import Event
 from ._explain import Asked, misfits
+from ._http.partitions import REFRESH_TIMEOUT, LeaderMap, Routing, hash_of_call
 from ._http.tracing import traceparent
 from ._names import process
 from ._policy import BATCH_MAX_CALL_BYTES, BATCHED
@@ -37,6 +38,9 @@ log = logging.getLogger("willow")
 
 MAX_TEXTS = 256
 """How many texts of queries a client remembers. Programs have few, unless they write values into them."""
+
+MAX_ROUTINGS = 1024
+"""For how many spaces a client remembers the partitions."""
 
 READ_TOKEN_AGAIN = 1.0
 """How long a token from a file is used before the file is read again, in seconds."""
@@ -182,6 +186,8 @@ class Servers:
     def __init__(self, urls: str, has_token: bool) -> None:
         self.urls = [url.strip().rstrip("/") for url in urls.split(",") if url.strip()]
         self.index = 0
+        self.failed: set[str] = set()
+        """They are skipped as leaders of partitions, until they answer a probe."""
         for url in self.urls:
             check_url(url, has_token)
         if not self.urls:
@@ -245,6 +251,7 @@ class Core:
         self.texts: dict[str, Query] = {}
         self.noted: set[str] = set()
         self.support = ServerSupport()
+        self.routings: dict[str, Routing] = {}
 
     def changed(self, **fields: Any) -> Core:
         """Returns a copy with other fields, and with the same connections."""
@@ -371,7 +378,7 @@ class Core:
         while True:
             call.sent = now()
             limit = min(self.limit(call), total - (call.sent - began))
-            url = self.servers.current
+            url = self.leader_for(call) or self.servers.current
             try:
                 reply = await self.attempt(url, call, body, max(limit, 0.001))
                 if not call.wait or reply.status != STILL_WAITS:
@@ -381,7 +388,7 @@ class Core:
                 if pause := attempts.still_waits(now() - call.sent):
                     await self.runtime.sleep(pause)
             except Failure as failure:
-                goes_elsewhere = is_servers_fault(failure) and self.servers.leave(url)
+                goes_elsewhere = is_servers_fault(failure) and self.leave(url)
                 attempts = attempts or Attempts(self.retry, len(self.servers.urls), call.wait, began)
                 next = attempts.failed(failure, now() - call.sent, goes_elsewhere)
                 call.has_lost_answer |= not (failure.is_unsent or is_answer(failure.error))
@@ -392,6 +399,49 @@ class Core:
                     received = failure.error
                 if attempts.should_warn():
                     log.warning("a waiting request keeps failing; retrying: %s", failure.error)
+
+    def leave(self, url: str) -> bool:
+        """Avoids a server that has failed. Returns whether there is another one."""
+        self.servers.failed.add(url)
+        if routing := self.routings.get(self.space):
+            routing.refresh_soon()
+        return self.servers.leave(url)
+
+    def leader_for(self, call: Call) -> str | None:
+        """Returns the leader of the call's partition, if it is known and works. Starts a refresh if one is due."""
+        if len(self.servers.urls) == 1 or self.space in ("", "default", "-"):
+            return None
+        if not (routing := self.routings.get(self.space)):
+            if len(self.routings) >= MAX_ROUTINGS:
+                self.routings.clear()
+            routing = self.routings[self.space] = Routing()
+        if routing.claim_refresh():
+            # No thread can start while the interpreter exits.
+            with contextlib.suppress(RuntimeError):
+                self.runtime.start(self.changed(is_traced=False, lease_end=None).refresh(routing), must_end=False)
+        if not (map := routing.map):
+            return None
+        leader = map.leader(hash_of_call(map.key, call.operation, call.arguments, call.body, call.key))
+        return None if leader in self.servers.failed else leader
+
+    async def refresh(self, routing: Routing) -> None:
+        url, call = self.servers.current, Call("GET /v1/partitions", parameters={"consistency": "stale"})
+        try:
+            reply = json.loads((await self.attempt(url, call, b"", REFRESH_TIMEOUT)).body)
+            if "key" not in reply:
+                routing.clear()
+                return
+            routing.map = LeaderMap(reply, self.servers.urls)
+        except Exception as error:
+            if isinstance(error, Failure) and is_servers_fault(error):
+                self.leave(url)
+            else:
+                routing.clear()
+            return
+        for url in list(self.servers.failed):
+            with contextlib.suppress(Exception):
+                await self.attempt(url, call, b"", REFRESH_TIMEOUT)
+                self.servers.failed.discard(url)
 
     def limit(self, call: Call) -> float:
         """Returns how long one attempt may take, in seconds."""

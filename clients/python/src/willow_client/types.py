@@ -1500,6 +1500,9 @@ ErrorCode: TypeAlias = Literal[
     "CANNOT_LEAD",
     "CHANGE_PENDING",
     "NODE_REMOVED",
+    "PARTITION_KEY_MISSING",
+    "ACROSS_PARTITIONS",
+    "PARTITION_CONFLICT",
     "IDENTITY_NOT_FOUND",
     "INVALID_GRANT",
     "NO_ADMINISTRATOR",
@@ -1947,6 +1950,16 @@ class GroupMember(TypedDict):
     """Its state, if it has not ended."""
 
 
+class HashRange(TypedDict):
+    """Consecutive hashes that one partition has."""
+
+    first: int
+    """The first hash."""
+
+    partition: int
+    """The index of the partition."""
+
+
 class HealthReply(TypedDict):
     """The response of `/livez` and `/readyz`."""
 
@@ -2260,6 +2273,19 @@ class IsolateSpaceRequest(TypedDict):
     """The ids of 1 to 7 nodes. Three survive the failure of one. Without this, Willow chooses the three nodes that have
     the fewest groups.
     """
+
+    request_id: NotRequired[str]
+    """Idempotency key: a retry with the same id is not applied twice."""
+
+
+class IsolateValueRequest(TypedDict):
+    """Gives one value of the partition key a partition and a Raft group of its own."""
+
+    key_values: KeyValues
+    """The partition key with the value."""
+
+    nodes: NotRequired[list[int]]
+    """The ids of 1 to 7 nodes. Without this, Willow chooses the three nodes that have the fewest groups."""
 
     request_id: NotRequired[str]
     """Idempotency key: a retry with the same id is not applied twice."""
@@ -3368,6 +3394,53 @@ class ParseQueryRequest(TypedDict):
     """The text, as on the command line."""
 
 
+class Partition(TypedDict):
+    """A partition."""
+
+    group: int
+    """The Raft group that has its data."""
+
+    index: int
+    """Its number, which is never reused. 0 has the values that have not moved yet when a space is first partitioned."""
+
+    isolated: NotRequired[KeyValues]
+    """The value for which it exists. Absent for a hash partition, and if you may not see everything in the space."""
+
+    leader: NotRequired[int]
+    """The node that leads its group. Absent if that is unknown."""
+
+    leader_url: NotRequired[str]
+    """The URL of that node. Any node accepts any request, but this one does not have to forward it."""
+
+    nodes: list[int]
+    """The nodes that store it."""
+
+    share: float
+    """Its part of all hashes, from 0 to 1."""
+
+
+class PartitionMap(TypedDict):
+    """The partition map of a space."""
+
+    epoch: int
+    """Grows whenever values have moved."""
+
+    hash_partitions: int
+    """How many hash partitions the space has when it is done scaling. Isolated values have further ones."""
+
+    key: NotRequired[str]
+    """The partition key. Absent if the space is not partitioned."""
+
+    partitions: list[Partition]
+    """The partitions that have values now."""
+
+    ranges: list[HashRange]
+    """Which partition has which hashes, in ascending order. A range ends where the next one starts."""
+
+    scaling: NotRequired[Scaling]
+    """Present while values or Raft groups move."""
+
+
 class Party(TypedDict):
     """A party that blocks a waiter."""
 
@@ -4013,6 +4086,16 @@ class RedriveReply(TypedDict):
     """True if more dead letters may be moved. To move all of them, send the request again."""
 
 
+class RejoinValueRequest(TypedDict):
+    """Returns an isolated value to its hash partition."""
+
+    key_values: KeyValues
+    """The partition key with the value."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: a retry with the same id is not applied twice."""
+
+
 class ReleaseHoldReply(TypedDict):
     """A hold was released."""
 
@@ -4244,6 +4327,13 @@ RuleState: TypeAlias = Literal["counting", "active", "deleting"]
 """The state of a rule or an override."""
 
 
+class Scaling(TypedDict):
+    """The progress of a move."""
+
+    percent: int
+    """How much is done, from 0 to 99."""
+
+
 class Schedule(TypedDict):
     """The schedule of a recurring item."""
 
@@ -4371,6 +4461,21 @@ class SetCounterRequest(TypedDict):
 
     unit: NotRequired[str]
     """With `only_begun`: sets the windows that count this unit, instead of those without one."""
+
+
+class SetPartitionsRequest(TypedDict):
+    """Partitions a space, or raises the number of its partitions."""
+
+    key: NotRequired[str]
+    """The partition key. Every lock, counter and item of the space must have it. It cannot change, and is needed only
+    the first time.
+    """
+
+    partitions: int
+    """The number of hash partitions. It can only grow."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: a retry with the same id is not applied twice."""
 
 
 class SetScheduleRequest(TypedDict):
@@ -4569,11 +4674,20 @@ class Space(TypedDict):
     number: int
     """Its number. No other space ever gets the same."""
 
+    partition_by: NotRequired[str]
+    """Its partition key. Absent if it is not partitioned."""
+
+    partitions: NotRequired[int]
+    """The number of its hash partitions."""
+
     queue: NotRequired[str]
     """The queue for which the space was made, when it was isolated."""
 
     queue_from: NotRequired[str]
     """The space that the queue comes from. Requests that name the queue there are forwarded."""
+
+    scaling: NotRequired[Scaling]
+    """Present while its data moves to other partitions or nodes."""
 
     state: SpaceState
     """Its state."""
@@ -4721,6 +4835,13 @@ class Toleration(TypedDict):
 
 TolerationOperator: TypeAlias = Literal["Equal", "Exists"]
 """How a toleration's value compares."""
+
+
+class TopValues(TypedDict):
+    """The values that cause the most load."""
+
+    values: list[ValueLoad]
+    """Those with the most operations or the most items, in the order of their operations."""
 
 
 class TransferLeaderRequest(TypedDict):
@@ -4942,6 +5063,25 @@ Value: TypeAlias = 'str | bool | int | float | TypedValue'
 another type; `{"any": true}` is the wildcard, which only patterns may have. A value is its type and its data: `{"u8":
 4}` and `4` are different values.
 """
+
+
+class ValueLoad(TypedDict):
+    """The load of one value. With more than 512 active values in its partition, the numbers are lower bounds."""
+
+    isolated: bool
+    """Whether it is isolated."""
+
+    items: int
+    """Its unfinished items in all queues."""
+
+    key_values: KeyValues
+    """The partition key with the value."""
+
+    operations_per_minute: int
+    """Its writes in the last 15 to 30 seconds, scaled to a minute. Each item of a batch counts."""
+
+    partition: int
+    """The index of its partition."""
 
 
 ValueType: TypeAlias = Literal[
@@ -5219,5 +5359,5 @@ REPEATS: Final[dict[str, str]] = {
 """When a refused call may succeed if it is sent again."""
 
 
-IN_SPACE: Final = ("/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
+IN_SPACE: Final = ("/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/partitions", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
 """How the paths of calls about a part of a space begin."""

@@ -3,6 +3,7 @@
 import type { CallOptions } from "../core.js";
 import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../errors.js";
 import type { ItemGroupHandle } from "../groups.js";
+import { stringify } from "../json.js";
 import { hasCode } from "../parts.js";
 import type { Id, ItemGroup, ItemInfo, KeyValues } from "../types.js";
 import type { Definition } from "./definition.js";
@@ -88,16 +89,24 @@ export class Mapping<Result> {
     refuseUnknown("a map", unknown);
     if (id === "" || id === null)
       throw new TypeError("the id of a map is empty; give each map its own, or leave it out");
-    const group = registry.client.itemGroup({ task: task.name, map: id ?? crypto.randomUUID() });
+    let group = registry.client.itemGroup({ task: task.name, map: id ?? crypto.randomUUID() });
     const jobs: NewJob[] = [];
     for await (const input of claim(this.inputs)) jobs.push(await task.newJob(input));
     const last = merge?.newMergeJob(group.keyValues, jobs[0]?.input);
-    for (const job of last ? [...jobs, last] : jobs) await registry.prepare(job);
+    const all = last ? [...jobs, last] : jobs;
+    for (const job of all) await registry.prepare(job);
     if (registry.captured) {
       for (const job of jobs) registry.captured.push(job);
       return { group, merged: last && (await registry.send(last)) };
     }
-    const created = await group.create({ onFailure, keep: optionalMs("keep", keep), signal });
+    const create = () => group.create({ onFailure, keep: optionalMs("keep", keep), signal });
+    const created = await create().catch(async (error) => {
+      if (!hasCode(error, "PARTITION_KEY_MISSING")) throw error;
+      const { key } = await registry.client.partitions.get({ signal });
+      group = registry.client.itemGroup({ ...group.keyValues, ...partitionOf(key!, all) });
+      if (last) last.item.after = [{ group: group.keyValues }];
+      return create();
+    });
     try {
       const items = jobs.map(({ item }) => item);
       const total = await registry.inQueue(task.queue, () => group.add(task.queue, items, { signal }));
@@ -159,6 +168,18 @@ export class Mapping<Result> {
       `the map ${group.key_values.map} was enqueued before, but no job of ${task} is kept for it; use a new id to run it again`,
     );
   }
+}
+
+/** Returns the partition key with the value that all jobs share. An empty map can be in any partition. */
+function partitionOf(key: string, jobs: NewJob[]): KeyValues {
+  const value = jobs[0]?.item.key_values[key] ?? "";
+  for (const { task, item } of jobs) {
+    if (item.key_values[key] === undefined)
+      throw new TypeError(`the space is partitioned by ${key}; add it to the keys of the task ${task}`);
+    if (stringify(item.key_values[key]) !== stringify(value))
+      throw new TypeError(`the space is partitioned by ${key}; enqueue one map for each ${key}`);
+  }
+  return { [key]: value };
 }
 
 /** Tells a group from a deleted one with the same key values, which had the same id. */

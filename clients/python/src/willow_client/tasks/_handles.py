@@ -111,10 +111,12 @@ class Handle(Reference, Generic[R]):
 class MapHandle(Reference, Generic[R]):
     """The enqueued jobs of a map."""
 
+    _partition: KeyValues | None = None
+
     @property
     def key_values(self) -> KeyValues:
         """Those of its item group. `app.client.item_group(…)` has the counts, and retries failed jobs."""
-        return {"task": self._task.name, "map": self.id}
+        return {"task": self._task.name, "map": self.id, **(self._partition or {})}
 
     def result(self, timeout: Duration | None = None) -> list[R]:
         """Waits for all results, in the order of the inputs. It raises as `Handle.result` does."""

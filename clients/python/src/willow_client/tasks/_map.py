@@ -10,7 +10,7 @@ from .._core import GET_RESULT
 from .._runtime import run
 from .._work.item_group import chunks
 from ..errors import RefusedError, WillowError, refusal
-from ..types import ItemGroup
+from ..types import ItemGroup, KeyValues
 from . import _tracing
 from ._codec import InvalidInputError
 from ._connection import either
@@ -77,12 +77,11 @@ class Map(Generic[R]):
             if RECORDERS:
                 RECORDERS[-1].extend(jobs)
                 return handle, await send(client, merge) if merge else ""
-            group = client.item_group(handle.key_values)
-            created = await either(group.create())
+            created = await create_group(client, handle, jobs, merge)
             try:
                 first = await in_queue(client, task, lambda: send_members(client, created, jobs))
                 merge_id = await send_merge(client, created, first, len(jobs), merge) if merge else ""
-                await either(group.seal(len(jobs)))
+                await either(client.item_group(handle.key_values).seal(len(jobs)))
             except BaseException as error:
                 if not created["sealed"]:
                     error.add_note(f"The map is incomplete. To resume it, enqueue it again with id={handle.id!r}.")
@@ -109,6 +108,33 @@ class Merge(Generic[R]):
         handle: Handle[R] = Handle(self._job.task, merge_id)
         handle._merged = map.key_values
         return handle
+
+
+async def create_group(
+    client: AsyncClient, handle: MapHandle[Any], jobs: list[NewJob], merge: NewJob | None
+) -> ItemGroup:
+    """In a partitioned space, this adds the partition key to the handle, and to the dependency of the merge."""
+    try:
+        return await either(client.item_group(handle.key_values).create())
+    except RefusedError as error:
+        if error.code != "PARTITION_KEY_MISSING":
+            raise
+    key = (await either(client.partitions.get()))["key"]
+    handle._partition = partition_of(key, [*jobs, merge] if merge else jobs)
+    if merge:
+        merge.item["after"] = [{"group": handle.key_values}]
+    return await either(client.item_group(handle.key_values).create())
+
+
+def partition_of(key: str, jobs: list[NewJob]) -> KeyValues:
+    """Returns the partition key with the value that all jobs share. An empty map can be in any partition."""
+    value = jobs[0].item["key_values"].get(key, "") if jobs else ""
+    for job in jobs:
+        if key not in job.item["key_values"]:
+            raise ValueError(f"the space is partitioned by {key}; add it to the keys of the task {job.task.name}")
+        if job.item["key_values"][key] != value:
+            raise InvalidInputError(f"the space is partitioned by {key}; enqueue one map for each {key}")
+    return {key: value}
 
 
 async def send_members(client: AsyncClient, group: ItemGroup, jobs: list[NewJob]) -> str | None:
