@@ -1,5 +1,6 @@
 //! Tests of clients with several servers, over HTTP/1.1 and HTTP/2. The servers are fakes with a fixed behaviour.
 
+mod partitions;
 mod sharing;
 mod workers;
 

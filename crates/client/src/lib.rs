@@ -165,6 +165,8 @@ impl Default for Options {
 /// server may not have (no leader, shutting down, a failed disk). Then it continues with the next server and the same
 /// request id. So nothing is done twice, and a waiting call keeps its position in the wait queue. The total time of a wait does not
 /// change.
+///
+/// In a partitioned space, a call goes straight to the leader of its partition, if that is one of these servers.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,

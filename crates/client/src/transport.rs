@@ -4,12 +4,13 @@ pub(crate) mod batching;
 pub(crate) mod connection;
 mod connector;
 mod http2;
+mod partitions;
 
 use std::{
     net::IpAddr,
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -33,6 +34,7 @@ use crate::{BackupError, Error, Options, tls, token::Authorization};
 use connection::{Download, Pool, Reply};
 use connector::Connector;
 use http2::Connections;
+use partitions::Routing;
 
 /// Sends calls to the server that responded last, and to the next one if that server fails.
 #[derive(Debug)]
@@ -40,11 +42,17 @@ pub(crate) struct Transport {
     servers: Vec<Arc<Server>>,
     /// Index of the server in use.
     current: AtomicUsize,
+    /// `None` with one server, or with a space that cannot be partitioned.
+    routing: Option<Routing>,
 }
 
 /// One server.
 #[derive(Debug)]
 struct Server {
+    /// Its URL without the space, as a partition map names it.
+    url: String,
+    /// Whether it is skipped as the leader of a partition, until it answers a probe.
+    has_failed: AtomicBool,
     /// HTTP/1.1 connections, for one call at a time.
     pool: Pool,
     /// HTTP/2 connections, if calls are to share them.
@@ -168,7 +176,9 @@ impl Transport {
         };
         let servers =
             bases.iter().map(|base| Server::new(base, &shared).map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
-        Ok(Self { servers, current: AtomicUsize::new(0) })
+        let space = servers[0].prefix.split_once(SPACES).map_or("default", |(_, space)| space);
+        let routing = (servers.len() > 1 && !matches!(space, "default" | "-")).then(Routing::default);
+        Ok(Self { servers, current: AtomicUsize::new(0), routing })
     }
 
     /// The number of servers.
@@ -177,8 +187,12 @@ impl Transport {
     }
 
     /// Sends the call once, and waits for the reply for at most `limit`. `None` means that the call still is in the wait queue.
-    pub(crate) async fn send(&self, call: &Call, limit: Duration) -> Result<Option<Bytes>, Failed> {
-        let index = self.current.load(Ordering::Relaxed);
+    pub(crate) async fn send(self: &Arc<Self>, call: &Call, limit: Duration) -> Result<Option<Bytes>, Failed> {
+        let index = self.leader_for(call).unwrap_or_else(|| self.current.load(Ordering::Relaxed));
+        self.send_to(index, call, limit).await
+    }
+
+    async fn send_to(&self, index: usize, call: &Call, limit: Duration) -> Result<Option<Bytes>, Failed> {
         let Some(server) = self.servers.get(index) else { return Err(Error::BadUrl(String::new()).into()) };
         let sent = tokio::time::timeout(limit, server.send(call)).await;
         let replied = sent.unwrap_or_else(|_| Err(Error::TimedOut.into()));
@@ -227,6 +241,10 @@ impl Transport {
     fn switch_server(&self, index: usize, failed: Failed) -> Failed {
         if self.servers.len() < 2 || !is_the_servers_fault(&failed.error) {
             return failed;
+        }
+        if let Some(routing) = &self.routing {
+            self.servers[index].has_failed.store(true, Ordering::Relaxed);
+            routing.refresh_soon();
         }
         let next = (index + 1) % self.servers.len();
         // Does nothing if another call has already switched.
@@ -282,7 +300,10 @@ impl Server {
                 None => Ok(connector),
             }
         };
+        let root = base.path().split(SPACES).next().unwrap_or_default().trim_end_matches('/');
         Ok(Self {
+            url: format!("{scheme}://{authority}{root}"),
+            has_failed: AtomicBool::new(false),
             pool: Pool::new(connector("http/1.1")?, options.idle_connections),
             shared: options.http2.then(|| connector("h2").map(Connections::new)).transpose()?,
             batcher: batching::Batcher::default(),
@@ -353,6 +374,9 @@ impl Server {
     }
 }
 
+/// What precedes the name of a space in a path.
+const SPACES: &str = "/v1/spaces/";
+
 /// How to write the URL of a server.
 const WRITE_URL: &str = "write it as https://host:port, or as http://host:port if the server has no certificate";
 
@@ -376,7 +400,7 @@ fn is_loopback(host: &str) -> bool {
 /// The path before the paths of the API. The URL of a space is a base URL, too.
 fn prefix(path: &str, space: Option<&str>) -> String {
     let path = path.trim_end_matches('/');
-    space.map_or_else(|| path.to_owned(), |space| format!("{path}/v1/spaces/{}", segment(space)))
+    space.map_or_else(|| path.to_owned(), |space| format!("{path}{SPACES}{}", segment(space)))
 }
 
 /// The body of a reply, or the error that the server responds with.

@@ -1,5 +1,6 @@
 //! `willow item work`, with real processes, and `Worker::run` of the client.
 
+mod partitioned;
 mod pipeline;
 mod run;
 mod scripts;
