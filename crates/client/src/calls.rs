@@ -184,6 +184,7 @@ mod in_use;
 mod item_groups;
 mod items;
 mod login;
+mod partitions;
 mod result;
 mod spaces;
 pub use chains::LockHistory;
