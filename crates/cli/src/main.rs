@@ -276,6 +276,7 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
             };
             // Access control is about the cluster. There, --space belongs to a grant.
             let space = space.filter(|space| !space.is_empty() && !matches!(command, Command::Access(_)));
+            let space = if let Command::Space(verb) = &command { verb.runs_in().or(space) } else { space };
             let options = Options { timeout: args.timeout, space, ..Options::default() };
             let runtime =
                 tokio::runtime::Builder::new_multi_thread().enable_all().build().map_err(anyhow::Error::from)?;

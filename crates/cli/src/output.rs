@@ -58,9 +58,10 @@ pub(crate) enum Format {
 }
 
 /// Fields with key values.
-const PAIRS: &[&str] = &["key_values", "bucket", "metadata", "group", "costs", "used"];
+const PAIRS: &[&str] = &["key_values", "bucket", "metadata", "group", "costs", "used", "isolated"];
 /// Fields that are shown as a whole, even if they are objects.
-const WHOLE: &[&str] = &["key_values", "bucket", "metadata", "data", "group", "costs", "used", "checkpoint"];
+const WHOLE: &[&str] =
+    &["key_values", "bucket", "metadata", "data", "group", "costs", "used", "checkpoint", "isolated"];
 
 /// This signal has the same number on every Unix.
 const SIGPIPE: i32 = 13;

@@ -1,5 +1,7 @@
 //! Spaces, with the real program: on the command line, through `kill -9`, and a thousand at once.
 
+mod partitions;
+
 use std::process::{Command, Output};
 
 use willow_api::{lock::AcquireRequest, page::Query, queue::CreateQueueRequest, space::CreateSpaceRequest};

@@ -1,15 +1,18 @@
 //! `willow space`.
 
+mod partitions;
+
 use std::time::{Duration, Instant};
 
 use clap::Subcommand;
+use serde_json::{Value, json};
 use willow_api::cluster::Group;
 use willow_api::limiter::Limit;
-use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space};
+use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space, SpaceState};
 use willow_client::Client;
 
 use crate::args::size_limit;
-use crate::output::{Columns, Output, failure::Failure};
+use crate::output::{Columns, Format, Output, failure::Failure};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -17,6 +20,15 @@ pub(crate) enum Verb {
     Create {
         /// Space name: letters, digits, `-`, `_` and `.`
         name: String,
+        /// Spread the space over many nodes by the value of this key, which all its locks, counters and items must have
+        #[arg(long, value_name = "KEY", value_parser = partitions::key, requires = "partitions")]
+        partition_by: Option<String>,
+        /// Number of partitions, from 1 to 256; it can be raised later
+        #[arg(long, value_name = "N", value_parser = partitions::count(), requires = "partition_by")]
+        partitions: Option<u32>,
+        /// Return immediately instead of waiting for the partitions
+        #[arg(long, requires = "partition_by")]
+        no_wait: bool,
     },
     /// List all spaces
     List {
@@ -43,12 +55,53 @@ pub(crate) enum Verb {
         #[arg(long, value_parser = size_limit)]
         max_bytes: Limit,
     },
-    /// Move a space to its own nodes to isolate its load; it stays available during the move
+    /// Partition a space, or raise the number of its partitions; it stays available, and this cannot be undone
+    Partition {
+        /// Space name
+        name: String,
+        /// Partition key, which all locks, counters and items of the space must have; needed only the first time
+        #[arg(long, alias = "partition-by", value_name = "KEY", value_parser = partitions::key)]
+        by: Option<String>,
+        /// Number of partitions, from 1 to 256
+        #[arg(long, value_name = "N", value_parser = partitions::count())]
+        partitions: u32,
+        /// Return immediately instead of waiting for the move to finish
+        #[arg(long)]
+        no_wait: bool,
+    },
+    /// List the partitions of a space with their nodes
+    Partitions {
+        /// Space name
+        name: String,
+    },
+    /// List the values of the partition key with the most writes and the largest backlogs
+    Top {
+        /// Space name
+        name: String,
+        /// Maximum number of values to show [default: 20]
+        #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1000))]
+        limit: Option<u32>,
+    },
+    /// Move a space, or one value of its partition key, to its own nodes to isolate its load; it stays available
     Isolate {
         /// Space name
         name: String,
+        /// Isolate only this value of the partition key, such as tenant=acme
+        #[arg(long = "where", value_name = "KEY=VALUE")]
+        pair: Option<String>,
         #[command(flatten)]
         place: Place,
+    },
+    /// Return an isolated value to its hash partition
+    Rejoin {
+        /// Space name
+        name: String,
+        /// The value of the partition key, such as tenant=acme
+        #[arg(long = "where", value_name = "KEY=VALUE")]
+        pair: String,
+        /// Return immediately instead of waiting for the move to finish
+        #[arg(long)]
+        no_wait: bool,
     },
     /// Delete a space with all its locks, rules and queues
     Delete {
@@ -58,6 +111,26 @@ pub(crate) enum Verb {
         #[arg(long)]
         force: bool,
     },
+}
+
+impl Verb {
+    /// The space that replaces --space, because the calls about partitions are calls inside a space.
+    pub(crate) fn runs_in(&self) -> Option<String> {
+        match self {
+            Self::Create { name, partition_by: Some(_), .. }
+            | Self::Partition { name, .. }
+            | Self::Partitions { name }
+            | Self::Top { name, .. }
+            | Self::Isolate { name, pair: Some(_), .. }
+            | Self::Rejoin { name, .. } => Some(name.clone()),
+            Self::Create { .. }
+            | Self::Isolate { .. }
+            | Self::List { .. }
+            | Self::Get { .. }
+            | Self::Update { .. }
+            | Self::Delete { .. } => None,
+        }
+    }
 }
 
 /// Where something moves.
@@ -71,7 +144,19 @@ pub(crate) struct Place {
     pub(crate) no_wait: bool,
 }
 
-const SPACES: Columns = &["name", "number", "group", "moving_to", "state", "data_bytes", "max_bytes", "queue"];
+const SPACES: Columns = &[
+    "name",
+    "number",
+    "group",
+    "moving_to",
+    "state",
+    "data_bytes",
+    "max_bytes",
+    "queue",
+    "?partition_by",
+    "?partitions",
+    "?scaling.percent",
+];
 /// The pause between two looks at a space that moves.
 const LOOK_AGAIN: Duration = Duration::from_millis(50);
 /// After this time, the command says that it waits.
@@ -79,7 +164,11 @@ const PATIENCE: Duration = Duration::from_secs(5);
 
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     match verb {
-        Verb::Create { name } => {
+        Verb::Create { name, partition_by: Some(key), partitions: Some(count), no_wait } => {
+            partitions::create(client, &name, key, count).await?;
+            show_scaled(client, &name, no_wait, output).await
+        }
+        Verb::Create { name, .. } => {
             output.one(&client.create_space(&CreateSpaceRequest { name, request_id: None }).await?)
         }
         Verb::List { limit, page_token, all } => {
@@ -89,24 +178,71 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 page.spaces.append(&mut next.spaces);
                 page.next_page_token = next.next_page_token;
             }
-            output.list(&page.spaces, SPACES)?;
+            match output.format() {
+                Format::Table => output.list(&page.spaces.iter().map(row).collect::<Vec<_>>(), SPACES)?,
+                _ => output.list(&page.spaces, SPACES)?,
+            }
             if let Some(token) = page.next_page_token {
                 eprintln!("note: there are more; add --page-token {token}");
             }
             Ok(())
         }
-        Verb::Get { name } => output.one(&client.space(&name).await?),
+        Verb::Get { name } => show(&client.space(&name).await?, output),
         Verb::Update { name, max_bytes } => {
-            output.one(&client.update_space(&name, &PatchSpaceRequest { max_bytes, request_id: None }).await?)
+            show(&client.update_space(&name, &PatchSpaceRequest { max_bytes, request_id: None }).await?, output)
         }
-        Verb::Isolate { name, place } => {
+        Verb::Partition { name, by, partitions, no_wait } => {
+            partitions::set(client, by, partitions).await?;
+            show_scaled(client, &name, no_wait, output).await
+        }
+        Verb::Partitions { name } => partitions::list(client, &name, output).await,
+        Verb::Top { limit, .. } => partitions::top(client, limit, output).await,
+        Verb::Rejoin { name, pair, no_wait } => {
+            partitions::rejoin(client, pair).await?;
+            show_scaled(client, &name, no_wait, output).await
+        }
+        Verb::Isolate { name, pair: Some(pair), place } => {
+            partitions::isolate(client, pair, place).await?;
+            show(&client.space(&name).await?, output)
+        }
+        Verb::Isolate { name, pair: None, place } => {
             let space = client
                 .isolate_space(&name, &IsolateSpaceRequest { nodes: place.nodes.clone(), request_id: None })
                 .await?;
+            if space.partition_by.is_some() {
+                return show_scaled(client, &name, place.no_wait, output).await;
+            }
             arrived(client, space, &place, output).await
         }
         Verb::Delete { name, force: false } => output.one(&client.delete_space(&name).await?),
         Verb::Delete { name, force: true } => output.one(&client.delete_lost_space(&name).await?),
+    }
+}
+
+/// A space in a table, where `scaling 40%` replaces the state `active`.
+fn row(space: &Space) -> Value {
+    let mut row = json!(Space { scaling: None, ..space.clone() });
+    if let Some(scaling) = space.scaling.filter(|_| space.state == SpaceState::Active) {
+        row["state"] = format!("scaling {}%", scaling.percent).into();
+    }
+    row
+}
+
+fn show(space: &Space, output: &Output) -> Result<(), Failure> {
+    if output.format() == Format::Table { output.one(&row(space)) } else { output.one(space) }
+}
+
+/// Shows a partitioned space when it has finished scaling.
+async fn show_scaled(client: &Client, name: &str, no_wait: bool, output: &Output) -> Result<(), Failure> {
+    let mut progress = partitions::Progress::new();
+    loop {
+        let space = client.space(name).await?;
+        // A server that cannot read the partition map in time omits both fields.
+        if no_wait || space.partition_by.is_some() && space.scaling.is_none() {
+            drop(progress);
+            return show(&space, output);
+        }
+        progress.pause(space.scaling).await;
     }
 }
 
@@ -135,7 +271,7 @@ pub(crate) async fn arrived(client: &Client, mut space: Space, place: &Place, ou
         tokio::time::sleep(LOOK_AGAIN).await;
         space = client.space(&space.name).await?;
     };
-    output.one(&space)?;
+    show(&space, output)?;
     if let Some(Group { id, leader: Some(leader), voters, .. }) = group.filter(|_| !place.no_wait) {
         let voters: Vec<String> = voters.iter().map(u64::to_string).collect();
         eprintln!("it is on the nodes {} (group {id}); node {leader} leads", voters.join(", "));
