@@ -6,6 +6,7 @@
   import { permissions } from './lib/permissions.svelte'
   import { keepPlaces, showCurrent } from './lib/places'
   import { route } from './lib/route.svelte'
+  import { spaces } from './lib/spaces.svelte'
   import { title } from './lib/title.svelte'
   import type { Hit } from './lib/search'
   import Account from './parts/Account.svelte'
@@ -26,6 +27,7 @@
   import Locks from './screens/Locks.svelte'
   import Login from './screens/Login.svelte'
   import Overview from './screens/Overview.svelte'
+  import Partitions from './screens/Partitions.svelte'
   import Queue from './screens/Queue.svelte'
   import Queues from './screens/Queues.svelte'
   import Rule from './screens/Rule.svelte'
@@ -38,10 +40,12 @@
     failures: ['Failures', Failures],
     limits: ['Limits', Limits, Rule],
     locks: ['Locks', Locks, Lock],
+    partitions: ['Partitions', Partitions],
     cluster: ['Cluster', Cluster],
     access: ['Access', Access],
   }
-  const shown = $derived(Object.entries(SCREENS).filter(([path]) => path !== 'access' || permissions.has('access.manage')))
+  const isShown = (path: string) => (path === 'access' ? permissions.has('access.manage') : path !== 'partitions' || spaces.isPartitioned)
+  const shown = $derived(Object.entries(SCREENS).filter(([path]) => isShown(path)))
 
   const screen: Component = $derived.by(() => {
     const [first = '', name, part] = route.path
@@ -53,8 +57,8 @@
   const section = $derived(route.path[0] ?? '')
   const name = $derived([title.name || route.path[1] || SCREENS[section]?.[0], 'Willow'].filter(Boolean).join(' · '))
 
-  const spaces = live(() => async (signal) => (await read<{ spaces: Space[] }>('/spaces', undefined, signal)).spaces, 30_000)
-  const names = $derived((spaces.value ?? []).filter((space) => !space.queue && space.name !== 'default').map(({ name }) => name))
+  live(() => async (signal) => (spaces.all = (await read<{ spaces: Space[] }>('/spaces', undefined, signal)).spaces), 30_000)
+  const names = $derived(spaces.all.filter((space) => !space.queue && space.name !== 'default').map(({ name }) => name))
   const access = live(() => async (signal) => read<{ is_on: boolean }>('/access', undefined, signal), 300_000)
 
   const pages = $derived(shown.map(([path, [name]]): Hit => ({ kind: 'Pages', name, note: '', href: route.to(path ? [path] : []) })))

@@ -1,7 +1,9 @@
-/** What can be done with nodes, groups and spaces. */
+/** What can be done with nodes, groups, spaces and partitions. */
 import { ask, type After } from '../lib/ask.svelte'
-import { change, download, type Cluster, type Space } from '../lib/api'
+import { change, download, type Cluster, type KeyValues, type Space } from '../lib/api'
 import { bytesOf, bytesText } from '../lib/inputs'
+import { pairsText } from '../lib/pairs'
+import { route } from '../lib/route.svelte'
 import { command } from '../lib/shell'
 
 type Node = Cluster['nodes'][number]
@@ -11,6 +13,9 @@ const number = (text: string) => {
   if (!/^\d+$/.test(text)) throw new Error(`${text} is not a node id.`)
   return Number(text)
 }
+
+const NODES = { label: 'Node ids. If empty, Willow chooses three', isOptional: true }
+const nodesOf = (text = '') => text.split(/[\s,]+/).filter(Boolean)
 
 export function handOver(group: Group, after: After) {
   const others = (group.voters ?? []).filter((node) => node !== group.leader)
@@ -44,17 +49,47 @@ export function removeNode(node: Node, after: After) {
 }
 
 export function isolateSpace(space: Space, after: After) {
-  const nodesOf = (text = '') => text.split(/[\s,]+/).filter(Boolean)
   ask({
     title: `Isolate the space ${space.name}`,
     text: 'It moves to its own nodes, so that its load does not slow down other spaces. It stays available during the move.',
     verb: 'Isolate',
-    fields: [{ label: 'Node ids. If empty, Willow chooses three', isOptional: true }],
+    fields: [NODES],
     command: (nodes) => command('space isolate', [space.name], { nodes: nodesOf(nodes).join(',') || undefined }),
     run: async (nodes) => {
       const chosen = nodesOf(nodes).map(number)
       await change('POST', `/spaces/${encodeURIComponent(space.name)}/isolate`, chosen.length ? { nodes: chosen } : {})
       return `${space.name} is moving. The table shows when the move is complete.`
+    },
+    after,
+  })
+}
+
+export function isolateValue(key_values: KeyValues, after: After) {
+  const where = pairsText(key_values)
+  ask({
+    title: `Isolate ${where}`,
+    text: 'Its locks, counters and items move to a partition and a group of their own, so that their load does not slow down other values. The space stays available during the move.',
+    verb: 'Isolate',
+    fields: [NODES],
+    command: (nodes) => command('space isolate', [route.space], { where, nodes: nodesOf(nodes).join(',') || undefined }),
+    run: async (nodes) => {
+      await change('POST', '/partitions/isolate', { key_values, nodes: nodesOf(nodes).map(number) })
+      return `${where} is moving to its own partition.`
+    },
+    after,
+  })
+}
+
+export function rejoinValue(key_values: KeyValues, after: After) {
+  const where = pairsText(key_values)
+  ask({
+    title: `End the isolation of ${where}`,
+    text: 'It returns to its hash partition, which it shares with other values. The space stays available during the move.',
+    verb: 'Rejoin',
+    command: () => command('space rejoin', [route.space], { where }),
+    run: async () => {
+      await change('POST', '/partitions/rejoin', { key_values })
+      return `${where} is returning to its hash partition.`
     },
     after,
   })

@@ -9,6 +9,7 @@
   import { live } from '../lib/live.svelte'
   import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
+  import { spaces } from '../lib/spaces.svelte'
   import { narrowed, pathOf, queryOf } from '../lib/text'
   import Act from '../parts/Act.svelte'
 
@@ -17,7 +18,7 @@
   const queue = $derived(cause.queues[0]?.queue ?? '')
   /** The query for the items that wait for this. */
   const held = $derived(narrowed(queryOf(otherPairs(limit?.key_values ?? {}, { [QUEUE]: queue })), '@state = "waiting"'))
-  const canBePlayed = $derived(Boolean(queue && (limit || (kind === 'no_worker' && cause.in_flight))))
+  const canBePlayed = $derived(!spaces.isPartitioned && Boolean(queue && (limit || (kind === 'no_worker' && cause.in_flight))))
   /** Estimates and what-if need work that has ended. Once there is some, this hardly changes. */
   const hasPast: { value?: boolean } = live(
     () => {

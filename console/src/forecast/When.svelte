@@ -1,6 +1,7 @@
 <!-- When an item begins, or why nobody knows it. -->
 <script lang="ts">
   import { clock } from '../lib/clock.svelte'
+  import { spaces } from '../lib/spaces.svelte'
   import type { Start } from '../lib/starts.svelte'
   import { count } from '../lib/text'
 
@@ -12,7 +13,7 @@
   const NUMBERS = ['none is', 'one is', 'two are', 'three are', 'four are', 'five are']
 
   const words = $derived.by(() => {
-    if (!start || start.unknown?.reason === 'not_waiting') return undefined
+    if (!start || spaces.isPartitioned || start.unknown?.reason === 'not_waiting') return undefined
     const { at, ahead, estimate, unknown } = start
     const before = ahead === undefined ? '' : `${NUMBERS[ahead] ?? `${count(ahead)} are`} before it`
     if (!estimate) return { main: 'unknown', rest: `: ${unknown?.detail}${isLarge && ahead ? `; ${before}` : ''}` }
@@ -30,7 +31,7 @@
     <p class="large"><b>{words.main}</b><span class="quiet">{words.rest}</span></p>
     {#if start?.estimate}<p class="quiet note">Estimated from similar items in the history, in {clock.offset()}. About four in five items start within their range.</p>{/if}
   </section>
-{:else if isLarge && !start}
+{:else if isLarge && !start && !spaces.isPartitioned}
   <section class="card"><h2>Estimated start</h2><p class="quiet">Estimating …</p></section>
 {:else if words}
   <p class="note when">{#if start?.estimate}starts {words.main}{:else}<span class="quiet">no estimate</span>{/if}<span class="quiet">{words.rest}</span></p>

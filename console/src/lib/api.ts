@@ -36,6 +36,7 @@ export type Lock = Schemas['Lock']
 export type Minute = Schemas['Minute']
 export type Override = Schemas['Override']
 export type Overview = Schemas['Overview']
+export type Partitions = Schemas['Partitions']
 export type PastHolder = Schemas['PastHolder']
 export type Queue = Schemas['Queue']
 export type Query = Schemas['Query']
@@ -43,6 +44,7 @@ export type Rule = Schemas['Rule']
 export type Schedule = Schemas['Schedule']
 export type Space = Schemas['Space']
 export type Taint = Schemas['Taint']
+export type TopValues = Schemas['TopValues']
 export type Value = Schemas['Value']
 export type WhatIfReply = Schemas['WhatIfReply']
 export type WhatIfRequest = Schemas['WhatIfRequest']
@@ -72,7 +74,7 @@ export class Refusal extends Error {
 /** Paths that are about the whole cluster, not about one space. */
 const OF_CLUSTER = /^\/(access|cluster|query|spaces)\b/
 /** Reads that are always up to date. */
-const ALWAYS_FRESH = /\/result$|^\/item-groups\/(get|results)$/
+const ALWAYS_FRESH = /\/result$|^\/item-groups\/(get|results)$|^\/partitions\/top$/
 
 interface Options {
   signal?: AbortSignal | undefined

@@ -1,7 +1,7 @@
 /** Parses the JSON of the server without losing what identifies something. */
 import { isInteger, isSafeNumber, LosslessNumber, parse } from 'lossless-json'
 
-const KEY_VALUES = new Set(['key_values', 'group', 'after_groups'])
+const KEY_VALUES = new Set(['key_values', 'group', 'after_groups', 'isolated'])
 const PAYLOADS = new Set(['data', 'output', 'checkpoint'])
 
 type Place = 'key values' | 'payload' | undefined

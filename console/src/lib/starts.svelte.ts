@@ -2,6 +2,7 @@
 import { untrack } from 'svelte'
 import { read, Refusal, type ItemStart, type Queue } from './api'
 import { live } from './live.svelte'
+import { spaces } from './spaces.svelte'
 import { pathOf } from './text'
 
 /** How long an answer is good, in ms. */
@@ -23,7 +24,7 @@ export function startsOf(queue: () => string, items: () => string[]): { of: (ite
   let last = { at: 0, address: '', ids: new Set<string>() }
   let waiting = 0
   // The list is read anew again and again. While its items stay the same, nothing begins anew.
-  const which = $derived(items().slice(0, MOST).join())
+  const which = $derived(spaces.isPartitioned ? '' : items().slice(0, MOST).join())
   live(() => {
     const [path, ids] = [pathOf(queue()), which ? which.split(',') : []]
     return async () => {

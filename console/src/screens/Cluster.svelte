@@ -3,7 +3,8 @@
   import { backUp, handOver, isolateSpace, limitSpace, removeNode } from '../actions/cluster'
   import { read, type Cluster, type Space } from '../lib/api'
   import { live } from '../lib/live.svelte'
-  import { bytes, count } from '../lib/text'
+  import { route } from '../lib/route.svelte'
+  import { bytes, count, visible } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
@@ -13,6 +14,7 @@
   type Node = Cluster['nodes'][number]
   const groups = (node: Node) => node.groups ?? []
   const lag = (node: Node) => Math.max(0, ...groups(node).map(({ lag }) => lag))
+  const hasPartitions = $derived(spaces.value?.some((space) => space.partition_by))
   const isSeveral = $derived((cluster.value?.nodes.length ?? 0) > 1)
 </script>
 
@@ -67,17 +69,20 @@
     <section class="card">
       <h2>Spaces</h2>
       <Table label="Spaces" isSlim>
-        <thead><tr><th>Name</th><th>State</th><th>Group</th><th class="number">Data</th><th><span class="unseen">Actions</span></th></tr></thead>
+        <thead><tr><th>Name</th><th>State</th><th>Group</th>{#if hasPartitions}<th>Partitions</th>{/if}<th class="number">Data</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
           {#each spaces.value as space (space.number)}
             <tr>
               <td>{space.name}{#if space.queue}{' '}<span class="quiet">the queue {space.queue}</span>{/if}</td>
-              <td><span class="pill {space.state}">{space.state}</span>{#if space.moving_to}{' '}<span class="pill delayed">moving to group {space.moving_to}</span>{/if}</td>
+              <td><span class="pill {space.state}">{space.state}</span>{#if space.moving_to}{' '}<span class="pill delayed">moving to group {space.moving_to}</span>{/if}
+                {#if space.scaling}<span class="pill delayed">scaling {space.scaling.percent}%</span>{/if}</td>
               <td>{space.group}</td>
+              {#if space.partition_by}<td><a href={route.to(['partitions'], { space: space.name })}>{space.partitions} by {visible(space.partition_by)}</a></td>
+              {:else if hasPartitions}<td class="none">–</td>{/if}
               <td class="number">{space.data_bytes === undefined ? '' : bytes(space.data_bytes)}{space.max_bytes === undefined ? '' : ` of ${bytes(space.max_bytes)}`}</td>
               <td>
                 <Act needs="spaces.manage" onclick={() => limitSpace(space, spaces.again)}>Limit data …</Act>
-                {#if isSeveral && space.name !== 'default'}<Act needs="spaces.manage" onclick={() => isolateSpace(space, spaces.again)}>Isolate …</Act>{/if}
+                {#if isSeveral && space.name !== 'default' && !space.partition_by}<Act needs="spaces.manage" onclick={() => isolateSpace(space, spaces.again)}>Isolate …</Act>{/if}
               </td>
             </tr>
           {/each}

@@ -9,6 +9,7 @@
   import { permissions } from '../lib/permissions.svelte'
   import { showCurrent } from '../lib/places'
   import { route } from '../lib/route.svelte'
+  import { spaces } from '../lib/spaces.svelte'
   import { count, pathOf, taintText, visible } from '../lib/text'
   import Act from '../parts/Act.svelte'
   import Changes from '../parts/Changes.svelte'
@@ -71,7 +72,7 @@
             <button onclick={() => changeSettings(of, queue.again)}>Settings …</button>
             {#if of.state === 'active'}<button onclick={() => drainQueue(of, queue.again)}>Drain (reject new items) …</button>{/if}
             <button onclick={() => taintQueue(name, '', queue.again)}>Add a taint …</button>
-            <button onclick={() => (location.hash = route.to(['what-if'], { queue: name }))}>What if it had more workers?</button>
+            {#if !spaces.isPartitioned}<button onclick={() => (location.hash = route.to(['what-if'], { queue: name }))}>What if it had more workers?</button>{/if}
             <button class="danger" onclick={() => deleteQueue(of, () => (location.hash = route.to([])))}>Delete …</button>
           </Menu>
         {/if}

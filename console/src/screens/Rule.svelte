@@ -4,6 +4,7 @@
   import { read, type Override, type Page, type Rule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
+  import { spaces } from '../lib/spaces.svelte'
   import { amount, count, periodStart } from '../lib/text'
   import { named } from '../lib/title.svelte'
   import Act from '../parts/Act.svelte'
@@ -29,7 +30,7 @@
     {#if rule.value}
       {@const of = rule.value}
       <div class="row">
-        <a class="button" href={route.to(['what-if'], { rule: of.name })}>What if …</a>
+        {#if !spaces.isPartitioned}<a class="button" href={route.to(['what-if'], { rule: of.name })}>What if …</a>{/if}
         <Act needs="limits.manage" onclick={() => changeLimit(of, rule.again)}>Change the limit …</Act>
         <Act needs="limits.manage" class="danger" onclick={() => deleteRule(of, () => (location.hash = route.to(['limits'])))}>Delete …</Act>
       </div>
