@@ -82,7 +82,7 @@ enum Task {
         #[arg(long, default_value_t = 32)]
         groups: usize,
     },
-    /// The rate of many busy spaces on more and more nodes, each with a small share of the processor. Needs root
+    /// The rate of many busy spaces, or of one partitioned space, on more and more nodes with a small CPU quota. Needs root
     Scale(spaces::Scale),
     /// Resident bytes per lock, counter and waiting item
     Memory {

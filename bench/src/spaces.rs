@@ -5,6 +5,7 @@ mod bad_neighbour;
 mod cpu;
 mod idle;
 mod moves;
+mod partitions;
 mod plot;
 mod scale;
 

@@ -17,7 +17,7 @@ use willow_harness::{Cluster, ClusterOptions};
 use super::{
     client,
     cpu::Limited,
-    create, isolate,
+    create, isolate, partitions,
     plot::{Sample, draw},
 };
 use crate::{calls::increment, willow};
@@ -26,7 +26,10 @@ use crate::{calls::increment, willow};
 const SAMPLE: Duration = Duration::from_secs(5);
 
 #[derive(Debug, clap::Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct Arguments {
+    #[command(subcommand)]
+    variant: Option<Variant>,
     /// Numbers of nodes. The nodes are added to the same cluster, and nothing else is done
     #[arg(long, value_delimiter = ',', default_values_t = [3, 6, 9])]
     nodes: Vec<usize>,
@@ -47,8 +50,17 @@ pub(crate) struct Arguments {
     plot: Option<PathBuf>,
 }
 
+#[derive(Debug, clap::Subcommand)]
+enum Variant {
+    /// Measure one partitioned space instead of many spaces
+    Partitions(partitions::Arguments),
+}
+
 pub(crate) async fn run(program: &str, arguments: &Arguments) -> anyhow::Result<()> {
-    let Arguments { nodes, spaces, calls, percent, seconds, plot } = arguments;
+    let Arguments { variant, nodes, spaces, calls, percent, seconds, plot } = arguments;
+    if let Some(Variant::Partitions(arguments)) = variant {
+        return partitions::run(program, arguments).await;
+    }
     let mut table = Table::new();
     table.set_header(["nodes", "calls a second", "compared with the first"]);
     let mut limited = Vec::new();
