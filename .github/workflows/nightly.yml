@@ -19,6 +19,7 @@ jobs:
           - cargo xtask simulate --seeds 1000
           - cargo xtask simulate --bugs
           - cargo xtask chaos
+          - cargo xtask chaos --partition-changes 30
           - cargo xtask fuzz-api
           - cargo xtask fuzz-http --seconds 1800
           - cargo xtask soak-pages && cargo xtask soak-window && cargo xtask soak-outage

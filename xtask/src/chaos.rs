@@ -6,7 +6,7 @@ use crate::demo::target;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Passed on: --seed, --seconds, --faults, --acquisitions, --items, --output, --plot and more
+    /// Passed on: --seed, --seconds, --faults, --acquisitions, --items, --partition-changes, --output, --plot and more
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }

@@ -42,7 +42,7 @@ pub(crate) struct Shared {
 pub(crate) struct Caller {
     pub(crate) shared: Arc<Shared>,
     pub(crate) rng: StdRng,
-    client: u32,
+    pub(crate) client: u32,
     clients: Arc<[Client]>,
     node: usize,
     labels: u64,
@@ -73,6 +73,11 @@ impl Caller {
             urls.iter().map(|url| Client::with_options(url, options.clone())).collect();
         let node = rng.random_range(0..NODES);
         Ok(Self { shared, rng, client, clients: clients?.into(), node, labels: 0 })
+    }
+
+    /// The connection to a random node. It does not retry.
+    pub(crate) fn random_node(&mut self) -> &Client {
+        &self.clients[self.rng.random_range(0..NODES)]
     }
 
     /// Makes a call without ever retrying it on purpose.
@@ -220,7 +225,7 @@ impl Actor for Caller {
     }
 
     fn shelf(&self) -> Option<String> {
-        None
+        self.shared.names.shelf.clone()
     }
 
     fn think_us(&self) -> Micros {

@@ -40,7 +40,7 @@ impl Consistency {
 pub(crate) async fn take(client: &Client, names: &Names, consistency: Consistency) -> Result<Census, Error> {
     let mut census = Census::default();
     let mut in_flight: BTreeMap<String, u64> = BTreeMap::new();
-    for queue in [&names.work, &names.flood] {
+    for queue in names.queues() {
         for list in ["items", "dead-letters"] {
             let path = format!("/v1/queues/{queue}/{list}/query?data=true&consistency={}", consistency.word());
             for item in everything::<Item>(client, &path, Query::default()).await? {

@@ -22,6 +22,8 @@ mod moves;
 mod names;
 mod net;
 mod os;
+mod partitions;
+mod per_tenant;
 mod plot;
 mod recorder;
 mod report;
@@ -46,6 +48,7 @@ use willow_sim::{
 pub use failover::FailOver;
 pub use faults::{Fault, Kind};
 pub use host::host;
+pub use partitions::Change;
 pub use plot::draw;
 pub use recorder::Tally;
 pub use report::{Delay, Report};
@@ -83,6 +86,10 @@ pub struct Options {
     /// replaced or damaged then, because some groups have only one
     #[arg(long, default_value_t = 0)]
     pub moves: u64,
+    /// Let all clients use a partitioned space with a global limit, at least until its partitions have changed this often: their
+    /// number is raised, and tenants are isolated and rejoin
+    #[arg(long, default_value_t = 0, conflicts_with = "moves")]
+    pub partition_changes: u64,
     /// Duration of the faults in each round, in seconds
     #[arg(long, default_value_t = 40)]
     pub round_seconds: u64,
@@ -125,6 +132,7 @@ impl Options {
             items: 20,
             most_seconds: 180,
             moves: 0,
+            partition_changes: 0,
             round_seconds: seconds,
             only: Vec::new(),
             bound_seconds: 120,
@@ -134,7 +142,30 @@ impl Options {
         }
     }
 
-    fn plan<'a>(&self, number: u32, length: Duration, only: &'a [Kind], moves: &'a AtomicU64) -> round::Plan<'a> {
+    fn is_partitioned(&self) -> bool {
+        self.partition_changes > 0
+    }
+
+    /// The faults that happen in turn. Empty for random ones.
+    fn fault_sequence(&self) -> Vec<Kind> {
+        match &*self.only {
+            [] if self.moves > 0 => Kind::value_variants()
+                .iter()
+                .filter(|kind| ![Kind::Replace, Kind::Damage].contains(kind))
+                .copied()
+                .collect(),
+            only => only.to_vec(),
+        }
+    }
+
+    fn plan<'a>(
+        &self,
+        number: u32,
+        length: Duration,
+        only: &'a [Kind],
+        moves: &'a AtomicU64,
+        changes: &'a partitions::Changes,
+    ) -> round::Plan<'a> {
         round::Plan {
             number,
             seed: self.seed,
@@ -144,6 +175,7 @@ impl Options {
             load: self.load,
             only,
             moves: (self.moves > 0).then_some(moves),
+            partition_changes: self.is_partitioned().then_some(changes),
         }
     }
 }
@@ -154,11 +186,15 @@ impl Options {
 /// If the cluster cannot be started, or if a history cannot be written. If a run cannot continue, the report contains
 /// the results so far and the reason.
 pub async fn run(willow: &Path, options: &Options) -> anyhow::Result<Report> {
-    let cluster = Cluster::start(willow, (options.moves > 0).then_some(moves::SPACE)).await?;
-    if options.moves > 0 {
+    let space = (options.moves > 0 || options.is_partitioned()).then_some(moves::SPACE);
+    let cluster = Cluster::start(willow, space).await?;
+    if space.is_some() {
         moves::prepare(&cluster).await?;
     }
-    names::prepare(&cluster.retrying_client()?).await?;
+    if options.is_partitioned() {
+        partitions::prepare(&cluster).await?;
+    }
+    names::prepare(&cluster.retrying_client()?, options.is_partitioned()).await?;
     let recorder = Recorder::new();
     let progress = ProgressBar::new_spinner();
     let shown = tokio::spawn(show(progress.clone(), recorder.clone()));
@@ -181,15 +217,9 @@ async fn rounds(
     let mut all = Done::default();
     let mut load = Duration::ZERO;
     let began = Instant::now();
-    let moves = AtomicU64::new(0);
-    let only: Vec<Kind> = match &*options.only {
-        [] if options.moves > 0 => Kind::value_variants()
-            .iter()
-            .filter(|kind| ![Kind::Replace, Kind::Damage].contains(kind))
-            .copied()
-            .collect(),
-        only => only.to_vec(),
-    };
+    let (moves, changes) = (AtomicU64::new(0), partitions::Changes::default());
+    let find = if options.is_partitioned() { per_tenant::find_all } else { check::find_all };
+    let only = options.fault_sequence();
     let mut checking: Option<JoinHandle<anyhow::Result<Verdict>>> = None;
     for number in 1.. {
         let left = Duration::from_secs(options.seconds).saturating_sub(load);
@@ -197,7 +227,7 @@ async fn rounds(
         // The last round only takes the remaining time, unless another minimum is not reached.
         let length = if left.is_zero() { length } else { length.min(left) };
 
-        let plan = options.plan(number, length, &only, &moves);
+        let plan = options.plan(number, length, &only, &moves, &changes);
         let played = round::play(plan, cluster, recorder, &mut all).await;
         let history = recorder.take();
         load += length;
@@ -216,7 +246,7 @@ async fn rounds(
         let is_stuck = !history.facts.stuck.is_empty();
         let keeps = report.failed_rounds < MOST_KEPT;
         let folder = options.folder.clone();
-        checking = Some(tokio::task::spawn_blocking(move || Verdict::new(number, history, keeps, &folder)));
+        checking = Some(tokio::task::spawn_blocking(move || Verdict::new(number, history, find, keeps, &folder)));
         report.add_use(cluster.memory_bytes(), cluster.disk_bytes());
         let Figures { acquisitions, items, .. } = recorder.figures();
         let line = format!(
@@ -233,7 +263,8 @@ async fn rounds(
             && all.faults.len() as u64 >= options.faults
             && acquisitions >= options.acquisitions
             && items >= options.items
-            && moves.load(Ordering::Relaxed) >= options.moves;
+            && moves.load(Ordering::Relaxed) >= options.moves
+            && changes.lock().values().sum::<u64>() >= options.partition_changes;
         // If the cluster is stuck, another round would not help.
         if reached || is_stuck || began.elapsed() >= Duration::from_secs(options.most_seconds) {
             break;
@@ -243,6 +274,7 @@ async fn rounds(
         checking.await??.add_to(&mut report);
     }
     report.moves = moves.load(Ordering::Relaxed);
+    report.partition_changes = changes.into_inner();
     report.add_recoveries(&all.recoveries);
     report.add_faults(all.faults, &all.fail_overs);
     Ok(report)
@@ -258,8 +290,14 @@ struct Verdict {
 
 impl Verdict {
     /// Checks a history, and may write it to a file if something is wrong.
-    fn new(round: u32, history: History, keeps: bool, folder: &Path) -> anyhow::Result<Self> {
-        let Found { violations, objects, undecided } = check::find_all(&history);
+    fn new(
+        round: u32,
+        history: History,
+        find: fn(&History) -> Found,
+        keeps: bool,
+        folder: &Path,
+    ) -> anyhow::Result<Self> {
+        let Found { violations, objects, undecided } = find(&history);
         if keeps && !violations.is_empty() {
             keep(folder, round, &history)?;
         }

@@ -27,6 +27,11 @@ pub(crate) const FLOODED: usize = 128;
 pub(crate) const PIPES: usize = 16;
 /// The limit of each team.
 const LIMIT: u64 = 6;
+/// In a partitioned space: the limit of all teams together.
+const GLOBAL_LIMIT: u64 = 10;
+/// The partition key, and its values.
+pub(crate) const PARTITION_KEY: &str = "tenant";
+pub(crate) const TENANTS: [&str; 6] = ["t0", "t1", "t2", "t3", "t4", "t5"];
 /// How much faster than true time the log time may run: half a percent, in thousandths.
 const FAST_MILLI: u64 = 5;
 
@@ -38,16 +43,51 @@ pub(crate) struct Names {
     pub(crate) work: String,
     /// The queue with many items, in batches.
     pub(crate) flood: String,
+    /// In a partitioned space: a queue without workers, whose pages are checked.
+    pub(crate) shelf: Option<String>,
+    is_partitioned: bool,
 }
 
 impl Names {
-    pub(crate) fn new(round: u32) -> Self {
-        Self { round: round.to_string(), work: format!("work-{round}"), flood: format!("flood-{round}") }
+    pub(crate) fn new(round: u32, is_partitioned: bool) -> Self {
+        let shelf = is_partitioned.then(|| format!("shelf-{round}"));
+        Self {
+            round: round.to_string(),
+            work: format!("work-{round}"),
+            flood: format!("flood-{round}"),
+            shelf,
+            is_partitioned,
+        }
+    }
+
+    /// All queues of the round.
+    pub(crate) fn queues(&self) -> impl Iterator<Item = &String> {
+        [&self.work, &self.flood].into_iter().chain(&self.shelf)
+    }
+
+    /// The setup for the checkers.
+    pub(crate) fn setup(&self) -> Setup {
+        let shelves = self.shelf.iter().cloned().collect();
+        let mut setup = Setup { clock_fast_milli: FAST_MILLI, shelves, ..Setup::default() };
+        for name in STAGE.counters.iter().chain(STAGE.channels) {
+            let team = (name.split('.').next().unwrap_or_default(), LIMIT);
+            for (bucket, limit) in [team].into_iter().chain(self.is_partitioned.then_some(("global", GLOBAL_LIMIT))) {
+                setup.limits.insert(bucket.to_owned(), limit);
+                setup.buckets.entry((*name).to_owned()).or_default().push(bucket.to_owned());
+            }
+        }
+        setup
     }
 
     /// Key values of a lock, counter or channel: `t0.c1` is channel `c1` of team `t0`.
     pub(crate) fn key_values(&self, name: &str) -> KeyValues {
-        let pairs = scripts::pairs(name).into_iter().chain([("round", &*self.round)]);
+        let mut pairs = scripts::pairs(name);
+        pairs.push(("round", &self.round));
+        if self.is_partitioned {
+            pairs.push((PARTITION_KEY, tenant_of(name)));
+            // The global limit applies to the resources of teams.
+            pairs.extend(name.contains('.').then_some(("pool", "teams")));
+        }
         KeyValues::user(pairs).expect("short names are valid key values")
     }
 
@@ -70,7 +110,7 @@ impl Names {
     pub(crate) async fn prepare(&self, client: &Client) -> Result<(), Error> {
         let backoff = Backoff { initial_ms: Some(50), factor: Some(2.0), max_ms: Some(400), jitter: Some(0.2) };
         let defaults = ItemDefaults { lease_ms: Some(1000), backoff: Some(backoff), ..ItemDefaults::default() };
-        for queue in [&self.work, &self.flood] {
+        for queue in self.queues() {
             let request = CreateQueueRequest {
                 max_dead_letters: Some(100_000),
                 defaults: Some(defaults),
@@ -83,7 +123,7 @@ impl Names {
 
     /// Deletes the queues with everything in them.
     pub(crate) async fn clear(&self, client: &Client) -> Result<(), Error> {
-        for queue in [&self.work, &self.flood] {
+        for queue in self.queues() {
             client.queue(queue).delete(None).await?;
         }
         Ok(())
@@ -91,10 +131,17 @@ impl Names {
 }
 
 /// Creates the limits for all rounds.
-pub(crate) async fn prepare(client: &Client) -> Result<(), Error> {
-    let any = [("round", Value::Any), ("team", Value::Any)];
-    let pattern = KeyValues::pattern(any).expect("wildcards are a pattern");
-    there(client.rules().create(&CreateRuleRequest::new("team", pattern, Limit::At(LIMIT))).await.map(drop))
+pub(crate) async fn prepare(client: &Client, is_partitioned: bool) -> Result<(), Error> {
+    let create = async |name: &str, keys: &[&str], limit| {
+        let pattern = KeyValues::pattern(keys.iter().map(|key| (*key, Value::Any))).expect("wildcards are a pattern");
+        there(client.rules().create(&CreateRuleRequest::new(name, pattern, Limit::At(limit))).await.map(drop))
+    };
+    if is_partitioned {
+        create("team", &["round", "team", PARTITION_KEY], LIMIT).await?;
+        create("global", &["round", "pool"], GLOBAL_LIMIT).await
+    } else {
+        create("team", &["round", "team"], LIMIT).await
+    }
 }
 
 fn there(outcome: Result<(), Error>) -> Result<(), Error> {
@@ -113,13 +160,10 @@ pub(crate) fn name(key_values: &KeyValues) -> String {
     }
 }
 
-/// The setup for the checkers.
-pub(crate) fn setup() -> Setup {
-    let mut setup = Setup { clock_fast_milli: FAST_MILLI, ..Setup::default() };
-    for name in STAGE.counters.iter().chain(STAGE.channels) {
-        let bucket = name.split('.').next().unwrap_or_default().to_owned();
-        setup.limits.insert(bucket.clone(), LIMIT);
-        setup.buckets.insert((*name).to_owned(), vec![bucket]);
-    }
-    setup
+/// The tenant of a lock, counter or channel. Each team is one.
+pub(crate) fn tenant_of(name: &str) -> &'static str {
+    let number: usize = name.split('.').next().and_then(|first| first.get(1..)?.parse().ok()).unwrap_or(0);
+    // Clients acquire neighbouring locks together, which is refused across tenants.
+    let number = if STAGE.exclusive.contains(&name) { number / 3 } else { number };
+    TENANTS[number % TENANTS.len()]
 }

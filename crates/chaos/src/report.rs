@@ -10,6 +10,7 @@ use willow_sim::check::{CHECKERS, Violation};
 use crate::{
     failover::FailOver,
     faults::{Fault, Recovery},
+    partitions::Change,
     recorder::{Figures, STEP_US, Tally},
 };
 
@@ -30,6 +31,8 @@ pub struct Report {
     pub calls: BTreeMap<&'static str, Tally>,
     /// Number of moves of spaces.
     pub moves: u64,
+    /// Number of completed changes of partitions by kind.
+    pub partition_changes: BTreeMap<Change, u64>,
     /// Number of faults by kind.
     pub faults_by_kind: BTreeMap<String, u64>,
     /// Times from the death of a leader to the next grant.
@@ -177,6 +180,9 @@ impl Report {
         let mut faults = table(["fault", "how often"]);
         for (kind, often) in &self.faults_by_kind {
             faults.add_row([kind.clone(), count(*often)]);
+        }
+        for (change, often) in &self.partition_changes {
+            faults.add_row([format!("partitions: {change:?}").to_lowercase(), count(*often)]);
         }
         let delays = delay_table("leader's death to next grant, ms", &self.fail_over)
             + &delay_table("restart with damage to voting again, ms", &self.repair);

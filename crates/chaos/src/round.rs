@@ -19,8 +19,9 @@ use crate::{
     cluster::Cluster,
     faults::{Done, Kind, Nemesis},
     moves,
-    names::{self, Names, STAGE},
+    names::{Names, STAGE},
     net::NODES,
+    partitions,
     recorder::Recorder,
     scripts::{self, LoadOptions},
     wire::Request,
@@ -53,6 +54,8 @@ pub(crate) struct Plan<'a> {
     pub(crate) only: &'a [Kind],
     /// Counts the moves of spaces. `None` if nothing moves.
     pub(crate) moves: Option<&'a AtomicU64>,
+    /// Counts the changes of partitions. `None` if the space has none.
+    pub(crate) partition_changes: Option<&'a partitions::Changes>,
 }
 
 /// Runs a round. The recorder has its history. `done` contains the faults, even if the round fails.
@@ -63,10 +66,10 @@ pub(crate) async fn play(
     done: &mut Done,
 ) -> anyhow::Result<()> {
     let mut rng = StdRng::seed_from_u64(plan.seed ^ u64::from(plan.number) << 32);
-    let names = Names::new(plan.number);
+    let names = Names::new(plan.number, plan.partition_changes.is_some());
     let client = cluster.retrying_client()?;
     names.prepare(&client).await?;
-    recorder.begin(names::setup());
+    recorder.begin(names.setup());
     let (end, over) = tokio::sync::watch::channel(false);
     let shared = Arc::new(Shared { cluster: cluster.clone(), names: names.clone(), recorder: recorder.clone(), over });
     let seed = rng.random();
@@ -83,12 +86,11 @@ pub(crate) async fn play(
     };
     let until = Instant::now() + plan.length;
     let moving = async {
-        match plan.moves {
-            Some(moves) => {
-                let rng = StdRng::seed_from_u64(plan.seed ^ u64::from(plan.number) << 8);
-                moves::run(cluster, recorder, plan.number, rng, until, moves).await
-            }
-            None => Ok(()),
+        let rng = StdRng::seed_from_u64(plan.seed ^ u64::from(plan.number) << 8);
+        match (plan.partition_changes, plan.moves) {
+            (Some(changes), _) => partitions::run(cluster, rng, until, changes).await,
+            (None, Some(moves)) => moves::run(cluster, recorder, plan.number, rng, until, moves).await,
+            (None, None) => Ok(()),
         }
     };
     // A space can only arrive if its nodes are there. So the faults end even if a move has not.

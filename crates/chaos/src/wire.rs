@@ -41,6 +41,13 @@ pub(crate) enum CallError {
     Odd(String),
 }
 
+impl CallError {
+    /// Whether a fault explains it.
+    pub(crate) fn is_transient(&self) -> bool {
+        matches!(self, Self::NotDone(_) | Self::Unknown(_))
+    }
+}
+
 /// The answers, one for each action.
 pub(crate) type Answers = Vec<Result<Answer, Refusal>>;
 
@@ -360,7 +367,7 @@ fn id<T: std::str::FromStr>(text: &str) -> Result<T, Error> {
 }
 
 /// Finds out from an error whether the call may have been executed.
-fn failure(error: Error) -> CallError {
+pub(crate) fn failure(error: Error) -> CallError {
     use ErrorCode as C;
     let said = error.to_string();
     match error {
@@ -369,6 +376,7 @@ fn failure(error: Error) -> CallError {
                 CallError::NotDone(said)
             }
             C::OutcomeUnknown | C::NoQuorum | C::ShuttingDown | C::RequestTimeout => CallError::Unknown(said),
+            C::PartitionKeyMissing | C::PartitionConflict => CallError::Odd(said),
             _ if problem.status >= 500 => CallError::Odd(said),
             code => CallError::Refused(refusal(code, &problem.detail)),
         },

@@ -2,6 +2,7 @@
 //! simulation. Many others acquire and release resources as fast as possible, so that a run has millions of operations.
 
 mod flood;
+mod pages;
 
 use std::sync::Arc;
 
@@ -58,6 +59,9 @@ pub(crate) async fn run(load: LoadOptions, shared: &Arc<Shared>, seed: u64) -> a
     }
     for _ in 0..load.readers {
         clients.spawn(reads::run(next(shared)?));
+        if let Some(shelf) = &shared.names.shelf {
+            clients.spawn(pages::run(next(shared)?, shelf.clone()));
+        }
     }
     for _ in 0..load.flood_lockers {
         clients.spawn(flood::locks(next(shared)?));
