@@ -198,7 +198,10 @@ impl Cluster {
             self.wait_until_ready(index)?;
         }
         let is_voter = |role: &str| matches!(role, "leader" | "follower");
-        let votes = |node: &NodeState| is_voter(&node.role) && is_voter(&node.catalogue_role) && node.health == "ready";
+        // In a larger cluster, the two groups may have different voters.
+        let votes = |node: &NodeState| {
+            is_voter(&node.role) && (is_voter(&node.catalogue_role) || self.len() > VOTERS) && node.health == "ready"
+        };
         self.wait_for("all nodes to vote", |nodes| {
             let here = nodes.iter().filter(|node| node.state == "active" && votes(node)).count();
             here >= self.len().min(VOTERS) && nodes.iter().any(|node| node.role == "leader")
