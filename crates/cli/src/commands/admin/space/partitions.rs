@@ -124,7 +124,7 @@ impl Progress {
 
     /// Shows the progress, and sleeps until the next poll.
     pub(super) async fn pause(&mut self, scaling: Option<Scaling>) {
-        let percent = scaling.map_or(self.bar.position(), |scaling| scaling.percent.into());
+        let percent = scaling.map_or_else(|| self.bar.position(), |scaling| scaling.percent.into());
         self.bar.set_position(percent);
         if self.bar.is_hidden() && self.logged_at.elapsed() > PATIENCE && self.logged_percent != Some(percent) {
             eprintln!("scaling {percent}%; {}", Self::HINT);
