@@ -162,6 +162,42 @@ pub enum Bug {
     CheckRefusedByStaleReplica,
     /// A partition that receives values continues with its own, lower revision.
     TokensRestartAfterTransfer,
+    /// Time: after a rolling restart, the clock of an idle group continues from its last entry.
+    IdleClockSetBack,
+    /// Time: a transfer copies stored times to a partition with another clock as they are.
+    TransferForgetsShift,
+    /// Time: a damaged file with the offsets of the clocks is believed.
+    ClockFileUnchecked,
+    /// Deletion: the name of a partitioned space is free before its partitions have reported their revisions.
+    TokensReusedAfterDelete,
+    /// Deletion: a forced deletion waits for the partitions of the space.
+    ForceMissesPartitions,
+    /// Deletion: the snapshot folder of a deleted group stays.
+    GroupFolderLeft,
+    /// Transfers: the sender stays paused for as long as the receiver is away.
+    TransferNeverAborted,
+    /// Loans: capacity stays reserved for an item that no worker waits for.
+    ReservationOutlivesDemand,
+    /// Loans: a check that needs a loan waits for a partition that is unavailable.
+    LoanWaitsForAllPartitions,
+    /// Requests: two overlapping attempts of one dequeue take items in different partitions.
+    TwinDequeueTakesTwice,
+    /// Disk: results are stored although they use up the reserve.
+    ResultsIgnoreReserve,
+    /// Disk: dead payloads are freed only after a write that needs free space.
+    FreeingNeedsSpace,
+    /// Health: a group counts as available because a node has the role of its leader.
+    HealthFromRole,
+    /// Health: a node is ready while it still repairs a group other than the first two.
+    ReadyDuringRepair,
+    /// Distance: Raft's timeouts ignore the round trip.
+    FixedRaftTimeouts,
+    /// Distance: a leader that cannot commit keeps its followers from electing another one.
+    StalledLeaderStays,
+    /// Zones: replicas are placed without regard to zones.
+    ZoneHoldsMajority,
+    /// Zones: the replicas of a node that stays away are not rebuilt.
+    LostReplicaNotRebuilt,
 }
 
 impl Bug {
