@@ -98,6 +98,24 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::HeartbeatOutlivesTimeout
         | Bug::GroupEndsUnsealed
         | Bug::SnoozeLosesPosition
+        | Bug::IdleClockSetBack
+        | Bug::TransferForgetsShift
+        | Bug::ClockFileUnchecked
+        | Bug::TokensReusedAfterDelete
+        | Bug::ForceMissesPartitions
+        | Bug::GroupFolderLeft
+        | Bug::TransferNeverAborted
+        | Bug::ReservationOutlivesDemand
+        | Bug::LoanWaitsForAllPartitions
+        | Bug::TwinDequeueTakesTwice
+        | Bug::ResultsIgnoreReserve
+        | Bug::FreeingNeedsSpace
+        | Bug::HealthFromRole
+        | Bug::ReadyDuringRepair
+        | Bug::FixedRaftTimeouts
+        | Bug::StalledLeaderStays
+        | Bug::ZoneHoldsMajority
+        | Bug::LostReplicaNotRebuilt
         | Bug::LearnerPromotedEarly => &[],
     }
 }
