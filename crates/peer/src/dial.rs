@@ -35,15 +35,18 @@ pub(crate) async fn dial(
     security: &Security,
     settings: &Settings,
 ) -> Result<(Stream, CancellationToken), String> {
-    let deadline = Instant::now() + settings.connect_timeout;
-    let connected = timeout_at(deadline, async {
-        let tcp = connect(addr, &settings.resolver, security, deadline).await?;
+    let too_late = || format!("no connection within {} ms", settings.connect_timeout.as_millis());
+    let started = Instant::now();
+    let deadline = started + settings.connect_timeout;
+    let tcp =
+        timeout_at(deadline, connect(addr, &settings.resolver, security, deadline)).await.map_err(|_| too_late())??;
+    // That took at least one round trip. TLS and the hello take up to three more.
+    let connected = timeout_at(deadline + 3 * started.elapsed(), async {
         let (mut stream, end) = protect(addr, tcp, security).await?;
         let version = hello::greet(&mut stream, &settings.versions).await.map_err(hello_reason)?;
         tracing::debug!(addr, version, "connected to a peer");
         Ok((stream, end))
     });
-    let too_late = || format!("no connection within {} ms", settings.connect_timeout.as_millis());
     connected.await.unwrap_or_else(|_| Err(too_late()))
 }
 

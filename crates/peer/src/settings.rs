@@ -45,7 +45,7 @@ pub(crate) const REOPEN_AFTER: Duration = Duration::from_secs(1);
 /// Timeouts of the transport. Use the defaults; tests change them.
 #[derive(Clone, Debug)]
 pub struct Settings {
-    /// Time limit for DNS, TCP, TLS and the hello together. After that, the peer counts as unreachable.
+    /// Time limit for DNS, TCP, TLS and the hello together, plus three round trips. After that, the peer counts as unreachable.
     pub connect_timeout: Duration,
     /// Time limit for TLS and the hello on an accepted connection.
     pub handshake_timeout: Duration,
