@@ -160,6 +160,27 @@ struct Peers {
     #[arg(long, help_heading = PEERS)]
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     peer_insecure: bool,
+    /// Failure domain of this node, such as an availability zone. With three zones or more, the cluster survives the
+    /// loss of any one
+    #[arg(long, help_heading = PEERS, value_name = "NAME", env = "WILLOW_SERVER_ZONE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    zone: Option<String>,
+    /// Zone in which the leaders should be, for example the one near the clients. Give all nodes the same
+    #[arg(long, help_heading = PEERS, value_name = "NAME", env = "WILLOW_SERVER_LEADER_ZONE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leader_zone: Option<String>,
+    /// Rebuild the replicas of a node on other nodes when it has not answered for this long [default: 10m]
+    #[arg(long = "rebuild-after", help_heading = PEERS, value_name = "DURATION", value_parser = milliseconds)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rebuild_after_ms: Option<u64>,
+    /// Minimum time before followers replace a silent leader; it grows with the measured round-trip time [default: 550ms]
+    #[arg(long = "election-timeout", help_heading = PEERS, value_name = "DURATION", value_parser = milliseconds)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    election_timeout_ms: Option<u64>,
+}
+
+fn milliseconds(text: &str) -> Result<u64, String> {
+    crate::args::duration(text).map(|duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// How to start three nodes, for `--help`.

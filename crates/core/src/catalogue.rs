@@ -9,6 +9,7 @@
 //! node is marked as removed only when no group has it any more.
 
 mod groups;
+pub mod zones;
 
 use serde::{Deserialize, Serialize};
 pub use willow_model::words::NodeState;
@@ -25,7 +26,7 @@ pub use groups::{
 
 /// Most nodes in a catalogue, including removed ones. Far more than a cluster ever needs.
 pub const NODES: usize = 10_000;
-/// Most bytes in an address, a URL or a version.
+/// Most bytes in an address, a URL, a version or a zone.
 pub const TEXT_BYTES: usize = 512;
 
 /// A change of the catalogue.
@@ -49,6 +50,13 @@ pub enum Command {
     Forget {
         /// The id of the node.
         node: u64,
+    },
+    /// Sets [`NodeRecord::is_away`].
+    SetAway {
+        /// The id of the node.
+        node: u64,
+        /// The new value.
+        is_away: bool,
     },
 }
 
@@ -74,6 +82,12 @@ pub struct NodeFacts {
     pub version: Box<str>,
     /// The newest version of the log that it can follow.
     pub log_version: LogVersion,
+    /// Its failure domain: see [`zones`]. Empty if it has none.
+    #[serde(rename = "+18 zone")]
+    pub zone: Box<str>,
+    /// The zone in which it wants leaders to be. Empty for any.
+    #[serde(rename = "+18 leader_zone")]
+    pub leader_zone: Box<str>,
 }
 
 /// A node in the catalogue.
@@ -87,6 +101,9 @@ pub struct NodeRecord {
     pub facts: NodeFacts,
     /// Whether the node should stay.
     pub state: NodeState,
+    /// It has not answered for so long that its replicas are rebuilt on other nodes.
+    #[serde(rename = "+18 is_away")]
+    pub is_away: bool,
 }
 
 impl Row for NodeRecord {
@@ -184,6 +201,10 @@ impl Catalogue {
                     Ok(())
                 })
             }
+            Command::SetAway { node, is_away } => self.change(node, |record| {
+                record.is_away = is_away;
+                Ok(())
+            }),
             Command::Remove { node } => self.remove(node),
             Command::Forget { node } => self.change(node, |record| match record.state {
                 NodeState::Active => Err(Error::NotLeaving { node }),
@@ -210,7 +231,7 @@ impl Catalogue {
         }
         // Rows are never removed, so the next slot is the number of nodes so far.
         let node = u64::from(self.nodes.vacant().doc()) + 1;
-        let record = NodeRecord { node, identity, facts, state: NodeState::Active };
+        let record = NodeRecord { node, identity, facts, state: NodeState::Active, is_away: false };
         self.nodes.insert(record.clone());
         Ok(record)
     }
@@ -244,7 +265,8 @@ impl Catalogue {
 
 impl NodeFacts {
     fn check(&self) -> Result<(), Error> {
-        let fits = [&self.peer_addr, &self.client_url, &self.version].into_iter().all(|text| text.len() <= TEXT_BYTES);
+        let texts = [&self.peer_addr, &self.client_url, &self.version, &self.zone, &self.leader_zone];
+        let fits = texts.into_iter().all(|text| text.len() <= TEXT_BYTES);
         if fits { Ok(()) } else { Err(Error::TooLong) }
     }
 }

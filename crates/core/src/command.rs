@@ -163,6 +163,7 @@ impl Command {
                 space_list::Command::MarkPartitioned { .. } | space_list::Command::CreatePartition { .. },
             ) => Feature::Partitions.since(),
             Self::Limit(limiter::Command::Check(_)) => Feature::Checks.since(),
+            Self::Catalogue(catalogue::Command::SetAway { .. }) => Feature::Zones.since(),
             Self::ConfigureSpace(_) => Feature::SpaceByteLimits.since(),
             Self::Machine(machine::Command::ForkQueue(_)) => Feature::PreparedMoves.since(),
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),

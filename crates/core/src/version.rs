@@ -235,6 +235,8 @@ features! {
     HeavyItemsInWindows = 17,
     /// Nodes can ask each other how many items of a queue could start.
     StartableCounts = 17,
+    /// Nodes have zones, and the catalogue knows those that are away.
+    Zones = 18,
 }
 
 /// This build is too old for the log.

@@ -22,6 +22,8 @@ pub struct ClusterStatus {
     pub isolated: Vec<SpaceRecord>,
     /// Problems that only a person can solve, each with its cause and what to do.
     pub problems: Vec<String>,
+    /// Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do.
+    pub warnings: Vec<String>,
 }
 
 /// One node: its entry in the catalogue, and its own report.
@@ -35,6 +37,10 @@ pub struct NodeStatus {
     pub client_url: String,
     /// Whether it is active, leaving or removed.
     pub state: NodeState,
+    /// Its failure domain, if it has one.
+    pub zone: Option<String>,
+    /// The round-trip time from the node that has answered, in ms. `None` for that node, and for those that it does not reach.
+    pub round_trip_ms: Option<u64>,
     /// Its report, or why there is none.
     pub report: Result<NodeReport, String>,
 }

@@ -1,5 +1,6 @@
 //! The settings and limits of a node.
 
+use std::ops::RangeInclusive;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -21,6 +22,14 @@ pub const COMMAND_BYTES: usize = 16 * 1024 * 1024;
 /// full for the log, a snapshot can still be written, and then frees space.
 const SNAPSHOT_MIN_FREE_BYTES: u64 = 64 * 1024 * 1024;
 
+/// The default of [`Config::election_timeout_ms`].
+pub const ELECTION_TIMEOUT_MS: u64 = 550;
+/// The possible values of [`Config::election_timeout_ms`]. A leader sends a heartbeat every 100 ms, and a request waits for a leader
+/// for 8 s.
+pub const ELECTION_TIMEOUTS_MS: RangeInclusive<u64> = 300..=5_000;
+/// The default of [`Config::rebuild_after_ms`]. A machine restarts in less time.
+pub const REBUILD_AFTER_MS: u64 = 10 * 60 * 1000;
+
 /// How a node runs. [`Config::new`] has defaults that suit a server.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -28,6 +37,16 @@ pub struct Config {
     pub data_dir: PathBuf,
     /// How this node takes part in a cluster with several nodes. `None` means that it runs alone.
     pub peering: Option<Peering>,
+    /// The failure domain of this node, such as an availability zone or a region: see [`willow_core::catalogue::zones`].
+    pub zone: Option<String>,
+    /// The zone in which leaders should be.
+    pub leader_zone: Option<String>,
+    /// When a node has not answered for this time, its replicas are rebuilt on other nodes, in ms. The value of the node that leads
+    /// the catalogue counts.
+    pub rebuild_after_ms: u64,
+    /// How long a follower waits for a silent leader at least, in ms. A multiple of the measured round-trip time is added. `None`
+    /// means [`ELECTION_TIMEOUT_MS`].
+    pub election_timeout_ms: Option<u64>,
     /// The async runtime.
     pub runtime: RuntimeKind,
     /// The most commands in one log entry.
@@ -83,6 +102,10 @@ impl Config {
         Self {
             data_dir: data_dir.into(),
             peering: None,
+            zone: None,
+            leader_zone: None,
+            rebuild_after_ms: REBUILD_AFTER_MS,
+            election_timeout_ms: None,
             runtime: RuntimeKind::default(),
             batch_commands: 512,
             batch_work: 1000,
@@ -129,6 +152,10 @@ impl Config {
             if value == 0 {
                 return Err(StartError::Config(format!("{name} must be at least 1")));
             }
+        }
+        if self.election_timeout_ms.is_some_and(|ms| !ELECTION_TIMEOUTS_MS.contains(&ms)) {
+            let (least, most) = ELECTION_TIMEOUTS_MS.into_inner();
+            return Err(StartError::Config(format!("election_timeout_ms must be between {least} and {most}")));
         }
         Ok(())
     }

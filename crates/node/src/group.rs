@@ -40,7 +40,7 @@ use crate::write::caller::Caller;
 use crate::write::pending_outcome::Proposed;
 use crate::write::proposer::Proposer;
 use crate::write::waiting_callers::WaitingCallers;
-use crate::{Config, GroupId, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
+use crate::{Config, ELECTION_TIMEOUT_MS, GroupId, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
 
 pub(crate) use self::repair::check_no_gap;
 
@@ -49,7 +49,8 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 /// After this time without contact to the leader (or to a majority, if this node leads), the node reports that there is no
 /// leader, in ms. Several elections fit into it.
 const CONTACT_TIMEOUT_MS: u64 = 3_000;
-/// A leader sends something to each member at least every 100 ms. After this time without it, a node may have missed news.
+/// A leader sends something to each member at least every 100 ms. After this time without it, plus two round trips, a node may
+/// have missed news.
 const RECENT_MS: u64 = 250;
 
 /// A running group.
@@ -73,7 +74,7 @@ pub(crate) struct Group {
     /// The change of members that was tried last, until it is done.
     pub(crate) pending_change: Mutex<Option<MemberChange>>,
     /// See [`Group::lagging_members`].
-    catch_up_target: Mutex<(u64, u64)>,
+    catch_up_target: Mutex<repair::CatchUpTarget>,
     /// The time of the last contact to a leader, in monotonic ms.
     last_leader_contact_ms: AtomicU64,
     is_stopping: AtomicBool,
@@ -205,6 +206,7 @@ impl Group {
             tasks: Arc::clone(&tasks),
             clock: Arc::clone(&config.clock),
             entropy: Arc::clone(&config.entropy),
+            election_timeout_ms: config.election_timeout_ms.unwrap_or(ELECTION_TIMEOUT_MS),
         };
         let consensus = raft::open(config.runtime, parts).await?;
         // There is no leader until one is elected.
@@ -364,7 +366,7 @@ impl Group {
             }
             Leader::Unknown => None,
         };
-        since.is_some_and(|since| since <= Duration::from_millis(RECENT_MS))
+        since.is_some_and(|since| since <= Duration::from_millis(RECENT_MS + 2 * self.consensus.round_trip_ms()))
     }
 
     /// Updates the health if the leader or the majority has not been heard for some time.

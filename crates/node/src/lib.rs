@@ -63,7 +63,7 @@ pub use backup::{
     offline_backup, restore,
 };
 pub use cluster::{ClusterError, ClusterStatus, GroupReport, NodeReport, NodeStatus, Role};
-pub use config::{COMMAND_BYTES, Config, Peering, Start};
+pub use config::{COMMAND_BYTES, Config, ELECTION_TIMEOUT_MS, ELECTION_TIMEOUTS_MS, Peering, REBUILD_AFTER_MS, Start};
 pub use disk::identity::is_member;
 pub use error::{BackupError, PayloadError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
 pub use membership::join::finds_cluster;

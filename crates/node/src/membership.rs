@@ -2,4 +2,6 @@
 
 pub(crate) mod balance;
 pub(crate) mod join;
+pub(crate) mod leader_choice;
+pub(crate) mod placement;
 pub(crate) mod reconcile;

@@ -10,9 +10,12 @@ mod cancel;
 mod checks;
 mod digests;
 mod disk;
+#[cfg(all(test, feature = "sim"))]
+mod distance_tests;
 mod groups;
 mod inspect;
 mod isolate;
+mod leaders;
 mod log_version;
 #[cfg(all(test, feature = "sim"))]
 mod membership_tests;
@@ -20,6 +23,8 @@ mod memory;
 mod partitions;
 mod payload_upkeep;
 mod peer_calls;
+mod pings;
+mod placement;
 mod problems;
 mod repair;
 mod restore_space;
@@ -29,7 +34,10 @@ mod sleeping;
 mod snapshot_tests;
 mod spaces;
 mod start;
+mod stats;
 mod transfer_leader;
+#[cfg(all(test, feature = "sim"))]
+mod zone_tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -58,7 +66,6 @@ use crate::payloads::Payloads;
 use crate::runtime::clock::offsets::Offsets;
 use crate::runtime::tasks::{OwnedTasks, Tasks, blocking};
 use crate::status::health::Health;
-use crate::status::stats::Stats;
 use crate::write::caller::Caller;
 use crate::write::pending_outcome::Proposed;
 use crate::{Config, GroupId, NodeId, ProposeError, ReadError, StartError, Unavailable};
@@ -114,6 +121,7 @@ struct Inner {
     /// Notified when the list of groups may have changed.
     groups_changed: Arc<Notify>,
     loads: LoadSamples,
+    misplaced_leaders: leaders::MisplacedLeaders,
     partitioned: partitions::PartitionedSpaces,
     disk_watch: DiskWatch,
     repair_watch: RepairWatch,
@@ -393,15 +401,6 @@ impl Node {
         self.inner.peers.outage.get()
     }
 
-    /// The metrics of this node.
-    #[must_use]
-    pub fn stats(&self) -> Stats {
-        let (digest_checks, digest_mismatches) = self.inner.digest_checks.counts();
-        let (groups_in_repair, repairs) = (self.inner.repair_watch.groups(), self.inner.repair_watch.repairs());
-        let payloads = self.inner.payloads.store.stats();
-        Stats { digest_checks, digest_mismatches, groups_in_repair, repairs, payloads, ..self.inner.data.stats() }
-    }
-
     /// The report of this node.
     #[must_use]
     pub fn report(&self) -> NodeReport {
@@ -424,15 +423,25 @@ impl Node {
                     // Without a leader, the catalogue may have an old address.
                     let peer_addr = inner.peers.address(node).unwrap_or_else(|| facts.peer_addr.into());
                     let client_url = facts.client_url.into();
-                    NodeStatus { id: node, peer_addr, client_url, state, report }
+                    let zone = Some(facts.zone.into_string()).filter(|zone| !zone.is_empty());
+                    let links = &inner.peers.links;
+                    let round_trip_ms = links.answers(node).then(|| links.round_trip_ms([node]));
+                    NodeStatus { id: node, peer_addr, client_url, state, zone, round_trip_ms, report }
                 });
             }
             let (nodes, problems) = futures_util::join!(join_all(reports), inner.all_problems());
             if inner.peers.is_removed() {
                 return Err(ReadError::Removed);
             }
-            let isolated = inner.isolated_spaces();
-            Ok(ClusterStatus { cluster: inner.peers.cluster(), answered_by: inner.id, nodes, isolated, problems })
+            let (isolated, warnings) = (inner.isolated_spaces(), inner.zone_risks().warnings());
+            Ok(ClusterStatus {
+                cluster: inner.peers.cluster(),
+                answered_by: inner.id,
+                nodes,
+                isolated,
+                problems,
+                warnings,
+            })
         })
     }
 

@@ -5,3 +5,4 @@ pub(crate) mod health;
 pub(crate) mod memory;
 pub(crate) mod outage;
 pub(crate) mod stats;
+pub(crate) mod zone_risks;

@@ -85,7 +85,15 @@ pub(crate) trait Backend: std::fmt::Debug + Send + Sync + 'static {
                 // Its catalogue does not contain it yet, or no longer does.
                 let (peer_addr, client_url) = (String::new(), String::new());
                 let (id, report) = (status.answered_by, Ok(self.node().report()));
-                status.nodes.push(NodeStatus { id, peer_addr, client_url, state: NodeState::Active, report });
+                status.nodes.push(NodeStatus {
+                    id,
+                    peer_addr,
+                    client_url,
+                    state: NodeState::Active,
+                    zone: None,
+                    round_trip_ms: None,
+                    report,
+                });
             }
             Ok(status)
         })

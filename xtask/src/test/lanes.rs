@@ -24,12 +24,14 @@ const SLOW: &[&str] = &[
     "queue::shares::",
     "queue::starvation::",
     "backups::tests::",
+    "distance_tests::",
     "isolate::tests::",
     "membership_tests::",
     "partitions::tests::",
     "tests::partitions::",
     "repair::tests::",
     "solo::tests::",
+    "zone_tests::",
 ];
 
 /// A part of the tests that can run on its own.

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, NodeState};
+use super::{Catalogue, NodeRecord, NodeState, zones};
 use crate::{SpaceNumber, table::Row};
 
 /// The number of the first group in the list.
@@ -23,8 +23,9 @@ const TOMBSTONES: usize = 1_000;
 /// Most nodes that a group may have. More of them would only make its writes slower.
 pub const GROUP_NODES: usize = 7;
 
-/// A group gets this many nodes, unless the caller chooses them.
-const GROUP_NODES_DEFAULT: usize = 3;
+/// Among this many nodes, the zones decide which one replaces a leaving node. This bounds the work; the leader of the catalogue
+/// corrects a placement that is not good afterwards.
+const REPLACEMENT_CANDIDATES: usize = 64;
 
 /// A change of the list of groups.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -255,9 +256,15 @@ impl Catalogue {
         Ok(record.clone())
     }
 
-    /// The nodes for a new group: those with the fewest groups.
+    /// The nodes for a new group: those with the fewest groups, in different zones.
     pub(crate) fn nodes_for_group(&self) -> Vec<u64> {
-        self.by_load().into_iter().take(GROUP_NODES_DEFAULT).map(|(_, node)| node).collect()
+        zones::choose(&self.nodes_by_load(), zones::REPLICAS)
+    }
+
+    /// The active nodes. The one with the fewest groups comes first.
+    #[must_use]
+    pub fn nodes_by_load(&self) -> Vec<&NodeRecord> {
+        self.by_load().into_iter().filter_map(|(_, node)| self.node(node)).collect()
     }
 
     /// The active nodes, each with the number of its groups. The least loaded one comes first.
@@ -271,7 +278,7 @@ impl Catalogue {
         load.into_iter().map(|(node, groups)| (groups, node)).collect()
     }
 
-    /// Replaces a leaving node in all groups by active nodes, the one with the fewest groups first.
+    /// Replaces a leaving node in all groups by active nodes: in a zone that keeps the group spread, the one with the fewest groups.
     pub(super) fn replace_in_groups(&mut self, leaving: u64) {
         let mut by_load = self.by_load();
         let has_it = |record: &GroupRecord| record.state != GroupState::Removed && record.nodes.contains(&leaving);
@@ -279,8 +286,15 @@ impl Catalogue {
         for slot in affected {
             let Some(record) = self.groups.get_mut(slot) else { continue };
             record.nodes.retain(|node| *node != leaving);
+            let zone = |node: &u64| self.nodes.by_key(node).map(NodeRecord::failure_domain);
+            let unfitness = |(_, node): &&(usize, u64)| {
+                let in_zone = 1 + record.nodes.iter().filter(|member| zone(member) == zone(node)).count();
+                let excess = in_zone.saturating_sub(zones::most_in_zone(record.nodes.len() + 1));
+                (excess, self.nodes.by_key(node).is_some_and(|node| node.is_away))
+            };
             // At most `GROUP_NODES` nodes are skipped.
-            if let Some((groups, node)) = by_load.iter().find(|(_, node)| !record.nodes.contains(node)).copied() {
+            let others = by_load.iter().filter(|(_, node)| !record.nodes.contains(node));
+            if let Some((groups, node)) = others.take(REPLACEMENT_CANDIDATES).min_by_key(unfitness).copied() {
                 by_load.remove(&(groups, node));
                 by_load.insert((groups + 1, node));
                 record.nodes.push(node);
@@ -356,6 +370,21 @@ mod tests {
         assert_eq!(catalogue.apply_group(place).unwrap().nodes, [2]);
         assert_eq!(report(&mut catalogue, group, 9, &[1, 2]).unwrap().members.nodes, [1, 2]);
         assert_eq!(report(&mut catalogue, group, 4, &[1]).unwrap().members.nodes, [1, 2]);
+    }
+
+    #[test]
+    fn new_groups_and_replacements_keep_to_the_zones() {
+        let mut catalogue = catalogue(6);
+        for (zone, node) in ["a", "a", "b", "b", "c", "c"].into_iter().zip(1..) {
+            let facts = NodeFacts { zone: zone.into(), ..NodeFacts::default() };
+            catalogue.apply(Command::Announce { node, facts }).unwrap();
+        }
+        assert_eq!(catalogue.nodes_for_group(), [1, 3, 5]);
+        let group = create(&mut catalogue, 1, &[1, 3, 5]).unwrap().group;
+        catalogue.apply(Command::SetAway { node: 2, is_away: true }).unwrap();
+        assert_eq!(catalogue.nodes_for_group(), [1, 4, 6]);
+        catalogue.apply(Command::Remove { node: 5 }).unwrap();
+        assert_eq!(catalogue.group(group).unwrap().nodes, [1, 3, 6]);
     }
 
     #[test]

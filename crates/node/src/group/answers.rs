@@ -73,6 +73,7 @@ impl Group {
             | Call::ItemDisk { .. }
             | Call::Prepared { .. }
             | Call::Addresses(_)
+            | Call::Ping
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }
     }

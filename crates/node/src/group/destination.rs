@@ -251,7 +251,13 @@ impl RemoteGroup {
     /// The leader, if it is known. Otherwise, one member after the other.
     pub(crate) fn next_node(&self) -> Option<NodeId> {
         let KnownLeader { leader, tries } = *self.known.lock();
-        let one_of = |members: &[u64]| members.get(tries.checked_rem(members.len())?).copied().map(NodeId);
+        // A call to a node that is cut off would take seconds to fail.
+        let is_silent = |node: &NodeId| self.catalogue.peers.links.silent_ms(*node).is_some();
+        let one_of = |members: &[u64]| {
+            let in_turn =
+                || members.iter().cycle().skip(tries % members.len().max(1)).take(members.len()).copied().map(NodeId);
+            in_turn().find(|node| !is_silent(node)).or_else(|| in_turn().next())
+        };
         let ask_catalogue = |state: &State| {
             let catalogue = state.machine.catalogue();
             let record = catalogue.group(self.id.0)?;

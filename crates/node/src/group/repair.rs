@@ -13,7 +13,7 @@ use crate::disk::group_log::key;
 use crate::net::peers::Peers;
 use crate::net::transport::Lane;
 use crate::net::wire::Call;
-use crate::raft::Repair;
+use crate::raft::{Progress, Repair};
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::runtime::tasks::{Tasks, blocking};
 use crate::snapshots::Snapshots;
@@ -59,6 +59,17 @@ pub(super) async fn close_gap(
     let snapshots = Arc::clone(snapshots);
     blocking(tasks, move || snapshots.remove_skipped()).await;
     Ok(())
+}
+
+/// See [`Group::lagging_members`].
+#[derive(Debug, Default)]
+pub(super) struct CatchUpTarget {
+    term: u64,
+    /// The entry that a member must have now.
+    index: u64,
+    /// The entry that it must have next: the last one at `noted_ms`.
+    next_index: u64,
+    noted_ms: u64,
 }
 
 impl Group {
@@ -121,14 +132,22 @@ impl Group {
         }
     }
 
-    /// The members on which a majority must not depend: those that lack entries which this leader had at its last call of this
+    /// The members on which a majority must not depend: those that lack entries which this leader had at an earlier call of this
     /// function, or that are being repaired. A number of entries would say little, because one entry may have megabytes.
     pub(crate) fn lagging_members(&self) -> BTreeSet<NodeId> {
-        let progress = self.consensus.progress();
-        let now = (progress.leadership.term, progress.last_index);
-        let (term, index) = std::mem::replace(&mut *self.catch_up_target.lock(), now);
-        let target = if term == now.0 { index } else { now.1 };
+        let Progress { leadership, last_index, .. } = self.consensus.progress();
         let members = self.consensus.membership();
+        let target = {
+            let (mut target, now_ms) = (self.catch_up_target.lock(), self.clock.monotonic_ms());
+            let round_trip_ms = self.peers.links.round_trip_ms(members.voters.union(&members.learners).copied());
+            let (term, is_same_term) = (leadership.term, target.term == leadership.term);
+            // An entry waits for the answer to the last append, and then for its own.
+            if !is_same_term || now_ms >= target.noted_ms + 3 * round_trip_ms {
+                let index = if is_same_term { target.next_index } else { last_index };
+                *target = CatchUpTarget { term, index, next_index: last_index, noted_ms: now_ms };
+            }
+            target.index
+        };
         let lags = |node: &NodeId| {
             let is_excused = members.learners.contains(node) && bugs::is_on(Bug::LearnerPromotedEarly);
             *node != self.peers.me() && self.consensus.matched_index(*node) < Some(target) && !is_excused
@@ -137,8 +156,15 @@ impl Group {
         lagging.chain(self.consensus.suspect_members().into_iter().map(|(node, _)| node)).collect()
     }
 
+    /// Whether a member is not one of the [`Group::lagging_members`] that were found last. This changes nothing.
+    pub(crate) fn has_caught_up(&self, node: NodeId) -> bool {
+        let target = self.catch_up_target.lock().index;
+        let is_suspect = self.consensus.suspect_members().iter().any(|(suspect, _)| *suspect == node);
+        self.consensus.matched_index(node) >= Some(target) && !is_suspect
+    }
+
     fn raise_catch_up_target(&self, index: u64) {
         let mut target = self.catch_up_target.lock();
-        target.1 = target.1.max(index);
+        (target.index, target.next_index) = (target.index.max(index), target.next_index.max(index));
     }
 }

@@ -6,6 +6,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::placement::Placement;
 use crate::{GroupId, NodeId};
 
 /// A leader has this many times the work of a follower: it also collects commands, and sends them to the others.
@@ -20,13 +21,10 @@ const USED: u64 = 16;
 const LITTLE: u64 = 8;
 const MUCH: u64 = 2;
 /// Most moves at once.
-const AT_ONCE: usize = 3;
+pub(crate) const AT_ONCE: usize = 3;
 /// With less work than this on the busiest node, nothing is moved, in units per second. A unit is a command that a follower
 /// applies.
 const BUSY: u64 = 500;
-
-/// A partition has this many replicas, if the cluster has enough nodes.
-const REPLICAS: usize = 3;
 
 /// The load of a group.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -37,8 +35,10 @@ pub(crate) struct GroupLoad {
     pub(crate) voters: Vec<NodeId>,
     /// Commands per second.
     pub(crate) commands: u64,
-    /// Whether its replicas may move. Leaders may always.
+    /// Whether its replicas may move.
     pub(crate) is_movable: bool,
+    /// The voters that may lead it: see [`super::leader_choice`].
+    pub(crate) may_lead: Vec<NodeId>,
 }
 
 /// A change that makes the loads more equal.
@@ -72,11 +72,11 @@ impl Move {
 }
 
 /// The best next moves, which can be made at the same time. Empty if nothing would gain clearly.
-pub(crate) fn next_moves(nodes: &[NodeId], mut groups: Vec<GroupLoad>) -> Vec<Move> {
+pub(crate) fn next_moves(nodes: &[NodeId], placement: &Placement, mut groups: Vec<GroupLoad>) -> Vec<Move> {
     count_slow_groups(&mut groups);
     let (mut moves, mut busy) = (Vec::new(), BTreeSet::new());
     while moves.len() < AT_ONCE
-        && let Some(next) = next_move(nodes, &groups, &busy)
+        && let Some(next) = next_move(nodes, placement, &groups, &busy)
     {
         busy.extend(next.nodes(&groups));
         next.make(&mut groups);
@@ -97,7 +97,7 @@ fn count_slow_groups(groups: &mut [GroupLoad]) {
 }
 
 /// The best move between nodes that are not `busy`.
-fn next_move(nodes: &[NodeId], groups: &[GroupLoad], busy: &BTreeSet<NodeId>) -> Option<Move> {
+fn next_move(nodes: &[NodeId], placement: &Placement, groups: &[GroupLoad], busy: &BTreeSet<NodeId>) -> Option<Move> {
     let loads = loads(nodes, groups);
     let average = loads.values().sum::<u64>() / (loads.len() as u64).max(1);
     if loads.values().max().is_none_or(|busiest| *busiest < BUSY) {
@@ -112,7 +112,7 @@ fn next_move(nodes: &[NodeId], groups: &[GroupLoad], busy: &BTreeSet<NodeId>) ->
     };
     let leaders = groups.iter().flat_map(|group| {
         let work = group.commands * (LEADER_WORK - 1);
-        let others = group.voters.iter().filter(|node| **node != group.leader);
+        let others = group.voters.iter().filter(|node| **node != group.leader && group.may_lead.contains(node));
         others.filter_map(move |to| {
             let gain = gain(&group.leader, to, work)?.saturating_mul(REPLICA_COSTS);
             Some((gain, Move::Leader { group: group.group, to: *to }))
@@ -124,7 +124,9 @@ fn next_move(nodes: &[NodeId], groups: &[GroupLoad], busy: &BTreeSet<NodeId>) ->
             let others = nodes.iter().filter(|node| !group.voters.contains(node));
             others.filter_map(move |to| {
                 let moved = Move::Replica { group: group.group, from: *from, to: *to };
-                Some((gain(from, to, group.commands)?, moved))
+                let gain = gain(from, to, group.commands)?;
+                let voters: Vec<u64> = group.voters.iter().map(|node| node.0).collect();
+                placement.allows_move(&voters, from.0, to.0).then_some((gain, moved))
             })
         })
     });
@@ -148,23 +150,25 @@ pub(crate) fn is_quiet(nodes: &[NodeId], groups: &[GroupLoad]) -> bool {
     loads(nodes, groups).values().all(|load| *load < BUSY)
 }
 
-/// New nodes for a few of these groups, so that each has enough replicas. In a quiet cluster, it also evens out the number of replicas
-/// per node. In a busy one, that would undo the moves by load.
-pub(crate) fn spread_evenly(nodes: &[NodeId], groups: Vec<(u32, Vec<u64>)>, is_quiet: bool) -> Vec<(u32, Vec<u64>)> {
+/// New nodes for a few of these groups, which even out the number of replicas per node. This is for a quiet cluster. In a busy one,
+/// it would undo the moves by load.
+pub(crate) fn spread_evenly(
+    nodes: &[NodeId],
+    placement: &Placement,
+    groups: Vec<(u32, Vec<u64>)>,
+) -> Vec<(u32, Vec<u64>)> {
     let count = |node: &NodeId| (node.0, groups.iter().filter(|(_, members)| members.contains(&node.0)).count());
     let mut counts: BTreeMap<u64, usize> = nodes.iter().map(count).collect();
-    let place = |(group, mut members): (u32, Vec<u64>)| {
-        let (&to, &fewest) =
-            counts.iter().filter(|(node, _)| !members.contains(node)).min_by_key(|(_, count)| **count)?;
-        if members.len() >= REPLICAS {
-            let fullest = counts.iter_mut().filter(|(node, _)| members.contains(node)).max_by_key(|(_, count)| **count);
-            let (from, most) = fullest.filter(|(_, most)| is_quiet && **most > fewest + 1)?;
-            members.retain(|node| node != from);
-            *most -= 1;
-        }
-        counts.insert(to, fewest + 1);
-        members.push(to);
-        Some((group, members))
+    let place = |(group, members): (u32, Vec<u64>)| {
+        let (inside, outside): (Vec<_>, Vec<_>) = counts.iter().partition(|(node, _)| members.contains(node));
+        let pairs = inside.iter().flat_map(|from| outside.iter().map(move |to| (from, to)));
+        let gains = pairs.filter(|((_, most), (_, fewest))| **most > **fewest + 1);
+        let allowed = gains.filter(|((from, _), (to, _))| placement.allows_move(&members, **from, **to));
+        let best = allowed.max_by_key(|((_, most), (to, fewest))| (**most - **fewest, std::cmp::Reverse(**to)));
+        let (from, to) = best.map(|((from, _), (to, _))| (**from, **to))?;
+        counts.entry(from).and_modify(|count| *count -= 1);
+        counts.entry(to).and_modify(|count| *count += 1);
+        Some((group, members.into_iter().map(|node| if node == from { to } else { node }).collect()))
     };
     groups.into_iter().filter_map(place).take(AT_ONCE).collect()
 }
@@ -181,7 +185,11 @@ mod tests {
 
     fn group(group: u32, voters: &[u64], commands: u64) -> GroupLoad {
         let voters: Vec<NodeId> = voters.iter().copied().map(NodeId).collect();
-        GroupLoad { group: GroupId(group), leader: voters[0], voters, commands, is_movable: true }
+        GroupLoad { group: GroupId(group), leader: voters[0], voters, commands, is_movable: true, may_lead: nodes(9) }
+    }
+
+    fn next_moves(nodes: &[NodeId], groups: Vec<GroupLoad>) -> Vec<Move> {
+        super::next_moves(nodes, &Placement::of_zones(&"-".repeat(nodes.len())), groups)
     }
 
     /// Makes all moves. Returns how many rounds there were.
@@ -230,6 +238,20 @@ mod tests {
         settle(&nodes(6), &mut groups);
         let led = |node| groups.iter().filter(|group| group.leader == node && group.commands > 0).count();
         assert!(nodes(6).into_iter().all(|node| (2..=4).contains(&led(node))), "{groups:?}");
+    }
+
+    #[test]
+    fn moves_keep_to_the_zones_and_to_the_nodes_that_may_lead() {
+        let placement = Placement::of_zones("abcabc");
+        let mut groups: Vec<_> =
+            (2..14).map(|id| GroupLoad { may_lead: vec![NodeId(1)], ..group(id, &[1, 2, 3], 500) }).collect();
+        while let Some(next) = super::next_moves(&nodes(6), &placement, groups.clone()).first() {
+            assert!(matches!(next, Move::Replica { from, to, .. } if from.0 % 3 == to.0 % 3), "{next:?}");
+            next.make(&mut groups);
+        }
+        assert!(groups.iter().any(|group| group.voters.contains(&NodeId(5))));
+        let places = spread_evenly(&nodes(6), &placement, (2..8).map(|id| (id, vec![1, 2, 3])).collect());
+        assert_eq!(places, [(2, vec![4, 2, 3]), (3, vec![1, 5, 3]), (4, vec![1, 2, 6])]);
     }
 
     #[test]

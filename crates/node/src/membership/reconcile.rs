@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use willow_core::catalogue::{NodeRecord, NodeState};
+use willow_core::catalogue::{NodeRecord, NodeState, zones};
 
 use crate::NodeId;
 use crate::raft::{MemberChange, Membership};
@@ -14,14 +14,14 @@ use crate::raft::{MemberChange, Membership};
 /// A learner that has caught up, and lacks at most this many newer entries, can become a voter.
 const CAUGHT_UP_ENTRIES: u64 = 256;
 /// Most voters of a group that all nodes have. More would only make its writes slower. The others follow without a vote,
-/// and replace a voter that leaves.
+/// and replace a voter that leaves or is away.
 const VOTERS: usize = 5;
 
 /// The next step.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
     Change(MemberChange),
-    /// This node is leaving. So another one must lead first, and then remove it.
+    /// This node must not stay a voter. So another one must lead first, and then remove it.
     TransferLeadership(NodeId),
 }
 
@@ -58,15 +58,18 @@ impl LeaderView<'_> {
         if let Some(node) = members().find(|node| leaving(node) && **node != self.me && self.can_spare(**node)) {
             return Some(Step::Change(MemberChange::Remove(*node)));
         }
+        let is_ready = |node: NodeId| {
+            let is_close = |index: u64| index.saturating_add(CAUGHT_UP_ENTRIES) >= self.last_index;
+            matched(node).is_some_and(is_close) && !self.silent.contains(&node)
+        };
+        let wanted_voters = self.wanted_voters(is_ready);
         for record in self.nodes {
             let node = NodeId(record.node);
             if !self.is_wanted(record) && !self.still_following.contains(&node) {
                 continue;
             }
             if learners.contains(&node) {
-                let is_close = |index: u64| index.saturating_add(CAUGHT_UP_ENTRIES) >= self.last_index;
-                let may_vote = self.is_wanted(record) && (self.placed_on.is_some() || voters.len() < VOTERS);
-                if may_vote && matched(node).is_some_and(is_close) && !self.silent.contains(&node) {
+                if wanted_voters.contains(&node.0) && is_ready(node) {
                     return Some(Step::Change(MemberChange::Promote(node)));
                 }
             } else if !voters.contains(&node) {
@@ -74,13 +77,17 @@ impl LeaderView<'_> {
             }
         }
         // A member that works is removed only when all others vote. So the data is never on fewer nodes than wanted.
-        let all_vote = self.nodes.iter().all(|record| !self.is_wanted(record) || voters.contains(&NodeId(record.node)));
-        let unwanted =
-            |node: &NodeId| leaving(node) || self.placed_on.is_some_and(|nodes| all_vote && !nodes.contains(&node.0));
+        let all_vote = wanted_voters.iter().all(|node| voters.contains(&NodeId(*node)));
+        let is_surplus = |node: &NodeId| match self.placed_on {
+            Some(nodes) => !nodes.contains(&node.0),
+            None => voters.contains(node) && self.state(*node).is_some() && !wanted_voters.contains(&node.0),
+        };
+        let unwanted = |node: &NodeId| leaving(node) || all_vote && is_surplus(node);
         // Those that lag behind go first. While they count, a majority may need them.
         let others = members().filter(|node| unwanted(node) && **node != self.me && self.can_spare(**node));
         if let Some(node) = others.min_by_key(|node| matched(**node)) {
-            return Some(Step::Change(MemberChange::Remove(*node)));
+            let follows = self.placed_on.is_none() && !leaving(node);
+            return Some(Step::Change(if follows { MemberChange::Demote(*node) } else { MemberChange::Remove(*node) }));
         }
         if unwanted(&self.me) {
             // Another one that must go, too, would only hand it back.
@@ -88,6 +95,19 @@ impl LeaderView<'_> {
             return stays.max_by_key(|node| matched(**node)).map(|node| Step::TransferLeadership(*node));
         }
         None
+    }
+
+    /// In a group that all nodes have, the zones decide who votes. Among equals, a voter stays, and a learner that is ready goes first.
+    fn wanted_voters(&self, is_ready: impl Fn(NodeId) -> bool) -> Vec<u64> {
+        let mut wanted: Vec<&NodeRecord> = self.nodes.iter().filter(|record| self.is_wanted(record)).collect();
+        if self.placed_on.is_some() {
+            return wanted.into_iter().map(|record| record.node).collect();
+        }
+        wanted.sort_by_key(|record| {
+            let node = NodeId(record.node);
+            (node != self.me, !self.membership.voters.contains(&node), !is_ready(node))
+        });
+        zones::choose(&wanted, VOTERS)
     }
 
     /// Whether most of the other voters work, so that the group can go on without this member.
@@ -113,7 +133,7 @@ mod tests {
 
     fn node(node: u64, state: NodeState) -> NodeRecord {
         let facts = NodeFacts { peer_addr: format!("n{node}").into(), ..NodeFacts::default() };
-        NodeRecord { node, identity: u128::from(node), facts, state }
+        NodeRecord { node, identity: u128::from(node), facts, state, is_away: false }
     }
 
     fn set(nodes: &[u64]) -> BTreeSet<NodeId> {
@@ -198,6 +218,19 @@ mod tests {
         assert_eq!(next(&[1, 3, 5, 6, 7], &[4], &nodes, 1000), None);
         assert_eq!(next(&[1, 2, 3, 5, 6], &[7], &nodes, 1000), Some(Step::Change(MemberChange::Remove(NodeId(2)))));
         assert_eq!(next(&[1, 3, 5, 6], &[4, 7], &nodes, 1000), Some(Step::Change(MemberChange::Promote(NodeId(7)))));
+    }
+
+    #[test]
+    fn the_voters_follow_the_zones_and_a_learner_replaces_one_that_is_away() {
+        let mut nodes: Vec<_> = (1..=7).map(|id| node(id, NodeState::Active)).collect();
+        nodes.iter_mut().zip("aaabbcc".chars()).for_each(|(node, zone)| node.facts.zone = zone.to_string().into());
+        let change = |change| Some(Step::Change(change));
+        assert_eq!(next(&[1, 2, 3, 4, 5], &[6, 7], &nodes, 1000), change(MemberChange::Promote(NodeId(6))));
+        assert_eq!(next(&[1, 2, 3, 5, 6, 7], &[4], &nodes, 1000), change(MemberChange::Demote(NodeId(3))));
+        assert_eq!(next(&[1, 2, 5, 6, 7], &[3, 4], &nodes, 1000), None);
+        nodes[1].is_away = true;
+        assert_eq!(next(&[1, 2, 5, 6, 7], &[3, 4], &nodes, 1000), change(MemberChange::Promote(NodeId(3))));
+        assert_eq!(next(&[1, 2, 3, 5, 6, 7], &[4], &nodes, 1000), change(MemberChange::Demote(NodeId(2))));
     }
 
     /// The group moves from nodes 1 and 2 to nodes 2 and 3, and this node leads it.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -10,6 +10,7 @@ use willow_core::LogVersion;
 use willow_encoding::Layout;
 
 use super::addresses::{AddressBook, AddressClaim};
+use super::links::Links;
 use super::transport::{Lane, Peer, Transport, TransportError};
 use super::wire::{self, Answer, Call, Hello, Refused, Request};
 use crate::runtime::tasks::{Tasks, timeout};
@@ -29,8 +30,10 @@ pub(crate) async fn call_address(
     addr: &str,
     call: Call,
 ) -> Result<Answer, String> {
-    // It may be of an older version.
-    let request = wire::encode(Layout::Fixed, &Request { cluster: 0, from: 0, to: 0, group: 0, call });
+    // It may be of an older version. Only a node with a zone needs the newer fields.
+    let has_zone = matches!(&call, Call::Join { facts, .. } if !facts.zone.is_empty());
+    let layout = if has_zone { Layout::Growing } else { Layout::Fixed };
+    let request = wire::encode(layout, &Request { cluster: 0, from: 0, to: 0, group: 0, call });
     let peer = Peer { node: None, addr: addr.to_owned() };
     let answer = timeout(tasks, limit, transport.call(&peer, Lane::Client, request)).await;
     let answer = answer.ok_or_else(|| format!("{addr} does not answer"))?.map_err(|error| error.to_string())?;
@@ -102,6 +105,9 @@ pub(crate) struct Peers {
     pub(crate) memory: MemoryReports,
     /// Which nodes have no disk space for more items.
     pub(crate) item_disks: MemoryReports,
+    pub(crate) links: Links,
+    /// How often this node has led a group that could not commit.
+    pub(crate) leader_stalls: AtomicU64,
 }
 
 impl Peers {
@@ -125,6 +131,8 @@ impl Peers {
             disks: Disks::default(),
             memory: MemoryReports::default(),
             item_disks: MemoryReports::default(),
+            links: Links::default(),
+            leader_stalls: AtomicU64::new(0),
         })
     }
 

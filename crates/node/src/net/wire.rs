@@ -16,6 +16,7 @@ use willow_encoding::Layout;
 use willow_model::Revision;
 
 use super::addresses::AddressClaim;
+use super::links::Pong;
 use crate::cluster::{NodeReport, Problem};
 use crate::record::{EntryId, VoteRecord};
 use crate::status::memory::MemoryUse;
@@ -129,6 +130,8 @@ pub(crate) enum Call {
     Prepared {
         group: u32,
     },
+    /// Measures the round-trip time: see [`crate::net::links`].
+    Ping,
 }
 
 /// A read in one space of a group.
@@ -238,6 +241,7 @@ pub(crate) enum Answer {
     Digest(DigestResult),
     /// The first ones of those that were asked for, at least one. `None` if the node has no intact copy.
     Payloads(Vec<Option<Bytes>>),
+    Pong(Pong),
 }
 
 /// What a replica knows of a digest.

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use willow_core::catalogue::{self, AddNode, GroupCommand, GroupMembers, GroupState, NodeRecord, NodeState};
+use willow_core::catalogue::{self, AddNode, GroupCommand, GroupMembers, GroupState, NodeFacts, NodeRecord, NodeState};
+use willow_core::version::Feature;
 use willow_model::bugs::{self, Bug};
 
 use super::access::NOTE_USES_MS;
@@ -14,7 +15,9 @@ use super::addresses::EXCHANGE_MS;
 use super::balancing::BALANCE_MS;
 use super::digests::DIGEST_CHECK_MS;
 use super::disk::DISK_CHECK_MS;
+use super::leaders::LEADERS_MS;
 use super::payload_upkeep;
+use super::pings::PING_MS;
 use super::repair::REPAIR_MS;
 use super::schedules::CHECK_MS;
 use super::sleeping::WATCH_MS;
@@ -73,6 +76,9 @@ impl Inner {
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.reconcile(&node.catalogue).await }));
         self.spawn_group_tasks();
         self.every(BALANCE_MS, |node| Box::pin(async move { node.balance().await }));
+        self.every(BALANCE_MS, |node| Box::pin(async move { node.keep_placement().await }));
+        self.every(PING_MS, |node| Box::pin(async move { node.ping_nodes() }));
+        self.every(LEADERS_MS, |node| Box::pin(async move { node.move_misplaced_leaders().await }));
         self.every(WATCH_MS, |node| Box::pin(async move { node.watch_sleeping_groups().await }));
         self.every(RECONCILE_MS, |node| {
             Box::pin(async move {
@@ -220,7 +226,7 @@ impl Inner {
                     }
                 }
                 Some(Step::TransferLeadership(to)) => {
-                    tracing::info!(group = %group.id, %to, "handing over the leadership, because this node is leaving");
+                    tracing::info!(group = %group.id, %to, "handing over the leadership, because this node leaves the voters");
                     drop(group.consensus.transfer(to).await);
                     return;
                 }
@@ -303,16 +309,19 @@ impl Inner {
         members.is_joint || members.voters.len() <= 2 && self.records().iter().any(is_joining)
     }
 
-    /// Hands over the leadership to the voter with the most complete log, if there is another voter.
+    /// Hands over the leadership to the best of the other voters, if there is one.
     pub(super) async fn transfer_leadership(&self, group: &Group) {
         if !group.leader.is_this_node() {
             return;
         }
         let voters = group.consensus.membership().voters;
-        let others = voters.into_iter().filter(|node| *node != self.id);
+        let others: Vec<NodeId> = voters.into_iter().filter(|node| *node != self.id).collect();
         let silent = group.consensus.silent_members();
         let disk = |node: &NodeId| self.peers.disks.of(*node, group.clock.monotonic_ms());
-        let best = others.max_by_key(|node| (!silent.contains(node), disk(node), group.consensus.matched_index(*node)));
+        let suitable = self.leader_choice().suitable(&others);
+        let best = others.into_iter().max_by_key(|node| {
+            (!silent.contains(node), disk(node), suitable.contains(node), group.consensus.matched_index(*node))
+        });
         let Some(to) = best else { return };
         if group.consensus.transfer(to).await.is_ok() {
             let limit = Duration::from_secs(1);
@@ -326,18 +335,26 @@ impl Inner {
             return;
         }
         let known = self.records().into_iter().find(|record| record.node == self.id.0);
+        let facts = self.storable(self.facts.clone());
         let command = match known {
-            Some(record) if record.facts == self.facts || record.state == NodeState::Removed => return,
-            Some(_) => catalogue::Command::Announce { node: self.id.0, facts: self.facts.clone() },
+            Some(record) if record.facts == facts || record.state == NodeState::Removed => return,
+            Some(_) => catalogue::Command::Announce { node: self.id.0, facts },
             // Only the first node adds itself. All others were added before they got their id.
             None if self.id == FIRST_NODE => {
-                let (identity, facts) = (self.identity.identity, self.facts.clone());
-                catalogue::Command::Add(AddNode { identity, facts, is_founder: true })
+                catalogue::Command::Add(AddNode { identity: self.identity.identity, facts, is_founder: true })
             }
             None => return,
         };
         if let Err(error) = self.change_catalogue(command).await {
             tracing::debug!(%error, "could not update the address of this node in the catalogue yet");
+        }
+    }
+
+    /// The facts of a node without those that the log is too old for. The node announces the rest when the version has risen.
+    pub(super) fn storable(&self, facts: NodeFacts) -> NodeFacts {
+        match self.catalogue.version().has(Feature::Zones) {
+            true => facts,
+            false => NodeFacts { zone: Box::default(), leader_zone: Box::default(), ..facts },
         }
     }
 

@@ -10,6 +10,8 @@ use super::Inner;
 use crate::cluster::{GroupReport, Role};
 use crate::membership::balance::{GroupLoad, Move, next_moves};
 use crate::membership::balance::{is_quiet, spread_evenly};
+use crate::membership::leader_choice::LeaderChoice;
+use crate::membership::placement::Placement;
 use crate::status::disks::DiskState;
 use crate::{GroupId, NodeId};
 
@@ -57,7 +59,7 @@ impl Inner {
         if !self.catalogue.leader.is_this_node() {
             return;
         }
-        let active = self.records().into_iter().filter(|node| node.state == NodeState::Active);
+        let active = self.records().into_iter().filter(|node| node.state == NodeState::Active && !node.is_away);
         let nodes: Vec<NodeId> = active.map(|node| NodeId(node.node)).collect();
         let asking = nodes.iter().map(|node| async { (*node, self.report_of(*node).await) });
         let reports = futures_util::future::join_all(asking).await;
@@ -66,7 +68,8 @@ impl Inner {
             groups.filter(|group| group.role == Role::Leader).map(|group| (*node, group))
         });
         // Each group gets its sample, even if another one has none yet.
-        let loads: Vec<Option<GroupLoad>> = groups.map(|(leader, report)| self.load(leader, report)).collect();
+        let choice = self.leader_choice();
+        let loads: Vec<Option<GroupLoad>> = groups.map(|(leader, report)| self.load(leader, report, &choice)).collect();
         let loads: Option<Vec<GroupLoad>> = loads.into_iter().collect();
         // Without all of them, a move might make things worse.
         let is_complete = reports.iter().all(|(_, report)| report.is_ok()) && !self.is_group_changing();
@@ -75,10 +78,11 @@ impl Inner {
         let now_ms = self.catalogue.clock.monotonic_ms();
         let is_good = |node: &NodeId| self.peers.disks.of(*node, now_ms) == DiskState::GOOD;
         let good: Vec<NodeId> = nodes.iter().copied().filter(is_good).collect();
-        if self.spread_partitions(&good, is_quiet(&good, &loads)).await {
+        let placement = self.placement();
+        if is_quiet(&good, &loads) && self.spread_partitions(&good, &placement).await {
             return;
         }
-        let moves = next_moves(&good, loads).into_iter().map(|next| async move {
+        let moves = next_moves(&good, &placement, loads).into_iter().map(|next| async move {
             tracing::info!(?next, "moving load to another node");
             match next {
                 Move::Leader { group, to } => {
@@ -92,15 +96,16 @@ impl Inner {
         futures_util::future::join_all(moves).await;
     }
 
-    fn load(&self, leader: NodeId, report: &GroupReport) -> Option<GroupLoad> {
+    fn load(&self, leader: NodeId, report: &GroupReport, choice: &LeaderChoice) -> Option<GroupLoad> {
         let at_ms = self.catalogue.clock.monotonic_ms();
         let commands = self.loads.rate(report.group, leader, at_ms, report.commands)?;
         let is_movable = self.group_record(report.group).is_some_and(|record| !record.is_pinned);
-        Some(GroupLoad { group: report.group, leader, voters: report.voters.clone(), commands, is_movable })
+        let (voters, may_lead) = (report.voters.clone(), choice.suitable(&report.voters));
+        Some(GroupLoad { group: report.group, leader, voters, commands, is_movable, may_lead })
     }
 
     /// Gives new nodes their share of the partitions, even without load. Returns whether a group moves.
-    async fn spread_partitions(&self, nodes: &[NodeId], is_quiet: bool) -> bool {
+    async fn spread_partitions(&self, nodes: &[NodeId], placement: &Placement) -> bool {
         let groups = self.catalogue.replica.blocking_read(|state| {
             let partitions = state.machine.space_list().iter().filter(|space| space.partition_of().is_some());
             let groups = partitions
@@ -108,7 +113,7 @@ impl Inner {
                 .filter(|group| !group.is_pinned);
             groups.map(|group| (group.group, group.nodes.clone())).collect()
         });
-        let places = spread_evenly(nodes, groups, is_quiet);
+        let places = spread_evenly(nodes, placement, groups);
         for (group, nodes) in places.clone() {
             if let Err(error) = self.change_group(GroupCommand::Place { group, nodes, pin: false }).await {
                 tracing::debug!(%group, %error, "could not move the partition");

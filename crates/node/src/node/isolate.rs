@@ -336,7 +336,7 @@ impl Inner {
 async fn win_election(group: Arc<Group>) {
     let asking = async {
         while group.leader.get() == Leader::Unknown {
-            group.consensus.elect().await;
+            group.consensus.elect();
             group.tasks.sleep(Duration::from_millis(ELECT_MS)).await;
         }
     };

@@ -47,6 +47,7 @@ impl Inner {
             Call::Report => return Ok(Answer::Report(self.report())),
             Call::Problems => return Ok(Answer::Problems(self.problems())),
             _ if self.has_diverged() => return Err(Refused::NotRunning),
+            Call::Ping => return Ok(Answer::Pong(self.pong())),
             Call::Sleep(groups) => return Ok(Answer::Groups(self.sleep(from, &groups))),
             Call::StillLeads(groups) => return Ok(Answer::Groups(self.still_leads(&groups))),
             Call::Disk { room: capacity, is_fast } => {
@@ -127,7 +128,7 @@ impl Inner {
             noted.ok_or("the data directory could not be written")?.map_err(|error| error.to_string())?;
             self.peers.note_peers();
         }
-        let add = catalogue::Command::Add(AddNode { identity, facts, is_founder: false });
+        let add = catalogue::Command::Add(AddNode { identity, facts: self.storable(facts), is_founder: false });
         let record = self.change_catalogue(add).await.map_err(|error| error.to_string())?;
         Ok(Joined { cluster: self.peers.cluster(), node: record.node })
     }

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
 use willow_core::Machine;
-use willow_core::catalogue::{CreateGroup, GroupCommand, GroupOrigin, GroupRecord, GroupState, NodeState};
+use willow_core::catalogue::{CreateGroup, GroupCommand, GroupOrigin, GroupRecord, GroupState, NodeState, zones};
 use willow_core::space_list::{self, SpaceRecord};
 use willow_model::Revision;
 use willow_storage::log::Capacity;
@@ -30,8 +30,6 @@ use crate::runtime::tasks::blocking;
 use crate::write::caller::Caller;
 use crate::{GroupId, NodeId, ProposeError, RestoreSpaceError};
 
-/// The group of the space gets this many nodes, if so many answer.
-const NODES: usize = 3;
 /// The pause between two looks at the new group.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long the other nodes may take to get the data of the space, in ms. With many gigabytes, this takes minutes.
@@ -135,9 +133,10 @@ impl Inner {
         let place =
             GroupCommand::Place { group: group.0, nodes: nodes.iter().map(|node| node.0).collect(), pin: false };
         self.change_group(place).await?;
-        let have_it = || {
-            let group = self.listed.get(group).map(|group| group.consensus.membership().voters);
-            group.is_some_and(|voters| nodes.iter().all(|node| voters.contains(node)))
+        let have_it = || match self.listed.get(group).map(|group| group.consensus.membership().voters) {
+            Some(voters) => nodes.iter().all(|node| voters.contains(node)),
+            // The zones had no place for this node. It leaves the group only when the others vote.
+            None => !nodes.contains(&self.id),
         };
         self.until(group, have_it).await?;
 
@@ -178,10 +177,14 @@ impl Inner {
 
     /// This node, and others that work.
     async fn nodes_that_answer(&self) -> Vec<NodeId> {
-        let active = self.records().into_iter().filter(|record| record.state == NodeState::Active);
-        let others = active.map(|record| NodeId(record.node)).filter(|node| *node != self.id);
-        let asked = join_all(others.map(|node| async move { self.report_of(node).await.ok().map(|_report| node) }));
-        [self.id].into_iter().chain(asked.await.into_iter().flatten()).take(NODES).collect()
+        let mut active: Vec<_> =
+            self.records().into_iter().filter(|record| record.state == NodeState::Active).collect();
+        active.sort_by_key(|record| record.node != self.id.0);
+        let asked = active
+            .iter()
+            .map(|record| async move { self.report_of(NodeId(record.node)).await.ok().map(|_report| record) });
+        let answering: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        zones::choose(&answering, zones::REPLICAS).into_iter().map(NodeId).collect()
     }
 
     /// Waits until the group has got this far.

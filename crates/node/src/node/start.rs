@@ -90,6 +90,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         moves_wanted: Arc::default(),
         groups_changed: Arc::default(),
         loads: LoadSamples::default(),
+        misplaced_leaders: super::leaders::MisplacedLeaders::default(),
         disk_watch: DiskWatch::default(),
         repair_watch: RepairWatch::default(),
         digest_checks: DigestChecks::default(),
@@ -113,6 +114,8 @@ fn facts(config: &Config) -> NodeFacts {
         client_url: peering.map_or("", |peering| &peering.client_url).into(),
         version: env!("CARGO_PKG_VERSION").into(),
         log_version: config.log_version,
+        zone: config.zone.as_deref().unwrap_or_default().into(),
+        leader_zone: config.leader_zone.as_deref().unwrap_or_default().into(),
     }
 }
 

@@ -109,6 +109,8 @@ impl Membership {
 pub(crate) enum MemberChange {
     AddLearner(NodeId, String),
     Promote(NodeId),
+    /// Makes a voter a learner.
+    Demote(NodeId),
     Remove(NodeId),
     /// Finishes a change that the last leader has started.
     CompleteJoint,
@@ -119,6 +121,7 @@ impl std::fmt::Display for MemberChange {
         match self {
             Self::AddLearner(node, addr) => write!(f, "add node {node} at {addr} as a learner"),
             Self::Promote(node) => write!(f, "make node {node} a voter"),
+            Self::Demote(node) => write!(f, "make node {node} a learner"),
             Self::Remove(node) => write!(f, "remove node {node}"),
             Self::CompleteJoint => write!(f, "finish the last change"),
         }
@@ -147,6 +150,7 @@ pub(crate) struct MemberParts {
     pub(crate) tasks: Arc<dyn Tasks>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) election_timeout_ms: u64,
 }
 
 /// The membership of this node in one group.
@@ -163,7 +167,7 @@ pub(crate) trait Consensus: Debug + Send + Sync {
     fn on_leadership_change(&self, on_change: Box<dyn FnMut(Leadership) + Send>);
 
     /// Tries to become the leader, unless there is one.
-    fn elect(&self) -> BoxFuture<'_, ()>;
+    fn elect(&self);
 
     /// Whether this node may stand for election. Usually, it may.
     fn allow_elections(&self, is_allowed: bool);
@@ -174,6 +178,9 @@ pub(crate) trait Consensus: Debug + Send + Sync {
     /// The time since the last contact of this leader to a majority. `None` if this node does not lead, or has had no
     /// contact yet.
     fn since_quorum_contact(&self) -> Option<Duration>;
+
+    /// The round-trip time to the most distant voter, in ms.
+    fn round_trip_ms(&self) -> u64;
 
     /// Adds a batch to the log. If this returns `Ok`, `on_end` is called exactly once.
     fn propose(&self, proposal: Proposal, on_end: OnProposalEnd) -> BoxFuture<'_, Result<(), ConsensusStopped>>;

@@ -196,9 +196,7 @@ impl Consensus for LoneMember {
         })));
     }
 
-    fn elect(&self) -> BoxFuture<'_, ()> {
-        Box::pin(std::future::ready(()))
-    }
+    fn elect(&self) {}
 
     /// No other node could lead.
     fn allow_elections(&self, _is_allowed: bool) {}
@@ -219,6 +217,10 @@ impl Consensus for LoneMember {
 
     fn since_quorum_contact(&self) -> Option<Duration> {
         None
+    }
+
+    fn round_trip_ms(&self) -> u64 {
+        0
     }
 
     fn propose(&self, proposal: Proposal, on_end: OnProposalEnd) -> BoxFuture<'_, Result<(), ConsensusStopped>> {

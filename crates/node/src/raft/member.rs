@@ -11,7 +11,10 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, Fatal, ForwardToLeader, LinearizableReadError, RaftError};
 use openraft::metrics::RaftServerMetrics;
 use openraft::raft::ClientWriteResult;
-use openraft::{AsyncRuntime, BasicNode, ChangeMembers, Instant as _, Raft, ReadPolicy, ServerState, SnapshotPolicy};
+use openraft::{
+    AsyncRuntime, BasicNode, ChangeMembers, Instant as _, LinearizerOption, Raft, ReadPolicy, ServerState,
+    SnapshotPolicy,
+};
 use willow_model::bugs::{self, Bug};
 
 use super::consensus::{
@@ -22,28 +25,27 @@ use super::disk_probe::DiskProbe;
 use super::eligibility::Eligibility;
 use super::log_store::LogStore;
 use super::network::Network;
-use super::sleep::Sleep;
 use super::state_machine::StateMachine;
+use super::timers::{Event, Timers};
 use super::types::{Completion, RaftLogId, TypeConfig};
 use crate::cluster::Role;
 use crate::net::wire::{Answer, Append, Refused, SnapshotBegin, SnapshotChunks, SnapshotEnd, Transfer, Vote};
 use crate::record::EntryId;
 use crate::repair::RepairRecord;
 use crate::runtime::clock::{Entropy, unique_number};
-use crate::runtime::tasks::{Tasks, timeout};
+use crate::runtime::tasks::{OwnedTasks, Tasks, timeout};
 use crate::write::pending_batch::Proposal;
 use crate::{GroupId, NodeId, ReadError, StartError};
 
-/// The time between two heartbeats of a leader, in ms. The tick of the library is about a fifth of it.
-const HEARTBEAT_MS: u64 = 100;
 /// A follower that has answered within this time needs no heartbeat, in ms.
 const HEARTBEAT_MIN_MS: u64 = 50;
-/// A follower that hears nothing from the leader first waits for [`ELECTION_MAX_MS`]. This is the lease of the leader,
-/// during which the follower votes for no other node. Then it waits for a random time between these two values, and
-/// starts an election. So a failed leader is replaced within 0.6 to 0.9 s.
-const ELECTION_MIN_MS: u64 = 200;
-const ELECTION_MAX_MS: u64 = 350;
-/// A member that has not answered for this time may be down.
+/// The library gives up a heartbeat after this time, in ms. Like the next two, it is only an upper bound: see [`Timers`].
+const HEARTBEAT_LIMIT_MS: u64 = 2_500;
+/// The library gives up a vote or a transfer after this time, in ms.
+const VOTE_LIMIT_MS: u64 = 5_000;
+/// The library's lease of a leader, in ms.
+const LEASE_LIMIT_MS: u64 = 10_000;
+/// A member that has not answered for this time, plus two round trips, may be down.
 const SILENT_AFTER: Duration = Duration::from_secs(1);
 /// This many entries are kept although the newest snapshot includes them. So a follower that lags a little needs no
 /// snapshot.
@@ -66,27 +68,29 @@ pub(crate) struct Member<R: AsyncRuntime> {
     tasks: Arc<dyn Tasks>,
     /// Can be upgraded as long as the library uses the machine and the log.
     alive: Weak<()>,
-    eligibility: Eligibility,
+    eligibility: Arc<Eligibility>,
     /// Held while the state of the repair is written, so that the disk and `eligibility` see changes in the same order.
     repair_write: tokio::sync::Mutex<()>,
     entropy: Arc<dyn Entropy>,
-    disk: Arc<DiskProbe>,
-    sleep: Sleep,
+    timers: Arc<Timers<R>>,
+    timer_task: OwnedTasks,
 }
 
 impl<R: AsyncRuntime> Member<R> {
     pub(crate) async fn open(parts: MemberParts, log: LogStore) -> Result<Self, StartError> {
-        let MemberParts { node, group, peers, replica, snapshots, tasks, clock, entropy, .. } = parts;
-        let eligibility = Eligibility::load(&log, || unique_number(entropy.as_ref()))?;
+        let MemberParts { node, group, peers, replica, snapshots, tasks, clock, entropy, election_timeout_ms, .. } =
+            parts;
+        let eligibility = Arc::new(Eligibility::load(&log, || unique_number(entropy.as_ref()))?);
         let alive = Arc::new(());
         let weak = Arc::downgrade(&alive);
         let machine = StateMachine { replica, snapshots, tasks: Arc::clone(&tasks), clock, _alive: None };
         let config = openraft::Config {
             cluster_name: "willow".to_owned(),
-            heartbeat_interval: HEARTBEAT_MS,
+            enable_tick: false,
+            heartbeat_interval: HEARTBEAT_LIMIT_MS,
             heartbeat_min_interval: Some(HEARTBEAT_MIN_MS),
-            election_timeout_min: ELECTION_MIN_MS,
-            election_timeout_max: ELECTION_MAX_MS,
+            election_timeout_min: VOTE_LIMIT_MS,
+            election_timeout_max: LEASE_LIMIT_MS,
             // This crate decides when snapshots are written.
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: ENTRIES_KEPT,
@@ -96,18 +100,16 @@ impl<R: AsyncRuntime> Member<R> {
             // may also have sent entries to followers and lost them in a crash. It must not write other entries with
             // the same index and term.
             enable_leader_restore: Some(bugs::is_on(Bug::LeaderResumesTerm)),
-            // A node that was cut off must not replace the leader when it comes back.
-            enable_pre_vote: Some(true),
             // A node may leave a group and come back before the leader knows that it left. Then it gets everything again.
             allow_log_reversion: Some(group > GroupId::DATA),
             ..openraft::Config::default()
         };
         let config = Arc::new(config.validate().map_err(|error| StartError::Raft(error.to_string()))?);
         let disk = DiskProbe::new(Arc::clone(log.group_log()), Arc::clone(&tasks), Arc::clone(&machine.clock));
-        let network = Network::new(group, peers, Arc::clone(&disk));
+        let network = Network::new(group, peers, disk, election_timeout_ms);
         let theirs = StateMachine { _alive: Some(alive), ..machine.clone() };
         let raft = Raft::build(node.0, config, network.clone(), log.clone(), theirs).await.map_err(start_error)?;
-        let (repair_write, sleep) = (tokio::sync::Mutex::default(), Sleep::default());
+        let timers = Timers::new(raft.clone(), network.clone(), Arc::clone(&eligibility), Arc::clone(&entropy));
         let member = Self {
             raft,
             node,
@@ -117,13 +119,12 @@ impl<R: AsyncRuntime> Member<R> {
             tasks,
             alive: weak,
             eligibility,
-            repair_write,
+            repair_write: tokio::sync::Mutex::default(),
             entropy,
-            disk,
-            sleep,
+            timers: Arc::new(timers),
+            timer_task: OwnedTasks::default(),
         };
         member.check_eligibility();
-        member.update_elections();
         Ok(member)
     }
 
@@ -132,12 +133,7 @@ impl<R: AsyncRuntime> Member<R> {
         if self.eligibility.is_behind() {
             let applied = self.machine.replica.blocking_read(|state| state.applied);
             self.eligibility.advance(self.log.last().unwrap_or(None), applied);
-            self.update_elections();
         }
-    }
-
-    fn update_elections(&self) {
-        self.raft.runtime_config().elect(self.eligibility.may_stand());
     }
 
     async fn write_repair(&self, repair: RepairRecord) -> Result<(), Refused> {
@@ -176,6 +172,9 @@ impl<R: AsyncRuntime> Member<R> {
                 self.raft.add_learner(node.0, BasicNode::new(addr), false).await.map(|_applied| ())
             }
             MemberChange::Promote(node) => self.membership_step(ChangeMembers::AddVoterIds(one(node))).await,
+            MemberChange::Demote(node) => {
+                self.raft.change_membership(ChangeMembers::RemoveVoters(one(node)), true).await.map(|_applied| ())
+            }
             MemberChange::CompleteJoint => self.membership_step(ChangeMembers::AddVoterIds(BTreeSet::new())).await,
             MemberChange::Remove(node) if self.membership().learners.contains(&node) => {
                 self.membership_step(ChangeMembers::RemoveNodes(one(node))).await
@@ -197,6 +196,8 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
     fn run<'a>(&'a self, first_member: Option<&'a str>) -> BoxFuture<'a, Result<(), StartError>> {
         Box::pin(async move {
             self.raft.run();
+            self.timers.restart(Event::NoLeader);
+            self.timer_task.push(self.tasks.spawn(Box::pin(Arc::clone(&self.timers).run())));
             let is_initialized = self.raft.is_initialized().await.map_err(start_error)?;
             if !self.eligibility.may_stand() {
                 return Ok(());
@@ -205,11 +206,13 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
                 && !is_initialized
             {
                 let alone = BTreeMap::from([(self.node.0, BasicNode::new(addr))]);
+                self.timers.restart(Event::Election);
                 self.raft.initialize(alone).await.map_err(|error| StartError::Raft(error.to_string()))?;
             } else if is_initialized
                 && leadership(self.node, &self.raft.server_metrics().borrow_watched()).is_only_voter
             {
                 // No other node can lead, so there is no reason to wait.
+                self.timers.restart(Event::Election);
                 self.raft.trigger().elect(false).await.map_err(start_error)?;
             }
             Ok(())
@@ -241,19 +244,12 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
         })));
     }
 
-    fn elect(&self) -> BoxFuture<'_, ()> {
-        Box::pin(async move {
-            if self.eligibility.may_stand()
-                && let Err(stopped) = self.raft.trigger().elect(true).await
-            {
-                tracing::debug!(error = %stopped, "there is no election, because consensus has stopped");
-            }
-        })
+    fn elect(&self) {
+        self.timers.hurry();
     }
 
     fn allow_elections(&self, is_allowed: bool) {
         self.eligibility.allow_elections(is_allowed);
-        self.update_elections();
     }
 
     fn progress(&self) -> Progress {
@@ -269,13 +265,20 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
     }
 
     fn since_quorum_contact(&self) -> Option<Duration> {
-        let metrics = self.raft.metrics();
-        let metrics = metrics.borrow_watched();
-        metrics.last_quorum_acked.as_ref().map(|at| at.elapsed())
+        self.timers.since_quorum_contact()
+    }
+
+    fn round_trip_ms(&self) -> u64 {
+        self.timers.round_trip_ms()
     }
 
     fn propose(&self, proposal: Proposal, on_end: OnProposalEnd) -> BoxFuture<'_, Result<(), ConsensusStopped>> {
         let mut guard = NotifyOnce::new(on_end);
+        self.wake();
+        if self.timers.has_lost_majority() {
+            guard.end(ProposalResult::NotLeader { leader: None });
+            return Box::pin(std::future::ready(Ok(())));
+        }
         let completion = Completion::new(move |result: ClientWriteResult<TypeConfig<R>>| {
             let outcome = match result {
                 Ok(_) => ProposalResult::Applied,
@@ -287,7 +290,6 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
             };
             guard.end(outcome);
         });
-        self.wake();
         Box::pin(async move {
             self.raft
                 .client_write_ff(proposal, Some(completion))
@@ -301,7 +303,9 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
             if bugs::is_on(Bug::ReadWithoutQuorum) {
                 return Ok(None);
             }
-            let confirmed = self.raft.get_read_log_id(ReadPolicy::ReadIndex).await;
+            let limit = Duration::from_millis(self.timers.timing().leader_lease_ms());
+            let by_heartbeat = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(limit);
+            let confirmed = self.raft.get_read_log_id(by_heartbeat).await;
             confirmed.map(|(read_at, _applied)| Some(read_at.log_id().index())).map_err(|error| match error {
                 RaftError::APIError(LinearizableReadError::ForwardToLeader(forward)) => {
                     ReadError::NotLeader { leader: leader(&forward) }
@@ -338,7 +342,8 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
         let metrics = metrics.borrow_watched();
         let answered = |node: &u64| {
             let last = metrics.heartbeat.as_ref().and_then(|last| last.get(node)?.as_ref());
-            last.is_some_and(|at| at.elapsed() < SILENT_AFTER)
+            let round_trip = Duration::from_millis(self.network.peers.links.round_trip_ms([NodeId(*node)]));
+            last.is_some_and(|at| at.elapsed() < SILENT_AFTER + 2 * round_trip)
         };
         let members = metrics.membership_config.membership().nodes().map(|(node, _)| *node);
         members.filter(|node| *node != self.node.0 && !answered(node)).map(NodeId).collect()
@@ -359,7 +364,6 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
             if !self.eligibility.suspect(unique_number(self.entropy.as_ref())) {
                 return Ok(());
             }
-            self.update_elections();
             self.write_repair(RepairRecord::Suspect).await
         })
     }
@@ -429,27 +433,19 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
     }
 
     fn activity(&self) -> u64 {
-        self.sleep.activity()
+        self.timers.sleep.activity()
     }
 
     fn sleep(&self, activity: u64) -> bool {
-        // The order matters. If the member wakes meanwhile, the clock must run in the end.
-        self.raft.runtime_config().tick(false);
-        let is_asleep = self.sleep.fall_asleep(activity);
-        if !is_asleep {
-            self.raft.runtime_config().tick(true);
-        }
-        is_asleep
+        self.timers.sleep.fall_asleep(activity)
     }
 
     fn wake(&self) {
-        if self.sleep.wake() {
-            self.raft.runtime_config().tick(true);
-        }
+        self.timers.wake();
     }
 
     fn is_asleep(&self) -> bool {
-        self.sleep.is_asleep()
+        self.timers.sleep.is_asleep()
     }
 
     fn append(&self, append: Append) -> BoxFuture<'_, Result<Answer, Refused>> {
@@ -478,6 +474,7 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
 
     fn stop(&self) -> BoxFuture<'_, ()> {
         let stopping = async {
+            self.timer_task.end().await;
             let stopped = self.raft.shutdown().await;
             // The task of the library that applies entries ends a little later.
             while self.alive.strong_count() > 0 {

@@ -1,5 +1,6 @@
 //! The only code that uses the consensus library.
 
+mod append_stream;
 mod consensus;
 mod contradiction;
 mod disk_probe;
@@ -10,11 +11,14 @@ mod member;
 mod network;
 mod open;
 mod sleep;
+mod stall;
 mod state_machine;
+mod timers;
+mod timing;
 mod types;
 
 pub(crate) use consensus::{
-    Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, ProposalResult, Repair,
+    Consensus, ConsensusStopped, Leadership, MemberChange, MemberParts, Membership, Progress, ProposalResult, Repair,
 };
 pub(crate) use open::open;
 

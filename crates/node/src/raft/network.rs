@@ -3,10 +3,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures_util::FutureExt;
+use futures_util::future::BoxFuture;
+use futures_util::stream::BoxStream;
+use futures_util::{FutureExt, Stream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
@@ -16,9 +19,11 @@ use openraft::raft::{
 use openraft::{AsyncRuntime, BasicNode, OptionalSend, Snapshot};
 use parking_lot::Mutex;
 
+use super::append_stream;
 use super::disk_probe::DiskProbe;
 use super::log_store::encode_entry;
 use super::state_machine::SnapshotData;
+use super::timing::{HEARTBEAT_MS, Timing};
 use super::types::{RaftLeaderId, RaftVote, TypeConfig, entry_id, log_id, vote, vote_record};
 use crate::net::peers::{CallError, Peers};
 use crate::net::transport::{Lane, TransportError};
@@ -44,7 +49,10 @@ const CHUNKS_BYTES: usize = 1024 * 1024;
 pub(crate) struct Network {
     pub(super) group: GroupId,
     pub(super) peers: Arc<Peers>,
-    disk: Arc<DiskProbe>,
+    pub(super) disk: Arc<DiskProbe>,
+    pub(super) election_timeout_ms: u64,
+    /// Appends are held back: see [`super::stall`].
+    is_silent: Arc<AtomicBool>,
     /// Members for which the log is not kept any longer.
     released: Arc<Mutex<BTreeSet<NodeId>>>,
     /// Members whose stream of entries has to end, although they answer.
@@ -74,9 +82,27 @@ pub(crate) struct MemberConnection {
 }
 
 impl Network {
-    pub(super) fn new(group: GroupId, peers: Arc<Peers>, disk: Arc<DiskProbe>) -> Self {
-        let (released, interrupted, acknowledged, suspects) = Default::default();
-        Self { group, peers, disk, released, interrupted, acknowledged, suspects }
+    pub(super) fn new(group: GroupId, peers: Arc<Peers>, disk: Arc<DiskProbe>, election_timeout_ms: u64) -> Self {
+        let (is_silent, released, interrupted, acknowledged, suspects) = Default::default();
+        Self { group, peers, disk, election_timeout_ms, is_silent, released, interrupted, acknowledged, suspects }
+    }
+
+    pub(super) fn set_silent(&self, is_silent: bool) {
+        self.is_silent.store(is_silent, Ordering::Relaxed);
+    }
+
+    /// Asks a voter whether it would grant this vote. `None` if it does not say so in time.
+    pub(super) async fn pre_vote(&self, node: NodeId, addr: &str, asked: Vote) -> Option<(NodeId, Voted)> {
+        self.peers.set_address_if_unknown(node, addr);
+        let limit = self.answer_timeout(node);
+        match self.peers.call_within(limit, node, self.group, Lane::Urgent, Call::PreVote(asked)).await {
+            Ok(Answer::Vote(voted)) => Some((node, voted)),
+            _ => None,
+        }
+    }
+
+    fn answer_timeout(&self, node: NodeId) -> Duration {
+        Timing::new(self.election_timeout_ms, self.peers.links.round_trip_ms([node])).answer_timeout()
     }
 
     /// Stops keeping the log for `node`. The next time that it cannot be reached, the library is told that its log does
@@ -130,6 +156,10 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network {
 }
 
 impl MemberConnection {
+    pub(super) fn round_trip_ms(&self) -> u64 {
+        self.network.peers.links.round_trip_ms([self.target])
+    }
+
     async fn call(&self, limit: Duration, lane: Lane, call: Call) -> Result<Answer, CallError> {
         let answer = self.network.peers.call_within(limit, self.target, self.network.group, lane, call).await;
         if let Err(CallError::Refused(Refused::Suspect { nonce })) = answer {
@@ -192,26 +222,6 @@ impl MemberConnection {
         self.error(RPCTypes::InstallSnapshot, error).into()
     }
 
-    async fn ask_vote<R: AsyncRuntime>(
-        &self,
-        request: VoteRequest<TypeConfig<R>>,
-        call: impl FnOnce(Vote) -> Call,
-        option: &RPCOption,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
-        let asked = Vote {
-            vote: vote_record(&request.vote),
-            last: request.last_log_id.as_ref().map(entry_id),
-            is_transfer: request.leadership_transfer,
-        };
-        match self.call(option.hard_ttl(), Lane::Urgent, call(asked)).await {
-            Ok(Answer::Vote(Voted { vote: theirs, is_granted, last })) => {
-                Ok(VoteResponse::new(vote(theirs), last.map(log_id), is_granted))
-            }
-            Ok(_) => Err(NetworkError::new(&unexpected()).into()),
-            Err(error) => Err(self.error(RPCTypes::Vote, error)),
-        }
-    }
-
     async fn send_snapshot(&self, by: &RaftVote, sending: OutgoingSnapshot) -> Result<RaftVote, CallError> {
         let begin = SnapshotBegin { vote: vote_record(by), head: Bytes::copy_from_slice(sending.head()) };
         let begun = self.call(CHUNKS_TIMEOUT, Lane::Bulk, Call::SnapshotBegin(begin)).await?;
@@ -255,6 +265,17 @@ fn unexpected() -> Refused {
 impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
     type SnapshotData = SnapshotData;
 
+    fn stream_append<'s, S>(
+        &'s mut self,
+        appends: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, append_stream::Answer<R>>, RPCError<TypeConfig<R>>>>
+    where
+        S: Stream<Item = AppendEntriesRequest<TypeConfig<R>>> + OptionalSend + Unpin + 'static,
+    {
+        Box::pin(std::future::ready(Ok(append_stream::answers(self, appends, option))))
+    }
+
     async fn append_entries(
         &mut self,
         request: AppendEntriesRequest<TypeConfig<R>>,
@@ -268,6 +289,9 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
             entries: entries.map_err(|error| NetworkError::new(&error))?,
             committed: request.leader_commit.as_ref().map(entry_id),
         };
+        while self.network.is_silent.load(Ordering::Relaxed) {
+            R::sleep(Duration::from_millis(HEARTBEAT_MS)).await;
+        }
         // If the log is sent from its beginning, it cannot conflict. The library would fail if it were told so.
         let can_conflict = append.previous.is_some();
         let (term, previous) = (append.vote.term, append.previous.map_or(0, |id| id.index));
@@ -275,7 +299,8 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
         if can_conflict && self.lane == Lane::Log && self.network.interrupted.lock().remove(&self.target) {
             return Ok(AppendEntriesResponse::Conflict);
         }
-        match self.call(APPEND_TIMEOUT, self.lane, Call::Append(append)).await {
+        let limit = if self.lane == Lane::Urgent { self.network.answer_timeout(self.target) } else { APPEND_TIMEOUT };
+        match self.call(limit, self.lane, Call::Append(append)).await {
             Ok(Answer::Append(appended)) => {
                 if self.check_acknowledged(term, previous, sent, before, &appended) {
                     // These entries may have counted as committed, so the member gets them only by a repair.
@@ -304,19 +329,18 @@ impl<R: AsyncRuntime> RaftNetworkV2<TypeConfig<R>> for MemberConnection {
         request: VoteRequest<TypeConfig<R>>,
         option: RPCOption,
     ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
-        self.ask_vote(request, Call::Vote, &option).await
-    }
-
-    async fn pre_vote(
-        &mut self,
-        request: VoteRequest<TypeConfig<R>>,
-        option: RPCOption,
-    ) -> Result<VoteResponse<TypeConfig<R>>, RPCError<TypeConfig<R>>> {
-        // A node that cannot save its own vote must not stand for election.
-        if !self.network.disk.can_write().await {
-            return Err(NetworkError::new(&cannot_write()).into());
+        let asked = Vote {
+            vote: vote_record(&request.vote),
+            last: request.last_log_id.as_ref().map(entry_id),
+            is_transfer: request.leadership_transfer,
+        };
+        match self.call(option.hard_ttl(), Lane::Urgent, Call::Vote(asked)).await {
+            Ok(Answer::Vote(Voted { vote: theirs, is_granted, last })) => {
+                Ok(VoteResponse::new(vote(theirs), last.map(log_id), is_granted))
+            }
+            Ok(_) => Err(NetworkError::new(&unexpected()).into()),
+            Err(error) => Err(self.error(RPCTypes::Vote, error)),
         }
-        self.ask_vote(request, Call::PreVote, &option).await
     }
 
     async fn full_snapshot(

@@ -1,7 +1,7 @@
 //! Lets an idle member sleep: it sends no heartbeats and starts no elections, until something happens.
 //!
-//! The library has a clock for each group, which runs fifty times a second. With many groups, this costs more than their
-//! work. No promise of Raft depends on this clock. It only decides when a leader counts as failed. While a group sleeps,
+//! With many groups, their heartbeats cost more than their work. No promise of Raft depends on them. They only decide when a
+//! leader counts as failed. While a group sleeps,
 //! [`crate::node`] finds this out for all groups of the same leader at once.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};

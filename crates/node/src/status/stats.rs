@@ -76,6 +76,14 @@ pub struct Stats {
     pub groups_in_repair: u64,
     /// How often this node has needed a repair since it started.
     pub repairs: u64,
+    /// The longest round-trip time to another node, in ms.
+    pub round_trip_ms: u64,
+    /// How often this node has led a group that could not commit, and so let the others elect another leader.
+    pub leader_stalls: u64,
+    /// The groups that the loss of one zone would stop.
+    pub groups_at_risk: u64,
+    /// The nodes that have been unreachable for so long that their replicas are rebuilt.
+    pub nodes_away: u64,
 }
 
 #[derive(Debug)]
@@ -170,6 +178,10 @@ impl Counters {
             digest_mismatches: 0,
             groups_in_repair: 0,
             repairs: 0,
+            round_trip_ms: 0,
+            leader_stalls: 0,
+            groups_at_risk: 0,
+            nodes_away: 0,
         }
     }
 }

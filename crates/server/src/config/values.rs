@@ -49,6 +49,21 @@ pub(super) fn switch<'de, D: Deserializer<'de>>(deserializer: D) -> Result<bool,
     }
 }
 
+/// Reads a name, which may look like a number. An empty one is none.
+pub(super) fn some_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "it must be a name, in quotes")]
+    enum Form {
+        Number(u64),
+        Text(String),
+    }
+    let name = Option::<Form>::deserialize(deserializer)?.map(|form| match form {
+        Form::Number(number) => number.to_string(),
+        Form::Text(text) => text.trim().to_owned(),
+    });
+    Ok(name.filter(|name| !name.is_empty()))
+}
+
 /// Reads a list, or text with commas, as in an environment variable.
 pub(super) fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]
@@ -80,6 +95,22 @@ mod tests {
         }
         let config: Config = serde_json::from_str(r#"{"peer_listen": "localhost:7171"}"#).unwrap();
         assert_eq!(config.peer_listen, "127.0.0.1:7171".parse().ok());
+    }
+
+    #[test]
+    fn a_zone_is_any_name_and_mistakes_in_placement_are_refused_by_setting() {
+        let config = |json: &str| serde_json::from_str::<Config>(json).unwrap();
+        let zones = ["1", r#"" eu-west-1a ""#, r#""""#].map(|zone| config(&format!(r#"{{"zone": {zone}}}"#)).zone);
+        assert_eq!(zones, [Some("1".to_owned()), Some("eu-west-1a".to_owned()), None]);
+        for (json, setting) in [
+            (r#"{"zone": "a,b"}"#, "zone"),
+            (r#"{"leader_zone": "a"}"#, "leader_zone"),
+            (r#"{"election_timeout_ms": 299}"#, "election_timeout_ms"),
+            (r#"{"election_timeout_ms": 5001}"#, "election_timeout_ms"),
+            (r#"{"rebuild_after_ms": 0}"#, "rebuild_after_ms"),
+        ] {
+            assert_eq!(config(json).validate().unwrap_err().name, setting);
+        }
     }
 
     #[test]

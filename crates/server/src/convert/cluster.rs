@@ -71,7 +71,7 @@ fn name(group: GroupId, isolated: &[SpaceRecord]) -> String {
 }
 
 fn node(status: NodeStatus, groups: &[Group]) -> Node {
-    let NodeStatus { id, peer_addr, client_url, state, report } = status;
+    let NodeStatus { id, peer_addr, client_url, state, report, .. } = status;
     let some = |text: String| (!text.is_empty()).then_some(text);
     let mut node = Node {
         id: id.0,
@@ -141,6 +141,8 @@ mod tests {
             peer_addr: format!("n{id}:1"),
             client_url: String::new(),
             state: willow_node::NodeState::Active,
+            zone: None,
+            round_trip_ms: None,
             report: part.map_or_else(
                 || Err("refused".to_owned()),
                 |part| {
@@ -156,7 +158,14 @@ mod tests {
                 },
             ),
         });
-        ClusterStatus { cluster: 7, answered_by: NodeId(1), nodes: nodes.collect(), isolated: vec![], problems: vec![] }
+        ClusterStatus {
+            cluster: 7,
+            answered_by: NodeId(1),
+            nodes: nodes.collect(),
+            isolated: vec![],
+            problems: vec![],
+            warnings: vec![],
+        }
     }
 
     #[test]

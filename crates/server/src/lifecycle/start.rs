@@ -100,5 +100,12 @@ pub(super) async fn accept_loss(config: Config) -> Result<Option<BackupContents>
 }
 
 fn for_node(config: &Config) -> willow_node::Config {
-    willow_node::Config { digest_interval_ms: config.digest_interval_ms, ..willow_node::Config::new(&config.data_dir) }
+    willow_node::Config {
+        digest_interval_ms: config.digest_interval_ms,
+        zone: config.zone.clone(),
+        leader_zone: config.leader_zone.clone(),
+        rebuild_after_ms: config.rebuild_after_ms,
+        election_timeout_ms: Some(config.election_timeout_ms),
+        ..willow_node::Config::new(&config.data_dir)
+    }
 }

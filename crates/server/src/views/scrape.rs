@@ -243,6 +243,22 @@ impl Collector for Moment {
             stats.digest_checks,
         )?;
         out.counter("node_digest_mismatches", "Comparisons in which the digests differed", stats.digest_mismatches)?;
+        out.seconds(
+            "node_round_trip",
+            "The longest round-trip time to another node",
+            stats.round_trip_ms as f64 / 1000.0,
+        )?;
+        out.counter(
+            "node_leader_stalls",
+            "Times that this node led a group that could not commit",
+            stats.leader_stalls,
+        )?;
+        out.gauge("cluster_groups_at_risk", "Raft groups that the loss of one zone would stop", stats.groups_at_risk)?;
+        out.gauge(
+            "cluster_nodes_away",
+            "Nodes whose replicas are rebuilt because they stay unreachable",
+            stats.nodes_away,
+        )?;
         if let Some(free_bytes) = report.free_bytes {
             out.gauge("node_disk_free_bytes", "Free bytes on the disk of the data directory", free_bytes)?;
         }

@@ -15,6 +15,7 @@ use crate::raft::contradiction::contradicts;
 use crate::raft::log_store::decode_entry;
 use crate::raft::network::cannot_write;
 use crate::raft::state_machine::{SnapshotData, StateMachine, raft_snapshot};
+use crate::raft::timers::Event;
 use crate::raft::types::{entry_id, log_id, vote, vote_record};
 use crate::record::{self, EntryId, SnapshotHead, VoteRecord};
 use crate::runtime::tasks::blocking;
@@ -33,6 +34,9 @@ impl<R: AsyncRuntime> Member<R> {
         if let Some(contradiction) = self.find_contradiction(theirs) {
             self.stop_unless_stale(by, contradiction).await?;
         }
+        if vote(by) >= self.raft.server_metrics().borrow_watched().vote {
+            self.timers.restart(Event::Leader);
+        }
         let (prev_log_id, leader_commit) = (previous.map(log_id), committed.map(log_id));
         let request = AppendEntriesRequest { vote: vote(by), prev_log_id, entries, leader_commit };
         let appended = self.raft.append_entries(request).await.map_err(failed)?;
@@ -46,16 +50,16 @@ impl<R: AsyncRuntime> Member<R> {
     }
 
     pub(super) async fn answer_vote(&self, asked: Vote, is_pre_vote: bool) -> Result<Answer, Refused> {
-        let refuse = |last| {
+        let answer = |is_granted, last| {
             let mine = vote_record(&self.raft.server_metrics().borrow_watched().vote);
-            Ok(Answer::Vote(Voted { vote: mine, is_granted: false, last }))
+            Ok(Answer::Vote(Voted { vote: mine, is_granted, last }))
         };
         self.check_eligibility();
         if !self.eligibility.may_vote() {
             return Err(failed("it has lost data, and does not vote until it is repaired"));
         }
         if self.eligibility.last_at_leave > asked.last {
-            return refuse(self.eligibility.last_at_leave);
+            return answer(false, self.eligibility.last_at_leave);
         }
         if is_pre_vote && self.is_asleep() {
             // The other node has restarted, and does not know that the group sleeps. The leader wakes, and sends it a
@@ -63,17 +67,27 @@ impl<R: AsyncRuntime> Member<R> {
             if self.progress().leadership.role == Role::Leader {
                 self.wake();
             }
-            return refuse(None);
+            return answer(false, None);
         }
         self.wake();
         if self.log.group_log().is_stuck() {
             // A vote that cannot be saved must not be given.
             return Err(cannot_write());
         }
+        let last = self.timers.last_entry();
+        if !asked.is_transfer && self.timers.has_leader() {
+            return answer(false, last);
+        }
+        if is_pre_vote {
+            return answer(asked.last >= last, last);
+        }
         let mut request = VoteRequest::new(vote(asked.vote), asked.last.map(log_id));
-        request.leadership_transfer = asked.is_transfer;
-        let voted = if is_pre_vote { self.raft.pre_vote(request).await } else { self.raft.vote(request).await };
-        let voted = voted.map_err(failed)?;
+        // This only skips the library's lease of the leader, which is longer than the one that was just checked.
+        request.leadership_transfer = true;
+        let voted = self.raft.vote(request).await.map_err(failed)?;
+        if voted.vote_granted {
+            self.timers.restart(Event::Election);
+        }
         Ok(Answer::Vote(Voted {
             vote: vote_record(&voted.vote),
             is_granted: voted.vote_granted,
@@ -85,11 +99,14 @@ impl<R: AsyncRuntime> Member<R> {
         let Transfer { from, to, last } = transfer;
         self.eligibility.check_leader(from)?;
         self.wake();
-        if to == self.node.0 && !(self.eligibility.may_stand() && self.disk.can_write().await) {
+        if to == self.node.0 && !(self.eligibility.may_stand() && self.network.disk.can_write().await) {
             return Err(cannot_write());
         }
         let request = TransferLeaderRequest::new(vote(from), to, last.map(log_id));
         let taken = self.raft.handle_transfer_leader(request).await.map_err(failed)?;
+        if taken.is_ok() && vote(from) >= self.raft.server_metrics().borrow_watched().vote {
+            self.timers.restart(Event::Election);
+        }
         Ok(Answer::Transfer(taken.map_err(|error| error.to_string())))
     }
 
