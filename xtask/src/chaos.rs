@@ -6,7 +6,8 @@ use crate::demo::target;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Passed on: --seed, --seconds, --faults, --acquisitions, --items, --partition-changes, --output, --plot and more
+    /// Passed on: --seed, --seconds, --faults, --acquisitions, --items, --partition-changes, --output, --plot and more. Or a
+    /// measurement: `distance` or `zones`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     arguments: Vec<String>,
 }
@@ -15,5 +16,6 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     cmd!(sh, "cargo build --release --package willow --package willow-chaos").run()?;
     let chaos = format!("{}/release/willow-chaos", target(sh));
     let arguments = &arguments.arguments;
-    Ok(cmd!(sh, "{chaos} run {arguments...}").run()?)
+    let run = arguments.first().is_none_or(|first| first.starts_with('-')).then_some("run");
+    Ok(cmd!(sh, "{chaos} {run...} {arguments...}").run()?)
 }

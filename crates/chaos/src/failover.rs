@@ -136,12 +136,12 @@ async fn first_grant(cluster: &Cluster, node: usize, died: Instant) -> Option<Du
     None
 }
 
-fn request() -> AcquireRequest {
+pub(crate) fn request() -> AcquireRequest {
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let key_values = KeyValues::user([("probe", number.to_string())]).expect("a number is a valid value");
     AcquireRequest { key_values: Some(key_values.into()), ttl_ms: Some(TTL_MS), ..AcquireRequest::default() }
 }
 
-fn millis(duration: Duration) -> f64 {
+pub(crate) fn millis(duration: Duration) -> f64 {
     duration.as_secs_f64() * 1000.0
 }

@@ -15,6 +15,7 @@ mod caller;
 mod census;
 mod cluster;
 mod disks;
+mod distance;
 mod failover;
 mod faults;
 mod host;
@@ -30,6 +31,7 @@ mod report;
 mod round;
 mod scripts;
 mod wire;
+mod zones;
 
 use std::{
     path::{Path, PathBuf},
@@ -45,6 +47,7 @@ use willow_sim::{
     history::History,
 };
 
+pub use distance::distance;
 pub use failover::FailOver;
 pub use faults::{Fault, Kind};
 pub use host::host;
@@ -53,6 +56,7 @@ pub use plot::draw;
 pub use recorder::Tally;
 pub use report::{Delay, Report};
 pub use scripts::LoadOptions;
+pub use zones::lose_zones;
 
 use cluster::Cluster;
 use faults::Done;

@@ -28,6 +28,21 @@ enum Task {
         #[arg(long, default_value = "target/chaos.svg")]
         plot: PathBuf,
     },
+    /// Measure write latency and failover time of three nodes at several round-trip times
+    Distance {
+        /// The round-trip times between all nodes, in ms
+        #[arg(long, value_delimiter = ',', default_value = "0,20,80,150,300")]
+        round_trips: Vec<u64>,
+        /// How often the leader is killed at each
+        #[arg(long, default_value_t = 5)]
+        failovers: usize,
+    },
+    /// Lose each of three zones of six nodes under load, and measure how long tenants wait
+    Zones {
+        /// Fail if a tenant waits longer
+        #[arg(long, default_value = "5s", value_parser = humantime::parse_duration)]
+        bound: Duration,
+    },
     /// Start a cluster for another program, which gets its addresses with `--server`
     Host {
         /// How often to kill the leader
@@ -62,6 +77,15 @@ async fn main() -> anyhow::Result<ExitCode> {
             }
             eprintln!("plot: {}", plot.display());
             Ok(if report.is_clean() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+        }
+        Task::Distance { round_trips, failovers } => {
+            print(&willow_chaos::distance(&willow, &round_trips, failovers).await?);
+            Ok(ExitCode::SUCCESS)
+        }
+        Task::Zones { bound } => {
+            let (table, longest) = willow_chaos::lose_zones(&willow).await?;
+            print(&table);
+            Ok(if longest <= bound { ExitCode::SUCCESS } else { ExitCode::FAILURE })
         }
         Task::Host { kill_leader_every, command } => {
             let (status, killed) = willow_chaos::host(&willow, kill_leader_every, &command).await?;

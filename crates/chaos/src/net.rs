@@ -25,8 +25,9 @@ use tokio::{
         TcpListener, TcpStream,
         tcp::{OwnedReadHalf, OwnedWriteHalf},
     },
-    sync::watch,
+    sync::{mpsc, watch},
     task::JoinHandle,
+    time::{Instant, sleep_until},
 };
 use willow_harness::private_ip;
 
@@ -37,6 +38,8 @@ pub(crate) const NODES: usize = 3;
 
 /// Number of bytes that are copied at once.
 const CHUNK: usize = 64 << 10;
+/// Most chunks that a slow or silent link holds.
+const CHUNKS_ON_THEIR_WAY: usize = 256;
 
 /// How messages from one node to another are handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,28 +172,34 @@ impl Net {
 
 /// Copies bytes in one direction, as the link allows, until either side is closed.
 async fn pump(mut from: OwnedReadHalf, mut to: OwnedWriteHalf, mut link: watch::Receiver<Link>) {
-    let mut chunk = vec![0; CHUNK];
-    loop {
-        let read = tokio::select! {
-            read = from.read(&mut chunk) => read.unwrap_or(0),
-            _ = link.wait_for(|link| *link == Link::Refused) => return,
-        };
+    // Reading goes on while earlier bytes are delayed. Otherwise, their delays would add up.
+    let (on_its_way, mut arriving) = mpsc::channel(CHUNKS_ON_THEIR_WAY);
+    let mut refusal = link.clone();
+    let reading = async {
+        let mut chunk = vec![0; CHUNK];
         loop {
-            let now = *link.borrow_and_update();
-            match now {
-                Link::Open => break,
-                Link::Slow(late) => {
-                    tokio::time::sleep(late).await;
-                    break;
-                }
-                Link::Refused => return,
-                Link::Silent if link.changed().await.is_err() => return,
-                Link::Silent => {}
+            let read = from.read(&mut chunk).await.unwrap_or(0);
+            if on_its_way.send((Instant::now(), chunk[..read].to_vec())).await.is_err() || read == 0 {
+                return std::future::pending().await;
             }
         }
-        if read == 0 || to.write_all(&chunk[..read]).await.is_err() {
-            return;
+    };
+    let writing = async {
+        while let Some((sent, bytes)) = arriving.recv().await {
+            let Ok(now) = link.wait_for(|link| *link != Link::Silent).await.map(|link| *link) else { return };
+            if let Link::Slow(delay) = now {
+                sleep_until(sent + delay).await;
+            }
+            if now == Link::Refused || bytes.is_empty() || to.write_all(&bytes).await.is_err() {
+                return;
+            }
         }
+    };
+    let refused = async { drop(refusal.wait_for(|link| *link == Link::Refused).await) };
+    tokio::select! {
+        () = reading => {}
+        () = writing => {}
+        () = refused => {}
     }
 }
 

@@ -248,7 +248,7 @@ fn delay_table(title: &str, delays: &[Delay]) -> String {
     if delays.iter().any(|delay| delay.count > 0) { format!("{rows}\n") } else { String::new() }
 }
 
-fn table<const N: usize>(header: [&str; N]) -> Table {
+pub(crate) fn table<const N: usize>(header: [&str; N]) -> Table {
     let mut table = Table::new();
     table.load_style(presets::UTF8_FULL_CONDENSED).set_header(header);
     table

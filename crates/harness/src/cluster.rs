@@ -44,11 +44,13 @@ pub struct ClusterOptions {
     pub arguments: Vec<String>,
     /// A backup that the first node starts from.
     pub restore: Option<PathBuf>,
+    /// The zone of each node, by index. The others have none.
+    pub zones: Vec<String>,
 }
 
 impl Default for ClusterOptions {
     fn default() -> Self {
-        Self { nodes: 3, tls: false, arguments: Vec::new(), restore: None }
+        Self { nodes: 3, tls: false, arguments: Vec::new(), restore: None, zones: Vec::new() }
     }
 }
 
@@ -328,6 +330,7 @@ impl Cluster {
             Some(backup) if index == 0 => more.extend(["--restore".to_owned(), backup.display().to_string()]),
             _ => more.extend((index == 0).then(|| "--bootstrap".to_owned())),
         }
+        more.extend(self.options.zones.get(index).map(|zone| format!("--zone={zone}")));
         more.extend(self.options.arguments.iter().cloned());
         let server = Server::launch_at(&self.program, private_address()?, |dir, address| {
             let data = dir.join("data").display().to_string();
