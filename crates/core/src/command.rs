@@ -166,6 +166,7 @@ impl Command {
             Self::Catalogue(catalogue::Command::SetAway { .. }) => Feature::Zones.since(),
             Self::ConfigureSpace(_) => Feature::SpaceByteLimits.since(),
             Self::Machine(machine::Command::ForkQueue(_)) => Feature::PreparedMoves.since(),
+            Self::Machine(machine::Command::ReleaseDueItems { .. }) => Feature::WallClockDueTimes.since(),
             Self::Machine(machine::Command::Digest) => Feature::ReplicaDigests.since(),
             Self::Queue(queue::Command::ResolveSources(_)) => Feature::SourceReceipts.since(),
             Self::Queue(queue::Command::AwaitResult(_)) => Feature::ResultWaits.since(),

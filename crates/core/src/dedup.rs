@@ -23,6 +23,7 @@ use crate::{
     limits,
     shared_capacity::SharedCapacity,
     table::{Row, Slot, Table},
+    time_shift::{Shift, TimeShift, shift_fields},
 };
 
 pub(crate) use recorded_answer::{RecordedAnswer, enqueued};
@@ -60,6 +61,17 @@ enum Answer {
     /// An encoded [`RecordedAnswer`].
     Known(Box<[u8]>),
     Cancelled,
+}
+
+shift_fields!(Record { id, command, answer, calls, expires_ms: log_time, number: count, value_hash, is_anchor });
+
+impl Shift for Answer {
+    fn shift(&mut self, _: TimeShift) {
+        match self {
+            // Replies contain only durations, and a retry computes those of leases from the rows.
+            Self::Waiting(_) | Self::Known(_) | Self::Cancelled => {}
+        }
+    }
 }
 
 /// What the record knows about a request.

@@ -49,6 +49,7 @@ mod shared_capacity;
 pub mod space;
 pub mod space_list;
 mod table;
+mod time_shift;
 mod types;
 pub mod version;
 

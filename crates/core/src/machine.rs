@@ -13,6 +13,7 @@ pub mod detach;
 pub(crate) mod fence;
 pub(crate) mod schedules;
 pub mod snapshot;
+mod wall_clock;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -275,6 +276,7 @@ impl Machine {
             Command::DetachSpace { space, group } => self.detach_space(*space, *group),
             Command::DetachQueue(detach) => self.detach_queue(detach, Self::begin_row_copy),
             Command::ForkQueue(detach) => self.detach_queue(detach, Self::begin_fork),
+            &Command::ReleaseDueItems { space, wall_ms } => self.release_due_items(space, wall_ms),
             Command::Fence(right) => self.fence(*right),
             Command::Digest => {
                 self.is_digest_due = true;

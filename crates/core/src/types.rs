@@ -22,4 +22,5 @@ pub mod payload;
 pub(crate) mod queue;
 pub(crate) mod queue_error;
 pub(crate) mod queue_outcome;
+mod shift;
 pub(crate) mod transfer;

@@ -237,6 +237,10 @@ features! {
     StartableCounts = 17,
     /// Nodes have zones, and the catalogue knows those that are away.
     Zones = 18,
+    /// A transfer converts every stored time to the clock of its receiver, in both directions.
+    ShiftedTimes = 18,
+    /// An item with a `due_at` is due by the wall clock, also if the time of the log is behind.
+    WallClockDueTimes = 18,
 }
 
 /// This build is too old for the log.

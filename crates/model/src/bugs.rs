@@ -168,6 +168,10 @@ pub enum Bug {
     TransferForgetsShift,
     /// Time: a damaged file with the offsets of the clocks is believed.
     ClockFileUnchecked,
+    /// Time: an item with a `due_at` is late by as much as the log is behind the wall clock.
+    DueAtByLogTime,
+    /// Time: leases run out while their group has no majority, although no client can renew them.
+    LeasesRunWithoutLeader,
     /// Deletion: the name of a partitioned space is free before its partitions have reported their revisions.
     TokensReusedAfterDelete,
     /// Deletion: a forced deletion waits for the partitions of the space.

@@ -101,6 +101,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::IdleClockSetBack
         | Bug::TransferForgetsShift
         | Bug::ClockFileUnchecked
+        | Bug::DueAtByLogTime
+        | Bug::LeasesRunWithoutLeader
         | Bug::TokensReusedAfterDelete
         | Bug::ForceMissesPartitions
         | Bug::GroupFolderLeft

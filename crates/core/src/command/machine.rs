@@ -47,6 +47,14 @@ pub enum Command {
     Digest,
     /// Like [`Command::DetachQueue`], for a large queue. The new space starts as a copy of the old one, which replicas can prepare.
     ForkQueue(DetachQueue),
+    /// The leader's wall clock is ahead of the log. Items whose `due_at` it has reached are due now. If there are many, this must be
+    /// repeated.
+    ReleaseDueItems {
+        /// The space.
+        space: SpaceNumber,
+        /// The wall clock, in ms since the Unix epoch.
+        wall_ms: u64,
+    },
 }
 
 /// Adds an empty space.

@@ -4,6 +4,7 @@ pub(super) mod bucket;
 pub(crate) mod calendar;
 pub(super) mod counters;
 pub(crate) mod rows;
+mod shift;
 pub(super) mod stage;
 pub(super) mod starts;
 pub(super) mod target;

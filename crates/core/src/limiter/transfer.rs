@@ -17,6 +17,7 @@ use crate::{
     WaiterId,
     context::{Context, timer::Timer},
     table::Slot,
+    time_shift::TimeShift,
     types::{
         partition::PartitionError,
         transfer::{LimitRows, Parcel, RowOwner},
@@ -109,9 +110,14 @@ impl Limiter {
         (amount == 0 || row.reset < charge.at).then_some(amount)
     }
 
-    /// The windows that count a charge after a transfer.
-    pub(crate) fn moving_windows(&self, charge: &Charge<'_>, key: &Key, with_global: bool) -> Box<[Id]> {
-        let counts = |id: &Id| self.starts.by_key(id).is_none_or(|row| self.amount_in(row, charge).is_some());
+    /// The windows that count a charge after a transfer. One that it has left stays behind, because the shift could move the charge
+    /// into the next calendar period.
+    pub(crate) fn moving_windows(&self, charge: &Charge<'_>, key: &Key, with_global: bool, now_ms: u64) -> Box<[Id]> {
+        let has_left = |row: &BucketStarts| {
+            self.window_of(row, now_ms).is_some_and(|window| window.until_ms.is_some() && charge.at_ms < window.from_ms)
+        };
+        let counts =
+            |id: &Id| self.starts.by_key(id).is_none_or(|row| self.amount_in(row, charge).is_some() && !has_left(row));
         charge
             .windows
             .iter()
@@ -157,23 +163,24 @@ impl Limiter {
         })
     }
 
-    pub(crate) fn import_row(&mut self, kind: LimitRows, parcel: &Parcel, shift_ms: u64, cx: &mut Context) {
+    pub(crate) fn import_row(&mut self, kind: LimitRows, parcel: &Parcel, shift: TimeShift, cx: &mut Context) {
         match kind {
             LimitRows::Rules => {
-                let (rule, window): (Rule, Option<RuleWindow>) = parcel.open();
+                let (unshifted, _): (Rule, Option<RuleWindow>) = parcel.open(TimeShift::NONE);
+                let (rule, window): (Rule, Option<RuleWindow>) = parcel.open(unshifted.shift_of_usage(shift));
                 let rule = self.rule_set.insert_rule(Rule { shadow_denials: 0, ..rule }, None);
                 window.into_iter().for_each(|window| self.rule_set.windows.replace(RuleWindow { rule, ..window }));
             }
             LimitRows::Overrides => {
-                let (override_, rule): (Override, Id) = parcel.open();
+                let (override_, rule): (Override, Id) = parcel.open(shift);
                 self.rule_set.insert_override(Override { rule: self.imported_rule(rule), ..override_ });
             }
             LimitRows::Counters => {
-                let Counter { key_values, free, free_costs, .. } = parcel.open();
+                let Counter { key_values, free, free_costs, .. } = parcel.open(shift);
                 self.add(&self.target(&key_values, cx.now_ms), Amounts::free(Demand::new(free, &free_costs)), cx);
             }
             LimitRows::Holds => {
-                let (mut hold, key_values, windows): (Hold, KeyValues, Box<[Id]>) = parcel.open();
+                let (mut hold, key_values, windows): (Hold, KeyValues, Box<[Id]>) = parcel.open(shift);
                 if let Some(charged) = &mut hold.charged {
                     charged.windows = windows;
                     if cx.has(Feature::MovedCharges) {
@@ -181,12 +188,12 @@ impl Limiter {
                     }
                 }
                 let counter = self.add(&self.target(&key_values, cx.now_ms), Amounts::held(hold.demand()), cx);
-                let expires_ms = hold.expires_ms.saturating_add(shift_ms);
+                let expires_ms = hold.expires_ms.saturating_add(shift.legacy_ms);
                 let slot = self.counters.holds.insert(Hold { counter, expires_ms, give_back_ms: None, ..hold });
                 self.counters.holds_by_end.insert((counter, expires_ms, slot));
                 cx.timers.set(expires_ms, Timer::Hold(slot.tag()));
             }
-            LimitRows::Windows => self.import_window(parcel.open(), shift_ms, cx),
+            LimitRows::Windows => self.import_window(parcel, shift, cx),
         }
     }
 
@@ -194,16 +201,17 @@ impl Limiter {
         self.rule_set.rules.slot(&rule).expect("both partitions have the same rules")
     }
 
-    fn import_window(&mut self, (row, rule, starts): (BucketStarts, Id, Starts), shift_ms: u64, cx: &mut Context) {
+    fn import_window(&mut self, parcel: &Parcel, shift: TimeShift, cx: &mut Context) {
+        let (_, rule, _): (BucketStarts, Id, Starts) = parcel.open(TimeShift::NONE);
         let rule = self.imported_rule(rule);
+        let shift = self.rule_set.rule(rule).shift_of_usage(shift);
+        let (row, _, starts): (BucketStarts, Id, Starts) = parcel.open(shift);
         let Some((_, window)) = self.rule_set.window(rule, row.anchor, cx.now_ms) else { return };
         let slot = self.starts.slot(&row.id).unwrap_or_else(|| {
             cx.timers.set(row.due_ms, Timer::Starts(self.starts.vacant().tag()));
             self.starts.insert(BucketStarts { rule, starts: Starts::default(), awaited_by: Vec::new(), ..row })
         });
-        // Usage must stay in its calendar period.
-        let shift_ms = if window.until_ms.is_some() { 0 } else { shift_ms };
-        self.starts.change(slot, |own| own.add_all(&starts, shift_ms, window, cx.now_ms));
+        self.starts.change(slot, |own| own.add_all(&starts, shift.legacy_ms, window, cx.now_ms));
     }
 
     /// Counts an item that arrives in flight, whatever the limits say.
@@ -238,11 +246,11 @@ impl Limiter {
         self.waiters.by_key(&waiter).map(Parcel::of)
     }
 
-    pub(crate) fn import_wait(&mut self, id: WaiterId, parcel: &Parcel, shift_ms: u64, cx: &mut Context) {
-        let mut waiter: Waiter = parcel.open();
+    pub(crate) fn import_wait(&mut self, id: WaiterId, parcel: &Parcel, shift: TimeShift, cx: &mut Context) {
+        let mut waiter: Waiter = parcel.open(shift);
         let slot = self.waiters.vacant();
         if let WaiterKind::Increment { deadline_ms, within, .. } = &mut waiter.kind {
-            *deadline_ms = deadline_ms.saturating_add(shift_ms);
+            *deadline_ms = deadline_ms.saturating_add(shift.legacy_ms);
             cx.timers.set(*deadline_ms, Timer::IncrementWait(slot.tag()));
             cx.links.add(id, within);
         }
@@ -252,6 +260,13 @@ impl Limiter {
         if is_blocked && cx.callers.is_in_line(id) {
             self.join_lines(slot, cx);
         }
+    }
+}
+
+impl Rule {
+    /// The usage of a quota must stay in its calendar period.
+    fn shift_of_usage(&self, shift: TimeShift) -> TimeShift {
+        if self.limit.calendar().is_some() { TimeShift::NONE } else { shift }
     }
 }
 

@@ -24,6 +24,7 @@ use crate::{
         scanned_rows::{ScannedRow, ScannedRows},
     },
     table::{Row, Slot, Table},
+    time_shift::shift_fields,
 };
 
 pub use willow_model::words::GrantEnd;
@@ -63,6 +64,11 @@ struct PastGrant {
     since_ms: u64,
     until_ms: u64,
     end: GrantEnd,
+}
+
+shift_fields! {
+    LockHistory { lock, key_values, grants, rank: log_time }
+    PastGrant { owner, mode, token, since_ms: log_time, until_ms: log_time, end }
 }
 
 impl PastGrant {

@@ -30,6 +30,7 @@ mod retry;
 pub(crate) mod rows;
 mod serve;
 mod session;
+mod shift;
 mod transfer;
 pub(crate) mod view;
 mod wait;

@@ -13,6 +13,7 @@ use crate::{
     context::{Context, timer::Timer},
     partition_map::ValueHash,
     table::Slot,
+    time_shift::TimeShift,
     types::{
         partition::{BoundSession, PartitionError},
         transfer::{LockRows, Parcel, RowOwner},
@@ -74,15 +75,15 @@ impl Locker {
         }
     }
 
-    pub(crate) fn import_row(&mut self, kind: LockRows, parcel: &Parcel, shift_ms: u64, cx: &mut Context) {
+    pub(crate) fn import_row(&mut self, kind: LockRows, parcel: &Parcel, shift: TimeShift, cx: &mut Context) {
         match kind {
             LockRows::Sessions => {
-                let (session, value_hash): (SessionRow, _) = parcel.open();
-                let deadline_ms = session.deadline_ms.map(|at_ms| at_ms.saturating_add(shift_ms));
+                let (session, value_hash): (SessionRow, _) = parcel.open(shift);
+                let deadline_ms = session.deadline_ms.map(|at_ms| at_ms.saturating_add(shift.legacy_ms));
                 self.add_session(SessionRow { deadline_ms, value_hash, ..session }, cx);
             }
             LockRows::Locks => {
-                let lock: Lock = parcel.open();
+                let lock: Lock = parcel.open(shift);
                 let slot = self.locks.vacant();
                 self.index.0.insert(slot.doc(), lock.id, &lock.key_values, &[]);
                 for holder in lock.holders.iter() {
@@ -91,7 +92,7 @@ impl Locker {
                 }
                 self.locks.insert(lock);
             }
-            LockRows::Histories => self.histories.insert(parcel.open()),
+            LockRows::Histories => self.histories.insert(parcel.open(shift)),
         }
     }
 
@@ -141,14 +142,17 @@ impl Locker {
         Some(Parcel::of(&(waiter, self.sessions.by_key(&waiter.session)?, locks)))
     }
 
-    pub(crate) fn import_wait(&mut self, id: WaiterId, parcel: &Parcel, shift_ms: u64, cx: &mut Context) {
-        let (mut waiter, session, locks): (Waiter, SessionRow, Vec<KeyValues>) = parcel.open();
+    pub(crate) fn import_wait(&mut self, id: WaiterId, parcel: &Parcel, shift: TimeShift, cx: &mut Context) {
+        let (mut waiter, session, locks): (Waiter, SessionRow, Vec<KeyValues>) = parcel.open(shift);
         self.add_session(session, cx);
         for (want, key_values) in waiter.wants.iter_mut().zip(&locks) {
             want.lock = self.lock_row(super::id(key_values), key_values, cx);
         }
-        let slot =
-            self.waiters.insert(Waiter { id, deadline_ms: waiter.deadline_ms.saturating_add(shift_ms), ..waiter });
+        let slot = self.waiters.insert(Waiter {
+            id,
+            deadline_ms: waiter.deadline_ms.saturating_add(shift.legacy_ms),
+            ..waiter
+        });
         self.link_waiter(slot, cx);
     }
 

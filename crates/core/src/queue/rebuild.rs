@@ -25,6 +25,7 @@ impl Queues {
             self.link_fair_key(slot, cx);
         }
         self.schedules.rebuild();
+        self.extras.rebuild();
         for slot in slots(self.channels.iter()) {
             self.index_channel(slot);
         }

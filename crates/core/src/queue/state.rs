@@ -23,6 +23,7 @@ pub(super) mod query_taints;
 pub(super) mod receipts;
 pub(crate) mod rows;
 pub(crate) mod schedules;
+mod shift;
 pub(super) mod sources;
 pub(super) mod strict_order;
 pub(super) mod trace;

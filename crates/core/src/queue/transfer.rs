@@ -23,7 +23,9 @@ use crate::{
     limiter::Limiter,
     partition_map::ValueHash,
     table::{Row as _, Slot},
+    time_shift::{Count, TimeShift},
     types::{
+        item::Period,
         partition::PartitionError,
         payload::{HasPayload, PayloadRef},
         transfer::{Parcel, QueueRows, RowOwner},
@@ -154,7 +156,7 @@ impl Queues {
         Some(match kind {
             QueueRows::Queues => {
                 let slot = Slot::at(row as usize);
-                Parcel::of(&(self.queue_row(slot), self.query_taints.of(slot), self.histories.max_bytes(slot)))
+                Parcel::of(&(self.queue_row(slot), self.query_taints.of(slot), Count(self.histories.max_bytes(slot))))
             }
             QueueRows::Groups => Parcel::of(self.item_groups.rows().at(row)),
             // A channel without metadata cannot exist before its first item, so each item brings it.
@@ -206,44 +208,47 @@ impl Queues {
         &mut self,
         kind: QueueRows,
         parcel: &Parcel,
-        shift_ms: u64,
+        shift: TimeShift,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
         match kind {
-            QueueRows::Queues => self.import_queue(parcel.open(), cx),
-            QueueRows::Groups => self.item_groups.import(parcel.open(), cx),
-            QueueRows::Channels => drop(self.import_channel(parcel.open())),
-            QueueRows::Items => self.import_item(parcel.open(), shift_ms, limiter, cx),
+            QueueRows::Queues => self.import_queue(parcel.open(shift), cx),
+            QueueRows::Groups => self.item_groups.import(parcel.open(shift), cx),
+            QueueRows::Channels => drop(self.import_channel(parcel.open(shift))),
+            QueueRows::Items => self.import_item(parcel.open(shift), shift, limiter, cx),
             QueueRows::DeadLetters => {
-                let (queue, letter, extra): (Id, DeadLetter, ItemExtra) = parcel.open();
+                let (queue, letter, extra): (Id, DeadLetter, ItemExtra) = parcel.open(shift);
                 self.extras.change(letter.item.id, |stored| *stored = extra);
                 let slot = self.dead_letters.insert(DeadLetter { queue: self.imported_queue(queue), ..letter });
                 self.link_dead_letter(slot);
             }
             QueueRows::Finished => {
-                let (queue, finished): (Id, FinishedItem) = parcel.open();
+                let (queue, finished): (Id, FinishedItem) = parcel.open(shift);
                 let queue = self.imported_queue(queue);
                 self.item_groups.member_moved(&finished.item, true);
                 self.finished.insert(FinishedItem { queue, ..finished });
                 self.schedule_expiry(queue, cx);
             }
             QueueRows::Activity => {
-                let (queue, minutes) = parcel.open();
+                let (queue, minutes) = parcel.open(shift);
                 self.histories.import_minutes(self.imported_queue(queue), minutes);
             }
             QueueRows::History => {
-                let (queue, entry): (Id, HistoryEntry) = parcel.open();
+                let (queue, entry): (Id, HistoryEntry) = parcel.open(shift);
                 self.histories.import(self.imported_queue(queue), entry);
             }
             QueueRows::Schedules => {
-                let (queue, schedule): (Id, Schedule) = parcel.open();
+                let (queue, schedule): (Id, Schedule) = parcel.open(shift);
                 self.schedules.insert(Schedule { queue: self.imported_queue(queue), ..schedule });
             }
             QueueRows::IdempotencyKeys => {
-                let (queue, key, value_hash): (Id, IdempotencyKey, Option<ValueHash>) = parcel.open();
-                let key =
-                    IdempotencyKey { queue: self.queue_row(self.imported_queue(queue)).created, value_hash, ..key };
+                let (queue, key, value_hash): (Id, IdempotencyKey, Option<ValueHash>) = parcel.open(shift);
+                let queue = self.queue_row(self.imported_queue(queue)).created;
+                // The clock here may catch up with the wall clock before the period ends.
+                let period = Period::of_stored_key(&key.name).filter(|_| shift.is_backward());
+                let expires_ms = key.expires_ms.max(period.map_or(0, |period| period.remembered_until_ms(0)));
+                let key = IdempotencyKey { queue, value_hash, expires_ms, ..key };
                 let keys = &mut self.idempotency_keys;
                 if keys.rows().by_key(&key.key()).is_none_or(|old| old.expires_ms < key.expires_ms) {
                     keys.rows().slot(&key.key()).into_iter().for_each(|old| keys.forget(old));
@@ -257,7 +262,11 @@ impl Queues {
         self.queues.slot(&queue).expect("both partitions have the same queues")
     }
 
-    fn import_queue(&mut self, (row, taints, history_bytes): (QueueRow, Vec<QueryTaints>, u64), cx: &mut Context) {
+    fn import_queue(
+        &mut self,
+        (row, taints, Count(history_bytes)): (QueueRow, Vec<QueryTaints>, Count),
+        cx: &mut Context,
+    ) {
         if let Some(slot) = self.queues.slot(&row.id) {
             for pause in row.pauses.into_iter().filter(|pause| pause.until_ms.is_some()) {
                 // As for a worker's own request, there may be too many pauses.
@@ -301,18 +310,23 @@ impl Queues {
     fn import_item(
         &mut self,
         (channel, mut item, mut extra): ((Id, Channel), Item, ItemExtra),
-        shift_ms: u64,
+        shift: TimeShift,
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
         let (channel, demand) = (self.import_channel(channel), item.demand());
+        if let Some(due_ms) =
+            extra.due_at_ms.filter(|at_ms| item.state == State::Delayed { due_ms: shift.time(*at_ms) })
+        {
+            item.state = State::Delayed { due_ms };
+        }
         if let State::InFlight(lease) = &mut item.state {
             (extra.started_ms, extra.give_back_ms) = (extra.started_ms.or_else(|| Some(lease.started_ms())), None);
             if cx.has(Feature::MovedCharges) && !lease.windows.is_empty() {
                 extra.moved_at = cx.next_revision();
             }
-            lease.expires_ms = lease.expires_ms.saturating_add(shift_ms);
-            lease.timeout_ms = lease.timeout_ms.map(|at_ms| at_ms.saturating_add(shift_ms));
+            lease.expires_ms = lease.expires_ms.saturating_add(shift.legacy_ms);
+            lease.timeout_ms = lease.timeout_ms.map(|at_ms| at_ms.saturating_add(shift.legacy_ms));
             limiter.import_claim(&self.counter_of(channel), demand, cx);
         }
         self.extras.change(item.id, |stored| *stored = extra);

@@ -6,6 +6,7 @@ mod definitions;
 pub(crate) mod home;
 pub(crate) mod load;
 pub(crate) mod rows;
+mod shift;
 mod transfer;
 
 use serde::{Deserialize, Serialize};

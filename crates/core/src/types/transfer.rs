@@ -7,7 +7,10 @@ use willow_encoding::Layout;
 use willow_model::{Key, KeyValues};
 
 use super::payload::PayloadRef;
-use crate::partition_map::ValueHash;
+use crate::{
+    partition_map::ValueHash,
+    time_shift::{Shift, TimeShift},
+};
 
 /// The kinds of rows of the Locker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -130,8 +133,12 @@ impl Parcel {
         Self(willow_encoding::to_vec(Layout::Growing, row).into())
     }
 
-    pub(crate) fn open<T: DeserializeOwned>(&self) -> T {
-        willow_encoding::from_bytes(Layout::Growing, &self.0).expect("a row is imported as it was exported")
+    /// The row, with its times on the clock of the receiver.
+    pub(crate) fn open<T: DeserializeOwned + Shift>(&self, shift: TimeShift) -> T {
+        let mut row: T =
+            willow_encoding::from_bytes(Layout::Growing, &self.0).expect("a row is imported as it was exported");
+        row.shift(shift);
+        row
     }
 
     pub(crate) fn bytes(&self) -> usize {

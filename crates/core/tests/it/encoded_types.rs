@@ -15,7 +15,8 @@ use quote::ToTokens;
 use syn::{Attribute, Fields, Item, Meta, punctuated::Punctuated, token::Comma};
 
 /// Where these types are defined.
-const SOURCES: [&str; 5] = ["model/src", "query/src", "core/src", "node/src/net/wire.rs", "node/src/record.rs"];
+const SOURCES: [&str; 6] =
+    ["model/src", "query/src", "core/src", "node/src/net/wire.rs", "node/src/record.rs", "node/src/runtime/clock.rs"];
 
 /// The parts of each type, in their order: fields or variants.
 type Types = BTreeMap<String, Vec<String>>;

@@ -11,7 +11,10 @@
 use serde::{Deserialize, Serialize};
 use willow_model::bugs::{self, Bug};
 
-use crate::limits;
+use crate::{
+    limits,
+    time_shift::{Shift, TimeShift, shift_fields},
+};
 
 /// The window of a rule.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,6 +69,14 @@ struct Start {
 /// What has started, in the order of time.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::limiter) struct Starts(Vec<Start>);
+
+shift_fields!(Start { at_ms: log_time, amount: count });
+
+impl Shift for Starts {
+    fn shift(&mut self, by: TimeShift) {
+        self.0.shift(by);
+    }
+}
 
 impl Starts {
     /// Adds something that starts at `at_ms`, and forgets what has left the window.

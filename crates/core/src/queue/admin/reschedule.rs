@@ -131,8 +131,28 @@ impl Queues {
             item.options = Arc::new(ItemOptions { priority, ..ItemOptions::clone(&item.options) });
         }
         self.link_item(slot, cx);
+        self.note_due_at(slot, change.due_ms.filter(|_| change.delay_ms.is_none()), cx);
         if is_due_now {
             self.note_due(slot, cx);
+        }
+        true
+    }
+
+    /// Whether the wall clock has reached the `due_at` of an item.
+    pub(crate) fn has_due_at(&self, wall_ms: u64) -> bool {
+        self.extras.first_due_at(wall_ms).is_some()
+    }
+
+    /// Ends the delay of the first such item. Returns false if there is none.
+    pub(crate) fn release_due_item(&mut self, wall_ms: u64, limiter: &mut Limiter, cx: &mut Context) -> bool {
+        let Some((due_ms, item)) = self.extras.first_due_at(wall_ms) else { return false };
+        cx.work.spend(limits::DEADLINE_COST);
+        self.extras.change(item, |extra| extra.due_at_ms = None);
+        if let Some(slot) =
+            self.items.slot(&item).filter(|slot| self.item_row(*slot).state == State::Delayed { due_ms })
+        {
+            self.change_item(slot, &ItemChange { delay_ms: Some(0), due_ms: Some(0), priority: None }, cx);
+            self.update_channel(self.item_row(slot).channel, limiter, cx);
         }
         true
     }
@@ -154,5 +174,7 @@ fn checked(change: ItemChange, cx: &Context) -> Result<ItemChange, Error> {
     }
     let due_ms =
         change.due_ms.or_else(|| change.delay_ms.map(|delay_ms| if delay_ms == 0 { 0 } else { cx.after(delay_ms) }));
-    Ok(ItemChange { delay_ms: None, due_ms, ..change })
+    // It tells a delay from a time of the wall clock.
+    let delay_ms = change.delay_ms.filter(|_| cx.has(Feature::WallClockDueTimes));
+    Ok(ItemChange { delay_ms, due_ms, ..change })
 }

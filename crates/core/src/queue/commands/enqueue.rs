@@ -77,6 +77,11 @@ impl NewItem {
         self.timing.as_ref().and_then(|timing| timing.postpone_max_ms)
     }
 
+    /// Its `due_at`, unless a delay holds it back, too.
+    fn due_at_ms(&self) -> Option<u64> {
+        self.timing.as_ref()?.due_ms.filter(|_| self.delay_ms == 0)
+    }
+
     /// The state of the item if it is added now.
     fn state(&self, cx: &Context) -> State {
         let due_ms = self.timing.as_ref().and_then(|timing| timing.due_ms);
@@ -188,6 +193,7 @@ impl Queues {
         self.check_bytes(queue, new.data.len() as u64, replaced)?;
         let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
         let unknown_after = after.and_then(|after| self.unknown_channels(queue, &after.others, cx));
+        let due_at_ms = new.due_at_ms();
         let mut enqueued = match updated {
             Some(slot) => self.update(slot, new, options, (held, notes), cx),
             None => {
@@ -199,6 +205,7 @@ impl Queues {
             let channel = self.item_row(slot).channel;
             enqueued.waits_for = has_count.then(|| self.item_row(slot).waits_for().len() as u32);
             enqueued.unknown_after = unknown_after;
+            self.note_due_at(slot, due_at_ms, cx);
             if let Some(exceeded) = self.set_aside_if_oversized(slot, limiter, cx) {
                 enqueued.max_weight = exceeded.get(WEIGHT_UNIT);
                 enqueued.is_too_costly = exceeded.iter().any(|(unit, _)| unit != WEIGHT_UNIT);

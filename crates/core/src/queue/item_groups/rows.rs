@@ -19,6 +19,7 @@ use crate::{
         },
     },
     table::{Row, Slot, Table, tag::tagged},
+    time_shift::{shift_fields, timeless},
     types::item_group::MemberCounts,
 };
 
@@ -74,6 +75,14 @@ impl Task {
 }
 
 tagged!(ItemGroup: ItemGroup);
+
+timeless!(Stop, Task);
+shift_fields! {
+    ItemGroup {
+        id, key_values, on_failure, keep_ms: duration, is_sealed, counts, lost, next_index, stop, task, created_ms: log_time,
+        ended_ms: log_time, used_ms: log_time, check_ms: log_time, dead_dependents,
+    }
+}
 
 impl Row for ItemGroup {
     type Key = Id;

@@ -3,6 +3,8 @@
 //!
 //! This is kept beside the row of the item, because most items have none of it.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_model::Revision;
@@ -13,6 +15,7 @@ use crate::{
     access::identity::IdentityNumber,
     queue::Queues,
     table::{Row, Slot, Table},
+    time_shift::shift_fields,
 };
 
 /// What an item or a dead letter has besides its row.
@@ -35,6 +38,16 @@ pub(crate) struct ItemExtra {
     /// When it came from another partition while in flight. The windows here count it from then on.
     #[serde(rename = "+17 moved_at")]
     pub(in crate::queue) moved_at: Revision,
+    /// The time of the wall clock at which its producer wants it to be due. It counts while the item is delayed until exactly then.
+    #[serde(rename = "+18 due_at_ms")]
+    pub(in crate::queue) due_at_ms: Option<u64>,
+}
+
+shift_fields! {
+    ItemExtra {
+        item, earlier_failures, is_cancelled, added_by, due_ms: log_time, started_ms: log_time, give_back_ms: log_time,
+        moved_at, due_at_ms: wall_time,
+    }
 }
 
 impl ItemExtra {
@@ -48,6 +61,7 @@ impl ItemExtra {
             started_ms: None,
             give_back_ms: None,
             moved_at: Revision(0),
+            due_at_ms: None,
         }
     }
 }
@@ -61,12 +75,16 @@ impl Row for ItemExtra {
 
 /// The extras of all items and dead letters of a space that have any.
 #[derive(Debug, Default)]
-pub(in crate::queue) struct ItemExtras(Table<ItemExtra>);
+pub(in crate::queue) struct ItemExtras {
+    rows: Table<ItemExtra>,
+    /// Derived: the items by [`ItemExtra::due_at_ms`].
+    by_due_at: BTreeSet<(u64, Id)>,
+}
 
 impl ItemExtras {
     /// What the item or the dead letter with this id has besides its row.
     pub(in crate::queue) fn get(&self, item: Id) -> ItemExtra {
-        self.0.by_key(&item).copied().unwrap_or_else(|| ItemExtra::none(item))
+        self.rows.by_key(&item).copied().unwrap_or_else(|| ItemExtra::none(item))
     }
 
     /// Changes what the item or the dead letter with this id has besides its row.
@@ -79,20 +97,31 @@ impl ItemExtras {
         }
         self.remove(extra.item);
         if extra != ItemExtra::none(item) {
-            self.0.insert(extra);
+            self.by_due_at.extend(extra.due_at_ms.map(|at_ms| (at_ms, item)));
+            self.rows.insert(extra);
         }
     }
 
     /// The item is gone.
     pub(in crate::queue) fn remove(&mut self, item: Id) {
-        if let Some(slot) = self.0.slot(&item) {
-            self.0.remove(slot);
+        let removed = self.rows.slot(&item).and_then(|slot| self.rows.remove(slot));
+        if let Some(at_ms) = removed.and_then(|extra| extra.due_at_ms) {
+            self.by_due_at.remove(&(at_ms, item));
         }
+    }
+
+    /// The earliest `due_at` and its item, unless it is after `wall_ms`.
+    pub(in crate::queue) fn first_due_at(&self, wall_ms: u64) -> Option<(u64, Id)> {
+        self.by_due_at.first().copied().filter(|(at_ms, _)| *at_ms <= wall_ms)
+    }
+
+    pub(in crate::queue) fn rebuild(&mut self) {
+        self.by_due_at = self.rows.iter().filter_map(|(_, extra)| Some((extra.due_at_ms?, extra.item))).collect();
     }
 
     /// For snapshots, and for the copy of a queue.
     pub(in crate::queue) fn table(&mut self) -> &mut Table<ItemExtra> {
-        &mut self.0
+        &mut self.rows
     }
 }
 
@@ -123,7 +152,17 @@ impl Queues {
     pub(in crate::queue) fn note_due(&mut self, slot: Slot<Item>, cx: &Context) {
         if cx.has(Feature::QueueHistory) {
             let due_ms = Some(cx.now_ms).filter(|now_ms| *now_ms != self.item_row(slot).enqueued_ms);
-            self.change_extra(slot, |extra| extra.due_ms = due_ms);
+            self.change_extra(slot, |extra| (extra.due_ms, extra.due_at_ms) = (due_ms, None));
+        }
+    }
+
+    /// A caller has named a time of the wall clock. It counts if the item is now delayed until then.
+    pub(in crate::queue) fn note_due_at(&mut self, slot: Slot<Item>, due_at_ms: Option<u64>, cx: &Context) {
+        if let Some(due_ms) = due_at_ms
+            && cx.has(Feature::WallClockDueTimes)
+            && self.item_row(slot).state == (State::Delayed { due_ms })
+        {
+            self.change_extra(slot, |extra| extra.due_at_ms = due_at_ms);
         }
     }
 

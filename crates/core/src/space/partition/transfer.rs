@@ -21,6 +21,7 @@ use crate::{
     limits,
     queue::Data,
     table::Slot,
+    time_shift::TimeShift,
     types::{
         partition::{PartitionError, PartitionOutcome},
         payload::PayloadRef,
@@ -87,7 +88,7 @@ impl Space {
     ) -> Option<Parcel> {
         let windows = self
             .charge_in(RowPosition { kind, row })
-            .map(|charge| self.limiter.moving_windows(&charge, key, transfer.moves_charges))
+            .map(|charge| self.limiter.moving_windows(&charge, key, transfer.moves_charges, self.cx.now_ms))
             .unwrap_or_default();
         match kind {
             RowKind::Lock(kind) => self.locker.export_row(kind, row, key),
@@ -152,22 +153,21 @@ impl Space {
             self.cx.revision = self.cx.revision.max(shipment.revision);
         }
         payloads.into_iter().for_each(|data| drop(self.cx.store(data)));
-        // The time of this group may be ahead of the sender's. No lease and no window may end earlier because of that.
-        let shift_ms = self.cx.clock_ms.saturating_sub(shipment.time_ms);
+        let shift = self.shift_of(shipment);
         for (kind, parcel) in &shipment.rows {
             match *kind {
-                RowKind::Lock(kind) => self.locker.import_row(kind, parcel, shift_ms, &mut self.cx),
-                RowKind::Limit(kind) => self.limiter.import_row(kind, parcel, shift_ms, &mut self.cx),
-                RowKind::Queue(kind) => self.queues.import_row(kind, parcel, shift_ms, &mut self.limiter, &mut self.cx),
+                RowKind::Lock(kind) => self.locker.import_row(kind, parcel, shift, &mut self.cx),
+                RowKind::Limit(kind) => self.limiter.import_row(kind, parcel, shift, &mut self.cx),
+                RowKind::Queue(kind) => self.queues.import_row(kind, parcel, shift, &mut self.limiter, &mut self.cx),
                 RowKind::Requests => {
-                    let (mut record, hash): (Record, _) = parcel.open();
+                    let (mut record, hash): (Record, _) = parcel.open(shift);
                     record.value_hash = hash;
                     self.dedup.import(record, None, self.cx.version);
                 }
                 RowKind::Waits => {
-                    let (mut wait, hash): (MovedWait, _) = parcel.open();
+                    let (mut wait, hash): (MovedWait, _) = parcel.open(shift);
                     wait.0.value_hash = hash;
-                    self.import_wait(wait, shift_ms);
+                    self.import_wait(wait, shift);
                 }
             }
         }
@@ -175,14 +175,14 @@ impl Space {
     }
 
     /// Waits arrive in the order of their ids, so their new ids keep their order.
-    fn import_wait(&mut self, (record, is_in_line, of_lock, of_limit): MovedWait, shift_ms: u64) {
+    fn import_wait(&mut self, (record, is_in_line, of_lock, of_limit): MovedWait, shift: TimeShift) {
         let Self { cx, dedup, locker, limiter, .. } = self;
         let waiter = cx.new_waiter_without_caller();
         if dedup.import(record, Some(waiter), cx.version) {
             cx.callers.add(waiter);
             cx.callers.leaves(waiter, NOT_DATED_MS, is_in_line, &mut cx.timers);
-            of_lock.iter().for_each(|parcel| locker.import_wait(waiter, parcel, shift_ms, cx));
-            of_limit.iter().for_each(|parcel| limiter.import_wait(waiter, parcel, shift_ms, cx));
+            of_lock.iter().for_each(|parcel| locker.import_wait(waiter, parcel, shift, cx));
+            of_limit.iter().for_each(|parcel| limiter.import_wait(waiter, parcel, shift, cx));
         }
     }
 

@@ -1,0 +1,40 @@
+//! The times in the rows of the Limiter: see [`crate::time_shift`].
+
+use super::{
+    calendar::Zone,
+    rows::{BucketStarts, Counter, Hold, HoldCharge, Override, Rule, RuleWindow, Waiter, WaiterKind},
+};
+use crate::{
+    limiter::RuleMode,
+    time_shift::{Shift, TimeShift, shift_fields, timeless},
+};
+
+timeless!(RuleMode, Zone);
+
+shift_fields! {
+    Rule {
+        id, name, key_values, limit, mode, revision, shadow_denials: count, epoch, stage: not_moved, caller,
+        recheck: not_moved, unit, anchor,
+    }
+    RuleWindow { rule, since, from_ms: log_time, zone }
+    Override { id, rule, name, key_values, limit, revision, stage: not_moved, caller, guarantee: count, anchor }
+    BucketStarts { id, rule, since, key_values, starts, awaited_by: not_moved, due_ms: log_time, reset, anchor }
+    Counter { id, key_values, free: count, held: count, revision, free_costs, held_costs }
+    Hold {
+        id, counter, amount: count, ttl_ms: duration, expires_ms: log_time, give_back_ms: log_time, owner, since_ms: log_time,
+        costs, charged,
+    }
+    HoldCharge { windows, at_ms: log_time, at }
+    Waiter { id, key_values, amount: count, kind, lines: not_moved, costs }
+}
+
+impl Shift for WaiterKind {
+    fn shift(&mut self, by: TimeShift) {
+        match self {
+            Self::Increment { hold_ttl_ms: _, entropy: _, deadline_ms, owner: _, within: _ } => {
+                *deadline_ms = by.time(*deadline_ms);
+            }
+            Self::Claim => {}
+        }
+    }
+}

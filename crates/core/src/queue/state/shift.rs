@@ -1,0 +1,62 @@
+//! The times in the rows of the Queue: see [`crate::time_shift`].
+
+use super::{
+    finished_items::{Ending, FinishedItem},
+    history::{HistoryEntry, Minute, WorkResult},
+    idempotency_keys::IdempotencyKey,
+    query_taints::QueryTaints,
+    rows::{Channel, DeadLetter, Held, Item, ItemNotes, Lease, Membership, Meta, PauseRow, QueueRow, State},
+    schedules::Schedule,
+};
+use crate::{
+    queue::PauseKind,
+    time_shift::{Shift, TimeShift, shift_fields, timeless},
+};
+
+timeless!(WorkResult, PauseKind);
+
+shift_fields! {
+    QueueRow {
+        id, name, key_values, config, revision, created, deleting, moved_to, pauses, purges: not_moved,
+        buckets_with_room: not_moved, sweep: not_moved, has_job, sources: not_moved, receipts: not_moved,
+        finished_check_ms: not_moved, evicted_results: count, oversized_recheck: not_moved,
+    }
+    PauseRow { id, kind, query, until_ms: log_time, since_ms: log_time }
+    QueryTaints { filter, taints }
+    Channel {
+        id, queue, key_values, meta, revision, blocked_by: not_moved, limit_history: not_moved, delivered,
+        delivered_ms: log_time, state: not_moved, is_strict, front_until, blocking_unit,
+    }
+    Meta { pairs, taints }
+    Item {
+        id, channel, attempts, sequence, position, revision, enqueued_ms: log_time, expires_ms: log_time, expired, state, data,
+        content_type, options, reason, trace, after, is_oversized, expired_leases, payload, notes,
+    }
+    Lease { token, expires_ms: log_time, lease_ms: duration, consumer, progress, request, windows, timeout_ms: log_time }
+    Held { others, ignores_failures, failed, due_ms: log_time }
+    ItemNotes { membership, awaited_groups, awaited_queues, past }
+    Membership { group, index }
+    DeadLetter { queue, channel, key_values, item, death, died }
+    FinishedItem { queue, channel, key_values, item, ending, added_by }
+    Ending { result, output, consumer, worked_ms: duration, used, ended_ms: log_time }
+    HistoryEntry {
+        number: count, item, key_values, result, reason, consumer, attempt, waited_ms: duration, worked_ms: duration,
+        ended_ms: log_time, output, revision, progress, priority, weight, runs_alone, enqueued_ms: log_time, payload, costs,
+        used, groups,
+    }
+    Minute {
+        number: log_minute, enqueued, started, done, failed, dead, cancelled, waited_ms: duration, worked_ms: duration,
+    }
+    Schedule { channel, queue, item, timetable, revision, due_ms: wall_time, last, set_by, is_paused }
+    IdempotencyKey { queue, name, enqueued, expires_ms: log_time, fingerprint: count, value_hash }
+}
+
+impl Shift for State {
+    fn shift(&mut self, by: TimeShift) {
+        match self {
+            Self::Waiting => {}
+            Self::Delayed { due_ms } => *due_ms = by.time(*due_ms),
+            Self::InFlight(lease) => lease.shift(by),
+        }
+    }
+}
