@@ -29,7 +29,16 @@ pub(crate) fn is_interrupted(config: &Config) -> Result<bool, StartError> {
 }
 
 fn step(config: &Config) -> Result<Option<Vec<u8>>, StartError> {
-    small_file::read(config.vfs.as_ref(), &config.data_dir, MARKER, 64).map_err(failed)
+    let step = small_file::read(config.vfs.as_ref(), &config.data_dir, MARKER, 64).map_err(failed)?;
+    // To repeat the wrong step would overwrite the segments that were set aside.
+    if step.as_deref().is_some_and(|step| step != SET_ASIDE && step != WRITE) {
+        return Err(failed(format!(
+            "{} is damaged, so the interrupted repair of the log cannot continue. Check the disk. Let this node join again with \
+             an empty data directory, and remove its old id",
+            config.data_dir.join(MARKER).display()
+        )));
+    }
+    Ok(step)
 }
 
 /// See the module. Blocks the thread.
@@ -183,6 +192,21 @@ mod tests {
     use crate::record::EntryBody;
 
     const GROUP: GroupId = GroupId::DATA;
+
+    #[test]
+    fn any_flipped_bit_in_the_marker_is_refused() {
+        let vfs = willow_storage::vfs::FaultVfs::new(1);
+        let config = Config { vfs: Arc::new(vfs.clone()), ..Config::new("data") };
+        config.vfs.create_dir_all(&config.data_dir).unwrap();
+        for step in [SET_ASIDE, WRITE] {
+            for bit in 0..step.len() as u64 * 8 {
+                small_file::replace(&vfs, &config.data_dir, MARKER, step).unwrap();
+                assert!(is_interrupted(&config).unwrap());
+                vfs.flip_bit(&config.data_dir.join(MARKER), bit);
+                assert!(rebuild_log(&config).unwrap_err().to_string().contains("rebuilding is damaged"));
+            }
+        }
+    }
 
     fn id(term: u64, index: u64) -> EntryId {
         EntryId { term, node: 1, index }
