@@ -7,6 +7,7 @@ pub(crate) mod destination;
 mod disk;
 pub(crate) mod forward;
 pub(crate) mod leader;
+mod log_time;
 pub(crate) mod read_index;
 pub(crate) mod remote_backup;
 mod repair;
@@ -149,6 +150,7 @@ impl LeaderEvents for LeaderEventHandler {
     fn stopped_leading(&self) {
         let Some(replica) = self.replica.upgrade() else { return };
         tracing::info!(group = %self.group, "this node is not the leader any more");
+        replica.clock.stop_leading();
         let unknown = ProposeError::OutcomeUnknown { reason: "the leader has changed".to_owned() };
         self.proposer.stop_leading(&unknown);
         replica.waiting_callers.fail_all(&unknown);
@@ -372,6 +374,7 @@ impl Group {
     /// Updates the health if the leader or the majority has not been heard for some time.
     pub(crate) fn check_contact(&self) {
         self.health.set_cluster_problem(self.has_no_leader().then_some(Unavailable::NoLeader));
+        self.pause_clock_without_leader();
     }
 
     /// Whether the leader, or the majority if this node leads, has not been heard for some time.

@@ -8,6 +8,8 @@ mod balancing;
 mod broadcast;
 mod cancel;
 mod checks;
+#[cfg(all(test, feature = "sim"))]
+mod clock_tests;
 mod digests;
 mod disk;
 #[cfg(all(test, feature = "sim"))]
@@ -475,6 +477,7 @@ impl Node {
             inner.hand_over(&inner.data).await;
             inner.hand_over(&inner.catalogue).await;
             inner.running.end().await;
+            inner.note_clock_offsets(true).await;
             join_all(listed.iter().map(|group| group.shutdown())).await;
             inner.data.shutdown().await;
             inner.catalogue.shutdown().await;

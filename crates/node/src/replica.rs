@@ -246,7 +246,7 @@ impl Replica {
         self.payloads.note_new_references();
         self.reloaded.notify_waiters();
         if time_ms > 0 {
-            self.clock.observe(time_ms);
+            self.clock.observe(index, time_ms);
         }
         self.followed.notify_waiters();
         self.set_applied_index(index);
@@ -329,7 +329,7 @@ impl Replica {
         let (batch, callers) = proposal.take()?;
         if !is_own {
             self.log_version.check(&batch)?;
-            self.clock.observe(batch.time_ms);
+            self.clock.observe(id.index, batch.time_ms);
         }
         let commands = stats::count(batch.envelopes.len());
         let (mut is_digest_due, mut has_payloads) = (false, false);

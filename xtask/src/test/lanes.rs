@@ -25,6 +25,7 @@ const SLOW: &[&str] = &[
     "queue::starvation::",
     "backups::tests::",
     "distance_tests::",
+    "clock_tests::",
     "isolate::tests::",
     "membership_tests::",
     "partitions::tests::",

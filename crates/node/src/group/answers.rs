@@ -56,6 +56,7 @@ impl Group {
                 consensus.wake();
                 Ok(Answer::Noted)
             }
+            Call::LogTime => Ok(Answer::LogTime(self.clock.reading(self.last_applied()))),
             Call::Digest { index } => Ok(Answer::Digest(self.snapshots.digest_at(index, &self.replica))),
             Call::Diverged { evidence } => {
                 self.peers.outage.diverge(evidence);

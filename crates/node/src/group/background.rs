@@ -43,6 +43,7 @@ impl Group {
         self.running_tasks.push(self.tasks.spawn(Box::pin(propose)));
         self.running_tasks.push(self.tasks.spawn(Box::pin(timer)));
         self.running_tasks.push(self.tasks.spawn(Box::pin(retry)));
+        self.running_tasks.push(self.tasks.spawn(Box::pin(self.resolve_clock_doubts())));
         let (replica, snapshots) = (Arc::clone(&self.replica), Arc::clone(&self.snapshots));
         let (consensus, clock, tasks) = (Arc::clone(&self.consensus), Arc::clone(&self.clock), Arc::clone(&self.tasks));
         let write = write_snapshots(replica, snapshots, consensus, clock, tasks);

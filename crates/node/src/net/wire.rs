@@ -19,6 +19,7 @@ use super::addresses::AddressClaim;
 use super::links::Pong;
 use crate::cluster::{NodeReport, Problem};
 use crate::record::{EntryId, VoteRecord};
+use crate::runtime::clock::Reading;
 use crate::status::memory::MemoryUse;
 use crate::{ProposeError, ReadError};
 
@@ -132,6 +133,8 @@ pub(crate) enum Call {
     },
     /// Measures the round-trip time: see [`crate::net::links`].
     Ping,
+    /// Asks a member for the time of the group's log.
+    LogTime,
 }
 
 /// A read in one space of a group.
@@ -242,6 +245,7 @@ pub(crate) enum Answer {
     /// The first ones of those that were asked for, at least one. `None` if the node has no intact copy.
     Payloads(Vec<Option<Bytes>>),
     Pong(Pong),
+    LogTime(Reading),
 }
 
 /// What a replica knows of a digest.

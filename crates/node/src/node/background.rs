@@ -97,7 +97,8 @@ impl Inner {
         });
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.remove_unfinished_restores().await }));
         self.every(CHECK_MS, |node| Box::pin(async move { node.add_due_items().await }));
-        self.every(NOTE_CLOCKS_MS, |node| Box::pin(async move { node.note_clock_offsets().await }));
+        self.every(CHECK_MS, |node| Box::pin(async move { node.release_due_items().await }));
+        self.every(NOTE_CLOCKS_MS, |node| Box::pin(async move { node.note_clock_offsets(false).await }));
         self.every(NOTE_USES_MS, |node| Box::pin(async move { node.note_uses().await }));
     }
 
@@ -145,11 +146,11 @@ impl Inner {
         })));
     }
 
-    /// Writes down how the time of the logs compares with the clocks, if this node will need it after a restart.
-    async fn note_clock_offsets(&self) {
+    /// Writes down how the time of the logs compares with the clocks, for the next restart.
+    pub(super) async fn note_clock_offsets(&self, is_stopping: bool) {
         let mut offsets = self.clock_offsets.lock().clone();
-        let now = self.groups().into_iter().filter_map(|group| Some((group.id.0, group.clock.offset()?)));
-        if !offsets.update(now) {
+        let now = self.groups().into_iter().map(|group| (group.id.0, group.clock.offset(group.last_applied())));
+        if !offsets.update(now, is_stopping && self.peers.has_peers()) {
             return;
         }
         let (vfs, dir, new) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone(), offsets.clone());

@@ -172,7 +172,10 @@ impl Inner {
         let mut payloads = PayloadReceiver::new(Arc::clone(&self.payloads));
         let reading = move || chosen.read_into(*new, &mut payloads).map(|machine| (machine, payloads));
         let read = blocking(self.tasks.as_ref(), reading).await;
-        Ok(read.ok_or(RestoreSpaceError::Slow)??)
+        let (mut machine, payloads) = read.ok_or(RestoreSpaceError::Slow)??;
+        // The last batch of that group may be days old.
+        machine.start_at(self.data.clock.now_ms());
+        Ok((machine, payloads))
     }
 
     /// This node, and others that work.

@@ -1,10 +1,13 @@
 //! Adds recurring items when the wall clock of their leader shows that they are due: see [`willow_core::queue::AddDueItem`].
+//! Items with a `due_at` go by that clock, too.
 
 use std::sync::Arc;
 
-use willow_core::SpaceNumber;
+use futures_util::future::join_all;
 use willow_core::limiter::Selector;
 use willow_core::queue::{AddDueItem, DueSchedule, IfMissed};
+use willow_core::{Command, SpaceNumber, machine};
+use willow_model::bugs::{self, Bug};
 
 use super::{Inner, Node};
 use crate::ProposeError;
@@ -14,6 +17,8 @@ use crate::write::caller::Caller;
 
 /// How often a leader looks for due items, in ms.
 pub(super) const CHECK_MS: u64 = 500;
+/// If the log is further behind the wall clock, in ms, an item does not wait until the log has reached its `due_at`.
+const BEHIND_MS: u64 = 500;
 /// Due items that are added in one step.
 const AT_ONCE: usize = 100;
 /// A due time that is later than this was missed, in ms. Elections and restarts take less.
@@ -41,17 +46,40 @@ impl Inner {
                 (due, next) = group.replica.blocking_read(|state| state.machine.due_schedules(now_ms, first, AT_ONCE));
                 for due in due {
                     let space = due.space;
-                    if let Err(error) = add(&group, space, command(due, now_ms)).await {
+                    if let Err(error) = propose(&group, space, command(due, now_ms).into()).await {
                         tracing::debug!(group = %group.id, %error, "could not add a recurring item yet");
                     }
                 }
             }
         }
     }
+
+    /// Ends the delay of items whose `due_at` has come, in the groups that this node leads and whose logs are behind.
+    pub(super) async fn release_due_items(&self) {
+        let wall_ms = self.config.clock.now_ms();
+        let is_behind = |group: &Arc<Group>| {
+            group.leader.is_this_node()
+                && wall_ms.saturating_sub(group.clock.now_ms()) > BEHIND_MS
+                && !bugs::is_on(Bug::DueAtByLogTime)
+        };
+        // A group that cannot commit must not delay the others.
+        let releasing = self.groups().into_iter().filter(is_behind).map(|group| async move {
+            let mut first = SpaceNumber::DEFAULT;
+            while let Some(space) = group.replica.read(|state| state.machine.space_with_due_items(wall_ms, first)).await
+            {
+                let release = machine::Command::ReleaseDueItems { space, wall_ms };
+                if let Err(error) = propose(&group, SpaceNumber::DEFAULT, release.into()).await {
+                    return tracing::debug!(group = %group.id, %error, "could not release due items yet");
+                }
+                first = space;
+            }
+        });
+        join_all(releasing).await;
+    }
 }
 
-async fn add(group: &Arc<Group>, space: SpaceNumber, command: AddDueItem) -> Result<(), ProposeError> {
-    group.propose_in(space, command.into(), None, Caller::default()).await?.outcome().await.map(drop)
+async fn propose(group: &Arc<Group>, space: SpaceNumber, command: Command) -> Result<(), ProposeError> {
+    group.propose_in(space, command, None, Caller::default()).await?.outcome().await.map(drop)
 }
 
 /// Decides about a due time, and says when the item is due next.

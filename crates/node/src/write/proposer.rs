@@ -117,6 +117,11 @@ impl Proposer {
         self.update(Batcher::request_tick);
     }
 
+    /// The clock is not held any more: see [`LogClock::is_held`].
+    pub(crate) fn clock_settled(&self) {
+        self.batch_ready.notify_one();
+    }
+
     /// Changes the batcher, and wakes the proposing task if a batch can start now. If too many batches are in flight,
     /// the end of one of them wakes it.
     fn update<T>(&self, change: impl FnOnce(&mut Batcher) -> T) -> T {
@@ -145,7 +150,7 @@ impl Proposer {
 
     fn try_next(&self, capacity: &mut impl FnMut(usize) -> Capacity, is_only_one: bool) -> Option<(BatchId, Proposal)> {
         loop {
-            if !self.batcher.lock().is_ready() || capacity(0) == Capacity::Nothing {
+            if !self.batcher.lock().is_ready() || self.clock.is_held() || capacity(0) == Capacity::Nothing {
                 return None;
             }
             let entropy = || self.entropy.draw();

@@ -1,9 +1,8 @@
 //! Makes the machine handle its deadlines. Nothing expires here: when a deadline has passed, the timer requests an
 //! empty batch, called a tick. When it is applied, the machine handles the deadline.
 //!
-//! While there are deadlines and nothing else happens, there is a tick from time to time. A node that restarts reads in it how late it
-//! is. Otherwise, each such node would take the last batch for a new one, and if it led next, a lease would last longer by the whole
-//! quiet time. The catalogue always has ticks, because tokens end by its time.
+//! While there are deadlines and nothing else happens, there is a tick from time to time. It bounds how much longer a lease lasts if
+//! all members restart at once, and none can tell how old the last batch is. The catalogue always has ticks, because tokens end by its time.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -74,6 +73,10 @@ impl Timer {
         if is_earlier || self.is_tick_requested.load(Ordering::SeqCst) {
             self.changed.notify_one();
         }
+    }
+
+    pub(crate) fn has_deadline(&self) -> bool {
+        self.next_ms.load(Ordering::SeqCst) != NEVER
     }
 
     /// Requests a tick whenever a deadline passes, and in quiet times. Never ends.

@@ -409,6 +409,22 @@ fn a_space_is_restored_completely_or_not_at_all() {
     });
 }
 
+#[test]
+fn a_restored_space_starts_at_the_present_time_in_an_idle_cluster() {
+    use crate::runtime::clock::skewed::{HOUR_MS, no_skew, skip};
+    let folder = tempfile::tempdir().unwrap();
+    SimRuntime::with_seed(1).block_on(async {
+        let cluster = Cluster::with(3, no_skew).await;
+        let node = cluster.node(1);
+        node.create_space("near", None).await.unwrap();
+        let file = write(&folder, &back_up(&cluster, &[]).await);
+        skip(HOUR_MS);
+        let space = node.restore_space(file, "near".to_owned(), "copy".to_owned()).await.unwrap().space;
+        let behind_ms = node.wall_clock_ms() - node.now_ms_in(space).unwrap();
+        assert!(behind_ms < 2_000, "{behind_ms} ms");
+    });
+}
+
 /// The disk of the node that restores a space is too full for it. The operator sees why nothing happens, and can cancel.
 #[test]
 fn failure_52_a_restore_on_a_full_disk_says_so_and_can_be_stopped() {

@@ -5,3 +5,4 @@ mod faults;
 mod moves;
 mod scenarios;
 mod shop;
+mod times;

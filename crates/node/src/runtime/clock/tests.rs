@@ -60,13 +60,14 @@ impl Clock for TwoClocks {
 }
 
 const MINUTE: u64 = 60_000;
+const DAY: u64 = 24 * 60 * MINUTE;
 /// A time at which the wall clock starts.
 const START: u64 = 1_700_000_000_000;
 
 /// The clock of a single node that starts now, after the computer. Its last batch has the time `last_ms`, and the log was `behind_ms`
 /// behind.
 fn started_alone(clocks: &Arc<TwoClocks>, last_ms: Option<u64>, behind_ms: u64) -> LogClock {
-    restarted_alone(clocks, last_ms, Offset { behind_ms, zero_ms: None })
+    restarted_alone(clocks, last_ms, Offset { behind_ms, ..Offset::default() })
 }
 
 fn restarted_alone(clocks: &Arc<TwoClocks>, last_ms: Option<u64>, offset: Offset) -> LogClock {
@@ -74,7 +75,7 @@ fn restarted_alone(clocks: &Arc<TwoClocks>, last_ms: Option<u64>, offset: Offset
     clock.restarted(offset);
     clock.set_only_voter(true);
     if let Some(last_ms) = last_ms {
-        clock.observe(last_ms);
+        clock.observe(1, last_ms);
     }
     clock.start_leading();
     clock
@@ -100,7 +101,7 @@ fn failure_35_a_single_node_does_not_follow_its_wall_clock_while_it_runs() {
     clocks.wall_ms.fetch_add(MINUTE, Ordering::Relaxed);
     clocks.pass(1000);
     assert_eq!(clock.now_ms(), START + 1000 + SLEW_MAX_MS);
-    let behind_ms = clock.offset().unwrap().behind_ms;
+    let behind_ms = clock.offset(1).behind_ms;
     assert_eq!(behind_ms, MINUTE - SLEW_MAX_MS);
 
     // The same after a restart: only the second in which it was down has passed.
@@ -112,19 +113,19 @@ fn failure_35_a_single_node_does_not_follow_its_wall_clock_while_it_runs() {
     clocks.wall_ms.fetch_sub(10 * MINUTE, Ordering::Relaxed);
     clocks.pass(1000);
     assert_eq!(restarted.now_ms(), START + 3000 + SLEW_MAX_MS);
-    assert_eq!(restarted.offset().unwrap().behind_ms, 0);
+    assert_eq!(restarted.offset(1).behind_ms, 0);
 }
 
 /// An operator corrects the wall clock by an hour while the node is down.
 #[test]
 fn failure_35_a_restart_of_the_node_does_not_follow_the_wall_clock() {
     let clocks = Arc::new(TwoClocks { wall_ms: START.into(), monotonic_ms: 7000.into() });
-    let offset = started_alone(&clocks, None, 0).offset().unwrap();
+    let offset = started_alone(&clocks, None, 0).offset(1);
     for correct in [u64::wrapping_add, u64::wrapping_sub] {
         clocks.wall_ms.store(correct(START, 60 * MINUTE), Ordering::Relaxed);
         clocks.pass(1000);
         let passed_ms = clocks.monotonic_ms() - 7000;
-        assert_eq!(restarted_alone(&clocks, Some(START), offset).offset().unwrap().zero_ms, offset.zero_ms);
+        assert_eq!(restarted_alone(&clocks, Some(START), offset).offset(1).zero_ms, offset.zero_ms);
         assert_eq!(restarted_alone(&clocks, Some(START), offset).now_ms(), START + passed_ms);
     }
 }
@@ -146,7 +147,7 @@ fn the_last_voter_continues_from_the_log_and_not_from_its_wall_clock() {
     let clock = LogClock::new(Arc::clone(&clocks) as _);
     clock.restarted(Offset::default());
     clock.follow();
-    clock.observe(START);
+    clock.observe(1, START);
     clock.set_only_voter(true);
     clock.start_leading();
     assert_eq!(clock.now_ms(), START);
@@ -158,7 +159,7 @@ fn one_of_several_voters_continues_from_the_log_and_not_from_its_wall_clock() {
     let manual = Arc::new(ManualClock::new(61_000));
     let clock = LogClock::new(Arc::clone(&manual) as _);
     clock.set_only_voter(false);
-    clock.observe(1_000);
+    clock.observe(1, 1_000);
     assert_eq!(clock.now_ms(), 1_000);
     manual.advance(100);
     assert_eq!(clock.now_ms(), 1_100);
@@ -177,7 +178,7 @@ fn one_of_several_voters_continues_from_the_log_and_not_from_its_wall_clock() {
     }
     assert_eq!(clock.now_ms(), manual.now_ms());
     // The time of the new leader is behind. So the time of the log is, too.
-    clock.observe(1_500);
+    clock.observe(1, 1_500);
     assert_eq!(clock.now_ms(), 1_500);
 }
 
@@ -186,7 +187,7 @@ fn a_wall_clock_that_is_behind_does_not_stop_the_log() {
     let manual = Arc::new(ManualClock::new(5));
     let clock = LogClock::new(Arc::clone(&manual) as _);
     clock.set_only_voter(false);
-    clock.observe(1_000_000);
+    clock.observe(1, 1_000_000);
     manual.advance(70);
     assert_eq!(clock.now_ms(), 1_000_070);
 }
@@ -197,10 +198,50 @@ fn a_member_that_comes_back_continues_from_its_log_and_not_from_its_wall_clock()
     let manual = Arc::new(ManualClock::new(61_000));
     let clock = LogClock::new(Arc::clone(&manual) as _);
     clock.restarted(Offset::default());
-    clock.observe(1_000);
+    clock.observe(1, 1_000);
     clock.set_only_voter(false);
     clock.start_leading();
     assert_eq!(clock.now_ms(), 1_000);
+}
+
+/// A member that has just applied the entry 5, which is a day old.
+fn with_old_batch(clocks: &Arc<TwoClocks>, offset: Offset) -> LogClock {
+    let clock = LogClock::new(Arc::clone(clocks) as _);
+    clock.restarted(offset);
+    clock.observe(5, START - DAY);
+    clock
+}
+
+#[test]
+fn a_reading_counts_only_if_it_accounts_for_all_batches() {
+    let clock = with_old_batch(&Arc::default(), Offset::default());
+    clock.learn(Reading { index: 4, log_ms: START, is_in_doubt: false });
+    assert_eq!((clock.now_ms(), clock.is_in_doubt()), (START - DAY, true));
+    clock.learn(Reading { index: 5, log_ms: START - MINUTE, is_in_doubt: true });
+    assert_eq!((clock.now_ms(), clock.is_in_doubt()), (START - MINUTE, true));
+    clock.learn(Reading { index: 6, log_ms: START, is_in_doubt: false });
+    assert_eq!((clock.now_ms(), clock.is_in_doubt()), (START, false));
+    // The batch 6 is old, too.
+    clock.observe(6, START - MINUTE);
+    assert_eq!((clock.now_ms(), clock.is_in_doubt()), (START - MINUTE, true));
+}
+
+#[test]
+fn after_an_outage_the_downtime_counts_only_if_it_is_measured_and_ends_nothing() {
+    let clocks = Arc::new(TwoClocks { wall_ms: (START + DAY).into(), monotonic_ms: MINUTE.into() });
+    let continues_at = |index, zero_ms, has_deadlines| {
+        let progress = Some(Progress { index, log_ms: START });
+        let clock = with_old_batch(&clocks, Offset { behind_ms: 0, zero_ms, progress });
+        clock.start_leading();
+        assert!(clock.is_held());
+        clock.settle(has_deadlines);
+        assert!(!clock.is_held() && !clock.is_in_doubt());
+        clock.now_ms()
+    };
+    assert_eq!(continues_at(5, Some(START), false), START + MINUTE);
+    assert_eq!(continues_at(5, Some(START), true), START);
+    assert_eq!(continues_at(5, None, false), START, "the computer was restarted");
+    assert_eq!(continues_at(4, Some(START), false), START - DAY, "another leader may have written the last batch");
 }
 
 #[tokio::test]
