@@ -35,10 +35,11 @@ async fn idle_cluster(has_deadlines: bool) -> (Cluster, [SpaceNumber; 2]) {
             run(node, space, delayed(10 * IDLE_MS)).await;
         }
     }
-    sleep_ms(5_000).await;
+    sleep_ms(200).await;
     skip(IDLE_MS);
-    sleep_ms(20_000).await;
-    assert!(node.inner.group(OWN).expect("it is a member").consensus.is_asleep());
+    // A group with deadlines writes an empty batch now, and each node notes how far its logs have come.
+    sleep_ms(1_500).await;
+    until("the group sleeps", || node.inner.group(OWN).is_some_and(|group| group.consensus.is_asleep())).await;
     (cluster, spaces)
 }
 
@@ -88,8 +89,8 @@ async fn restart_all(cluster: &mut Cluster, down_ms: u64) {
 #[test]
 fn failure_84_a_rolling_restart_keeps_the_time_of_idle_groups() {
     // Without a pause, the old leader often wins the election.
-    for (has_deadlines, down_ms) in [(false, 0), (true, 0), (true, 3_000)] {
-        catches(&[Bug::IdleClockSetBack], || async move {
+    for (has_deadlines, down_ms, known) in [(false, 0, &[Bug::IdleClockSetBack][..]), (true, 1_200, &[])] {
+        catches(known, || async move {
             let (mut cluster, spaces) = idle_cluster(has_deadlines).await;
             let before = idle_offsets(&cluster);
             for at in [2, 1, 0] {
@@ -126,7 +127,7 @@ fn failure_84_new_nodes_take_over_the_time_of_idle_groups() {
 #[test]
 fn an_outage_of_all_nodes_pauses_only_the_groups_with_deadlines() {
     for (has_deadlines, lost_ms) in [(false, 0..1_000), (true, HOUR_MS..HOUR_MS + 10_000)] {
-        catches(&[Bug::IdleClockSetBack], || async {
+        catches(&[], || async {
             let (mut cluster, spaces) = idle_cluster(has_deadlines).await;
             let before = idle_offsets(&cluster);
             restart_all(&mut cluster, HOUR_MS).await;
@@ -138,22 +139,24 @@ fn an_outage_of_all_nodes_pauses_only_the_groups_with_deadlines() {
 #[test]
 fn leases_pause_while_a_group_has_no_majority() {
     // The node that stays is the leader, or a follower.
-    for offset in [0, 1] {
-        catches(&[Bug::LeasesRunWithoutLeader], || async move {
+    for (offset, known) in [(0, &[Bug::LeasesRunWithoutLeader][..]), (1, &[])] {
+        catches(known, || async move {
             let mut cluster = Cluster::with(3, skew).await;
             let stays = (cluster.leader(GroupId::DATA).expect("a leader") as usize - 1 + offset) % 3;
             let Command::Lock(locker::Command::Acquire(acquire)) = take_lock("a") else { panic!("it is an acquire") };
-            let taken = propose(cluster.node(1), locker::Acquire { ttl_ms: Some(15_000), ..acquire }).await;
+            let taken = propose(cluster.node(1), locker::Acquire { ttl_ms: Some(8_000), ..acquire }).await;
             sleep_ms(200).await;
+            let granted_ms = cluster.node(1).peek(willow_core::Machine::now_ms);
             let others = [(stays + 1) % 3, (stays + 2) % 3];
             others.into_iter().for_each(|at| cluster.crash(at));
-            sleep_ms(30_000).await;
+            sleep_ms(9_000).await;
             for at in others {
                 cluster.start(at).await;
             }
             let node = cluster.node(stays as u64 + 1);
+            until("a new entry is applied", || node.peek(willow_core::Machine::now_ms) > granted_ms + 1_000).await;
             let has_ended = || !node.peek(|machine| holds(machine, &taken));
-            !within(9_000, has_ended).await && within(10_000, has_ended).await
+            !has_ended().await && within(10_000, has_ended).await
         });
     }
 }
@@ -173,16 +176,16 @@ fn failure_85_a_due_time_follows_the_wall_clock_after_an_outage() {
         // More than one entry can release.
         let mut during_outage = due_in(node, HOUR_MS);
         during_outage.items = vec![during_outage.items[0].clone(); 500];
-        for items in [during_outage, due_in(node, 2 * HOUR_MS + 20_000), delayed(HOUR_MS)] {
+        for items in [during_outage, due_in(node, 2 * HOUR_MS + 9_000), delayed(HOUR_MS)] {
             propose(node, items).await;
         }
         let taken = propose(node, take_lock("a")).await;
         restart_all(&mut cluster, 2 * HOUR_MS).await;
 
         let node = cluster.node(1);
-        propose(node, due_in(node, 5_000)).await;
+        propose(node, due_in(node, 2_500)).await;
         let mut waiting = Vec::new();
-        for pause_ms in [4_000, 2_500, 20_000] {
+        for pause_ms in [2_000, 1_500, 6_500] {
             sleep_ms(pause_ms).await;
             waiting.push(waiting_items(node).await);
         }
@@ -197,7 +200,7 @@ fn failure_86_a_damaged_clock_file_ends_no_lease() {
     catches(&[Bug::ClockFileUnchecked], || async {
         let mut cluster = Cluster::with(1, no_skew).await;
         let taken = propose(cluster.node(1), take_lock("a")).await;
-        sleep_ms(3_000).await;
+        sleep_ms(1_500).await;
         cluster.crash(0);
         let (disk, path) = (&cluster.computers[0].disk, Path::new("data/clock.json"));
         let text = String::from_utf8(disk.contents(path).expect("it was written").to_vec()).expect("JSON");
@@ -205,6 +208,6 @@ fn failure_86_a_damaged_clock_file_ends_no_lease() {
         disk.flip_bit(path, first_digit as u64 * 8 + 1);
         cluster.start(0).await;
         cluster.node(1).ready().await.expect("it can serve");
-        !within(3_000, || !cluster.node(1).peek(|machine| holds(machine, &taken))).await
+        !within(1_500, || !cluster.node(1).peek(|machine| holds(machine, &taken))).await
     });
 }

@@ -15,7 +15,7 @@ use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Cluster, catches, sleep_ms};
 
 /// How long everything lasts.
-const SPAN_MS: u64 = 30_000;
+const SPAN_MS: u64 = 10_000;
 /// The most that a move may add.
 const LATE_MS: u64 = 4_000;
 
