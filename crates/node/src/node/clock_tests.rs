@@ -184,6 +184,8 @@ fn failure_85_a_due_time_follows_the_wall_clock_after_an_outage() {
 
         let node = cluster.node(1);
         propose(node, due_in(node, 2_500)).await;
+        let lag_ms = cluster.running().map(|node| node.stats().log_time_lag_ms).max();
+        assert!(lag_ms.is_some_and(|lag_ms| lag_ms.abs_diff(2 * HOUR_MS) < 10_000), "{lag_ms:?}");
         let mut waiting = Vec::new();
         for pause_ms in [2_000, 1_500, 6_500] {
             sleep_ms(pause_ms).await;

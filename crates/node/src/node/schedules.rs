@@ -54,6 +54,12 @@ impl Inner {
         }
     }
 
+    /// See [`crate::Stats::log_time_lag_ms`].
+    pub(super) fn log_time_lag_ms(&self) -> u64 {
+        let led = self.groups().into_iter().filter(|group| group.leader.is_this_node());
+        led.map(|group| self.config.clock.now_ms().saturating_sub(group.clock.now_ms())).max().unwrap_or(0)
+    }
+
     /// Ends the delay of items whose `due_at` has come, in the groups that this node leads and whose logs are behind.
     pub(super) async fn release_due_items(&self) {
         let wall_ms = self.config.clock.now_ms();

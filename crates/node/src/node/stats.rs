@@ -20,6 +20,7 @@ impl Node {
             round_trip_ms: peers.links.round_trips().into_iter().map(|(_, ms)| ms).max().unwrap_or(0),
             leader_stalls: load(&peers.leader_stalls),
             groups_at_risk: count(risks.groups_at_risk()),
+            log_time_lag_ms: self.inner.log_time_lag_ms(),
             nodes_away: count(risks.nodes.iter().filter(|node| node.is_away).count()),
             ..self.inner.data.stats()
         }

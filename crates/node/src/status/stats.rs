@@ -84,6 +84,8 @@ pub struct Stats {
     pub groups_at_risk: u64,
     /// The nodes that have been unreachable for so long that their replicas are rebuilt.
     pub nodes_away: u64,
+    /// How far the time of a log is behind the wall clock, in ms: the most of the groups that this node leads.
+    pub log_time_lag_ms: u64,
 }
 
 #[derive(Debug)]
@@ -182,6 +184,7 @@ impl Counters {
             leader_stalls: 0,
             groups_at_risk: 0,
             nodes_away: 0,
+            log_time_lag_ms: 0,
         }
     }
 }

@@ -264,6 +264,12 @@ impl Collector for Moment {
         }
         // Prometheus compares it with its own clock.
         out.seconds("node_time", "The clock of this machine, as Unix time", since_1970(SystemTime::now()))?;
+        let lag = std::time::Duration::from_millis(stats.log_time_lag_ms).as_secs_f64();
+        out.seconds(
+            "log_time_lag",
+            "How far log time is behind the wall clock, in the groups that this node leads",
+            lag,
+        )?;
         out.groups(&report.groups)?;
         queues.as_ref().map_or(Ok(()), |queues| Self::encode_queues(&mut out, queues))
     }
