@@ -1,6 +1,8 @@
-//! One partitioned space: its throughput on more nodes, a flooding tenant, and the cost of an ordered page.
+//! One partitioned space: its throughput on more nodes, a flooding tenant, the cost of an ordered page, and the usable part of a
+//! global limit.
 
 mod flood;
+mod global_limit;
 mod pages;
 mod throughput;
 mod workload;
@@ -32,7 +34,7 @@ pub(crate) struct Arguments {
     /// The parts to run [default: all]
     #[arg(value_enum)]
     parts: Vec<Part>,
-    /// Cluster sizes for `throughput` and `pages`. Each is a new cluster
+    /// Cluster sizes for `throughput`, `pages` and `global-limit`. Each is a new cluster
     #[arg(long, value_delimiter = ',', default_values_t = [3, 9])]
     nodes: Vec<usize>,
     /// The workloads of `throughput`
@@ -72,6 +74,8 @@ enum Part {
     Flood,
     /// An ordered page over 16 partitions, compared with one partition
     Pages,
+    /// How much of a global limit short jobs use in 16 partitions, compared with a plain space
+    GlobalLimit,
 }
 
 impl Arguments {
@@ -81,11 +85,12 @@ impl Arguments {
 }
 
 pub(crate) async fn run(program: &str, arguments: &Arguments) -> anyhow::Result<()> {
-    let all = [Part::Throughput, Part::Flood, Part::Pages];
+    let all = [Part::Throughput, Part::Flood, Part::Pages, Part::GlobalLimit];
     for part in if arguments.parts.is_empty() { &all[..] } else { &arguments.parts } {
         crate::print(&match part {
             Part::Throughput => throughput::run(program, arguments).await?,
             Part::Flood => flood::run(program, arguments).await?,
+            Part::GlobalLimit => global_limit::run(program, arguments).await?,
             Part::Pages => pages::run(program, arguments).await?,
         });
     }
