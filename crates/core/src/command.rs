@@ -158,8 +158,8 @@ impl Command {
             Self::OnBehalf(on_behalf) => on_behalf.command.since().max(Feature::AccessControl.since()),
             Self::Access(command) => command.since(),
             Self::Routed(routed) => routed.command.since().max(Feature::Partitions.since()),
-            Self::Partition(_)
-            | Self::SpaceList(
+            Self::Partition(command) => command.since(),
+            Self::SpaceList(
                 space_list::Command::MarkPartitioned { .. } | space_list::Command::CreatePartition { .. },
             ) => Feature::Partitions.since(),
             Self::Limit(limiter::Command::Check(_)) => Feature::Checks.since(),

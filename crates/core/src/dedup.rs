@@ -24,6 +24,7 @@ use crate::{
     shared_capacity::SharedCapacity,
     table::{Row, Slot, Table},
     time_shift::{Shift, TimeShift, shift_fields},
+    types::partition::{Choice, PartitionOutcome},
 };
 
 pub(crate) use recorded_answer::{RecordedAnswer, enqueued};
@@ -415,6 +416,27 @@ impl Dedup {
         self.records
             .by_key(&request.id)
             .is_some_and(|it| it.command == request.command && matches!(it.answer, Answer::Known(_)))
+    }
+
+    /// Whether a request has delivered this item, or is cancelled. In both cases, a retry takes nothing.
+    pub(crate) fn can_repeat(&self, id: RequestId, item: willow_model::Id) -> bool {
+        let has_item = |record: &Record| record.delivered().is_some_and(|items| items.contains(&item));
+        self.records.by_key(&id).is_some_and(|record| record.answer == Answer::Cancelled || has_item(record))
+    }
+
+    /// The answer that was chosen for a dequeue whose anchor is here.
+    pub(crate) fn choice(&self, id: RequestId) -> Option<Choice> {
+        let Answer::Known(bytes) = &self.records.by_key(&id.of_choice())?.answer else { return None };
+        let RecordedAnswer::Whole(outcome) = RecordedAnswer::decode(bytes) else { return None };
+        if let Outcome::Partition(PartitionOutcome::Chosen(choice)) = *outcome { Some(choice) } else { None }
+    }
+
+    /// A choice is recorded like an answer, so it expires like one, and moves with the hash of the anchor.
+    pub(crate) fn set_choice(&mut self, id: RequestId, choice: Choice, now_ms: u64, version: LogVersion) {
+        let request = Request { id: id.of_choice(), command: Fingerprint::default(), call: CallId::first(0) };
+        self.records.slot(&request.id).and_then(|old| self.remove(old));
+        self.record(&request, &Outcome::Partition(PartitionOutcome::Chosen(choice)), now_ms, version);
+        self.set_value_hash(&request.id, id.anchor());
     }
 
     /// The first wait from this one on, and its record.

@@ -115,6 +115,8 @@ pub const ISOLATED_VALUES: usize = 64;
 pub const PENDING_DEFINITIONS: usize = 256;
 /// Buckets of global limits for which a partition keeps borrowed capacity. Beyond that, it borrows more often.
 pub const LOANS: usize = 20_000;
+/// The buckets for which the home stores what one partition has borrowed.
+pub const CEILINGS: usize = 512;
 /// Rows that jobs may read in one entry.
 pub const JOB_ROWS: usize = 4_000;
 /// Pause between two entries that are made only for jobs, in ms. This leaves time for commands.

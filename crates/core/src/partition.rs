@@ -4,10 +4,11 @@
 pub use crate::types::partition::TotalUsage;
 pub use crate::{
     command::partition::{
-        Anchor, Definition, Expectation, HomeCommand, PartitionCommand, PlanChange, Route, Routed, Transfer,
+        Anchor, Choose, Definition, Expectation, HomeCommand, PartitionCommand, PlanChange, Route, Routed, Transfer,
     },
     partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, PartitionMap, ValueHash},
     read::{
+        loans::GetCeilings,
         partitions::{
             FindWork, FoundWork, GetLoad, GetPartition, GetSharedCursor, Locate, Location, PageStart, PartitionView,
             RoutedRead, RoutedReply, ValueLoad,
@@ -19,7 +20,7 @@ pub use crate::{
         home::{IsolatedValue, Partitioning},
     },
     types::{
-        partition::{BoundSession, PartitionError, PartitionOutcome},
+        partition::{BoundSession, Ceilings, Choice, PartitionError, PartitionOutcome},
         transfer::{RowPosition, Shipment},
     },
 };

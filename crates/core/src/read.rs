@@ -17,8 +17,8 @@ use crate::{
     ids::id_of,
     journal::QueryJournal,
     limiter::{
-        CheckHold, GetCounter, GetLoans, GetOverride, GetRule, QueryBuckets, QueryCounters, QueryHolds, QueryOverrides,
-        QueryRules, reads::gather::ExplainLimits,
+        CheckHold, GetCounter, GetLoans, GetOverride, GetRule, ListBorrowed, QueryBuckets, QueryCounters, QueryHolds,
+        QueryOverrides, QueryRules, reads::gather::ExplainLimits,
     },
     limits,
     locker::{CheckSession, GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
@@ -32,6 +32,7 @@ use crate::{
     },
     read::all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
     read::isolated::{BucketsAfter, CountersAfter},
+    read::loans::GetCeilings,
     read::partitions::{FindWork, GetLoad, GetPartition, GetSharedCursor, Locate, RoutedRead},
     read::transfer::{CheckPartitioning, ExportRows, MeasureRange},
     space::GetSpace,
@@ -272,6 +273,10 @@ reads! {
     PreviewCheck,
     /// How many items could start now.
     CountStartable,
+    /// What a partition has borrowed of all global limits.
+    ListBorrowed,
+    /// The upper bounds of this that the home has stored.
+    GetCeilings,
 }
 
 impl Read {
@@ -281,6 +286,7 @@ impl Read {
         let has_rule_fields = match self {
             Self::RoutedRead(routed) => return routed.read.since().max(Feature::Partitions.since()),
             Self::CountStartable(_) => return Feature::StartableCounts.since(),
+            Self::ListBorrowed(_) | Self::GetCeilings(_) => return Feature::LoanCeilings.since(),
             Self::PreviewCheck(_) => return Feature::Checks.since(),
             Self::GetFinishedItem(_) | Self::QueryFinishedItems(_) => return Feature::KeptResults.since(),
             Self::GetItemGroup(_) | Self::QueryItemGroups(_) | Self::GetGroupResults(_) => {
@@ -447,6 +453,7 @@ pub(crate) mod collections;
 pub mod facets;
 mod input;
 pub mod isolated;
+pub(crate) mod loans;
 pub(crate) mod partitions;
 mod preview_check;
 #[cfg(test)]

@@ -241,6 +241,10 @@ features! {
     ShiftedTimes = 18,
     /// An item with a `due_at` is due by the wall clock, also if the time of the log is behind.
     WallClockDueTimes = 18,
+    /// The anchor of a dequeue over several partitions chooses one answer for all its attempts.
+    ChosenAnswers = 18,
+    /// Partitions report whether a worker waits for a loan, and the home stores an upper bound of what each has borrowed.
+    LoanCeilings = 18,
 }
 
 /// This build is too old for the log.

@@ -1,11 +1,12 @@
 //! The commands that nodes send to the home and the partitions of a partitioned space. Each can be repeated without harm.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Key, KeyValues, Revision, Value};
+use willow_model::{Id, Key, KeyValues, Revision, Value};
 use willow_query::Position;
 
-use super::Command;
+use super::{Command, request::RequestId};
 use crate::{
+    Feature, LogVersion,
     ids::SpaceNumber,
     journal::Entry,
     limiter::{self, SetLoans},
@@ -13,7 +14,7 @@ use crate::{
     partition_map::{HashRange, PartitionIndex, ValueHash},
     queue::{self, Data},
     types::{
-        partition::BoundSession,
+        partition::{BoundSession, Ceilings},
         transfer::{RowPosition, Shipment},
     },
 };
@@ -44,6 +45,9 @@ pub struct Route {
     /// Set for the first step of a dequeue over several partitions.
     #[serde(rename = "+17 anchor")]
     pub anchor: Option<Anchor>,
+    /// Set for a dequeue that must take nothing, and only repeat a recorded answer with this item.
+    #[serde(rename = "+18 repeats")]
+    pub repeats: Option<Id>,
 }
 
 /// What a dequeue does in its anchor, the partition that owns the hash of its request id. The anchor records the request, and answers
@@ -54,6 +58,17 @@ pub enum Anchor {
     Take,
     /// It takes nothing, because another partition has its turn.
     Record,
+}
+
+/// Asks the anchor of a dequeue whether an attempt may return its answer. The first answer wins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Choose {
+    /// The id under which the anchor records the dequeue.
+    pub request: RequestId,
+    /// An item of the answer.
+    pub item: Id,
+    /// The number of an earlier choice whose items have been taken back.
+    pub replaces: Option<u64>,
 }
 
 /// A client's command, or the part of it that belongs to one partition.
@@ -157,6 +172,22 @@ pub enum HomeCommand {
         /// The new position.
         to: Position,
     },
+    /// Returns the ceilings of a partition, and refuses changes by earlier lenders from now on.
+    ClaimCeilings {
+        /// The partition.
+        space: SpaceNumber,
+        /// See [`SetLoans::fence`].
+        fence: (u64, u64),
+    },
+    /// Replaces the ceilings of a partition.
+    SetCeilings {
+        /// The partition.
+        space: SpaceNumber,
+        /// See [`SetLoans::fence`].
+        fence: (u64, u64),
+        /// `None` if it has borrowed for too many buckets.
+        ceilings: Option<Ceilings>,
+    },
 }
 
 /// A command for a partition.
@@ -187,6 +218,20 @@ pub enum PartitionCommand {
     Release(Transfer),
     /// The receiver takes over the values, and resumes.
     Resume(Transfer),
+    /// Chooses the answer to a dequeue.
+    Choose(Choose),
+}
+
+impl PartitionCommand {
+    /// See [`Command::since`].
+    pub(super) const fn since(&self) -> LogVersion {
+        match self {
+            Self::Choose(_) => Feature::ChosenAnswers,
+            Self::Home(HomeCommand::ClaimCeilings { .. } | HomeCommand::SetCeilings { .. }) => Feature::LoanCeilings,
+            _ => Feature::Partitions,
+        }
+        .since()
+    }
 }
 
 impl From<PartitionCommand> for Command {

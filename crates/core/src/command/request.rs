@@ -122,6 +122,11 @@ impl RequestId {
         self.part(u32::MAX as usize)
     }
 
+    /// The id of the record in which the anchor of this dequeue keeps its choice.
+    pub(crate) fn of_choice(self) -> Self {
+        self.part(u32::MAX as usize - 1)
+    }
+
     /// Whether the client gave the request no id. Then only a node can retry it.
     #[must_use]
     pub fn is_unnamed(&self) -> bool {

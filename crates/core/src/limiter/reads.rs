@@ -5,6 +5,7 @@ pub(super) mod check_hold;
 pub(crate) mod dry_run;
 pub(super) mod explain;
 pub(crate) mod gather;
+pub(super) mod list_borrowed;
 pub(super) mod needs;
 pub(super) mod query_buckets;
 pub(super) mod query_holds;

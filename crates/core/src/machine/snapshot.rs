@@ -387,6 +387,7 @@ impl Space {
             (73, &mut self.home.state),
             (74, &mut self.home.definitions),
             (75, &mut self.home.cursors),
+            (79, &mut self.home.ceilings),
         ];
         tables.extend(self.locker.tables());
         tables.extend(self.limiter.tables());

@@ -4,6 +4,7 @@ pub(super) mod causes;
 pub(super) mod count_items;
 pub(super) mod count_items_ahead;
 pub(super) mod count_startable;
+pub(super) mod demand;
 pub(super) mod explain;
 pub(super) mod facets;
 pub(super) mod fields;

@@ -216,6 +216,9 @@ pub struct FoundWork {
     /// The first item of each recorded answer. Copies of a record have the same one.
     #[serde(rename = "+17 first_items")]
     pub first_items: Vec<Id>,
+    /// Whether a part of a loan is unused, so that a global limit may not block the next item.
+    #[serde(rename = "+18 has_spare_loan")]
+    pub has_spare_loan: bool,
 }
 
 impl Answer for FindWork {
@@ -239,6 +242,7 @@ impl Answer for FindWork {
             may_deliver: space.queues.may_deliver(self.queue).ok_or(queue::Error::NoSuchQueue)?,
             has_global_limits: space.limiter.may_have_rule_without(&space.as_partition()?.key),
             short: space.limiter.short_buckets(None, lookup.now_ms).0,
+            has_spare_loan: lookup.version.has(Feature::LoanCeilings) && space.limiter.has_spare_loan(lookup.now_ms),
         }))
     }
 }

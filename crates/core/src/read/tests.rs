@@ -180,6 +180,8 @@ fn reads_of_partitions() -> Vec<Read> {
         GetSharedCursor([0; 16]).into(),
         GetLoad.into(),
         GetLoans::default().into(),
+        ListBorrowed.into(),
+        GetCeilings(crate::partition::MappedPartition { space: SpaceNumber::DEFAULT, epoch: 0 }).into(),
         PreviewCheck {
             check: Check {
                 entries: vec![CheckEntry {

@@ -2,6 +2,8 @@
 //!
 //! **Invariant.** At most one partition owns a value. It refuses requests for all other values, so a stale map is never unsafe.
 
+pub(crate) mod ceilings;
+mod choice;
 mod definitions;
 pub(crate) mod home;
 pub(crate) mod load;
@@ -97,10 +99,11 @@ impl Space {
         }
     }
 
-    /// A backup has each partition as of another moment, so their loans may overlap.
+    /// A backup has each partition as of another moment, so their loans may overlap, and exceed their ceilings.
     pub(crate) fn void_loans_after_restore(&mut self) {
         if self.partition.only().is_some_and(|partition| partition.cluster != self.cluster.id) {
             self.partition_mut().cluster = self.cluster.id;
+            self.home.ceilings.retain(|_| false);
             self.void_loans();
         }
     }
@@ -150,9 +153,13 @@ impl Space {
         mut command: Command,
     ) -> Reply {
         self.check_route(route, &command)?;
-        let Route { expects, is_copy, records_empty, borrow_ms, anchor } = route.unwrap_or_default();
-        if anchor.is_some() && request.is_some_and(|request| self.dedup.is_retry(&request)) {
+        let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats } = route.unwrap_or_default();
+        if anchor.is_some() && request.is_some_and(|it| self.dedup.is_retry(&it) || self.dedup.choice(it.id).is_some())
+        {
             return Ok(Outcome::Partition(PartitionOutcome::Repeated));
+        }
+        if repeats.zip(request).is_some_and(|(item, request)| !self.dedup.can_repeat(request.id, item)) {
+            return Ok(Outcome::Partition(PartitionOutcome::NotRecorded));
         }
         let key = &self.partition.only().ok_or(PartitionError::StaleMap)?.key;
         let hash = match (expects, &command) {
@@ -211,9 +218,12 @@ impl Space {
                 self.import((epoch, from), &shipment, payloads)?
             }
             PartitionCommand::Resume(transfer) => self.take_over(transfer)?,
-            PartitionCommand::SetLoans(_) | PartitionCommand::AdoptSession(_) if self.is_paused() => {
+            PartitionCommand::SetLoans(_) | PartitionCommand::AdoptSession(_) | PartitionCommand::Choose(_)
+                if self.is_paused() =>
+            {
                 return Err(PartitionError::Paused.into());
             }
+            PartitionCommand::Choose(command) => return self.choose(command),
             PartitionCommand::SetLoans(command) => self.limiter.set_loans(command, &mut self.cx)?,
             PartitionCommand::AdoptSession(session) => {
                 self.check_expectation(Expectation::Owns(session.hash))?;

@@ -1,7 +1,9 @@
 //! The outcomes and refusals of partitioned spaces.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
-use willow_model::{Key, KeyValues};
+use willow_model::{Id, Key, KeyValues};
 
 use crate::partition_map::ValueHash;
 
@@ -16,6 +18,41 @@ pub enum PartitionOutcome {
     Session(BoundSession),
     /// The dequeue is a retry. Any partition may have its items.
     Repeated,
+    /// The answer that all attempts of a dequeue return.
+    Chosen(Choice),
+    /// No earlier attempt of the dequeue has the item here, so nothing was repeated or taken.
+    NotRecorded,
+    /// What the home has stored of a partition's loans.
+    Ceilings(Option<Ceilings>),
+}
+
+/// The answer that the anchor of a dequeue has chosen.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Choice {
+    /// One of its items.
+    pub item: Id,
+    /// Grows whenever an attempt is allowed to return its answer.
+    pub number: u64,
+}
+
+/// The most that one partition can use of each global bucket. The lender raises a ceiling before it grants a larger loan, so the
+/// ceilings hold while the partition is unavailable, whoever lends then.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Ceilings {
+    /// The epoch of the partition. A transfer changes its usage.
+    pub epoch: u64,
+    /// The number of the last definition that changed a limit. A new limit counts existing usage.
+    pub limits_defined: u64,
+    /// By [`crate::limiter::BucketUsage::id`]. The ceiling of all other buckets is 0.
+    pub amounts: BTreeMap<Id, u64>,
+}
+
+impl Ceilings {
+    /// The ceiling of one bucket.
+    #[must_use]
+    pub fn of(&self, bucket: Id) -> u64 {
+        self.amounts.get(&bucket).copied().unwrap_or(0)
+    }
 }
 
 /// A session that has got its value of the partition key.
@@ -99,7 +136,7 @@ impl PartitionError {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TotalUsage {
     /// The rule.
-    pub rule: willow_model::Id,
+    pub rule: Id,
     /// The values of the bucket.
     pub key_values: KeyValues,
     /// The sum.

@@ -13,6 +13,7 @@ mod checks;
 mod commands;
 mod definitions;
 mod dequeue;
+mod exchange;
 mod global_limits;
 mod gone_callers;
 mod lender;

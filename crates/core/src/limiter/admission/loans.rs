@@ -8,20 +8,21 @@
 
 use serde::{Deserialize, Serialize};
 use willow_model::{
-    Id, Key, KeyValues,
+    Id, Key, KeyValues, Kind,
     bugs::{self, Bug},
 };
 
 use super::{denial::clamp, fairness::NEWCOMER};
 use crate::types::partition::TotalUsage;
 use crate::{
-    answer::{Answer, Answered, Lookup, Step},
+    Feature, WaiterId,
+    answer::Lookup,
     context::Context,
     limiter::{
-        Limiter,
+        BucketId, Limiter,
         state::{
             bucket::{Bucket, pairs, values_of},
-            rows::LimitRef,
+            rows::{BucketStarts, LimitRef, WaiterKind},
         },
     },
     limits,
@@ -31,6 +32,8 @@ use crate::{
 
 /// Wait queues that one report looks at.
 const LINES_PER_REPORT: usize = 256;
+/// Waiters, weights or loans that are looked at to answer one question.
+const SAMPLE: usize = 16;
 /// The most [`LoanRequest`]s, and how long one counts. Its node repeats it until it has the loan.
 const LOAN_REQUESTS: usize = 256;
 const LOAN_REQUEST_MS: u64 = 500;
@@ -137,7 +140,22 @@ pub struct LoanReport {
     pub short: Vec<GlobalBucket>,
     /// Set if there may be more of those.
     pub next: Option<GlobalBucket>,
+    /// Whether some queue has items that no limit is known to block.
+    #[serde(rename = "+18 has_backlog")]
+    pub has_backlog: bool,
 }
+
+/// Items that a bucket blocks. Only the queue knows whether a worker waits for them.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum BlockedWork {
+    /// Those of the channel with this waiting claim.
+    Claim(WaiterId),
+    /// Those of this weight.
+    Watch(BucketId, u64),
+}
+
+/// Whether a worker waits for them.
+pub(crate) type HasWorker<'a> = &'a mut dyn FnMut(BlockedWork) -> bool;
 
 /// One partition's part of a global bucket.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -152,6 +170,12 @@ pub struct BucketUsage {
     pub need: u64,
     /// When the next start leaves the window.
     pub frees_in_ms: Option<u64>,
+    /// Whether `need` is only that of a refused check, or of items that no worker asks for. No capacity is reserved for it.
+    #[serde(rename = "+18 has_no_waiter")]
+    pub has_no_waiter: bool,
+    /// Names the usage of the bucket in [`crate::partition::Ceilings`].
+    #[serde(rename = "+18 id")]
+    pub id: Option<Id>,
 }
 
 impl Limiter {
@@ -282,35 +306,81 @@ impl Limiter {
         Ok(())
     }
 
-    /// See [`BucketUsage::need`].
-    fn loan_needed(&self, slot: Slot<Bucket>, now_ms: u64) -> Option<u64> {
+    /// See [`BucketUsage::need`]. Items count only if they have a worker.
+    fn loan_needed(&self, slot: Slot<Bucket>, now_ms: u64, has_worker: HasWorker<'_>) -> Option<u64> {
         let bucket = self.buckets.get(slot);
         let (line, terms) = (bucket.line.as_deref()?, self.rule_set.terms(bucket.limit));
         let room = terms.room(self.unavailable_in(bucket, now_ms));
         let first = line.blocked_here.first_key_value();
         let reserved = clamp(self.reserved(line, first.map_or(NEWCOMER, |(age, _)| *age)).room);
         let amount = match first {
-            Some((_, waiter)) => self.wanted(*waiter, bucket.limit),
-            None => self.watched_weight_above(line.bucket_id?, room.saturating_sub(reserved))?,
+            Some((_, waiter)) => {
+                // A check has no place in the wait queue, so under a window, one may be behind any claim.
+                let is_awaited = terms.limit.per_ms().is_some()
+                    || line.blocked_here.iter().enumerate().any(|(position, (id, waiter))| {
+                        position == SAMPLE
+                            || self.waiter(*waiter).kind != WaiterKind::Claim
+                            || has_worker(BlockedWork::Claim(*id))
+                    })
+                    || line.bucket_id.is_some_and(|id| self.awaited_weight_above(id, 0, has_worker).is_some());
+                is_awaited.then(|| self.wanted(*waiter, bucket.limit))?
+            }
+            None => self.awaited_weight_above(line.bucket_id?, room.saturating_sub(reserved), has_worker)?,
         };
         Some(amount.saturating_add(reserved)).filter(|need| *need > room && terms.could_fit(*need))
     }
 
-    fn usage_of(&self, bucket: &GlobalBucket, now_ms: u64) -> Option<BucketUsage> {
-        let limit = self.limit_of(bucket)?;
+    /// The smallest weight of blocked items that have a worker, and that is larger than `room`. Of very many, some are assumed to have one.
+    fn awaited_weight_above(&self, bucket: BucketId, room: u64, has_worker: HasWorker<'_>) -> Option<u64> {
+        let above = |weight: &u64| self.watched_weight_above(bucket, *weight);
+        let mut weights = std::iter::successors(above(&room), above).enumerate();
+        let (_, weight) =
+            weights.find(|(at, weight)| *at == SAMPLE || has_worker(BlockedWork::Watch(bucket, *weight)))?;
+        Some(weight)
+    }
+
+    /// See [`BucketUsage::id`]. Limits that share a window have the same one.
+    pub(in crate::limiter) fn usage_id(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> Id {
+        let without_window = || Id::derive(Kind::Bucket, Some(self.global_bucket(limit, &[]).limit), values);
+        self.starts_key(limit, values, now_ms).map_or_else(without_window, |(key, _)| key.id)
+    }
+
+    /// The [`BucketUsage::id`] and the amount of a stored loan, unless it is void.
+    pub(in crate::limiter) fn loan_in(&self, row: &Loan, now_ms: u64) -> Option<(Id, u64)> {
+        let id = self.usage_id(self.limit_of(&row.bucket)?, &row.bucket.values, now_ms);
+        Some((id, self.loan(&row.bucket))).filter(|(_, amount)| *amount > 0)
+    }
+
+    /// Whether a part of some loan is unused.
+    pub(crate) fn has_spare_loan(&self, now_ms: u64) -> bool {
+        self.loans.iter().take(SAMPLE).any(|(_, Loan { bucket, .. })| {
+            self.limit_of(bucket).is_some_and(|limit| self.used_of(limit, &bucket.values, now_ms) < self.loan(bucket))
+        })
+    }
+
+    fn used_of(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> u64 {
+        let counted = || Some(self.buckets.get(self.buckets.find(limit, values)?).used);
+        clamp(self.begun(limit, values, now_ms).or_else(counted).unwrap_or(0))
+    }
+
+    fn usage_of(&self, bucket: &GlobalBucket, lookup: Lookup<'_>, has_worker: HasWorker<'_>) -> Option<BucketUsage> {
+        let (limit, now_ms) = (self.limit_of(bucket)?, lookup.now_ms);
         let slot = self.buckets.find(limit, &bucket.values);
-        let used = self.begun(limit, &bucket.values, now_ms).or_else(|| Some(self.buckets.get(slot?).used));
         let window = self.starts_key(limit, &bucket.values, now_ms);
         let frees_ms = window.and_then(|(key, window)| self.starts.by_key(&key.id)?.starts.next_end_ms(window, now_ms));
+        let awaited = slot.and_then(|slot| self.loan_needed(slot, now_ms, has_worker));
+        let need = awaited
+            .or_else(|| self.requested_loan(bucket, now_ms))
+            .or_else(|| self.loan_needed(slot?, now_ms, &mut |_| true));
+        let has_ceilings = lookup.version.has(Feature::LoanCeilings);
         Some(BucketUsage {
             limit: self.rule_set.terms(limit).room(0),
-            used: clamp(used.unwrap_or(0)),
+            used: self.used_of(limit, &bucket.values, now_ms),
             loan: self.loan(bucket),
-            need: slot
-                .and_then(|slot| self.loan_needed(slot, now_ms))
-                .or_else(|| self.requested_loan(bucket, now_ms))
-                .unwrap_or(0),
+            need: need.unwrap_or(0),
             frees_in_ms: frees_ms.map(|at_ms| at_ms.saturating_sub(now_ms)),
+            has_no_waiter: has_ceilings && awaited.is_none() && !bugs::is_on(Bug::ReservationOutlivesDemand),
+            id: has_ceilings.then(|| self.usage_id(limit, &bucket.values, now_ms)),
         })
     }
 
@@ -329,7 +399,7 @@ impl Limiter {
                 return (short, None);
             };
             let is_global = self.is_global(*limit);
-            if is_global && self.loan_needed(slot, now_ms).is_some() {
+            if is_global && self.loan_needed(slot, now_ms, &mut |_| true).is_some() {
                 short.push(self.global_bucket(*limit, values));
             }
             // These bytes sort after all values, so the other buckets of a local limit are skipped.
@@ -337,34 +407,34 @@ impl Limiter {
         }
         (short, last.map(|(_, limit, values)| self.global_bucket(limit, &values)))
     }
-}
 
-impl Answer for GetLoans {
-    type Input<'a> = &'a Limiter;
-    type Reply = LoanReport;
-    type Progress = ();
+    /// The number of the last definition that changed a limit. `None` while a new limit does not count all usage yet.
+    fn limits_defined(&self) -> Option<u64> {
+        self.borrower.only().filter(|_| self.rule_set.changing == 0).map(|borrower| borrower.limits_defined)
+    }
 
-    fn answer(&self, (): &mut (), limiter: &Limiter, lookup: Lookup<'_>) -> Answered<LoanReport> {
-        let (mut short, next) = limiter.short_buckets(self.after.as_ref(), lookup.now_ms);
-        for (_, LoanRequest { bucket, .. }) in limiter.loan_requests.iter() {
-            if limiter.requested_loan(bucket, lookup.now_ms).is_some() && !short.contains(bucket) {
+    /// The Limiter's part of the answer.
+    pub(crate) fn report_loans(&self, read: &GetLoans, lookup: Lookup<'_>, has_worker: HasWorker<'_>) -> LoanReport {
+        let (mut short, next) = self.short_buckets(read.after.as_ref(), lookup.now_ms);
+        for (_, LoanRequest { bucket, .. }) in self.loan_requests.iter() {
+            if self.requested_loan(bucket, lookup.now_ms).is_some() && !short.contains(bucket) {
                 short.push(bucket.clone());
             }
         }
-        if short.is_empty() && next.is_none() && self.after.is_none() && self.wait_ms > 0 && !lookup.waits_no_longer {
-            return Ok(Step::Wait { ms: self.wait_ms });
-        }
-        let borrower = limiter.borrower.only();
-        Ok(Step::Done(LoanReport {
-            generation: borrower.map_or(0, |borrower| borrower.generation),
-            limits_defined: borrower.filter(|_| limiter.rule_set.changing == 0).map(|borrower| borrower.limits_defined),
-            usage: self
-                .buckets
-                .iter()
-                .map(|bucket| limiter.usage_of(bucket, lookup.now_ms).unwrap_or_default())
-                .collect(),
+        let usage = read.buckets.iter().map(|bucket| self.usage_of(bucket, lookup, has_worker).unwrap_or_default());
+        LoanReport {
+            generation: self.borrower.only().map_or(0, |borrower| borrower.generation),
+            limits_defined: self.limits_defined(),
+            usage: usage.collect(),
             short,
             next,
-        }))
+            has_backlog: false,
+        }
+    }
+
+    /// Whether a row may be the window of a global limit.
+    pub(in crate::limiter) fn may_be_global(&self, row: &BucketStarts) -> bool {
+        let has_key = |values: &KeyValues| self.borrower.only().is_some_and(|it| values.get_encoded(&it.key).is_some());
+        self.is_global(LimitRef::Rule(row.rule)) && !row.key_values.as_ref().is_some_and(has_key)
     }
 }

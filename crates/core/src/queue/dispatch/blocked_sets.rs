@@ -62,7 +62,7 @@ impl BlockedSets {
     }
 
     /// The first queue from `from` on that waits for this bucket and weight.
-    pub(super) fn next_watcher(&self, watched: (Id, u64), from: Slot<QueueRow>) -> Option<Slot<QueueRow>> {
+    pub(in crate::queue) fn next_watcher(&self, watched: (Id, u64), from: Slot<QueueRow>) -> Option<Slot<QueueRow>> {
         self.watchers.get(&watched)?.range(from..).next().copied()
     }
 

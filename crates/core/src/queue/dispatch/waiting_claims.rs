@@ -52,7 +52,7 @@ impl WaitingClaims {
         self.owed.extend(history.is_owed.then_some((channel.queue, slot)));
     }
 
-    pub(super) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
+    pub(in crate::queue) fn channel_of(&self, claim: WaiterId) -> Option<Slot<Channel>> {
         self.channels.get(&claim).copied()
     }
 

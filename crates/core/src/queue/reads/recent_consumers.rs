@@ -87,6 +87,12 @@ impl Answer for GetRecentConsumers {
 }
 
 impl RecentRequests {
+    /// The requests after this time, for the queue that was created at this revision.
+    pub(super) fn since(&self, created: Revision, since_ms: u64) -> impl Iterator<Item = &Dequeue> {
+        let names = [&self.newer, &self.older].into_iter().filter_map(move |generation| generation.get(&created));
+        names.flat_map(BTreeMap::values).flatten().filter(move |it| it.asked_ms > since_ms).map(|it| &*it.dequeue)
+    }
+
     /// Notes a valid request of a consumer, for the queue that was created at this revision.
     pub(in crate::queue) fn note(&mut self, created: Revision, dequeue: &Dequeue, now_ms: u64) {
         let name = dequeue.consumer.as_deref().unwrap_or_default();

@@ -6,8 +6,9 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Key, Revision, Value};
 use willow_query::Position;
 
+use super::ceilings::{self, StoredCeilings};
 use crate::{
-    Outcome, Refusal, Reply, Space, SpaceNumber,
+    Context, Outcome, Refusal, Reply, Space, SpaceNumber,
     command::partition::{Definition, HomeCommand, PlanChange, Transfer},
     limits,
     partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, PartitionMap, ValueHash},
@@ -25,6 +26,7 @@ pub(crate) struct Home {
     /// Those that some partition may lack.
     pub(crate) definitions: Table<Definition>,
     pub(crate) cursors: Table<SharedCursor>,
+    pub(crate) ceilings: Table<StoredCeilings>,
 }
 
 /// The map of a space, and its plan.
@@ -190,6 +192,23 @@ impl Partitioning {
     }
 }
 
+fn move_cursor(
+    cursors: &mut Table<SharedCursor>,
+    (name, if_match): ([u8; 16], Revision),
+    position: Position,
+    cx: &mut Context,
+) -> Result<(), Refusal> {
+    if cursors.by_key(&name).map_or(Revision(0), |cursor| cursor.revision) != if_match {
+        return Err(Refusal::CursorBusy);
+    }
+    let revision = cx.next_revision();
+    if if_match == Revision(0) && cursors.len() >= limits::CURSORS {
+        cursors.remove(Slot::at((revision.0 % limits::CURSORS as u64) as usize));
+    }
+    cursors.replace(SharedCursor { name, position, revision });
+    Ok(())
+}
+
 fn unsupported(why: String) -> PartitionError {
     PartitionError::Unsupported(why.into())
 }
@@ -200,7 +219,7 @@ impl Space {
             return self.change_plan(home, change, moves_neighbours);
         }
         let is_paused = self.is_paused();
-        let Home { state, definitions, cursors } = &mut self.home;
+        let Home { state, definitions, cursors, ceilings: stored } = &mut self.home;
         let state = state.get_mut(Slot::MIN).ok_or(PartitionError::StaleMap)?;
         match command {
             HomeCommand::Abandon if state.map.epoch == 0 && state.transfer.is_none() => {
@@ -222,6 +241,11 @@ impl Space {
             | HomeCommand::BeginTransfer(_)
             | HomeCommand::EndTransfer(_) => {}
             HomeCommand::TrimDefinitions(last) => definitions.retain(|definition| definition.number > last),
+            HomeCommand::ClaimCeilings { space, fence } => {
+                let claimed = ceilings::claim(stored, &state.map, (space, fence))?;
+                return Ok(Outcome::Partition(PartitionOutcome::Ceilings(claimed)));
+            }
+            HomeCommand::SetCeilings { space, fence, ceilings } => ceilings::set(stored, (space, fence), ceilings)?,
             HomeCommand::NewTicket => {
                 return Ok(Outcome::Partition(PartitionOutcome::Ticket(self.cx.next_revision().0)));
             }
@@ -248,14 +272,7 @@ impl Space {
                 }
             }
             HomeCommand::MoveCursor { cursor: name, if_match, to: position } => {
-                if cursors.by_key(&name).map_or(Revision(0), |cursor| cursor.revision) != if_match {
-                    return Err(Refusal::CursorBusy);
-                }
-                let revision = self.cx.next_revision();
-                if if_match == Revision(0) && cursors.len() >= limits::CURSORS {
-                    cursors.remove(Slot::at((revision.0 % limits::CURSORS as u64) as usize));
-                }
-                cursors.replace(SharedCursor { name, position, revision });
+                move_cursor(cursors, (name, if_match), position, &mut self.cx)?;
             }
         }
         Ok(Outcome::Done)

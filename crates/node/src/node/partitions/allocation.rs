@@ -2,6 +2,7 @@
 //!
 //! While there is free capacity, a partition that asks gets what it needs and a part of the rest, so it rarely asks again. Otherwise,
 //! partitions take turns: the loans of the others are recalled, and what they give back goes to the one that has waited longest.
+//! Free capacity is held back only for a need that has a waiter, and that can be met without the partitions that are unavailable.
 
 use willow_core::limiter::BucketUsage;
 use willow_model::bugs::{self, Bug};
@@ -10,10 +11,12 @@ use willow_model::bugs::{self, Bug};
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Borrower {
     pub(super) usage: BucketUsage,
-    /// When it last got a loan.
-    pub(super) granted_ms: u64,
+    /// Partitions are served in this order.
+    pub(super) turn_ms: u64,
     /// Whether its loan must not be recalled now.
     pub(super) is_protected: bool,
+    /// Otherwise, it keeps its loan for an unknown time.
+    pub(super) is_available: bool,
 }
 
 /// The most that the partition can come to use.
@@ -25,20 +28,31 @@ fn committed(usage: &BucketUsage) -> u64 {
 pub(super) fn allocate(borrowers: &[Borrower]) -> Vec<u64> {
     let mut loans: Vec<u64> = borrowers.iter().map(|borrower| borrower.usage.loan).collect();
     let limit = borrowers.iter().map(|borrower| borrower.usage.limit).min().unwrap_or(0);
-    let mut free = borrowers.iter().fold(limit, |free, borrower| free.saturating_sub(committed(&borrower.usage)));
-    let mut asking: Vec<usize> = (0..borrowers.len()).filter(|at| borrowers[*at].usage.need > 0).collect();
-    asking.sort_by_key(|at| borrowers[*at].granted_ms);
-    for (served, &at) in asking.iter().enumerate() {
+    let without = |all: u64, part: fn(&Borrower) -> u64| borrowers.iter().map(part).fold(all, u64::saturating_sub);
+    let mut free = without(limit, |it| committed(&it.usage));
+    let obtainable = without(limit, |it| if it.is_available { 0 } else { committed(&it.usage) });
+    let unused = without(obtainable, |it| if it.is_available { it.usage.used } else { 0 });
+    let mut asking: Vec<usize> =
+        (0..borrowers.len()).filter(|at| (1..=obtainable).contains(&borrowers[*at].usage.need)).collect();
+    asking.sort_by_key(|at| borrowers[*at].turn_ms);
+    let mut keeps: Vec<bool> = borrowers.iter().map(|it| it.is_protected || !it.is_available).collect();
+    for (position, &at) in asking.iter().enumerate() {
         let usage = &borrowers[at].usage;
         let lacking = usage.used.saturating_add(usage.need).saturating_sub(committed(usage));
-        if lacking > free {
-            let recalled =
-                (0..loans.len()).filter(|other| !borrowers[*other].is_protected && !asking[..=served].contains(other));
+        if lacking <= free {
+            let granted = lacking + (free - lacking) / (asking.len() - position + 1) as u64;
+            (loans[at], free, keeps[at]) = (committed(usage) + granted, free - granted, true);
+            continue;
+        }
+        // A need without a waiter holds others back only while idle loans return.
+        let reserves = !usage.has_no_waiter || usage.need <= unused;
+        let recalled = (0..loans.len()).filter(|other| *other != at && !keeps[*other]);
+        if reserves || lacking <= recalled.clone().map(|other| loans[other]).fold(free, u64::saturating_add) {
             recalled.for_each(|other| loans[other] = 0);
+        }
+        if reserves {
             break;
         }
-        let granted = lacking + (free - lacking) / (asking.len() - served + 1) as u64;
-        (loans[at], free) = (committed(usage) + granted, free - granted);
     }
     loans
 }
@@ -49,8 +63,19 @@ mod tests {
 
     use super::*;
 
-    fn borrower(limit: u64, (used, loan, need, granted_ms): (u64, u64, u64, u64)) -> Borrower {
-        Borrower { usage: BucketUsage { limit, used, loan, need, frees_in_ms: None }, granted_ms, is_protected: false }
+    fn borrower(limit: u64, (used, loan, need, turn_ms): (u64, u64, u64, u64)) -> Borrower {
+        let usage = BucketUsage { limit, used, loan, need, ..BucketUsage::default() };
+        Borrower { usage, turn_ms, is_protected: false, is_available: true }
+    }
+
+    #[test]
+    fn capacity_is_held_back_only_for_a_waiter_that_can_get_enough() {
+        let mut borrowers = [(1, 0, 0, 9), (0, 0, 4, 1), (0, 0, 1, 5)].map(|it| borrower(4, it));
+        assert_eq!(allocate(&borrowers), [0, 0, 0]);
+        borrowers[1].usage.has_no_waiter = true;
+        assert_eq!(allocate(&borrowers), [0, 0, 2]);
+        (borrowers[1].usage.has_no_waiter, borrowers[0].is_available) = (false, false);
+        assert_eq!(allocate(&borrowers), [0, 0, 2]);
     }
 
     #[test]
@@ -62,7 +87,10 @@ mod tests {
     proptest! {
         #[test]
         fn the_limit_holds_even_if_every_recall_is_lost(limit in 0..60_u64, parts in prop::collection::vec((0..9_u64, 0..9_u64, 0..5_u64, 0..9_u64), 1..8)) {
-            let borrowers: Vec<_> = parts.into_iter().map(|part| borrower(limit, part)).collect();
+            let mut borrowers: Vec<_> = parts.into_iter().map(|part| borrower(limit, part)).collect();
+            for it in &mut borrowers {
+                (it.usage.has_no_waiter, it.is_available) = (it.turn_ms % 2 == 0, it.turn_ms % 5 != 0);
+            }
             let before = borrowers.iter().map(|it| it.usage.loan.max(it.usage.used));
             let after: u64 = before.clone().zip(allocate(&borrowers)).map(|(before, loan)| before.max(loan)).sum();
             prop_assert!(after <= limit.max(before.sum()));

@@ -10,6 +10,7 @@ use willow_core::{
 use super::{
     global_limits::{BORROW_MS, global_bucket},
     locate::hash_of,
+    outages::Patience,
     router::{Call, Executed, Result, Router, Target, owner, unexpected},
 };
 use crate::write::receipt::Receipt;
@@ -36,7 +37,7 @@ impl Router {
         let (mut answer, mut has_asked) = (self.preview(target, call, &check).await?, false);
         loop {
             if let Some(mut checked) = answer
-                && !self.lacks_only_loans(map, &mut checked).await?
+                && !self.lacks_only_loans(map, &mut checked, Patience::after(self.now_ms() - began_ms)).await?
             {
                 return Ok((limiter::Outcome::Checked(checked).into(), Receipt::default()));
             }
@@ -64,7 +65,7 @@ impl Router {
     }
 
     /// Corrects the global limits that refuse by the usage of all partitions. Returns whether the check would pass with larger loans.
-    async fn lacks_only_loans(&self, map: &PartitionMap, checked: &mut Checked) -> Result<bool> {
+    async fn lacks_only_loans(&self, map: &PartitionMap, checked: &mut Checked, patience: Patience) -> Result<bool> {
         let bucket_of = |it: &CheckedLimit| {
             global_bucket(map, it.rule.0, it.override_.as_ref().map(|(id, _)| *id), it.bucket.as_ref())
         };
@@ -74,11 +75,11 @@ impl Router {
         let has_short = checked.limits.iter().any(is_short);
         let short = checked.limits.iter_mut().filter(|it| is_short(it));
         let (buckets, short): (Vec<_>, Vec<_>) = short.filter_map(|it| Some((bucket_of(it)?, it))).unzip();
-        for (limit, total) in short.into_iter().zip(self.total_usage(map, buckets).await?) {
-            (limit.remaining, limit.is_partial) = (total.limit.saturating_sub(total.used), false);
+        for (limit, total) in short.into_iter().zip(self.total_usage(map, buckets, patience).await?) {
+            (limit.remaining, limit.is_partial) = (total.free(), false);
             limit.reset_ms = total.frees_in_ms.unwrap_or(0);
             limit.retry_after_ms = limit.retry_after_ms.map(|own_ms| own_ms.max(limit.reset_ms));
-            if limit.requested <= limit.remaining {
+            if total.admits(limit.requested) {
                 (limit.status, limit.retry_after_ms) = (CheckStatus::Ok, None);
             }
         }

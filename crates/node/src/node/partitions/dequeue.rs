@@ -4,8 +4,10 @@
 //!  1. the anchor, which owns the hash of the request id     one write; enough while all partitions have a backlog
 //!  2. ask all who has work, and try these in turn           reads
 //!  3. wait in all partitions                                the first answer wins, and the others are taken back
+//!  4. after 2 or 3, let the anchor choose the answer        one write, if the request has an id
 //! ```
 //! The anchor records every request, and this record moves with its hash. So a retry is recognized, and looks for its items first.
+//! Attempts that overlap may still take items in different partitions. All but one give theirs back in step 4.
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
 use willow_core::{
@@ -19,7 +21,8 @@ use willow_core::{
 
 use super::{
     global_limits::BORROW_MS,
-    outages::PROBE_MS,
+    outages::Patience,
+    repeats::Repeats,
     router::{Call, Executed, Part, Result, Router, is_paused, matching, owner, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
@@ -63,6 +66,7 @@ struct Search<'a> {
     map: &'a PartitionMap,
     call: &'a Call,
     dequeue: &'a Dequeue,
+    repeats: Repeats<'a>,
     /// The first choice comes first.
     partitions: Vec<MappedPartition>,
     /// Why a partition could not be asked. Then an empty answer might be wrong.
@@ -78,7 +82,8 @@ impl Router {
         let anchor = call.part(Part::FirstChoice).request.map(|id| id.anchor()).unwrap_or_default();
         let first = first_choice(map, &partitions, anchor, self.random_below(partitions.len() as u64) as usize);
         partitions.swap(0, first);
-        let mut search = Search { router: self, map, call, dequeue, partitions, skipped: None };
+        let repeats = Repeats { router: self, map, call, dequeue };
+        let mut search = Search { router: self, map, call, dequeue, repeats, partitions, skipped: None };
         match search.try_first(map.owner(anchor)).await? {
             Some(taken) => Ok(taken),
             None => Box::pin(search.try_others()).await,
@@ -86,7 +91,7 @@ impl Router {
     }
 
     async fn dequeue_value(&self, map: &PartitionMap, call: &Call, dequeue: &Dequeue, hash: ValueHash) -> Executed {
-        let (until_ms, mut is_last) = (self.now_ms() + BORROW_MS, dequeue.wait_ms > 0 || dequeue.is_prefetch);
+        let (began_ms, mut is_last) = (self.now_ms(), dequeue.wait_ms > 0 || dequeue.is_prefetch);
         loop {
             let taken = self.send(owner(map, hash), call, dequeue.clone().into()).await?;
             if is_last || has_items(&taken) {
@@ -95,7 +100,10 @@ impl Router {
             taken.1.received();
             let found =
                 self.read(owner(map, hash), FindWork { queue: id_of(&dequeue.queue), requests: Vec::new() }).await?;
-            if self.now_ms() < until_ms && Box::pin(self.is_loan_coming(map, found.short)).await? {
+            let spent_ms = self.now_ms() - began_ms;
+            if spent_ms < BORROW_MS
+                && Box::pin(self.is_loan_coming(map, found.short, Patience::after(spent_ms))).await?
+            {
                 self.sleep(POLL_MS).await;
             } else if found.has_global_limits {
                 // A loan may have arrived since the attempt.
@@ -115,7 +123,7 @@ impl Search<'_> {
             match self.record_in(anchor).await? {
                 Some(taken) if anchor == first => return Ok(unless_empty(taken)),
                 Some((_, receipt)) => receipt.received(),
-                None => return Box::pin(router.repeat_dequeue(self.map, self.call, self.dequeue)).await,
+                None => return Box::pin(self.repeats.repeat()).await,
             }
         }
         if router.outage(first.space).is_some() { Ok(None) } else { self.try_partition(first).await }
@@ -147,7 +155,8 @@ impl Search<'_> {
     /// Takes what a partition has now. `None` if that is nothing, or if it cannot serve at the moment.
     async fn try_partition(&mut self, partition: MappedPartition) -> Result<Option<(Outcome, Receipt)>> {
         let taken = self.router.send(whole(partition), &self.call.part(Part::OtherChoice), self.at_once()).await;
-        Ok(self.unless_unavailable(partition, taken)?.and_then(unless_empty))
+        let Some(taken) = self.unless_unavailable(partition, taken)?.and_then(unless_empty) else { return Ok(None) };
+        Box::pin(self.repeats.confirm(taken)).await.map(Some)
     }
 
     fn unless_unavailable<T>(&mut self, partition: MappedPartition, result: Result<T>) -> Result<Option<T>> {
@@ -161,22 +170,22 @@ impl Search<'_> {
         Ok(None)
     }
 
-    /// Asks partitions whether they have work. Unless `is_thorough`, it does not wait for unreachable ones.
+    /// Asks partitions whether they have work. Only if `is_thorough`, it waits for unreachable ones, until they count as down.
     async fn probe(&mut self, find: &FindWork, is_thorough: bool) -> Result<Vec<(MappedPartition, FoundWork)>> {
         let router = self.router;
-        let asked: Vec<_> = self
-            .partitions
-            .iter()
-            .copied()
-            .filter(|partition| is_thorough || router.outage(partition.space).is_none())
-            .collect();
-        let limit_ms = if is_thorough { THOROUGH_MS } else { PROBE_MS };
-        let answers = join_all(
-            asked.iter().map(|partition| router.within(limit_ms, router.read(whole(*partition), find.clone()))),
-        )
-        .await;
+        let is_asked = |space| if is_thorough { !router.is_down(space) } else { router.outage(space).is_none() };
+        let asked: Vec<_> = self.partitions.iter().copied().filter(|partition| is_asked(partition.space)).collect();
+        let answers = if is_thorough {
+            join_all(asked.iter().map(|it| router.within(THOROUGH_MS, router.read_unless_down(*it, find.clone()))))
+                .await
+        } else {
+            router.read_available(&asked, find, Patience::Brief).await
+        };
         let mut found = Vec::new();
         for (partition, answer) in asked.into_iter().zip(answers) {
+            if answer.is_err() && router.is_down(partition.space) {
+                continue;
+            }
             if let Some(work) = self.unless_unavailable(partition, answer)? {
                 found.insert(router.random_below(found.len() as u64 + 1) as usize, (partition, work));
             }
@@ -186,42 +195,44 @@ impl Search<'_> {
 
     async fn try_others(&mut self) -> Executed {
         let router = self.router;
-        let find = FindWork { queue: id_of(&self.dequeue.queue), requests: self.call.request.into_iter().collect() };
-        let (until_ms, mut is_thorough) = (router.now_ms() + BORROW_MS, false);
+        let (find, began_ms) = (self.repeats.find(), router.now_ms());
+        let (mut is_thorough, mut has_looked_again) = (false, false);
         loop {
             self.skipped = None;
-            let found = self.probe(&find, is_thorough).await?;
-
+            let mut found = self.probe(&find, is_thorough).await?;
+            // Another attempt may have taken items meanwhile.
+            if found.iter().any(|(_, work)| !work.first_items.is_empty())
+                && let Some(taken) = Box::pin(self.repeats.repeat()).await?
+            {
+                return Ok(taken);
+            }
+            found.sort_by_key(|(_, work)| !work.has_spare_loan);
             let is_waiting = self.dequeue.wait_ms > 0 && found.iter().any(|(_, work)| work.is_waiting);
-            let ready: Vec<_> = found
-                .iter()
-                .filter(|(_, work)| work.may_deliver && !is_waiting)
-                .map(|(partition, _)| *partition)
-                .collect();
-            for partition in &ready {
+            let ready: Vec<_> = found.iter().filter(|(_, work)| work.may_deliver && !is_waiting).collect();
+            for (partition, _) in &ready {
                 if let Some(taken) = self.try_partition(*partition).await? {
                     return Ok(taken);
                 }
             }
             if self.dequeue.wait_ms > 0 {
-                return self.wait_everywhere().await;
+                let taken = self.wait_everywhere().await?;
+                return Box::pin(self.repeats.confirm(taken)).await;
             }
             if self.dequeue.is_prefetch {
                 return Ok(nothing());
             }
             // An attempt that a global limit has blocked shows in the next probe.
-            let looks_again = !is_thorough
-                && (found.len() < self.partitions.len()
-                    || !ready.is_empty() && found.iter().any(|(_, work)| work.has_global_limits));
-            let short = found.into_iter().flat_map(|(_, work)| work.short).collect();
-            if !looks_again {
-                self.skipped.take().map_or(Ok(()), Err)?;
-                if router.now_ms() >= until_ms || !router.is_loan_coming(self.map, short).await? {
-                    return Ok(nothing());
-                }
-                router.sleep(POLL_MS).await;
+            if ready.iter().any(|(_, work)| work.has_global_limits) && !std::mem::replace(&mut has_looked_again, true) {
+                continue;
             }
-            is_thorough = looks_again;
+            let (is_complete, spent_ms) = (found.len() == self.partitions.len(), router.now_ms() - began_ms);
+            let short = found.into_iter().flat_map(|(_, work)| work.short).collect();
+            if spent_ms < BORROW_MS && router.is_loan_coming(self.map, short, Patience::after(spent_ms)).await? {
+                (is_thorough, has_looked_again) = (false, false);
+                router.sleep(POLL_MS).await;
+            } else if is_complete || std::mem::replace(&mut is_thorough, true) {
+                return self.skipped.take().map_or_else(|| Ok(nothing()), Err);
+            }
         }
     }
 

@@ -1,18 +1,24 @@
 //! What clients hear of global limits. A partition knows only its own usage and its loan, so refusals and explanations are checked
-//! against the usage of all partitions.
+//! against the usage of the others. A partition that is down is not asked, and counts with its ceilings.
 
 use willow_core::{
-    Refusal,
-    limiter::{self, Blocking, BucketUsage, Explanation, GetLoans, GlobalBucket, Increment, Retry, Verdict},
-    partition::{PartitionMap, Route},
+    Feature, Refusal,
+    limiter::{
+        self, Blocking, BucketUsage, Explanation, GetLoans, GlobalBucket, Increment, LoanReport, Retry, Verdict,
+    },
+    partition::{GetCeilings, MappedPartition, PartitionMap, Route},
 };
-use willow_model::{Id, KeyValues};
+use willow_model::{
+    Id, KeyValues,
+    bugs::{self, Bug},
+};
 
 use super::{
     locate::hash_of,
-    router::{Call, Executed, Result, Router, all, owner},
+    outages::Patience,
+    router::{Call, Executed, Result, Router, all, is_paused, owner},
 };
-use crate::ProposeError;
+use crate::{ProposeError, Unavailable};
 
 /// How long a request that does not want to wait still waits for capacity that is free, but not lent to its partition yet.
 pub(super) const BORROW_MS: u64 = 5_000;
@@ -30,32 +36,118 @@ pub(super) fn global_bucket(
         .map(|bucket| GlobalBucket::new(override_.unwrap_or(rule), bucket))
 }
 
-impl Router {
-    /// The usage of each bucket in all partitions together. `need` is the smallest one.
-    pub(super) async fn total_usage(&self, map: &PartitionMap, buckets: Vec<GlobalBucket>) -> Result<Vec<BucketUsage>> {
-        let mut totals = vec![BucketUsage::default(); buckets.len()];
-        if buckets.is_empty() {
-            return Ok(totals);
+/// A global bucket in all partitions together.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Total {
+    pub(super) limit: u64,
+    /// With the most that partitions which are down can use.
+    pub(super) used: u64,
+    /// The smallest need of any partition.
+    need: u64,
+    pub(super) frees_in_ms: Option<u64>,
+    /// The partitions with a waiter that does not fit yet. The free capacity is reserved for them.
+    pub(super) waiting: u32,
+}
+
+impl Total {
+    fn of(parts: &[BucketUsage], withheld: u64) -> Self {
+        let limit = parts.iter().map(|part| part.limit).min().unwrap_or(0);
+        let used = parts.iter().fold(withheld, |sum, part| sum.saturating_add(part.used));
+        let reserves = |part: &&BucketUsage| {
+            !part.has_no_waiter && part.need > limit.saturating_sub(used) && part.need <= limit.saturating_sub(withheld)
+        };
+        Self {
+            limit,
+            used,
+            need: parts.iter().map(|part| part.need).filter(|need| *need > 0).min().unwrap_or(0),
+            frees_in_ms: parts.iter().filter_map(|part| part.frees_in_ms).min(),
+            waiting: parts.iter().filter(reserves).count() as u32,
         }
-        for report in self.read_each(&all(map), GetLoans { buckets, ..GetLoans::default() }).await? {
-            for (total, part) in totals.iter_mut().zip(report.usage) {
-                (total.limit, total.used) = (part.limit, total.used.saturating_add(part.used));
-                total.need = [total.need, part.need].into_iter().filter(|need| *need > 0).min().unwrap_or(0);
-                total.frees_in_ms = total.frees_in_ms.into_iter().chain(part.frees_in_ms).min();
+    }
+
+    pub(super) const fn free(&self) -> u64 {
+        self.limit.saturating_sub(self.used)
+    }
+
+    /// Whether a new request lacks nothing but a loan.
+    pub(super) const fn admits(&self, amount: u64) -> bool {
+        amount <= self.free() && self.waiting == 0
+    }
+}
+
+impl Router {
+    /// The total of each bucket. A partition that is merely late counts as unused: the lender decides, so this is safe.
+    pub(super) async fn total_usage(
+        &self,
+        map: &PartitionMap,
+        buckets: Vec<GlobalBucket>,
+        patience: Patience,
+    ) -> Result<Vec<Total>> {
+        let count = buckets.len();
+        if count == 0 {
+            return Ok(Vec::new());
+        }
+        let (reports, down) =
+            Box::pin(self.reports(map, GetLoans { buckets, ..GetLoans::default() }, patience)).await?;
+        let first = reports.first().ok_or(ProposeError::Unavailable(Unavailable::NoLeader))?;
+        let (mut withheld, local) = (vec![0_u64; count], Self { is_stale: true, ..self.clone() });
+        for partition in down.into_iter().filter(|_| self.has(Feature::LoanCeilings)) {
+            let Some(ceilings) = local.read(self.at_home(), GetCeilings(partition)).await? else { continue };
+            // If the limits have changed since, nothing is lent.
+            let is_valid = first.limits_defined == Some(ceilings.limits_defined);
+            for (sum, usage) in withheld.iter_mut().zip(&first.usage) {
+                let most = if is_valid { usage.id.map_or(0, |id| ceilings.of(id)) } else { usage.limit };
+                *sum = sum.saturating_add(most).min(usage.limit);
             }
         }
-        Ok(totals)
+        let parts = |at: usize| reports.iter().filter_map(|report| report.usage.get(at).copied()).collect::<Vec<_>>();
+        Ok(withheld.into_iter().enumerate().map(|(at, withheld)| Total::of(&parts(at), withheld)).collect())
+    }
+
+    /// The reports that come in time, and the partitions that are down.
+    async fn reports(
+        &self,
+        map: &PartitionMap,
+        read: GetLoans,
+        patience: Patience,
+    ) -> Result<(Vec<LoanReport>, Vec<MappedPartition>)> {
+        if bugs::is_on(Bug::LoanWaitsForAllPartitions) {
+            return Ok((self.read_each(&all(map), read).await?, Vec::new()));
+        }
+        let (mut down, mut asked): (Vec<_>, Vec<_>) = all(map).into_iter().partition(|it| self.is_down(it.space));
+        asked.retain(|it| patience == Patience::Full || self.outage(it.space).is_none_or(|outage| outage.is_paused));
+        let mut reports = Vec::new();
+        for (partition, answer) in asked.iter().zip(self.read_available(&asked, &read, patience).await) {
+            match answer {
+                Ok(report) => reports.push(report),
+                Err(error @ ProposeError::Refused(_)) => {
+                    if is_paused(&error) {
+                        self.note_outage(partition.space, true);
+                    }
+                    return Err(error);
+                }
+                Err(_) => {
+                    self.note_outage(partition.space, false);
+                    down.extend((patience == Patience::Full).then_some(*partition));
+                }
+            }
+        }
+        if reports.is_empty() && patience == Patience::Brief {
+            return Box::pin(self.reports(map, read, Patience::Full)).await;
+        }
+        Ok((reports, down))
     }
 
     /// Whether one of these buckets has enough free capacity for some work that waits for it.
-    pub(super) async fn is_loan_coming(&self, map: &PartitionMap, mut short: Vec<GlobalBucket>) -> Result<bool> {
+    pub(super) async fn is_loan_coming(
+        &self,
+        map: &PartitionMap,
+        mut short: Vec<GlobalBucket>,
+        patience: Patience,
+    ) -> Result<bool> {
         short.sort_unstable();
         short.dedup();
-        Ok(self
-            .total_usage(map, short)
-            .await?
-            .iter()
-            .any(|total| total.used.saturating_add(total.need.max(1)) <= total.limit))
+        Ok(self.total_usage(map, short, patience).await?.iter().any(|total| total.admits(total.need.max(1))))
     }
 
     /// Shows the total usage of global limits, and removes those that only lack a loan. Returns these.
@@ -63,34 +155,40 @@ impl Router {
         &self,
         map: &PartitionMap,
         denied_by: &mut Vec<Blocking>,
+        patience: Patience,
     ) -> Result<Vec<Blocking>> {
         let bucket_of = |it: &Blocking| global_bucket(map, it.rule, it.override_, it.bucket.as_ref());
-        let mut totals = self.total_usage(map, denied_by.iter().filter_map(bucket_of).collect()).await?.into_iter();
+        let buckets = denied_by.iter().filter_map(bucket_of).collect();
+        let mut totals = self.total_usage(map, buckets, patience).await?.into_iter();
         let lacks_only_loan = |blocking: &mut Blocking| {
             let Some(total) = bucket_of(blocking).and_then(|_| totals.next()) else { return false };
             blocking.used = total.used;
+            if blocking.requested <= total.free() {
+                blocking.waiting = blocking.waiting.max(total.waiting);
+            }
             match &mut blocking.retry {
                 Retry::Window { after_ms, .. } => {
                     *after_ms = after_ms.map(|own_ms| own_ms.max(total.frees_in_ms.unwrap_or(0)))
                 }
                 retry => *retry = Retry::Unknown,
             }
-            total.used.saturating_add(blocking.requested) <= blocking.limit
+            total.admits(blocking.requested)
         };
         Ok(denied_by.extract_if(.., lacks_only_loan).collect())
     }
 
     pub(super) async fn increment(&self, map: &PartitionMap, call: &Call, increment: &Increment) -> Executed {
         let (space, expects) = owner(map, hash_of(map, "counter", &increment.key_values)?);
-        let (mut route, until_ms) = (Route { expects, ..Route::default() }, self.now_ms() + BORROW_MS);
+        let (mut route, began_ms) = (Route { expects, ..Route::default() }, self.now_ms());
         loop {
             let mut denied_by = match self.propose(space, Some(route), call, increment.clone().into()).await {
                 Err(ProposeError::Refused(Refusal::Limit(limiter::Error::LimitReached { denied_by, .. }))) => denied_by,
                 executed => return executed,
             };
-            let unlent = Box::pin(self.correct_denials(map, &mut denied_by)).await?;
+            let patience = Patience::after(self.now_ms() - began_ms);
+            let unlent = Box::pin(self.correct_denials(map, &mut denied_by, patience)).await?;
             if denied_by.is_empty() {
-                if self.now_ms() + increment.wait_ms < until_ms {
+                if self.now_ms() + increment.wait_ms < began_ms + BORROW_MS {
                     route.borrow_ms = BORROW_STEP_MS;
                     continue;
                 }
@@ -103,7 +201,7 @@ impl Router {
     }
 
     pub(super) async fn correct_explanation(&self, map: &PartitionMap, explanation: &mut Explanation) -> Result<()> {
-        self.correct_denials(map, &mut explanation.denied_by).await?;
+        self.correct_denials(map, &mut explanation.denied_by, Patience::Full).await?;
         explanation.allowed = explanation.denied_by.is_empty();
         let (mut buckets, mut shown) = (Vec::new(), Vec::new());
         for rule in &mut explanation.rules {
@@ -115,8 +213,12 @@ impl Router {
                 }
             }
         }
-        for (limit, total) in shown.into_iter().zip(self.total_usage(map, buckets).await?) {
-            (limit.used, limit.allowed) = (total.used, limit.requested <= total.limit.saturating_sub(total.used));
+        for (limit, total) in shown.into_iter().zip(self.total_usage(map, buckets, Patience::Full).await?) {
+            let fits = limit.requested <= total.free();
+            limit.waiting = limit.waiting.max(if fits { total.waiting } else { 0 });
+            // A partition that still has the loan admits the request, although others wait.
+            limit.allowed = limit.requested == 0 || fits && (limit.allowed || total.admits(limit.requested));
+            limit.used = total.used;
         }
         Ok(())
     }

@@ -1,37 +1,52 @@
 //! Lends the capacity of global limits to the partitions that ask for it.
 //!
-//! The lender stores nothing. It takes a ticket from the home, and shows it to each partition before it trusts that partition's
-//! reports. From then on, no earlier lender and no delayed command can raise a loan there. So the last report of a partition bounds
-//! its usage, even while it is unreachable.
+//! The lender takes a ticket from the home, and shows it to each partition before it trusts that partition's reports. From then on, no
+//! earlier lender and no delayed command can raise a loan there. So the last report of a partition bounds its usage, even while it is
+//! unreachable. Without such a report, the ceilings in the home do.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt as _, future::join_all, stream::FuturesUnordered};
+use tokio::sync::oneshot;
 use willow_core::{
     Outcome,
-    limiter::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans},
+    limiter::{BucketUsage, GetLoans, GlobalBucket, LoanReport},
     limits,
-    partition::{HomeCommand, MappedPartition, PartitionCommand, PartitionMap, PartitionOutcome},
+    partition::{HomeCommand, MappedPartition, PartitionMap, PartitionOutcome},
+};
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
 };
 
 use super::{
     allocation::{Borrower, allocate},
-    router::{Result, Router, all, is_stale, unexpected, whole},
+    exchange::{Agreement, Order},
+    router::{Result, Router, all, unexpected, whole},
 };
 use crate::ProposeError;
 
-/// A new loan is not recalled for this long, so that a worker can come and use it.
+/// An unused new loan is not recalled for this long and for [`PROTECTED_EXCHANGES`], so that a worker can come and use it.
 const PROTECTED_MS: u64 = 50;
+const PROTECTED_EXCHANGES: u64 = 3;
 /// The same while the partition still waits for the loan of another limit.
 const PROTECTED_IF_INCOMPLETE_MS: u64 = 1_000;
+/// Capacity is idle for a few exchanges whenever it changes hands. So a partition that has more work keeps a loan for a turn of many.
+const TURN_EXCHANGES: u64 = 100;
+const TURN_MIN_MS: u64 = 500;
+const TURN_MAX_MS: u64 = 2_000;
+/// A partition that uses the whole limit goes this many turns to the back, and others in proportion. So their parts even out.
+const TURNS_FOR_WHOLE_LIMIT: u64 = 4;
 /// The longest pause between two rounds while requests wait. It is a tenth of the time since the last change.
 const POLL_MAX_MS: u64 = 200;
 /// How long one read waits while no partition asks for anything.
 const IDLE_MS: u64 = 2_000;
-/// A partition that takes longer is left out for the next rounds.
-const TIMEOUT_MS: u64 = 2_000;
+/// Rounds do not wait for a partition whose exchanges take longer. They use its report when it comes.
+const PROMPT_MS: u64 = 500;
 /// Buckets in one round.
 const BUCKETS: usize = 512;
+/// Those of a partition that are looked at to find the length of its turn.
+const BUCKETS_COMPARED: usize = 8;
 
 #[derive(Debug, Default)]
 pub(super) struct Lender {
@@ -41,22 +56,54 @@ pub(super) struct Lender {
     /// The buckets that partitions have asked for, and that no round has handled yet.
     wanted: Vec<GlobalBucket>,
     changed_ms: u64,
+    /// A moving average of how long an exchange takes that changes loans.
+    exchange_ms: f64,
 }
 
 /// What the lender knows of one partition.
 #[derive(Debug)]
 struct Account {
-    partition: MappedPartition,
-    /// Whether it has confirmed the last command.
-    is_fenced: bool,
+    agreement: Agreement,
+    running: Option<oneshot::Receiver<Exchanged>>,
+    is_prompt: bool,
+    /// Whether its last exchange has failed.
+    is_down: bool,
     /// Whether it has reported in this round.
     is_current: bool,
-    is_outdated: bool,
-    skipped_until_ms: u64,
-    report: LoanReport,
-    /// For each bucket: the last report, raised by the loans since, and the time of the last loan.
-    buckets: BTreeMap<GlobalBucket, (BucketUsage, u64)>,
-    new_loans: Vec<(GlobalBucket, u64)>,
+    report: Option<LoanReport>,
+    /// For each bucket: the last report, raised by the loans since, and the last grant.
+    buckets: BTreeMap<GlobalBucket, (BucketUsage, Grant)>,
+    /// For its next exchange.
+    new_loans: Vec<(GlobalBucket, Option<Id>, u64)>,
+}
+
+/// The last time that a loan was raised.
+#[derive(Clone, Copy, Debug, Default)]
+struct Grant {
+    /// 0 if it never was.
+    at_ms: u64,
+    /// Whether no report has shown yet that work has started under it.
+    is_unused: bool,
+}
+
+/// The result of an exchange.
+#[derive(Debug)]
+struct Exchanged {
+    agreement: Agreement,
+    buckets: Vec<GlobalBucket>,
+    report: Result<Option<LoanReport>>,
+    has_set_loans: bool,
+    took_ms: u64,
+}
+
+/// What a decision knows of all partitions alike.
+#[derive(Clone, Copy)]
+struct Terms {
+    limits_defined: u64,
+    /// That of any partition.
+    usage: BucketUsage,
+    now_ms: u64,
+    exchange_ms: u64,
 }
 
 impl Lender {
@@ -66,164 +113,226 @@ impl Lender {
         let Some(state) = home.partitioning.filter(|state| home.has_global_limits && state.map.epoch > 0) else {
             return Ok(None);
         };
-        let is_idle = self.wanted.is_empty() && self.accounts.iter().all(|account| account.report.next.is_none());
-        if is_idle && !self.await_requests(router, &state.map).await? {
-            return Ok(Some(0));
+        self.open_accounts(router, &state.map).await?;
+        let began_ms = router.now_ms();
+        if self.is_idle() {
+            self.await_requests(router, &state.map).await;
         }
-        if !self.accounts.iter().filter(|it| !it.is_outdated).map(|it| it.partition).eq(all(&state.map)) {
+        let has_waited = router.now_ms() - began_ms > POLL_MAX_MS;
+        let buckets = self.wanted.split_off(self.wanted.len().saturating_sub(BUCKETS));
+        self.exchange(router, &buckets).await;
+        if self.wanted.is_empty() {
+            let reports = self.accounts.iter().filter(|it| !it.is_down).filter_map(|it| it.report.as_ref());
+            self.wanted = Vec::from_iter(reports.flat_map(|it| it.short.iter().cloned()).collect::<BTreeSet<_>>());
+        }
+        let now_ms = router.now_ms();
+        buckets.iter().for_each(|bucket| self.decide(bucket, now_ms));
+        let has_news = self.accounts.iter().any(|account| !account.new_loans.is_empty());
+        if has_news {
+            self.changed_ms = now_ms;
+        }
+        Ok(Some(if has_news || has_waited { 0 } else { ((now_ms - self.changed_ms) / 10).clamp(1, POLL_MAX_MS) }))
+    }
+
+    /// Takes a ticket if it has none that is valid. The account of a partition lasts until its values change.
+    async fn open_accounts(&mut self, router: &Router, map: &PartitionMap) -> Result<()> {
+        if self.accounts.is_empty() || self.accounts.iter().any(|it| it.agreement.is_outdated) {
             let Outcome::Partition(PartitionOutcome::Ticket(ticket)) =
                 router.order(router.home, HomeCommand::NewTicket).await?
             else {
                 return Err(unexpected());
             };
-            (self.fence, self.accounts) = ((ticket, 0), all(&state.map).into_iter().map(Account::new).collect());
+            (self.fence, self.accounts) = ((ticket, 0), Vec::new());
         }
-        let buckets = self.wanted.split_off(self.wanted.len().saturating_sub(BUCKETS));
-        let (fence, searches) = (self.next_fence(), self.wanted.is_empty());
-        join_all(self.accounts.iter_mut().map(|account| account.refresh(router, fence, &buckets, searches))).await;
-        if searches {
-            let current = self.accounts.iter().filter(|account| account.is_current);
-            self.wanted = current
-                .flat_map(|account| account.report.short.iter().cloned())
-                .collect::<BTreeSet<_>>()
-                .into_iter()
-                .collect();
-        }
-        let now_ms = router.now_ms();
-        buckets.iter().for_each(|bucket| self.decide(bucket, now_ms));
-        if self.accounts.iter().any(|account| !account.new_loans.is_empty()) {
-            let fence = self.next_fence();
-            join_all(self.accounts.iter_mut().map(|account| account.send_loans(router, fence))).await;
+        if !self.accounts.iter().map(|it| it.agreement.partition).eq(all(map)) {
+            let key = |partition: MappedPartition| (partition.space, partition.epoch);
+            let mut old: BTreeMap<_, _> = self.accounts.drain(..).map(|it| (key(it.agreement.partition), it)).collect();
+            self.accounts =
+                all(map).into_iter().map(|it| old.remove(&key(it)).unwrap_or_else(|| Account::new(it))).collect();
             self.changed_ms = router.now_ms();
         }
-        Ok(Some((now_ms.saturating_sub(self.changed_ms) / 10).clamp(1, POLL_MAX_MS)))
+        Ok(())
     }
 
-    fn next_fence(&mut self) -> (u64, u64) {
-        self.fence.1 += 1;
-        self.fence
+    fn is_idle(&self) -> bool {
+        let is_done = |it: &Account| {
+            it.running.is_none()
+                && it.new_loans.is_empty()
+                && it.report.as_ref().is_some_and(|report| report.next.is_none())
+        };
+        self.wanted.is_empty() && self.accounts.iter().all(|account| account.is_down || is_done(account))
     }
 
-    /// Waits until some partition may need a loan.
-    async fn await_requests(&mut self, router: &Router, map: &PartitionMap) -> Result<bool> {
+    /// Waits until some partition may need a loan, but at most for about [`IDLE_MS`].
+    async fn await_requests(&mut self, router: &Router, map: &PartitionMap) {
         let ask = |partition| {
             router.within(
                 IDLE_MS + POLL_MAX_MS,
                 router.read(whole(partition), GetLoans { wait_ms: IDLE_MS, ..GetLoans::default() }),
             )
         };
-        let (mut asking, mut idle): (FuturesUnordered<_>, _) = (all(map).into_iter().map(ask).collect(), Ok(false));
+        let mut asking: FuturesUnordered<_> = all(map).into_iter().map(ask).collect();
         while let Some(answer) = asking.next().await {
             match answer {
-                Ok(report) if report.short.is_empty() && report.next.is_none() => {}
-                Ok(report) => {
-                    if !report.short.is_empty() {
-                        (self.wanted, self.changed_ms) = (report.short, router.now_ms());
-                    }
-                    return Ok(true);
+                Ok(report) if !report.short.is_empty() => {
+                    (self.wanted, self.changed_ms) = (report.short, router.now_ms());
+                    return;
                 }
-                // A partition is moving. The next round looks at all of them without waiting.
-                Err(ProposeError::Refused(_)) => return Ok(true),
-                Err(error) => idle = Err(error),
+                // The time is up, the search goes on, or the partition is moving.
+                Ok(_) | Err(ProposeError::Refused(_)) => return,
+                Err(_) => {}
             }
         }
-        idle
+    }
+
+    /// Starts an exchange with each partition that is not in one, and takes in the results that come promptly.
+    async fn exchange(&mut self, router: &Router, buckets: &[GlobalBucket]) {
+        self.fence.1 += 2;
+        let (fence, searches) = (self.fence, self.wanted.is_empty());
+        self.accounts.iter_mut().for_each(|account| account.start(router, fence, buckets));
+        let results = join_all(self.accounts.iter_mut().map(|account| account.finish(router))).await;
+        for (account, exchanged) in self.accounts.iter_mut().zip(results) {
+            account.is_current = false;
+            let Some(exchanged) = exchanged else { continue };
+            if exchanged.has_set_loans && exchanged.report.is_ok() {
+                let weight = if self.exchange_ms == 0.0 { 1.0 } else { 1.0 / 8.0 };
+                self.exchange_ms += (exchanged.took_ms as f64 - self.exchange_ms) * weight;
+            }
+            account.take_in(exchanged, searches);
+        }
     }
 
     fn decide(&mut self, bucket: &GlobalBucket, now_ms: u64) {
-        let defined = self.accounts.first().and_then(|account| account.report.limits_defined);
+        let terms = self.accounts.iter().filter(|account| account.is_current).find_map(|account| {
+            let (limits_defined, usage) = (account.report.as_ref()?.limits_defined?, account.buckets.get(bucket)?.0);
+            Some(Terms { limits_defined, usage, now_ms, exchange_ms: self.exchange_ms as u64 })
+        });
         let borrowers: Option<Vec<_>> =
-            self.accounts.iter().map(|account| account.as_borrower(bucket, defined?, now_ms)).collect();
+            self.accounts.iter().map(|account| account.as_borrower(bucket, terms?)).collect();
         let Some(borrowers) = borrowers else { return };
-        for ((account, before), loan) in self.accounts.iter_mut().zip(&borrowers).zip(allocate(&borrowers)) {
-            if loan != before.usage.loan {
-                account.new_loans.push((bucket.clone(), loan));
+        for (account, loan) in self.accounts.iter_mut().zip(allocate(&borrowers)).filter(|(it, _)| it.is_current) {
+            let Some((usage, grant)) = account.buckets.get_mut(bucket).filter(|(it, _)| it.loan != loan) else {
+                continue;
+            };
+            // A grant counts from now on. A recall counts only when a report confirms it.
+            if loan > usage.loan {
+                (usage.loan, usage.need, *grant) = (loan, 0, Grant { at_ms: now_ms, is_unused: true });
             }
+            account.new_loans.push((bucket.clone(), usage.id, loan));
         }
     }
 }
 
 impl Account {
     fn new(partition: MappedPartition) -> Self {
-        let (report, buckets, new_loans) = Default::default();
         Self {
-            partition,
-            is_fenced: false,
+            agreement: Agreement::new(partition),
+            running: None,
+            is_prompt: true,
+            is_down: false,
             is_current: false,
-            is_outdated: false,
-            skipped_until_ms: 0,
-            report,
-            buckets,
-            new_loans,
+            report: None,
+            buckets: BTreeMap::new(),
+            new_loans: Vec::new(),
         }
     }
 
-    /// `None` if its usage of the bucket is unknown, or it has other limits than the first partition.
-    fn as_borrower(&self, bucket: &GlobalBucket, limits_defined: u64, now_ms: u64) -> Option<Borrower> {
-        let &(usage, granted_ms) =
-            self.buckets.get(bucket).filter(|_| self.report.limits_defined == Some(limits_defined))?;
+    /// `None` if its usage of the bucket is unknown, or it has other limits.
+    fn as_borrower(&self, bucket: &GlobalBucket, terms: Terms) -> Option<Borrower> {
+        let Some((report, &(usage, grant))) = self.report.as_ref().zip(self.buckets.get(bucket)) else {
+            let ceilings = self.agreement.ceilings.as_ref().filter(|_| !bugs::is_on(Bug::LoanWaitsForAllPartitions));
+            let loan = ceilings.filter(|it| it.limits_defined == terms.limits_defined)?.of(terms.usage.id?);
+            let usage = BucketUsage { limit: terms.usage.limit, loan, ..BucketUsage::default() };
+            return Some(Borrower { usage, turn_ms: 0, is_protected: true, is_available: !self.is_down });
+        };
+        // Loans of several limits change hands one after the other, which takes longer.
+        let held =
+            self.buckets.values().take(BUCKETS_COMPARED).filter(|(usage, _)| usage.used > 0).count().max(1) as u64;
+        let turn_ms = (TURN_EXCHANGES * held * terms.exchange_ms).clamp(TURN_MIN_MS, TURN_MAX_MS);
+        let new_ms = if usage.used < usage.loan { PROTECTED_MS + PROTECTED_EXCHANGES * terms.exchange_ms } else { 0 };
         // Work under two global limits needs both loans at once. Only the earlier one is kept, so partitions cannot block each other.
-        let is_incomplete = usage.used < usage.loan && self.report.short.iter().any(|other| other > bucket);
-        let protected_ms = if is_incomplete { PROTECTED_IF_INCOMPLETE_MS } else { PROTECTED_MS };
-        let need = if self.is_current { usage.need } else { 0 };
-        Some(Borrower {
-            usage: BucketUsage { need, ..usage },
-            granted_ms,
-            is_protected: !self.is_current || now_ms < granted_ms + protected_ms,
+        let is_incomplete = grant.is_unused && report.short.iter().any(|other| other > bucket);
+        let is_busy = usage.used > 0 && (report.has_backlog || !report.short.is_empty());
+        let protected_ms = match (is_incomplete, is_busy) {
+            (true, _) => new_ms + PROTECTED_IF_INCOMPLETE_MS,
+            (false, true) => new_ms.max(turn_ms),
+            (false, false) => new_ms,
+        };
+        let part = (usage.used as f64 / usage.limit.max(1) as f64).min(1.0);
+        (report.limits_defined == Some(terms.limits_defined)).then_some(Borrower {
+            usage: BucketUsage { need: if self.is_down { 0 } else { usage.need }, ..usage },
+            turn_ms: grant.at_ms + (part * (TURNS_FOR_WHOLE_LIMIT * turn_ms) as f64) as u64,
+            is_protected: grant.at_ms > 0 && terms.now_ms < grant.at_ms + protected_ms,
+            is_available: !self.is_down,
         })
     }
 
-    async fn refresh(&mut self, router: &Router, fence: (u64, u64), buckets: &[GlobalBucket], searches: bool) {
-        self.is_current = false;
-        if router.now_ms() < self.skipped_until_ms
-            || !self.is_fenced && !self.set_loans(router, fence, Vec::new()).await
-        {
+    fn start(&mut self, router: &Router, fence: (u64, u64), buckets: &[GlobalBucket]) {
+        if self.running.is_some() {
             return;
         }
-        let after = self.report.next.clone();
-        let read = router
-            .read(whole(self.partition), GetLoans { buckets: buckets.to_vec(), after: after.clone(), wait_ms: 0 });
-        let report = match router.within(TIMEOUT_MS, read).await {
-            Ok(report) => report,
-            Err(error) => return self.note_failure(router, &error),
+        let after = self.report.as_ref().and_then(|report| report.next.clone());
+        let read = GetLoans { buckets: buckets.to_vec(), after, wait_ms: 0 };
+        let order = Order { fence, loans: std::mem::take(&mut self.new_loans), bounds: self.bounds(), read };
+        let ((sender, running), mut agreement, own) = (oneshot::channel(), self.agreement.clone(), router.clone());
+        self.running = Some(running);
+        let inner = &router.node.inner;
+        inner.running.push(inner.tasks.spawn(Box::pin(async move {
+            let (buckets, has_set_loans, began_ms) =
+                (order.read.buckets.clone(), !order.loans.is_empty(), own.now_ms());
+            let report = agreement.exchange(&own, order).await;
+            let took_ms = own.now_ms() - began_ms;
+            let _closed = sender.send(Exchanged { agreement, buckets, report, has_set_loans, took_ms });
+        })));
+    }
+
+    /// What a partition that is down can use at most. Requests and later lenders learn it from its ceilings.
+    fn bounds(&self) -> Vec<(Id, u64)> {
+        let defined = self.report.as_ref().and_then(|report| report.limits_defined);
+        if !self.is_down || self.agreement.ceilings.as_ref().is_none_or(|it| Some(it.limits_defined) != defined) {
+            return Vec::new();
+        }
+        let mut bounds = BTreeMap::<Id, u64>::new();
+        for (id, usage) in self.buckets.values().filter_map(|(usage, _)| Some((usage.id?, usage))) {
+            let bound = bounds.entry(id).or_default();
+            *bound = usage.loan.max(usage.used).max(*bound);
+        }
+        bounds.into_iter().collect()
+    }
+
+    /// `None` if the exchange goes on.
+    async fn finish(&mut self, router: &Router) -> Option<Exchanged> {
+        let (running, limit_ms) = (self.running.as_mut()?, if self.is_prompt { PROMPT_MS } else { 0 });
+        let result = match limit_ms {
+            0 => running.try_recv().ok(),
+            _ => router.within(limit_ms, async { running.await.map_err(|_| unexpected()) }).await.ok(),
         };
-        if report.limits_defined != self.report.limits_defined || self.buckets.len() > limits::LOANS {
+        self.is_prompt = result.as_ref().is_some_and(|it| it.took_ms < PROMPT_MS);
+        self.running.take_if(|running| result.is_some() || running.is_terminated());
+        result
+    }
+
+    fn take_in(&mut self, Exchanged { agreement, buckets, report, .. }: Exchanged, searches: bool) {
+        let old = std::mem::replace(&mut self.agreement, agreement);
+        self.is_down = report.is_err();
+        let Ok(Some(mut report)) = report else { return };
+        let (limits_defined, after) = self.report.take().map(|old| (old.limits_defined, old.next)).unwrap_or_default();
+        if report.limits_defined != limits_defined || self.buckets.len() > limits::LOANS {
             self.buckets.clear();
         }
-        buckets
-            .iter()
-            .zip(&report.usage)
-            .for_each(|(bucket, usage)| self.buckets.entry(bucket.clone()).or_default().0 = *usage);
-        (self.report, self.is_current) =
-            (LoanReport { next: if searches { report.next } else { after }, ..report }, true);
-    }
-
-    async fn send_loans(&mut self, router: &Router, fence: (u64, u64)) {
-        let loans = std::mem::take(&mut self.new_loans);
-        if !loans.is_empty() {
-            self.set_loans(router, fence, loans.clone()).await;
-        }
-        // A grant counts even if its outcome is unknown. A recall counts only when a report confirms it.
-        for (bucket, loan) in loans {
-            if let Some((usage, granted_ms)) = self.buckets.get_mut(&bucket).filter(|(usage, _)| loan > usage.loan) {
-                (usage.loan, *granted_ms) = (loan, router.now_ms());
+        // Buckets that no round asks about would keep their old usage for ever.
+        if let Some(ceilings) = self.agreement.ceilings.as_ref().filter(|new| old.ceilings.as_ref() != Some(*new)) {
+            for (usage, _) in self.buckets.values_mut() {
+                let most = usage.id.map_or(u64::MAX, |id| ceilings.of(id));
+                (usage.used, usage.loan) = (usage.used.min(most), usage.loan.min(most));
             }
         }
-    }
-
-    async fn set_loans(&mut self, router: &Router, fence: (u64, u64), loans: Vec<(GlobalBucket, u64)>) -> bool {
-        let command = PartitionCommand::SetLoans(SetLoans { fence, generation: self.report.generation, loans });
-        let sent = router.within(TIMEOUT_MS, router.order(self.partition.space, command)).await;
-        // Another lender has been there.
-        self.is_outdated |= sent.as_ref().is_err_and(is_stale);
-        self.is_fenced = sent.inspect_err(|error| self.note_failure(router, error)).is_ok();
-        self.is_fenced
-    }
-
-    fn note_failure(&mut self, router: &Router, error: &ProposeError) {
-        self.report.next = None;
-        if !matches!(error, ProposeError::Refused(_)) {
-            self.skipped_until_ms = router.now_ms() + TIMEOUT_MS;
+        for (bucket, usage) in buckets.into_iter().zip(std::mem::take(&mut report.usage)) {
+            let (known, grant) = self.buckets.entry(bucket).or_default();
+            grant.is_unused &= usage.used <= known.used && usage.used < usage.loan;
+            *known = usage;
         }
+        (self.report, self.is_current) =
+            (Some(LoanReport { next: if searches { report.next } else { after }, ..report }), true);
     }
 }

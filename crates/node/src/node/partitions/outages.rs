@@ -2,12 +2,13 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures_util::{FutureExt as _, future::join_all};
 use willow_core::{
-    SpaceNumber,
-    partition::{Expectation, GetPartition},
+    ReadOperation, SpaceNumber,
+    partition::{Expectation, GetPartition, GetSharedCursor, MappedPartition},
 };
 
-use super::router::{Outage, Router};
+use super::router::{Outage, Result, Router, whole};
 use crate::{Node, ProposeError};
 
 /// A partition that does not answer a read within this time counts as unreachable.
@@ -16,8 +17,80 @@ pub(super) const PROBE_MS: u64 = 2_000;
 const LONG_OUTAGE_MS: u64 = 6_000;
 /// The longest pause between two reads of the watching task.
 const WATCH_MAX_MS: u64 = 100;
+/// See [`Patience::Brief`].
+const BRIEF_MS: u64 = 250;
+const BRIEF_READS: usize = 3;
+/// A request that has not got further for this long waits for slow partitions, too.
+const BRIEF_UNTIL_MS: u64 = 1_000;
+
+/// How long a read of several partitions waits for the last one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Patience {
+    /// For [`BRIEF_MS`], and then as long as [`BRIEF_READS`] reads of the home take. So it grows with the round trip and the load.
+    Brief,
+    /// For [`PROBE_MS`].
+    Full,
+}
+
+impl Patience {
+    pub(super) const fn after(spent_ms: u64) -> Self {
+        if spent_ms < BRIEF_UNTIL_MS { Self::Brief } else { Self::Full }
+    }
+}
 
 impl Router {
+    /// Reads several partitions at once. One that fails or is late does not affect the answers of the others.
+    pub(super) async fn read_available<R: ReadOperation + Clone>(
+        &self,
+        partitions: &[MappedPartition],
+        read: &R,
+        patience: Patience,
+    ) -> Vec<Result<R::Reply>> {
+        let brief = async {
+            self.sleep(if patience == Patience::Brief { BRIEF_MS } else { PROBE_MS }).await;
+            let router = Self { is_stale: false, ..self.clone() };
+            for _ in 0..BRIEF_READS {
+                router.read(self.at_home(), GetSharedCursor([0; 16])).await?;
+            }
+            Ok(())
+        };
+        let over = &self.within(PROBE_MS, brief).map(drop).boxed().shared();
+        let read_one = |partition: &MappedPartition| {
+            let reading = self.read(whole(*partition), read.clone());
+            async move {
+                tokio::select! {
+                    biased;
+                    reply = reading => reply,
+                    () = over.clone() => Err(ProposeError::NoQuorum { limit_ms: PROBE_MS }),
+                }
+            }
+        };
+        join_all(partitions.iter().map(read_one)).await
+    }
+
+    /// Reads a partition that is being watched, but gives up as soon as it counts as down.
+    pub(super) async fn read_unless_down<R: ReadOperation>(
+        &self,
+        partition: MappedPartition,
+        read: R,
+    ) -> Result<R::Reply> {
+        let down = async {
+            while !self.is_down(partition.space) {
+                self.sleep(WATCH_MAX_MS).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            reply = self.read(whole(partition), read) => reply,
+            () = down => Err(ProposeError::NoQuorum { limit_ms: PROBE_MS }),
+        }
+    }
+
+    /// Whether a partition has been unable to serve for longer than an election takes.
+    pub(super) fn is_down(&self, space: SpaceNumber) -> bool {
+        self.outage(space).is_some_and(|outage| outage.lasted_ms >= PROBE_MS)
+    }
+
     pub(super) fn outage(&self, space: SpaceNumber) -> Option<Outage> {
         self.state.outages.lock().get(&space).copied()
     }

@@ -16,6 +16,7 @@ use willow_query::{Filter, Op, Pick, Position, Query};
 
 use super::{
     locate::hash_of,
+    outages::Patience,
     pages::Collection,
     router::{Result, Router, Target, owner, unexpected},
 };
@@ -103,6 +104,7 @@ impl Router {
             }
             R::FindWork(_) | R::GetSharedCursor(_) | R::GetLoad(_) | R::GetLoans(_) | R::PreviewCheck(_) => Plan::Home,
             R::CheckPartitioning(_) | R::MeasureRange(_) | R::ExportRows(_) => Plan::Home,
+            R::ListBorrowed(_) | R::GetCeilings(_) => Plan::Home,
         };
         let target = match plan {
             Plan::Home => self.at_home(),
@@ -137,7 +139,7 @@ impl Router {
             ReadReply::ExplainChannel(explanation) => {
                 for reason in &mut explanation.reasons {
                     if let Reason::Limited(denied_by) = reason {
-                        self.correct_denials(map, denied_by).await?;
+                        self.correct_denials(map, denied_by, Patience::Full).await?;
                     }
                 }
                 explanation.remove_empty_limits();

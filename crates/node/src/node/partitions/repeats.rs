@@ -1,23 +1,33 @@
-//! Answers a retried request with the items of its earlier attempt, wherever these are now.
+//! Answers a retried request with the items of its earlier attempt, wherever these are now. If attempts overlap, the anchor chooses
+//! one answer for all of them.
 
 use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use willow_core::{
-    Command, Outcome, RequestId, id_of,
-    partition::{FindWork, FoundWork, MappedPartition, PartitionError, PartitionMap},
+    Command, Feature, Outcome, Refusal, RequestId, id_of,
+    partition::{
+        Choice, Choose, FindWork, FoundWork, MappedPartition, PartitionCommand, PartitionError, PartitionMap,
+        PartitionOutcome, Route,
+    },
     queue::{self, Delivery, Dequeue},
+};
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
 };
 
 use super::{
     outages::PROBE_MS,
-    router::{Call, Executed, Part, Result, Router, all, matching, whole},
+    router::{Call, Executed, Part, Result, Router, all, is_paused, matching, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
 /// If several partitions have served a waiting worker, all but one take their items back. A retry waits this long for that.
 const SURPLUS_MS: u64 = 2_000;
 const POLL_MS: u64 = 20;
+
+type Taken = (Outcome, Receipt);
 
 fn deliveries(outcome: &mut Outcome) -> Option<&mut Vec<Delivery>> {
     match outcome {
@@ -28,26 +38,105 @@ fn deliveries(outcome: &mut Outcome) -> Option<&mut Vec<Delivery>> {
     }
 }
 
-impl Router {
-    /// `None` if no earlier attempt has taken items.
-    pub(super) async fn repeat_dequeue(
-        &self,
-        map: &PartitionMap,
-        call: &Call,
-        dequeue: &Dequeue,
-    ) -> Result<Option<(Outcome, Receipt)>> {
-        let parts =
-            [(call.clone(), dequeue.wait_ms), (call.part(Part::FirstChoice), 0), (call.part(Part::OtherChoice), 0)];
-        let attempts: Vec<_> = parts
-            .into_iter()
-            .filter_map(|(call, wait_ms)| Some((call.request?, wait_ms)))
-            .flat_map(|(id, wait_ms)| {
-                [id, id.displaced()].map(|id| (id, Dequeue { wait_ms, ..dequeue.clone() }.into()))
-            })
-            .collect();
-        self.gather(&matching(map, &dequeue.query.filter), call, dequeue, &attempts).await
+/// The other attempts of one dequeue.
+pub(super) struct Repeats<'a> {
+    pub(super) router: &'a Router,
+    pub(super) map: &'a PartitionMap,
+    pub(super) call: &'a Call,
+    pub(super) dequeue: &'a Dequeue,
+}
+
+impl Repeats<'_> {
+    /// The ids under which an attempt can be recorded, each with its `wait_ms`.
+    fn requests(&self) -> impl Iterator<Item = (RequestId, u64)> {
+        let parts = [Part::FirstChoice, Part::OtherChoice].map(|part| (self.call.part(part).request, 0));
+        let named = [(self.call.request, self.dequeue.wait_ms)].into_iter().chain(parts);
+        let named = named.filter_map(|(id, wait_ms)| Some((id?, wait_ms)));
+        named.flat_map(|(id, wait_ms)| [(id, wait_ms), (id.displaced(), wait_ms)])
     }
 
+    /// Asks for work, and for the answers of other attempts.
+    pub(super) fn find(&self) -> FindWork {
+        let requests = match self.anchor() {
+            Some(_) => self.requests().map(|(id, _)| id).collect(),
+            None => self.call.request.into_iter().collect(),
+        };
+        FindWork { queue: id_of(&self.dequeue.queue), requests }
+    }
+
+    /// The id of the request in its anchor. `None` if that makes no choice.
+    fn anchor(&self) -> Option<RequestId> {
+        let chooses = self.router.has(Feature::ChosenAnswers) && !bugs::is_on(Bug::TwinDequeueTakesTwice);
+        self.call.part(Part::FirstChoice).request.filter(|id| chooses && !id.is_unnamed())
+    }
+
+    async fn find_answers(&self) -> Result<Vec<(MappedPartition, FoundWork)>> {
+        let find =
+            FindWork { queue: id_of(&self.dequeue.queue), requests: self.requests().map(|(id, _)| id).collect() };
+        self.router.find_answers(&matching(self.map, &self.dequeue.query.filter), &find).await
+    }
+
+    async fn gather(&self, found: Vec<(MappedPartition, FoundWork)>, item: Option<Id>) -> Result<Option<Taken>> {
+        let attempt = |(id, wait_ms)| (id, Dequeue { wait_ms, ..self.dequeue.clone() }.into());
+        let attempts: Vec<_> = self.requests().map(attempt).collect();
+        self.router.gather(found, item, (self.call, self.dequeue), &attempts).await
+    }
+
+    /// `None` if no earlier attempt has taken items.
+    pub(super) async fn repeat(&self) -> Result<Option<Taken>> {
+        let found = self.find_answers().await?;
+        let item = self.anchor().and_then(|_| found.iter().flat_map(|(_, work)| &work.first_items).next().copied());
+        match (self.gather(found, item).await?, item) {
+            (Some(taken), Some(item)) => self.agree(item, taken).await.map(Some),
+            (taken, _) => Ok(taken),
+        }
+    }
+
+    /// Returns what this attempt has taken, unless the anchor has chosen the answer of another one.
+    pub(super) async fn confirm(&self, mut taken: Taken) -> Executed {
+        match deliveries(&mut taken.0).and_then(|items| Some(items.first()?.item)) {
+            Some(item) => self.agree(item, taken).await,
+            None => Ok(taken),
+        }
+    }
+
+    /// An answer that is dropped here is taken back, unless another call has it, too.
+    async fn agree(&self, mut item: Id, mut taken: Taken) -> Executed {
+        let Some(request) = self.anchor() else { return Ok(taken) };
+        let mut replaces = None;
+        while let Some(other) = self.choose(Choose { request, item, replaces }).await?.filter(|it| it.item != item) {
+            let find = self.find();
+            let found = self.router.find_in(&matching(self.map, &self.dequeue.query.filter), &find).await?;
+            match self.gather(found, Some(other.item)).await? {
+                Some(chosen) => (item, taken, replaces) = (other.item, chosen, None),
+                None => replaces = Some(other.number),
+            }
+        }
+        Ok(taken)
+    }
+
+    /// `None` if the anchor cannot choose, and workers go on without it.
+    async fn choose(&self, choose: Choose) -> Result<Option<Choice>> {
+        let (router, anchor) = (self.router, self.map.owner(choose.request.anchor()).space);
+        if router.has_long_outage(anchor) {
+            return Ok(None);
+        }
+        match router.order(anchor, PartitionCommand::Choose(choose)).await {
+            Ok(Outcome::Partition(PartitionOutcome::Chosen(choice))) => Ok(Some(choice)),
+            Ok(_) => Err(unexpected()),
+            Err(ProposeError::Refused(Refusal::NodeTooOld { .. })) => Ok(None),
+            Err(error @ (ProposeError::Refused(_) | ProposeError::Overloaded { .. })) if !is_paused(&error) => {
+                Err(error)
+            }
+            Err(error) => {
+                router.note_outage(anchor, is_paused(&error));
+                Err(error)
+            }
+        }
+    }
+}
+
+impl Router {
     /// Repeats a request that the home has answered while it had values itself.
     pub(super) async fn repeat_from_home(&self, map: &PartitionMap, call: &Call, command: &Command) -> Executed {
         let dequeue: Option<&Dequeue> = match command {
@@ -55,31 +144,38 @@ impl Router {
             Command::Queue(queue::Command::Settle(queue::Settle { next: Some(next), .. })) => Some(next),
             _ => None,
         };
-        if let (Some(dequeue), Some(request)) = (dequeue, call.request)
-            && let Some(answer) = self.gather(&all(map), call, dequeue, &[(request, command.clone())]).await?
-        {
-            return Ok(answer);
+        if let (Some(dequeue), Some(request)) = (dequeue, call.request) {
+            let find = FindWork { queue: id_of(&dequeue.queue), requests: vec![request] };
+            let found = self.find_answers(&all(map), &find).await?;
+            if let Some(answer) = self.gather(found, None, (call, dequeue), &[(request, command.clone())]).await? {
+                return Ok(answer);
+            }
         }
         self.send(self.at_home(), call, command.clone()).await
     }
 
-    /// Repeats each attempt in the partitions that have recorded it, and joins their items.
+    /// Repeats each attempt in the partitions that have recorded it, and joins their items. With `repeats`, only the answer that has
+    /// this item counts.
     async fn gather(
         &self,
-        partitions: &[MappedPartition],
-        call: &Call,
-        dequeue: &Dequeue,
+        found: Vec<(MappedPartition, FoundWork)>,
+        repeats: Option<Id>,
+        (call, dequeue): (&Call, &Dequeue),
         attempts: &[(RequestId, Command)],
-    ) -> Result<Option<(Outcome, Receipt)>> {
-        let find = FindWork { queue: id_of(&dequeue.queue), requests: attempts.iter().map(|(id, _)| *id).collect() };
-        let mut joined: Option<(Outcome, Receipt)> = None;
-        for (partition, found) in self.find_answers(partitions, &find).await? {
+    ) -> Result<Option<Taken>> {
+        let mut joined: Option<Taken> = None;
+        for (partition, found) in found {
+            let route = Route { expects: whole(partition).1, repeats, ..Route::default() };
             for (id, command) in attempts {
                 if !found.answered.contains(id) {
                     continue;
                 }
                 let (mut outcome, receipt) =
-                    self.send(whole(partition), &call.with_request(Some(*id)), command.clone()).await?;
+                    self.propose(partition.space, Some(route), &call.with_request(Some(*id)), command.clone()).await?;
+                if outcome == Outcome::Partition(PartitionOutcome::NotRecorded) {
+                    receipt.received();
+                    continue;
+                }
                 let Some((first, receipts)) = &mut joined else {
                     joined = Some((outcome, receipt));
                     continue;
@@ -104,14 +200,23 @@ impl Router {
     ) -> Result<Vec<(MappedPartition, FoundWork)>> {
         let until_ms = self.now_ms() + SURPLUS_MS;
         loop {
-            let asked: Vec<_> = partitions.iter().copied().filter(|it| !self.has_long_outage(it.space)).collect();
-            let found = try_join_all(asked.iter().map(|partition| self.find_answer(*partition, find))).await?;
-            let answers = found.iter().flat_map(|work| &work.first_items).collect::<BTreeSet<_>>().len();
+            let found = self.find_in(partitions, find).await?;
+            let answers = found.iter().flat_map(|(_, work)| &work.first_items).collect::<BTreeSet<_>>().len();
             if answers <= 1 || self.now_ms() >= until_ms {
-                return Ok(asked.into_iter().zip(found).collect());
+                return Ok(found);
             }
             self.sleep(POLL_MS).await;
         }
+    }
+
+    async fn find_in(
+        &self,
+        partitions: &[MappedPartition],
+        find: &FindWork,
+    ) -> Result<Vec<(MappedPartition, FoundWork)>> {
+        let asked: Vec<_> = partitions.iter().copied().filter(|it| !self.has_long_outage(it.space)).collect();
+        let found = try_join_all(asked.iter().map(|partition| self.find_answer(*partition, find))).await?;
+        Ok(asked.into_iter().zip(found).collect())
     }
 
     /// The request waits for an unreachable partition as for a paused one.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::{Mutex, RwLock};
 use willow_core::{
-    Command, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
+    Command, Feature, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
     access::Right,
     changes::ChangePlace,
     command::OnBehalf,
@@ -189,6 +189,11 @@ impl Router {
     /// The log time of the home, or of the group that it came from.
     pub(super) fn log_time_ms(&self) -> u64 {
         self.node.inner.data.clock.now_ms()
+    }
+
+    /// Whether every node has a feature.
+    pub(super) fn has(&self, feature: Feature) -> bool {
+        self.node.inner.data.has_version(feature.since())
     }
 
     pub(super) fn random(&self) -> u128 {

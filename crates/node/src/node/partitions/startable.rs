@@ -6,12 +6,16 @@
 use std::collections::BTreeMap;
 
 use willow_core::{
-    limiter::{BucketUsage, GlobalBucket},
+    limiter::GlobalBucket,
     partition::PartitionMap,
     queue::{CountStartable, Startable},
 };
 
-use super::router::{Result, Router, all, whole};
+use super::{
+    global_limits::Total,
+    outages::Patience,
+    router::{Result, Router, all, whole},
+};
 
 /// A partition gets at least this fraction of the budget.
 const BUDGET_PARTS_MAX: usize = 8;
@@ -20,7 +24,7 @@ const RECOUNTS: usize = 3;
 /// Buckets whose usage is read in one step.
 const BUCKETS_AT_ONCE: usize = 1000;
 
-type Totals = BTreeMap<GlobalBucket, BucketUsage>;
+type Totals = BTreeMap<GlobalBucket, Total>;
 
 impl Router {
     pub(super) async fn count_startable(&self, map: &PartitionMap, read: &CountStartable) -> Result<Startable> {
@@ -59,7 +63,7 @@ impl Router {
         unknown.sort_unstable();
         unknown.dedup();
         for buckets in unknown.chunks(BUCKETS_AT_ONCE) {
-            let usage = self.total_usage(map, buckets.to_vec()).await?;
+            let usage = self.total_usage(map, buckets.to_vec(), Patience::Full).await?;
             totals.extend(buckets.iter().cloned().zip(usage));
         }
         Ok(())
@@ -67,6 +71,6 @@ impl Router {
 }
 
 fn fits(part: &Startable, totals: &Totals) -> bool {
-    let free = |bucket| totals.get(bucket).map_or(0, |total: &BucketUsage| total.limit.saturating_sub(total.used));
+    let free = |bucket| totals.get(bucket).map_or(0, |total: &Total| total.limit.saturating_sub(total.used));
     part.global.iter().all(|(bucket, amount)| *amount <= free(bucket))
 }

@@ -20,6 +20,7 @@ use willow_query::{Filter, Op, Position, Query};
 
 use super::{
     global_limits::global_bucket,
+    outages::Patience,
     pages::Collection,
     router::{Result, Router, all, matching, unexpected, whole},
 };
@@ -183,7 +184,7 @@ impl Router {
             if let CauseKind::Limit(view) = &mut cause.kind
                 && let Some(bucket) = global_bucket(map, view.rule, view.override_, Some(&view.key_values))
             {
-                view.set_used(self.total_usage(map, vec![bucket]).await?[0].used);
+                view.set_used(self.total_usage(map, vec![bucket], Patience::Full).await?[0].used);
             }
         }
         let mut sum = parts.pop().ok_or_else(unexpected)?;

@@ -2,7 +2,10 @@
 
 mod checks;
 mod faults;
+mod loans;
 mod moves;
 mod scenarios;
 mod shop;
 mod times;
+mod twins;
+mod utilization;

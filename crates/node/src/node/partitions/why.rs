@@ -9,10 +9,25 @@ use willow_core::{Read, ReadReply};
 use willow_model::{Id, KeyValues};
 use willow_query::{Filter, Op, Query};
 
-use super::router::{Result, Router, Target, all, unexpected};
+use super::{
+    global_limits::global_bucket,
+    outages::Patience,
+    router::{Result, Router, Target, all, unexpected},
+};
 
 /// The most buckets that one read looks up.
 const TOTALS: usize = 100;
+/// The total of a bucket whose free capacity is reserved. It blocks new work like a full one.
+const RESERVED: u64 = u64::MAX;
+
+fn chain_in(reply: &mut ReadReply) -> Result<&mut Chain> {
+    match reply {
+        ReadReply::GetItemChain(chain) | ReadReply::GetLockChain(chain) | ReadReply::GetHoldingChain(chain) => {
+            Ok(chain)
+        }
+        _ => Err(unexpected()),
+    }
+}
 
 impl Router {
     /// `None` if no partition uses the bucket.
@@ -25,13 +40,23 @@ impl Router {
         Ok(views.into_iter().map(|(_, view)| view).find(|view| view.rule == rule && view.key_values == *key_values))
     }
 
+    /// Whether a bucket has free capacity, but only for a waiter that needs more.
+    async fn is_reserved(&self, map: &PartitionMap, view: &BucketView) -> Result<bool> {
+        let bucket = global_bucket(map, view.rule, view.override_, Some(&view.key_values));
+        let totals = self.total_usage(map, bucket.into_iter().collect(), Patience::Full).await?;
+        Ok(totals.iter().any(|total| total.waiting > 0 && total.free() > 0))
+    }
+
     /// Adds the total of a bucket, if it is global and new. Returns whether it was.
     async fn learn_total(&mut self, map: &PartitionMap, rule: Id, key_values: &KeyValues) -> Result<bool> {
         let is_known = self.totals.iter().any(|total| total.rule == rule && total.key_values == *key_values);
         if is_known || key_values.get(&map.key).is_some() || self.totals.len() == TOTALS {
             return Ok(false);
         }
-        let used = self.global_view(map, rule, key_values).await?.map_or(0, |view| view.used);
+        let used = match self.global_view(map, rule, key_values).await? {
+            Some(view) if self.is_reserved(map, &view).await? => RESERVED,
+            view => view.map_or(0, |view| view.used),
+        };
         self.totals.push(TotalUsage { rule, key_values: key_values.clone(), used });
         Ok(true)
     }
@@ -58,17 +83,27 @@ impl Router {
         let mut router = self.clone();
         loop {
             let mut reply = *router.read_routed(target, read.clone(), None).await?.reply;
-            let (ReadReply::GetItemChain(chain) | ReadReply::GetLockChain(chain) | ReadReply::GetHoldingChain(chain)) =
-                &mut reply
-            else {
-                return Err(unexpected());
-            };
+            let chain = chain_in(&mut reply)?;
             if let Some(Link { awaited: Awaited::Limit { rule, key_values, .. }, .. }) = chain.links.last()
                 && router.learn_total(map, *rule, key_values).await?
             {
                 continue;
             }
-            return self.name_holder(map, chain).await.map(|()| reply);
+            self.name_holder(map, chain).await?;
+            if let Some(Link { awaited: Awaited::Limit { rule, key_values, used, .. }, is_reserved, .. }) =
+                chain.links.last_mut()
+                && let Some(total) =
+                    router.totals.iter_mut().find(|it| it.rule == *rule && it.key_values == *key_values)
+                && total.used == RESERVED
+                && let Some(view) = self.global_view(map, *rule, key_values).await?
+            {
+                // If the real usage would not block it, the reservation does.
+                (total.used, *used) = (view.used, view.used);
+                let mut unreserved = *router.read_routed(target, read.clone(), None).await?.reply;
+                let is_same = |link: &Link| matches!(&link.awaited, Awaited::Limit { rule, key_values, .. } if *rule == view.rule && *key_values == view.key_values);
+                *is_reserved = !chain_in(&mut unreserved)?.links.iter().any(is_same);
+            }
+            return Ok(reply);
         }
     }
 

@@ -3,8 +3,6 @@
 use std::collections::BTreeSet;
 
 use futures_util::future::{join, join_all};
-use openraft::Instant as _;
-use openraft_rt_sim::SimInstant;
 use willow_core::chain::GetItemChain;
 use willow_core::limiter::{Limit, SetLoans};
 use willow_core::partition::{PartitionCommand, PlanChange};
@@ -16,10 +14,6 @@ use crate::testing::commands::{grant, release};
 use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Computer, catches, sleep_ms, within};
 use crate::{GroupId, Node, Start, restore};
-
-fn now_ms() -> u128 {
-    SimInstant::now().elapsed_since_start().as_millis()
-}
 
 #[test]
 fn a_node_with_a_stale_map_grants_no_lock_twice() {

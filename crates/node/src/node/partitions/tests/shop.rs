@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
+use openraft::Instant as _;
+use openraft_rt_sim::SimInstant;
 use parking_lot::Mutex;
 use willow_core::limiter::{self, CreateRule, Increment, Limit, RuleMode};
 use willow_core::locker::{Acquire, LockRequest, Mode};
@@ -139,6 +141,18 @@ pub(super) async fn partitioned(nodes: u64, partitions: u32) -> (Cluster, Shop) 
     let shop = Shop::create(&cluster).await;
     shop.change(resize(partitions)).await;
     (cluster, shop)
+}
+
+pub(super) fn now_ms() -> u128 {
+    SimInstant::now().elapsed_since_start().as_millis()
+}
+
+/// Crashes a node, and sends no more calls to it.
+pub(super) async fn crash(cluster: &mut Cluster, shop: &Shop, id: u64) {
+    let node = shop.nodes.lock().remove(&id).expect("it runs");
+    node.inner.running.end().await;
+    drop(node);
+    cluster.crash(id as usize - 1);
 }
 
 pub(super) fn key_values(text: &str) -> KeyValues {

@@ -1,0 +1,97 @@
+//! Whether workers wait for the items that a limit blocks. A partition reserves capacity of a global limit only for those.
+
+use std::collections::BTreeMap;
+
+use willow_query::Compiled;
+
+use crate::{
+    WaiterId,
+    context::work::Work,
+    limiter::BlockedWork,
+    limits,
+    queue::{
+        PauseKind, Queues,
+        dispatch::{
+            channel_order::ChannelOrder,
+            consumer_groups::{Taker, channel_query},
+        },
+        state::{
+            query_taints::tolerates,
+            rows::{BlockedBy, Channel, QueueRow},
+        },
+    },
+    table::Slot,
+    types::dequeue::Toleration,
+};
+
+/// A worker that polls, or that takes its next item with an acknowledgement, counts as waiting for this long after each request.
+const RECENT_MS: u64 = 500;
+/// Blocked channels of one set, recent requests of one queue, and queues that are looked at.
+const SAMPLE: usize = 64;
+
+/// Answers the questions of one read. If there is too much to compare, it assumes that a worker of the queue wants the items.
+pub(crate) struct WorkerDemand<'a> {
+    queues: &'a Queues,
+    now_ms: u64,
+    work: Work,
+    recent: BTreeMap<Slot<QueueRow>, Vec<(Compiled, &'a [Toleration])>>,
+}
+
+impl Queues {
+    pub(crate) fn worker_demand(&self, now_ms: u64) -> WorkerDemand<'_> {
+        let mut work = Work::default();
+        work.allow(limits::READ_ROWS);
+        WorkerDemand { queues: self, now_ms, work, recent: BTreeMap::new() }
+    }
+
+    /// Whether some queue has a channel that is neither empty nor known to be blocked.
+    pub(crate) fn has_backlog(&self) -> bool {
+        self.queues.iter().take(SAMPLE).any(|(slot, _)| self.state(slot).pools.has_candidates())
+    }
+}
+
+impl WorkerDemand<'_> {
+    pub(crate) fn has_worker(&mut self, items: BlockedWork) -> bool {
+        let queues = self.queues;
+        match items {
+            BlockedWork::Claim(claim) => queues
+                .waiting_claims
+                .channel_of(claim)
+                .is_some_and(|channel| self.wants_any(queues.channel_row(channel).queue, std::iter::once(channel))),
+            BlockedWork::Watch(bucket, weight) => {
+                let next = |from| queues.blocked_sets.next_watcher((bucket, weight), from);
+                std::iter::successors(next(Slot::MIN), |queue| next(queue.next())).any(|queue| {
+                    let set = queues.state(queue).pools.blocked_set(BlockedBy::Limit { bucket, weight });
+                    set.is_some_and(|set| self.wants_any(queue, set.in_order(ChannelOrder::Oldest)))
+                })
+            }
+        }
+    }
+
+    fn wants_any(&mut self, queue: Slot<QueueRow>, channels: impl Iterator<Item = Slot<Channel>>) -> bool {
+        let (queues, work) = (self.queues, &mut self.work);
+        let (row, state) = (queues.queue_row(queue), queues.state(queue));
+        let recent = self.recent.entry(queue).or_insert_with(|| {
+            let requests = queues.recent_requests.since(row.created, self.now_ms.saturating_sub(RECENT_MS));
+            requests.take(SAMPLE).map(|it| (state.index.compile(&channel_query(it)), &it.tolerations[..])).collect()
+        });
+        if row.deleting || row.paused_whole(PauseKind::Dequeue) || state.groups.waiting() == 0 && recent.is_empty() {
+            return false;
+        }
+        channels.enumerate().any(|(position, slot)| {
+            if position == SAMPLE || work.is_spent() {
+                return true;
+            }
+            work.spend(1 + recent.len() + state.rows_of_query_taints());
+            let channel = queues.channel_row(slot);
+            if state.pauses.of(slot, channel, &state.index, |rows| work.spend(rows)).next().is_some() {
+                return false;
+            }
+            let taints = state.taints_of(slot, channel);
+            recent
+                .iter()
+                .any(|(query, tolerations)| tolerates(tolerations, &taints) && state.index.matches(slot.doc(), query))
+                || state.groups.first_taker(slot, (channel, &taints), &state.index, WaiterId(0), work) != Taker::Nobody
+        })
+    }
+}

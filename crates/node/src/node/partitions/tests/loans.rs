@@ -1,0 +1,196 @@
+//! Reservations under a global limit, and loans while a partition is down.
+
+use futures_util::future::{join, join_all};
+use willow_core::chain::GetItemChain;
+use willow_core::limiter::{self, Blocking, ExplainLimits, Limit};
+use willow_core::partition::PlanChange;
+use willow_core::queue::{self, Dequeue, Enqueue};
+use willow_core::{Outcome, Refusal};
+use willow_model::bugs::Bug;
+
+use super::shop::*;
+use crate::GroupId;
+use crate::testing::queue::{dequeue, queue};
+use crate::testing::{Cluster, catches, sleep_ms};
+
+/// A limit of 4, and an item of tenant 0 that needs all of it.
+async fn with_heavy_item() -> (Cluster, Shop) {
+    let (cluster, shop) = partitioned(1, 1).await;
+    shop.change(isolate(0)).await;
+    shop.run(global(Limit::At(4))).await;
+    let mut heavy: Enqueue = enqueue([(0, 1)]);
+    heavy.items[0].options.weight = Some(4);
+    shop.run(heavy).await;
+    (cluster, shop)
+}
+
+fn denial(refused: Result<Outcome, Refusal>) -> Blocking {
+    let Err(Refusal::Limit(limiter::Error::LimitReached { mut denied_by, .. })) = refused else {
+        panic!("{refused:?}")
+    };
+    denied_by.remove(0)
+}
+
+fn only(text: &str, wait_ms: u64) -> Dequeue {
+    Dequeue { query: text.parse().unwrap(), ..dequeue(wait_ms) }
+}
+
+#[test]
+fn failure_94_nothing_is_reserved_for_an_item_that_no_worker_waits_for() {
+    catches(&[Bug::ReservationOutlivesDemand], || async {
+        let (_cluster, shop) = with_heavy_item().await;
+        shop.run(hold(1, 0)).await;
+        shop.run(dequeue(200)).await;
+        let request = async {
+            for _ in 0..3 {
+                sleep_ms(1_000).await;
+                let Ok(held) = shop.try_run(hold(2, 0)).await else { return false };
+                shop.run(release_hold(&held)).await;
+            }
+            true
+        };
+        // This worker waits in the same partition, but for other items.
+        join(request, shop.run(only(r#"kind = "other""#, 4_000))).await.0
+    });
+}
+
+#[test]
+fn refusals_and_explanations_name_a_reservation() {
+    catches(&[], || async {
+        let (_cluster, shop) = with_heavy_item().await;
+        let held = shop.run(hold(1, 0)).await;
+        let Outcome::Queue(queue::Outcome::Enqueued(light)) = shop.run(enqueue([(2, 2)])).await else { panic!() };
+        let chain = GetItemChain { queue: queue(), item: light[0].as_ref().unwrap().item };
+        let ask = async {
+            sleep_ms(1_000).await;
+            let began_ms = now_ms();
+            let refused = denial(shop.try_run(hold(2, 0)).await);
+            assert_eq!((refused.used, refused.waiting, now_ms() - began_ms < 100), (1, 1, true));
+            let explain = ExplainLimits {
+                key_values: hold(2, 0).key_values,
+                amount: 1,
+                rules: Vec::new(),
+                costs: Default::default(),
+            };
+            let explanation = shop.read(explain).await;
+            assert_eq!((explanation.allowed, explanation.denied_by), (false, vec![refused]));
+            assert!(shop.read(chain).await.links[0].is_reserved);
+            shop.run(release_hold(&held)).await;
+        };
+        deliveries(join(shop.run(only(r#"tenant = "t0""#, 5_000)), ask).await.0).len() == 1
+    });
+}
+
+#[test]
+fn a_heavy_item_with_a_worker_does_not_starve() {
+    for wait_ms in [10_000, 0] {
+        catches(&[], || async {
+            let (_cluster, shop) = &with_heavy_item().await;
+            shop.run(enqueue((1..200).map(|number| (1, 10 * number + 1)))).await;
+            let until_ms = now_ms() + 3_000;
+            let light = |worker: u64| async move {
+                while now_ms() < until_ms {
+                    for delivery in deliveries(shop.run(only(r#"tenant = "t1""#, 500)).await) {
+                        sleep_ms(100 + 7 * worker).await;
+                        shop.run(ack(&delivery)).await;
+                    }
+                }
+            };
+            let heavy = async {
+                sleep_ms(500).await;
+                while deliveries(shop.run(only(r#"tenant = "t0""#, wait_ms)).await).is_empty() && now_ms() < until_ms {
+                    sleep_ms(100).await;
+                }
+                now_ms() < until_ms
+            };
+            join(join_all((0..6).map(light)), heavy).await.1
+        });
+    }
+}
+
+/// Tenant 0 is alone on a node, which is the lender's if `with_lender`. It holds 2 of a limit of 6, and has made 1 of 40 checks.
+async fn with_tenant_down(with_lender: bool) -> (Cluster, Shop) {
+    let (mut cluster, shop) = partitioned(3, 2).await;
+    let lender = cluster.leader(GroupId::DATA).unwrap();
+    let node = if with_lender { lender } else { lender % 3 + 1 };
+    shop.run(global(Limit::At(6))).await;
+    shop.run(rate("all", "via=gateway", 40)).await;
+    shop.run(limiter::Increment { amount: 2, ..hold(0, 0) }).await;
+    // The move voids its loans, so from here on, only its usage counts.
+    shop.change(PlanChange::Isolate { value: value(0), nodes: vec![node] }).await;
+    assert!(passed(&shop.run(check(0)).await));
+    assert_eq!(cluster.leader(GroupId::DATA), Some(lender));
+    crash(&mut cluster, &shop, node).await;
+    (cluster, shop)
+}
+
+#[test]
+fn failure_95_others_go_on_while_a_tenant_is_down() {
+    for with_lender in [false, true] {
+        catches(&[Bug::LoanWaitsForAllPartitions], || async {
+            let (_cluster, shop) = with_tenant_down(with_lender).await;
+            let node = shop.nodes.lock().values().next().unwrap().clone();
+            let timed = |command: willow_core::Command| async {
+                let began_ms = now_ms();
+                let answer =
+                    async { node.propose_in(shop.space, command, None, Default::default()).await?.outcome().await };
+                (answer.await, now_ms() - began_ms)
+            };
+            let (first, took_ms) = timed(check(1).into()).await;
+            if !first.is_ok_and(|first| passed(&first)) || took_ms > 2_500 {
+                return false;
+            }
+            sleep_ms(3_000).await;
+            let (mut checks, mut holds) = (1, 0);
+            for tenant in 1..30 {
+                let (checked, held) = (timed(check(tenant).into()).await, timed(hold(tenant, 0).into()).await);
+                assert!(checked.1.max(held.1) < 1_000, "{checked:?} {held:?}");
+                (checks, holds) = (checks + u32::from(passed(&checked.0.unwrap())), holds + u32::from(held.0.is_ok()));
+            }
+            // The tenant keeps its loan of 20 checks.
+            assert_eq!((checks, holds), (20, 4));
+            true
+        });
+    }
+}
+
+#[test]
+fn a_tenant_that_returns_finds_its_loan_untouched() {
+    catches(&[], || async {
+        let (mut cluster, shop) = with_tenant_down(true).await;
+        shop.run(enqueue((1..9).map(|tenant| (tenant, tenant)))).await;
+        sleep_ms(9_000).await;
+        let (mut checks, mut items, began_ms) = (1, 0, now_ms());
+        for tenant in 1..30 {
+            checks += u32::from(passed(&shop.run(check(tenant)).await));
+            items += deliveries(shop.run(dequeue(0)).await).len();
+        }
+        assert_eq!((checks, items, now_ms() - began_ms < 10_000), (21, 4, true));
+        let away = (1..=3).find(|id| !shop.nodes.lock().contains_key(id)).unwrap();
+        cluster.start(away as usize - 1).await;
+        sleep_ms(5_000).await;
+        for tenant in 0..30 {
+            checks += u32::from(passed(&shop.run(check(tenant % 2)).await));
+        }
+        checks == 40
+    });
+}
+
+async fn pass_around(shop: &Shop) {
+    for tenant in 0..8 {
+        shop.run(release_hold(&shop.run(hold(tenant, 10_000)).await)).await;
+    }
+}
+
+#[test]
+fn a_global_limit_serves_again_soon_after_leaders_die() {
+    catches(&[], || async {
+        let (mut cluster, shop) = partitioned(5, 4).await;
+        shop.run(global(Limit::At(1))).await;
+        pass_around(&shop).await;
+        let (lender, began_ms) = (cluster.leader(GroupId::DATA).unwrap(), now_ms());
+        crash(&mut cluster, &shop, lender).await;
+        pass_around(&shop).await;
+        now_ms() - began_ms < 5_000
+    });
+}

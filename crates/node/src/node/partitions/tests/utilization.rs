@@ -1,0 +1,127 @@
+//! How much of a global limit short jobs can use, with the delays of real disks and networks.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+
+use futures_util::future::join_all;
+use openraft::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
+use parking_lot::Mutex;
+use willow_core::limiter::{CreateRule, Limit};
+use willow_core::queue::{Enqueue, NewItem};
+use willow_storage::log::Pace;
+
+use super::shop::*;
+use crate::testing::queue::{dequeue, queue};
+use crate::testing::{Cluster, sleep_ms};
+
+/// Besides this, a message between two nodes takes 1 ms, and so does one from or to a worker.
+const SYNC_MS: u64 = 4;
+const WARM_UP_MS: u128 = 1_000;
+const MEASURED_MS: u128 = 4_000;
+const TENANTS: u32 = 32;
+
+#[derive(Debug)]
+struct Disk;
+
+impl Pace for Disk {
+    fn turn(&self, turn: Box<dyn FnOnce() + Send>) {
+        drop(SimRuntime::spawn(async move {
+            sleep_ms(SYNC_MS).await;
+            turn();
+        }));
+    }
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Load {
+    /// Each rule has this limit.
+    limit: u64,
+    rules: &'static [&'static str],
+    /// The items have each of these in turn.
+    items: &'static [&'static str],
+    workers: u64,
+}
+
+/// The jobs that run at once on average, and the number of tenants that were served.
+async fn measure(load: Load, partitions: Option<u32>) -> (f64, usize) {
+    let cluster = Cluster::with(3, |config| config.log.pace = Some(Arc::new(Disk))).await;
+    let shop = Shop::create(&cluster).await;
+    if let Some(partitions) = partitions {
+        shop.change(resize(partitions)).await;
+    }
+    for (number, rule) in load.rules.iter().enumerate() {
+        let name = format!("rule-{number}").into();
+        shop.run(CreateRule { name, key_values: key_values(rule), ..global(Limit::At(load.limit)) }).await;
+    }
+    let item = |number: u32| {
+        let rest = load.items[(number / TENANTS) as usize % load.items.len()];
+        NewItem::new(key_values(&format!("tenant=t{} {rest}", number % TENANTS)), [0].into(), "text/plain")
+    };
+    for part in 0..2 {
+        shop.run(Enqueue { queue: queue(), items: (part * 320..(part + 1) * 320).map(item).collect() }).await;
+    }
+    let (from_ms, busy_ms, jobs) = (now_ms() + WARM_UP_MS, AtomicU64::new(0), AtomicU64::new(0));
+    let (until_ms, running, tenants) =
+        (from_ms + MEASURED_MS, Mutex::new(vec![0; load.rules.len()]), Mutex::new(Vec::new()));
+    let work = || async {
+        while now_ms() < until_ms {
+            for delivery in deliveries(shop.run(dequeue(1_000)).await) {
+                let count = |change: i64| {
+                    for (rule, running) in load.rules.iter().zip(running.lock().iter_mut()) {
+                        let applies =
+                            key_values(rule).iter().all(|(key, value)| delivery.key_values.get(key) == Some(value));
+                        *running += change * i64::from(applies);
+                        assert!(*running <= load.limit as i64, "{rule} is exceeded");
+                    }
+                };
+                sleep_ms(1).await;
+                let began_ms = now_ms();
+                count(1);
+                // 100 ms on average. Equal jobs would fall into step, and hide collisions.
+                sleep_ms(80 + jobs.fetch_add(1, Relaxed) * 17 % 41).await;
+                count(-1);
+                busy_ms.fetch_add(now_ms().min(until_ms).saturating_sub(began_ms.max(from_ms)) as u64, Relaxed);
+                tenants.lock().extend(delivery.key_values.get("tenant").map(|tenant| format!("{tenant:?}")));
+                sleep_ms(1).await;
+                shop.run(ack(&delivery)).await;
+                sleep_ms(2).await;
+            }
+        }
+    };
+    join_all((0..load.workers).map(|_| work())).await;
+    (
+        busy_ms.into_inner() as f64 / MEASURED_MS as f64,
+        std::collections::BTreeSet::from_iter(tenants.into_inner()).len(),
+    )
+}
+
+fn compare(load: Load) {
+    let [(plain, _), (partitioned, tenants)] =
+        [None, Some(16)].map(|partitions| SimRuntime::with_seed(1).block_on(Box::pin(measure(load, partitions))));
+    println!(
+        "{load:?}: {plain:.2} jobs at once in a plain space, {partitioned:.2} of {tenants} tenants in 16 partitions"
+    );
+    assert!(partitioned >= 0.9 * plain, "{partitioned:.2} of {plain:.2}");
+    assert!(tenants >= 12, "only {tenants} tenants had a turn");
+}
+
+#[test]
+fn partitions_use_nine_tenths_of_what_a_plain_space_does() {
+    compare(Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 16 });
+}
+
+#[test]
+fn they_do_so_with_no_worker_to_spare() {
+    compare(Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 8 });
+}
+
+#[test]
+fn they_do_so_under_two_limits_for_each_job() {
+    compare(Load { limit: 4, rules: &["pool=all", "api=mail"], items: &["pool=all api=mail"], workers: 8 });
+}
+
+#[test]
+fn they_do_so_under_two_limits_side_by_side() {
+    compare(Load { limit: 4, rules: &["pool=a", "pool=b"], items: &["pool=a", "pool=b"], workers: 16 });
+}
