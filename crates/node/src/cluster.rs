@@ -1,5 +1,7 @@
 //! The cluster as a node sees it: its members and their state.
 
+pub(crate) mod availability;
+
 use serde::{Deserialize, Serialize};
 use willow_core::catalogue::NodeState;
 use willow_core::space_list::{DEFAULT_NAME, SpaceRecord, SpaceState};
@@ -7,6 +9,7 @@ use willow_core::{Machine, SpaceNumber};
 use willow_model::Revision;
 pub use willow_model::words::Role;
 
+pub use self::availability::{Availability, GroupHealth};
 use crate::{GroupId, Health, NodeId, ProposeError};
 
 /// The cluster.
@@ -18,12 +21,37 @@ pub struct ClusterStatus {
     pub answered_by: NodeId,
     /// Its nodes, by id.
     pub nodes: Vec<NodeStatus>,
-    /// The spaces that have Raft groups of their own.
-    pub isolated: Vec<SpaceRecord>,
+    /// Its groups, by id.
+    pub groups: Vec<GroupHealth>,
     /// Problems that only a person can solve, each with its cause and what to do.
     pub problems: Vec<String>,
     /// Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do.
     pub warnings: Vec<String>,
+}
+
+/// The nodes and groups of the cluster, as one node sees them.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Survey {
+    /// The nodes, by id.
+    pub nodes: Vec<NodeStatus>,
+    /// The groups, by id.
+    pub groups: Vec<GroupHealth>,
+}
+
+impl Survey {
+    /// One group. `None` if it was removed, or is newer than the survey.
+    #[must_use]
+    pub fn group(&self, id: GroupId) -> Option<&GroupHealth> {
+        self.groups.get(self.groups.binary_search_by_key(&id, |group| group.group).ok()?)
+    }
+
+    /// The groups of a space: its own, and those of its partitions. A space that moves counts in the group that it leaves.
+    pub fn groups_of<'a>(&'a self, space: &'a SpaceRecord) -> impl Iterator<Item = &'a GroupHealth> {
+        let is_partition =
+            |group: &&GroupHealth| group.space.as_ref().is_some_and(|own| own.partition_of() == Some(space.space));
+        let candidates = if space.role.is_some() { &self.groups[..] } else { &[] };
+        self.group(GroupId(space.group)).into_iter().chain(candidates.iter().filter(is_partition))
+    }
 }
 
 /// One node: its entry in the catalogue, and its own report.
@@ -93,6 +121,18 @@ pub struct GroupReport {
     pub learners: Vec<NodeId>,
     /// Commands that this node has applied since it has the group.
     pub commands: u64,
+    /// Whether it may have lost data of the group, and has not recovered it yet.
+    #[serde(rename = "+18 is_in_repair")]
+    pub is_in_repair: bool,
+    /// Whether its log refuses new data, because the disk is full or broken.
+    #[serde(rename = "+18 cannot_write")]
+    pub cannot_write: bool,
+    /// Whether it leads, and has been unable to commit for some seconds.
+    #[serde(rename = "+18 is_stalled")]
+    pub is_stalled: bool,
+    /// If it leads: the voters that have acknowledged nothing for some seconds, although they should have.
+    #[serde(rename = "+18 stuck_members")]
+    pub stuck_members: Vec<NodeId>,
 }
 
 /// Why the cluster was not changed.

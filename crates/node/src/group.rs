@@ -8,6 +8,7 @@ mod disk;
 pub(crate) mod forward;
 pub(crate) mod leader;
 mod log_time;
+mod progress;
 pub(crate) mod read_index;
 pub(crate) mod remote_backup;
 mod repair;
@@ -26,6 +27,7 @@ use crate::cluster::{GroupReport, Role};
 use crate::disk::group_log::{GroupLog, LogEvents};
 use crate::group::destination::{GroupFinder, RemoteGroup};
 use crate::group::leader::{Leader, LeaderCell, LeaderEvents};
+use crate::group::progress::ProgressWatch;
 use crate::group::read_index::ReadIndexRequests;
 use crate::group::remote_backup::OpenParts;
 use crate::net::peers::Peers;
@@ -74,6 +76,7 @@ pub(crate) struct Group {
     pub(crate) finder: GroupFinder,
     /// The change of members that was tried last, until it is done.
     pub(crate) pending_change: Mutex<Option<MemberChange>>,
+    pub(crate) progress_watch: Mutex<ProgressWatch>,
     /// See [`Group::lagging_members`].
     catch_up_target: Mutex<repair::CatchUpTarget>,
     /// The time of the last contact to a leader, in monotonic ms.
@@ -233,6 +236,7 @@ impl Group {
             open_parts: Arc::default(),
             finder,
             pending_change: Mutex::default(),
+            progress_watch: Mutex::default(),
             catch_up_target: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             may_be_behind: AtomicBool::new(false),
@@ -408,6 +412,10 @@ impl Group {
         let members = self.consensus.membership();
         // Consensus has stopped then, and keeps its last view.
         let has_diverged = self.peers.outage.divergence().is_some();
+        let (is_stalled, stuck_members) = {
+            let watch = self.progress_watch.lock();
+            (watch.is_stalled(), watch.stuck_members())
+        };
         GroupReport {
             group: self.id,
             role: match leadership.role {
@@ -425,6 +433,11 @@ impl Group {
             voters: members.voters.difference(&members.changing).copied().collect(),
             learners: members.learners.union(&members.changing).copied().collect(),
             commands: load(&self.replica.stats.commands),
+            is_in_repair: self.is_in_repair(),
+            cannot_write: self.log.is_limited()
+                || matches!(self.health.get(), Health::ReadOnly(Unavailable::Stopped(_))),
+            is_stalled,
+            stuck_members,
         }
     }
 

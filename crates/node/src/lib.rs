@@ -62,7 +62,9 @@ pub use backup::{
     Backup, BackupContents, BackupSpace, MadeOffline, OfflineBackupError, RestoreError, RestoreSpaceError,
     offline_backup, restore,
 };
-pub use cluster::{ClusterError, ClusterStatus, GroupReport, NodeReport, NodeStatus, Role};
+pub use cluster::{
+    Availability, ClusterError, ClusterStatus, GroupHealth, GroupReport, NodeReport, NodeStatus, Role, Survey,
+};
 pub use config::{COMMAND_BYTES, Config, ELECTION_TIMEOUT_MS, ELECTION_TIMEOUTS_MS, Peering, REBUILD_AFTER_MS, Start};
 pub use disk::identity::is_member;
 pub use error::{BackupError, PayloadError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};

@@ -37,6 +37,7 @@ mod snapshot_tests;
 mod spaces;
 mod start;
 mod stats;
+mod survey;
 mod transfer_leader;
 #[cfg(all(test, feature = "sim"))]
 mod zone_tests;
@@ -56,7 +57,7 @@ use willow_core::{Command, Machine, Outcome, ReadReply, Refusal, RequestId, Spac
 use willow_model::Id;
 use willow_storage::log::Log;
 
-use crate::cluster::{ClusterError, ClusterStatus, NodeReport, NodeStatus};
+use crate::cluster::{ClusterError, NodeReport};
 use crate::disk::identity::Identity;
 use crate::group::Group;
 use crate::group::destination::Destination;
@@ -82,6 +83,7 @@ pub use self::partitions::{PartitionPlace, Partitions};
 use self::problems::Seen;
 use self::repair::RepairWatch;
 use self::sleeping::IdleGroups;
+use self::survey::Surveys;
 
 /// How long a node may take to send its report.
 const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
@@ -138,6 +140,7 @@ struct Inner {
     announcement: Mutex<Announcement>,
     /// What this node has seen of others that need help.
     seen: Seen,
+    surveys: Surveys,
     running: OwnedTasks,
     /// Logs only once that other nodes expect another node here.
     wrong_node_logged: std::sync::Once,
@@ -409,44 +412,6 @@ impl Node {
         self.inner.report()
     }
 
-    /// The state of the cluster, with a report of every node that answers within a second. It includes the nodes that
-    /// this node knows.
-    ///
-    /// [`ReadError::Removed`] if this node was removed, because what it knows of the cluster is old.
-    pub fn status(&self) -> BoxFuture<'_, Result<ClusterStatus, ReadError>> {
-        Box::pin(async move {
-            let inner = &self.inner;
-            let mut reports = Vec::new();
-            for record in inner.records().into_iter().filter(|record| record.state != NodeState::Removed) {
-                let node = NodeId(record.node);
-                reports.push(async move {
-                    let report = inner.report_of(node).await;
-                    let NodeRecord { facts, state, .. } = record;
-                    // Without a leader, the catalogue may have an old address.
-                    let peer_addr = inner.peers.address(node).unwrap_or_else(|| facts.peer_addr.into());
-                    let client_url = facts.client_url.into();
-                    let zone = Some(facts.zone.into_string()).filter(|zone| !zone.is_empty());
-                    let links = &inner.peers.links;
-                    let round_trip_ms = links.answers(node).then(|| links.round_trip_ms([node]));
-                    NodeStatus { id: node, peer_addr, client_url, state, zone, round_trip_ms, report }
-                });
-            }
-            let (nodes, problems) = futures_util::join!(join_all(reports), inner.all_problems());
-            if inner.peers.is_removed() {
-                return Err(ReadError::Removed);
-            }
-            let (isolated, warnings) = (inner.isolated_spaces(), inner.zone_risks().warnings());
-            Ok(ClusterStatus {
-                cluster: inner.peers.cluster(),
-                answered_by: inner.id,
-                nodes,
-                isolated,
-                problems,
-                warnings,
-            })
-        })
-    }
-
     /// Removes `node` from the cluster for good. This returns the new state of the node when the catalogue has the
     /// change. The groups follow later.
     ///
@@ -540,14 +505,6 @@ impl Inner {
         self.destination(group).await.map_err(|error| match error {
             ProposeError::Refused(_no_such_group) => Refusal::NoSuchSpace.into(),
             error => error,
-        })
-    }
-
-    /// The spaces that have groups of their own.
-    fn isolated_spaces(&self) -> Vec<SpaceRecord> {
-        self.catalogue.replica.blocking_read(|state| {
-            let spaces = state.machine.space_list().iter().filter(is_isolated);
-            spaces.cloned().collect()
         })
     }
 

@@ -22,7 +22,8 @@ pub use willow_model::words::{NodeState, Role};
         {"id": 2, "state": "active", "peer_addr": "10.0.0.2:7171", "client_url": "http://10.0.0.2:7070",
          "health": "unreachable", "reason": "10.0.0.2:7171 cannot be reached: connection refused", "groups": []}
     ],
-    "groups": [{"id": 1, "name": "data", "leader": 1, "term": 3, "committed_index": 512, "voters": [1, 2], "learners": []}]
+    "groups": [{"id": 1, "name": "data", "leader": 1, "term": 3, "committed_index": 512, "voters": [1, 2], "learners": [],
+                "availability": "unavailable", "live_replicas": 1, "replicas": 2, "reason": "node 2 does not answer"}]
 })))]
 pub struct Cluster {
     /// Its id, generated at random when it was created.
@@ -41,7 +42,7 @@ pub struct Cluster {
     pub waiting: u64,
     /// Its nodes, in the order of their ids, without those that were removed.
     pub nodes: Vec<Node>,
-    /// Its Raft groups, by id.
+    /// Its Raft groups, by id, including those of which no node responds.
     #[serde(default)]
     pub groups: Vec<Group>,
     /// Problems that only an operator can solve, each with its cause and what to do.
@@ -138,7 +139,7 @@ pub struct Group {
     /// What it stores: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
     /// that were not isolated), or the name of a space that was isolated.
     pub name: String,
-    /// Its leader. Absent if no reachable node reports that it is the leader.
+    /// Its leader. Absent if no reachable node reports that it is the leader. `availability` says whether it can commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub leader: Option<u64>,
@@ -147,12 +148,43 @@ pub struct Group {
     /// Last entry that any node knows to be committed.
     pub committed_index: u64,
     /// The nodes that vote in it, according to its leader. If there is none, according to the node with the newest
-    /// term.
+    /// term. If none of its nodes responds, according to the catalogue.
     #[serde(default)]
     pub voters: Vec<u64>,
     /// The nodes that follow it without a vote, because they are catching up.
     #[serde(default)]
     pub learners: Vec<u64>,
+    /// Whether it can commit, and has all its replicas. Older servers omit this and the following fields.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub availability: Option<Availability>,
+    /// How many of its voters respond, can write, are not in repair, and follow the leader.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub live_replicas: Option<u32>,
+    /// How many replicas it should have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub replicas: Option<u32>,
+    /// Why it is `degraded` or `unavailable`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub reason: Option<String>,
+}
+
+/// Whether a Raft group serves, as the responding node sees it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Availability {
+    /// It can commit, and all its replicas are live.
+    Available,
+    /// It is new, and no node has opened it yet.
+    Starting,
+    /// It can commit, but has fewer live replicas than it should.
+    Degraded,
+    /// It cannot commit, so its requests fail. This includes the moment of an election.
+    Unavailable,
 }
 
 /// Whether a node accepts writes.
@@ -164,7 +196,7 @@ pub enum HealthState {
     Starting,
     /// It accepts reads and writes.
     Ready,
-    /// It cannot write to its disk, or has no leader. In a cluster, others do its work, if they can.
+    /// It cannot write to its disk, is in repair, or has no leader that commits. In a cluster, others do its work, if they can.
     ReadOnly,
     /// It is shutting down, and accepts no new requests.
     Stopping,

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::cluster::Availability;
 #[cfg(feature = "schema")]
 use crate::keys::KeyValuesSchema;
 use crate::keys::{KeyValues, KeyValuesInput};
@@ -100,7 +101,7 @@ pub struct Partition {
     pub group: u32,
     /// The nodes that store it.
     pub nodes: Vec<u64>,
-    /// The node that leads its group. Absent if that is unknown.
+    /// The node that leads its group. Absent if that is unknown, or if the group cannot commit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub leader: Option<u64>,
@@ -114,6 +115,18 @@ pub struct Partition {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<KeyValuesSchema>, nullable = false))]
     pub isolated: Option<KeyValues>,
+    /// Whether its group can commit, and has all its replicas. Absent if that is unknown.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub availability: Option<Availability>,
+    /// How many replicas of its group are live.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub live_replicas: Option<u32>,
+    /// How many replicas its group should have.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub replicas: Option<u32>,
 }
 
 /// Consecutive hashes that one partition has.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::partition::Scaling;
+use super::{cluster::Availability, partition::Scaling};
 use crate::limiter::Limit;
 
 pub use willow_model::words::SpaceState;
@@ -134,6 +134,10 @@ pub struct Space {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub scaling: Option<Scaling>,
+    /// The worst availability among its Raft group and those of its partitions. Present when you get or list spaces.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub availability: Option<Availability>,
 }
 
 /// All spaces, or a page of them.

@@ -75,6 +75,7 @@ impl Group {
             | Call::Prepared { .. }
             | Call::Addresses(_)
             | Call::Ping
+            | Call::Stalled
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }
     }

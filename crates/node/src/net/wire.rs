@@ -135,6 +135,8 @@ pub(crate) enum Call {
     Ping,
     /// Asks a member for the time of the group's log.
     LogTime,
+    /// Tells that the caller leads group 1, and has been unable to commit for some seconds.
+    Stalled,
 }
 
 /// A read in one space of a group.

@@ -165,11 +165,13 @@ impl Inner {
     fn check_contact(&self) {
         for group in self.groups() {
             group.check_contact();
+            group.check_progress();
             group.consensus.save_committed_if_idle();
             if self.peers.is_removed() {
                 group.mark_removed();
             }
         }
+        self.report_stall();
     }
 
     /// If this node leads the group, makes its members match the catalogue: see [`crate::membership::reconcile`].

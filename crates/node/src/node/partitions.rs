@@ -63,8 +63,6 @@ const UPKEEP_MS: u64 = 100;
 #[derive(Debug, Default)]
 pub(super) struct PartitionedSpaces {
     spaces: RwLock<BTreeMap<SpaceNumber, Arc<RoutingState>>>,
-    /// The leaders of groups that this node does not have, and when it heard of them.
-    leaders: RwLock<BTreeMap<crate::GroupId, (crate::NodeId, u64)>>,
 }
 
 impl PartitionedSpaces {

@@ -66,13 +66,17 @@ impl Inner {
                 self.note_prepared(NodeId(from), GroupId(group));
                 return Ok(Answer::Noted);
             }
+            Call::Stalled => {
+                self.note_stall(NodeId(from));
+                return Ok(Answer::Noted);
+            }
             Call::Payloads(ids) => return self.payloads.answer(ids).await,
             Call::Addresses(claims) => {
                 // A node that has just failed calls no peer.
-                if self.peers.why_unreached(NodeId(from)).is_some() {
-                    self.seen.is_lost(NodeId(from), self.catalogue.clock.monotonic_ms());
-                }
                 self.learn_addresses(claims);
+                if self.peers.why_unreached(NodeId(from)).is_some() {
+                    self.suspect_address(NodeId(from));
+                }
                 return Ok(Answer::Addresses { node: self.id.0, claims: self.peers.address_claims() });
             }
             _ => {}

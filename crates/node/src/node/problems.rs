@@ -2,6 +2,7 @@
 //! it. So each node tells what it has seen of the others.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
@@ -69,6 +70,16 @@ fn lost_entries(node: NodeId) -> String {
 }
 
 impl Inner {
+    /// A node runs, but the last call has not reached it. That call may be from before its restart, so this makes another one,
+    /// whose success ends the problem.
+    pub(super) fn suspect_address(&self, node: NodeId) {
+        self.seen.is_lost(node, self.catalogue.clock.monotonic_ms());
+        let peers = Arc::clone(&self.peers);
+        drop(self.tasks.spawn(Box::pin(async move {
+            drop(peers.call_within(REPORT_TIMEOUT, node, GroupId::DATA, Lane::Client, Call::Problems).await);
+        })));
+    }
+
     /// What this node has seen.
     pub(super) fn problems(&self) -> Vec<Problem> {
         self.seen.forget_old(self.catalogue.clock.monotonic_ms());

@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use willow_core::catalogue::{GroupRecord, GroupState};
+use willow_model::bugs::{self, Bug};
 use willow_storage::log::Log;
 
 use super::Inner;
@@ -37,6 +39,8 @@ pub(super) struct RepairWatch {
     suspect_since_ms: Mutex<BTreeMap<GroupId, u64>>,
     /// Nothing of a repair is left to do or to remove.
     is_tidy: AtomicBool,
+    /// This node has lost data, and has not recovered all its groups. An operator must not take down the next node yet.
+    is_unfinished: AtomicBool,
 }
 
 impl RepairWatch {
@@ -65,10 +69,16 @@ impl RepairWatch {
 }
 
 impl Inner {
-    /// What the node can do now.
+    /// What the node can do now. Of the listed groups, only its own repairs count: if it depended on their availability, one
+    /// lost partition would take all nodes out of their load balancer.
     pub(super) fn health(&self) -> Health {
-        match (self.data.health.get(), self.peers.outage.get()) {
+        let outage = self.peers.outage.get();
+        let is_in_repair =
+            self.repair_watch.is_unfinished.load(Ordering::Acquire) && !bugs::is_on(Bug::ReadyDuringRepair);
+        match (self.data.health.get(), outage) {
             (_, Some(diverged @ Unavailable::Diverged(_))) => Health::ReadOnly(diverged),
+            (Health::Ready | Health::Slow, None) if self.is_data_stalled() => Health::ReadOnly(Unavailable::NoLeader),
+            (Health::Ready | Health::Slow, None) if is_in_repair => Health::ReadOnly(Unavailable::Repairing),
             (health @ (Health::Stopping | Health::ReadOnly(Unavailable::Removed)), _) | (health, None) => health,
             (_, Some(outage)) => Health::ReadOnly(outage),
         }
@@ -85,6 +95,8 @@ impl Inner {
     /// Begins or ends an outage. Without the catalogue, the node does not know who may do what, and where the spaces are.
     pub(super) fn update_outage(&self) {
         let is_repairing = self.catalogue.is_in_repair() || self.data.is_in_repair();
+        // This comes before the end of the outage, so that the node is not ready in between.
+        self.repair_watch.is_unfinished.store(is_repairing || self.has_listed_group_to_repair(), Ordering::Release);
         if !is_repairing && self.peers.outage.get() == Some(Unavailable::Repairing) {
             self.update_space_groups();
             self.update_directory();
@@ -95,6 +107,25 @@ impl Inner {
         } else {
             other_cluster.map(Unavailable::SecondCluster)
         });
+    }
+
+    /// Whether a listed group is in repair, or was lost with the log and is not even open. A group that moves here after the
+    /// repair also waits for a barrier, but no majority has counted on this node there.
+    fn has_listed_group_to_repair(&self) -> bool {
+        if self.repair_watch.is_tidy.load(Ordering::Relaxed) {
+            return false;
+        }
+        let open = self.listed.all();
+        if open.iter().any(|group| group.is_in_repair()) {
+            return true;
+        }
+        let Ok(Some(last_suspect)) = repair::last_suspect_group(&self.log) else { return false };
+        let is_lost = |record: &GroupRecord| {
+            let is_member = record.state == GroupState::Active && record.members.nodes.contains(&self.id.0);
+            let is_open = open.binary_search_by_key(&record.group, |group| group.id.0).is_ok();
+            is_member && record.group <= last_suspect.0 && !is_open
+        };
+        self.catalogue.replica.blocking_read(|state| state.machine.catalogue().groups().any(is_lost))
     }
 
     /// One look at the groups in which this node may have lost data.
@@ -108,8 +139,10 @@ impl Inner {
         self.repair_watch.update(&repairs, self.catalogue.clock.monotonic_ms());
         self.update_outage();
         if !self.repair_watch.is_tidy.load(Ordering::Relaxed) && !self.catalogue.is_in_repair() {
-            match self.finish_repair(repairs.is_empty()).await {
-                Ok(()) => self.repair_watch.is_tidy.store(repairs.is_empty(), Ordering::Relaxed),
+            let is_all_done = || !self.repair_watch.is_unfinished.load(Ordering::Acquire);
+            let was_all_done = is_all_done();
+            match self.finish_repair(was_all_done).await {
+                Ok(()) => self.repair_watch.is_tidy.store(was_all_done && is_all_done(), Ordering::Relaxed),
                 Err(error) => tracing::debug!(%error, "could not finish the repair yet"),
             }
         }
@@ -153,6 +186,7 @@ impl Inner {
         groups.retain(|other| other.id != group.id && other.can_repair(self.id) && !other.leader.is_this_node());
         groups.push(group);
         let suspected = join_all(groups.iter().map(|group| group.consensus.suspect())).await;
+        self.repair_watch.is_tidy.store(false, Ordering::Relaxed);
         self.update_outage();
         suspected.into_iter().collect()
     }

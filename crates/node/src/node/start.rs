@@ -99,6 +99,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         restoring: Mutex::default(),
         announcement: Mutex::new(announcement),
         seen: Seen::default(),
+        surveys: super::survey::Surveys::default(),
         running: OwnedTasks::default(),
         wrong_node_logged: std::sync::Once::new(),
     });

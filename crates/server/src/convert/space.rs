@@ -19,6 +19,7 @@ pub(crate) fn space(record: SpaceRecord, all: &[SpaceRecord]) -> space::Space {
         partition_by: None,
         partitions: None,
         scaling: None,
+        availability: None,
         queue_from: from.map(|from| from.name.to_string()),
         queue: made_for.map(|queue| queue.queue.into()),
     }

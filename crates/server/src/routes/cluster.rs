@@ -33,7 +33,8 @@ pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Paramet
         }
     };
     let (id, answered_by) = (Id::from_u128(status.cluster), status.answered_by.0);
-    let (groups, problems) = (convert::cluster::groups(&status), std::mem::take(&mut status.problems));
+    let groups: Vec<_> = status.groups.iter().map(convert::cluster::group).collect();
+    let problems = std::mem::take(&mut status.problems);
     Ok(reply::json(&Cluster {
         id,
         answered_by,

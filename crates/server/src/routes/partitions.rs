@@ -18,7 +18,7 @@ use willow_core::{
     partition::{self as core, PartitionError, Partitioning, PlanChange},
 };
 use willow_model::{Key, KeyValues, Origin, Value, limits::PAGE_LIMIT};
-use willow_node::ProposeError;
+use willow_node::{Availability, ProposeError};
 
 use crate::caller::Caller;
 use crate::{
@@ -54,17 +54,22 @@ async fn state(app: &InSpace) -> Result<Partitioning, Failure> {
 async fn describe(app: &InSpace, consistency: Consistency) -> Result<Partitions, Failure> {
     let found = app.backend.partitions(app.number(), consistency == Consistency::Stale).await.map_err(failure)?;
     let Some(willow_node::Partitions { state, places, percent_done }) = found else { return Ok(Partitions::default()) };
-    let (leaders, widths, shows_values) =
-        (app.backend.leaders_of(&places).await, state.map.owners.widths(), sees_all_values(app));
+    let (survey, widths, shows_values) = (app.backend.survey().await, state.map.owners.widths(), sees_all_values(app));
     let partitions = places.into_iter().map(|(index, place)| {
-        let (leader, isolated) =
-            (leaders.get(&place.group), state.isolated.iter().find(|it| it.index == index && shows_values));
+        let (group, isolated) =
+            (survey.group(place.group), state.isolated.iter().find(|it| it.index == index && shows_values));
+        let leader =
+            group.filter(|group| group.availability != Availability::Unavailable).and_then(|group| group.leader);
+        let leader_url = survey.nodes.iter().find(|node| Some(node.id) == leader).map(|node| node.client_url.clone());
         Partition {
             index,
             group: place.group.0,
             nodes: place.nodes,
-            leader: leader.map(|(node, _)| node.0),
-            leader_url: leader.map(|(_, url)| url.to_string()).filter(|url| !url.is_empty()),
+            leader: leader.map(|node| node.0),
+            leader_url: leader_url.filter(|url| !url.is_empty()),
+            availability: group.map(|group| convert::cluster::availability(group.availability)),
+            live_replicas: group.map(|group| group.live_replicas as u32),
+            replicas: group.map(|group| group.replicas as u32),
             share: widths[&index] as f64 / core::HashRange::ALL.width() as f64,
             isolated: isolated.map(|isolated| pair(&state.map.key, isolated.value.clone())),
         }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future::join_all, stream};
 use http::StatusCode;
 use serde::Deserialize;
 use willow_api::partition::Scaling;
@@ -21,6 +21,7 @@ use crate::{
     app::App,
     caller::Caller,
     convert::{
+        cluster::availability,
         out_of_bounds,
         refusal::{self, no_such_space},
         space as to,
@@ -67,11 +68,21 @@ pub(super) fn check_visible(name: &str) -> Result<(), Failure> {
     if name.contains('/') { Err(no_such_space(name).into()) } else { Ok(()) }
 }
 
+/// Like [`describe`], with the availability of each space.
+async fn describe_all(app: &App, records: Vec<&SpaceRecord>, all: &[SpaceRecord]) -> Vec<Space> {
+    let describing = join_all(records.iter().map(|record| describe(app, (*record).clone(), all)));
+    let (mut spaces, survey) = tokio::join!(describing, app.backend.survey());
+    for (space, record) in spaces.iter_mut().zip(records) {
+        space.availability = survey.groups_of(record).map(|group| group.availability).max().map(availability);
+    }
+    spaces
+}
+
 /// The space with this name, without its size.
 async fn find(app: &App, name: &str) -> Result<Space, Failure> {
     let spaces = app.backend.spaces(Consistency::Linearizable).await.map_err(refusal::read_error)?;
-    let found = spaces.iter().find(|space| *space.name == *name).cloned().ok_or_else(|| no_such_space(name))?;
-    Ok(describe(app, found, &spaces).await)
+    let found = spaces.iter().filter(|space| *space.name == *name).collect();
+    Ok(describe_all(app, found, &spaces).await.pop().ok_or_else(|| no_such_space(name))?)
 }
 
 pub(crate) async fn create_space(
@@ -113,7 +124,7 @@ pub(crate) async fn list_spaces(
     let mut shown =
         all.iter().filter(|space| after.as_ref().is_none_or(|after| space.name > *after) && app.shows(&space.name));
     let page = shown.by_ref().take(limit.map_or(usize::MAX, |limit| limit as usize));
-    let mut spaces = futures_util::future::join_all(page.map(|space| describe(&app, space.clone(), &all))).await;
+    let mut spaces = describe_all(&app, page.collect(), &all).await;
     let next_page_token = shown.next().and_then(|_| spaces.last()).map(|last| tokens.seal(&last.name));
     let with_sizes = spaces.iter_mut().filter(|space| app.shows_size(&space.name)).collect();
     // A linearizable read would wake every sleeping group.

@@ -75,7 +75,9 @@ async fn failure_14_metrics_have_routes_and_no_keys_of_users() {
     assert!(text.contains(r#"route="unmatched",method="GET",status="404"} 1"#), "{text}");
     assert!(text.contains(r#"willow_node_durable_seconds_bucket{le="0.00005"}"#), "{text}");
     assert!(text.contains(r#"willow_queue_items{state="waiting"} 0"#), "{text}");
-    assert!(text.contains(r#"willow_group_leading{group="1"} 1"#), "{text}");
+    for metric in ["leading", "available", "replicas", "live_replicas"] {
+        assert!(text.contains(&format!(r#"willow_group_{metric}{{group="1"}} 1"#)), "{text}");
+    }
     assert!(text.contains("\nprocess_start_time_seconds 1"), "{text}");
     assert!(!text.contains("secret"), "{text}");
     assert!(text.ends_with("# EOF\n"));

@@ -2,6 +2,7 @@
 
 use std::{
     fmt,
+    sync::Arc,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
@@ -19,7 +20,7 @@ use willow_core::{
     space::GetSpace,
     space_list::QueueOfSpace,
 };
-use willow_node::{GroupReport, Histogram, NodeReport, Role, Stats, Unavailable};
+use willow_node::{Availability, GroupHealth, GroupReport, Histogram, NodeReport, Role, Stats, Survey, Unavailable};
 
 use super::{
     data_usage::{self, DataUsage},
@@ -40,13 +41,16 @@ const MAX_CONCURRENT: usize = 64;
 /// All metrics as OpenMetrics text.
 pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
     let outage = app.backend.outage();
+    let queues = async { if outage.is_none() { queue_totals(app).await.map(Some) } else { Ok(None) } };
+    let (queues, survey) = tokio::join!(queues, app.backend.survey());
     let moment = Moment {
         stats: app.backend.stats(),
         ready: app.backend.health().is_ready(),
         report: app.backend.report(),
         is_memory_full: app.backend.memory_use() != willow_node::MemoryUse::Normal,
         is_diverged: matches!(outage, Some(Unavailable::Diverged(_))),
-        queues: if outage.is_none() { Some(queue_totals(app).await?) } else { None },
+        survey,
+        queues: queues?,
     };
     let process = Process { started: app.metrics.started };
     let mut registry = Registry::with_prefix("willow");
@@ -197,13 +201,14 @@ struct Moment {
     report: NodeReport,
     is_memory_full: bool,
     is_diverged: bool,
+    survey: Arc<Survey>,
     /// `None` while the node is out of service.
     queues: Option<QueueTotals>,
 }
 
 impl Collector for Moment {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Self { stats, ready, report, is_memory_full, is_diverged, queues } = self;
+        let Self { stats, ready, report, is_memory_full, is_diverged, survey, queues } = self;
         let mut out = Out(&mut encoder);
         out.gauge("node_ready", "1 when the node takes writes", u64::from(*ready))?;
         out.gauge("node_applied_index", "Index of the last log entry applied", stats.applied_index)?;
@@ -271,6 +276,7 @@ impl Collector for Moment {
             lag,
         )?;
         out.groups(&report.groups)?;
+        out.survey(survey)?;
         queues.as_ref().map_or(Ok(()), |queues| Self::encode_queues(&mut out, queues))
     }
 }
@@ -373,12 +379,29 @@ impl Out<'_, '_> {
         Ok(())
     }
 
+    /// All nodes and groups of the cluster. Every node reports all of them, because those that have failed report nothing.
+    fn survey(&mut self, survey: &Survey) -> fmt::Result {
+        let members = survey.nodes.iter().map(|node| (node.id.to_string(), u64::from(node.report.is_ok())));
+        self.labelled("member_reachable", "1 if the member of the cluster answers this node", "member", members)?;
+        let begun = || survey.groups.iter().filter(|group| group.availability != Availability::Starting);
+        let mut each = |name: &str, help: &str, value: fn(&GroupHealth) -> u64| {
+            self.labelled(name, help, "group", begun().map(|group| (group.group.to_string(), value(group))))
+        };
+        each("group_available", "1 if the group can commit, as this node sees it", |group| {
+            u64::from(group.availability != Availability::Unavailable)
+        })?;
+        each("group_replicas", "Replicas that the group should have", |group| group.replicas as u64)?;
+        each("group_live_replicas", "Voters that answer, can write, and follow the leader", |group| {
+            group.live_replicas as u64
+        })
+    }
+
     /// This node's view of its Raft groups. The label is the id of the group, as in `willow cluster status`.
     fn groups(&mut self, groups: &[GroupReport]) -> fmt::Result {
         let mut each = |name: &str, help: &str, value: fn(&GroupReport) -> u64| {
             self.labelled(name, help, "group", groups.iter().map(|group| (group.group.0.to_string(), value(group))))
         };
-        // A leader that is cut off does not know this yet. But `node_ready` does.
+        // A leader that is cut off does not know this yet. But `group_available` does.
         each("group_leading", "1 if this node leads the group, as far as it knows", |group| {
             u64::from(group.role == Role::Leader)
         })?;

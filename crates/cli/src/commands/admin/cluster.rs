@@ -16,7 +16,7 @@ use indicatif::HumanBytes;
 use serde::Serialize;
 use willow_client::{
     Backup, BackupError, Client,
-    api::cluster::{Cluster, Group, HealthState, Node, NodeState, Role},
+    api::cluster::{Availability, Cluster, Group, HealthState, Node, NodeState, Role},
 };
 use willow_server::{BackupContents, RestoredSpace};
 
@@ -28,7 +28,7 @@ use crate::{
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
-    /// Show all nodes and the leaders
+    /// Show all nodes, whether each Raft group can commit, and problems with their cures
     Status,
     /// Remove a node, even if it is permanently down
     Remove {
@@ -96,7 +96,8 @@ const NODES: Columns = &[
     "peers",
     "why",
 ];
-const GROUPS: Columns = &["group", "name", "leader", "voters", "learners", "term", "committed"];
+const GROUPS: Columns =
+    &["group", "name", "availability", "live", "leader", "voters", "learners", "term", "committed", "why"];
 
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     match verb {
@@ -316,11 +317,14 @@ fn line(node: &Node) -> NodeLine<'_> {
 struct GroupLine<'a> {
     group: u32,
     name: &'a str,
+    availability: Option<Availability>,
+    live: Option<String>,
     leader: String,
     voters: String,
     learners: Option<String>,
     term: u64,
     committed: u64,
+    why: Option<&'a str>,
 }
 
 fn groups(cluster: &Cluster) -> Vec<GroupLine<'_>> {
@@ -332,12 +336,20 @@ fn group_line(group: &Group) -> GroupLine<'_> {
     GroupLine {
         group: group.id,
         name: &group.name,
+        availability: group.availability,
+        live: live_replicas(group.live_replicas, group.replicas),
         leader: group.leader.map_or_else(|| "none".to_owned(), |node| node.to_string()),
         voters: ids(&group.voters),
         learners: Some(ids(&group.learners)).filter(|ids| !ids.is_empty()),
         term: group.term,
         committed: group.committed_index,
+        why: group.reason.as_deref(),
     }
+}
+
+/// `2/3`. An older server does not say it.
+pub(super) fn live_replicas(live: Option<u32>, all: Option<u32>) -> Option<String> {
+    Some(format!("{}/{}", live?, all?))
 }
 
 #[cfg(test)]
@@ -402,6 +414,10 @@ mod tests {
                 committed_index: 40,
                 voters: vec![1, 3],
                 learners: vec![2],
+                availability: Some(Availability::Unavailable),
+                live_replicas: Some(1),
+                replicas: Some(2),
+                reason: Some("node 3 does not answer".to_owned()),
             }],
             problems: vec![],
         };
@@ -411,8 +427,8 @@ mod tests {
             2   active  ready        learner    learner  3     2    64.00 MiB  0 B       16.00 GiB  0.1.0    http://10.0.0.2:7070  10.0.0.2:7171  -
             3   active  unreachable  -          -        -     -    -          -         -          -        http://10.0.0.3:7070  10.0.0.3:7171  10.0.0.3:7171 cannot be reached: connection refused"#]].assert_eq(&table_of(&nodes(&cluster), NODES));
         expect![[r#"
-            group  name  leader  voters  learners  term  committed
-            1      data  none    1,3     2         3     40"#]]
+            group  name  availability  live  leader  voters  learners  term  committed  why
+            1      data  unavailable   1/2   none    1,3     2         3     40         node 3 does not answer"#]]
         .assert_eq(&table_of(&groups(&cluster), GROUPS));
     }
 }

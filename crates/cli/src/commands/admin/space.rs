@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Subcommand;
 use serde_json::{Value, json};
-use willow_api::cluster::Group;
+use willow_api::cluster::{Availability, Group};
 use willow_api::limiter::Limit;
 use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space, SpaceState};
 use willow_client::Client;
@@ -182,6 +182,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 Format::Table => output.list(&page.spaces.iter().map(row).collect::<Vec<_>>(), SPACES)?,
                 _ => output.list(&page.spaces, SPACES)?,
             }
+            if page.spaces.iter().any(|space| space.availability == Some(Availability::Unavailable)) {
+                eprintln!("note: a space or some of its partitions cannot commit; `willow cluster status` says why");
+            }
             if let Some(token) = page.next_page_token {
                 eprintln!("note: there are more; add --page-token {token}");
             }
@@ -219,11 +222,15 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
     }
 }
 
-/// A space in a table, where `scaling 40%` replaces the state `active`.
+/// A space in a table, where `unavailable`, `scaling 40%` or `degraded` replaces the state `active`.
 fn row(space: &Space) -> Value {
-    let mut row = json!(Space { scaling: None, ..space.clone() });
-    if let Some(scaling) = space.scaling.filter(|_| space.state == SpaceState::Active) {
-        row["state"] = format!("scaling {}%", scaling.percent).into();
+    let mut row = json!(Space { scaling: None, availability: None, ..space.clone() });
+    match (space.availability, space.scaling) {
+        _ if space.state != SpaceState::Active => {}
+        (Some(Availability::Unavailable), _) => row["state"] = "unavailable".into(),
+        (_, Some(scaling)) => row["state"] = format!("scaling {}%", scaling.percent).into(),
+        (Some(Availability::Degraded), None) => row["state"] = "degraded".into(),
+        (Some(Availability::Available | Availability::Starting) | None, None) => {}
     }
     row
 }

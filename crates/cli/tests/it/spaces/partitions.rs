@@ -105,9 +105,9 @@ fn the_busiest_value_is_isolated_and_rejoins() {
     shop.says("space rejoin shop --where tenant=acne", 0, "was not isolated");
     shop.says("space rejoin shop --where tenant=acme", 0, "tenant=acme is back in its hash partition");
     expect![[r"
-        index  share  group  nodes  leader
-        1      50.0%  1      1      1
-        2      50.0%  1      1      1
+        index  share  group  nodes  leader  availability  live
+        1      50.0%  1      1      1       available     1/1
+        2      50.0%  1      1      1       available     1/1
     "]]
     .assert_eq(&shop.run("space partitions shop"));
     assert_eq!(shop.run("item list orders").matches("tenant=acme").count(), 2);

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use willow_core::RequestId;
 use willow_core::{
     Refusal, SpaceNumber,
@@ -15,13 +15,10 @@ use willow_core::{
 };
 
 use super::router::{Call, Part, Result, Router, all};
-use crate::{GroupId, Node, NodeId, Role, group::leader::Leader};
+use crate::{GroupId, Node};
 
 /// Below this size in rows, a value always moves itself.
 const SMALL_VALUE_ROWS: u64 = if cfg!(test) { 100 } else { 10_000 };
-
-/// Every client asks for the leaders, so other nodes are asked at most this often.
-const LEADERS_CACHED_MS: u64 = 2_000;
 
 /// The partitions of a space.
 #[derive(Clone, Debug)]
@@ -90,35 +87,6 @@ impl Node {
         let common = wanted.iter().filter(|node| members.contains(node)).count();
         (group.state != GroupState::Removed && wanted != members)
             .then(|| (100 * common / (wanted.len() + members.len() - common)) as u32)
-    }
-
-    /// The leader of each of these groups and its URL for clients, as far as they are known.
-    pub async fn leaders_of(
-        &self,
-        places: &BTreeMap<PartitionIndex, PartitionPlace>,
-    ) -> BTreeMap<GroupId, (NodeId, Box<str>)> {
-        let (inner, mut leaders, mut asked) = (&self.inner, BTreeMap::new(), std::collections::BTreeSet::new());
-        let (cache, now_ms) = (&inner.partitioned.leaders, inner.catalogue.clock.monotonic_ms());
-        cache.write().retain(|_, (_, heard_ms)| now_ms < *heard_ms + LEADERS_CACHED_MS);
-        for place in places.values() {
-            match inner.group(place.group).map(|group| group.leader.get()) {
-                Some(Leader::ThisNode) => leaders.extend([(place.group, inner.id)]),
-                Some(Leader::OtherNode(node)) => leaders.extend([(place.group, node)]),
-                _ => match cache.read().get(&place.group) {
-                    Some((node, _)) => leaders.extend([(place.group, *node)]),
-                    None => asked.extend(place.nodes.iter().copied().map(NodeId)),
-                },
-            }
-        }
-        for (node, report) in asked.iter().zip(join_all(asked.iter().map(|node| inner.report_of(*node))).await) {
-            for group in report.iter().flat_map(|report| &report.groups).filter(|group| group.role == Role::Leader) {
-                leaders.insert(group.group, *node);
-                cache.write().insert(group.group, (*node, now_ms));
-            }
-        }
-        let urls: BTreeMap<_, _> =
-            inner.records().into_iter().map(|node| (NodeId(node.node), node.facts.client_url)).collect();
-        leaders.into_iter().map(|(group, node)| (group, (node, urls.get(&node).cloned().unwrap_or_default()))).collect()
     }
 
     /// Changes the plan of a space. The space follows it in the background. To repeat a change does nothing.

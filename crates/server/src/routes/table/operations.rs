@@ -152,7 +152,8 @@ endpoints! { "operations"
     /// Check whether the node accepts writes
     ///
     /// Readiness probe. Returns 200 if the node accepts writes. Otherwise, it returns 503, with the reason and what to
-    /// do.
+    /// do. It fails while group 1 cannot commit, and while this node repairs any of its groups. It does not fail because an
+    /// isolated space or a partition is unavailable: `GET /v1/cluster` shows that.
     get "/readyz" operations::readyz {
         allowed: Public, effect: Reads, time: Short, reply: Small, batched: false,
         parameters: [], body: [],

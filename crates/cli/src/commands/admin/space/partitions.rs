@@ -17,11 +17,12 @@ use willow_query::{Filter, Op, Query};
 use super::{PATIENCE, Place};
 use crate::{
     args,
+    commands::admin::cluster::live_replicas,
     output::{Columns, Format, Output, failure::Failure, printable},
     quote::word,
 };
 
-const PARTITIONS: Columns = &["index", "share", "group", "nodes", "leader", "isolated"];
+const PARTITIONS: Columns = &["index", "share", "group", "nodes", "leader", "isolated", "availability", "?live"];
 const VALUES: Columns = &["key_values", "operations_per_minute", "items", "partition", "isolated"];
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -198,6 +199,7 @@ fn partition_of<'a>(map: &'a Partitions, value: &KeyValues) -> Option<&'a Partit
 fn row(partition: &Partition) -> Value {
     let mut row = json!(partition);
     row["nodes"] = node_list(&partition.nodes).into();
+    row["live"] = live_replicas(partition.live_replicas, partition.replicas).into();
     row["share"] = partition.isolated.is_none().then(|| format!("{:.1}%", partition.share * 100.0)).into();
     row
 }

@@ -2,10 +2,12 @@
 
 use std::fmt;
 
-use willow_client::api::cluster::{Cluster, HealthState, Node};
+use willow_client::api::cluster::{Cluster, Group, HealthState, Node};
 
 /// A node that lacks no more entries than this has caught up. Some are always in flight.
 const ENTRIES_ON_THEIR_WAY: u64 = 1000;
+/// The groups before this one are the catalogue and the shared spaces.
+const FIRST_ISOLATED_GROUP: u32 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Pod {
@@ -73,7 +75,15 @@ pub(super) fn next_step(pods: &[Pod]) -> Step<'_> {
 pub(super) fn too_few_nodes(cluster: &Cluster, pod: &Pod) -> Option<String> {
     let url = format!("https://{}.", pod.name);
     let runs_in_pod = |node: &Node| node.client_url.as_ref().is_some_and(|other| other.starts_with(&url));
-    cluster.groups.iter().find_map(|group| {
+    let in_pod: Vec<u64> = cluster.nodes.iter().filter(|node| runs_in_pod(node)).map(|node| node.id).collect();
+    let depends_on_pod = |group: &&Group| {
+        let is_elsewhere = !in_pod.is_empty() && !in_pod.iter().any(|node| group.voters.contains(node));
+        // Waiting does not bring back the majority of a lost partition, and the update would never end.
+        let is_lost = group.id >= FIRST_ISOLATED_GROUP
+            && group.live_replicas.is_some_and(|live| live as usize * 2 <= group.voters.len());
+        !is_elsewhere && !is_lost
+    };
+    cluster.groups.iter().filter(depends_on_pod).find_map(|group| {
         let has_caught_up = |node: &&Node| {
             let part = node.groups.iter().find(|part| part.group == group.id);
             node.health == HealthState::Ready
@@ -94,6 +104,7 @@ pub(super) fn too_few_nodes(cluster: &Cluster, pod: &Pod) -> Option<String> {
 mod tests {
     use PodState::{CannotStart, Missing, NotReady, Ready};
     use serde_json::json;
+    use willow_client::api::cluster::NodeGroup;
 
     use super::*;
 
@@ -166,6 +177,24 @@ mod tests {
             "nodes": nodes, "groups": [group],
         });
         serde_json::from_value(cluster).unwrap()
+    }
+
+    #[test]
+    fn an_update_waits_neither_for_a_lost_partition_nor_for_one_on_other_nodes() {
+        let pod = pods(&[(Ready, false)]).remove(0);
+        let with_partition = |voters: [u64; 3], live: u32| {
+            let mut cluster = cluster(5, &[5000; 5]);
+            cluster.nodes[0].client_url = Some("https://0.willow-nodes.team.svc:7070".to_owned());
+            let group = json!({"id": 2, "name": "shop/1", "term": 1, "committed_index": 1, "voters": voters, "live_replicas": live});
+            cluster.groups.push(serde_json::from_value(group).unwrap());
+            for node in &mut cluster.nodes {
+                node.groups.push(NodeGroup { group: 2, ..node.groups[0] });
+            }
+            too_few_nodes(&cluster, &pod)
+        };
+        assert_eq!(with_partition([1, 2, 7], 2).unwrap(), "only 2 of 3 voting nodes work in the group shop/1");
+        assert_eq!(with_partition([2, 3, 7], 2), None);
+        assert_eq!(with_partition([1, 6, 7], 1), None);
     }
 
     #[test]
