@@ -17,9 +17,13 @@ tests:
   - {series: 'willow_node_time_seconds{job="willow", instance="n0"}', values: 0+60x122}
   - {series: 'willow_node_memory_full{job="willow", instance="n0"}', values: 0x122}
   - {series: 'willow_node_disk_free_bytes{job="willow", instance="n0"}', values: 8000000000x122}
-  - {series: 'willow_group_leading{job="willow", instance="n0", group="1"}', values: 1x20 _ _ 0x100}
-  - {series: 'willow_group_leading{job="willow", instance="n1", group="1"}', values: 0x20 1x101}
-  - {series: 'willow_group_voters{job="willow", instance="n1", group="1"}', values: 3x122}
+  - {series: 'willow_group_available{job="willow", instance="n1", group="0"}', values: 1x122}
+  - {series: 'willow_group_replicas{job="willow", instance="n1", group="0"}', values: 3x122}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n1", group="0"}', values: 3x20 2 2 3x100}
+  - {series: 'willow_group_available{job="willow", instance="n1", group="1"}', values: 1x20 0 1x101}
+  - {series: 'willow_group_replicas{job="willow", instance="n1", group="1"}', values: 3x122}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n1", group="1"}', values: 3x20 2 2 3x100}
+  - {series: 'willow_member_reachable{job="willow", instance="n1", member="1"}', values: 1x20 0 0 1x100}
   - {series: 'willow_group_term{job="willow", instance="n1", group="1"}', values: 4x20 5x101}
   - {series: 'willow_group_committed_index{job="willow", instance="n1", group="1"}', values: 0+50000x122}
   - {series: 'willow_group_applied_index{job="willow", instance="n1", group="1"}', values: 0+50000x122}
@@ -53,9 +57,10 @@ tests:
   - {series: 'willow_node_time_seconds{job="willow", instance="n2"}', values: 90+60x122}
   - {series: 'willow_node_memory_full{job="willow", instance="n2"}', values: 1x122}
   - {series: 'willow_node_disk_free_bytes{job="willow", instance="n2"}', values: 1000000000x122}
-  - {series: 'willow_group_leading{job="willow", instance="n1", group="1"}', values: 1x122}
-  - {series: 'willow_group_leading{job="willow", instance="n2", group="1"}', values: 0x122}
-  - {series: 'willow_group_voters{job="willow", instance="n1", group="1"}', values: 4x122}
+  - {series: 'willow_group_available{job="willow", instance="n1", group="0"}', values: 1x122}
+  - {series: 'willow_group_replicas{job="willow", instance="n1", group="0"}', values: 3x122}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n1", group="0"}', values: 2x122}
+  - {series: 'willow_member_reachable{job="willow", instance="n1", member="1"}', values: 0x122}
   - {series: 'willow_group_term{job="willow", instance="n1", group="1"}', values: 0+1x122}
   - {series: 'willow_group_committed_index{job="willow", instance="n1", group="1"}', values: 0+100x122}
   - {series: 'willow_group_applied_index{job="willow", instance="n1", group="1"}', values: 0+100x122}
@@ -88,6 +93,7 @@ tests:
     - {labels: '{alertname="WillowReplicaDiverged"}', value: 2}
     - {labels: '{alertname="WillowPayloadsMissing"}', value: 1}
     - {labels: '{alertname="WillowMemberGone"}', value: 1}
+    - {labels: '{alertname="WillowGroupUnderReplicated"}', value: 1}
     - {labels: '{alertname="WillowFollowerBehind"}', value: 1}
     - {labels: '{alertname="WillowLeaderChanges"}', value: 1}
     - {labels: '{alertname="WillowRestarts"}', value: 1}
@@ -111,21 +117,84 @@ tests:
         summary: The certificate for nodes on n2 ends in 10d 0h 0m 0s.
         runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowCertificateEnds.md
 
-- name: most nodes are lost, in one cluster of two
+- name: most nodes are lost, in one cluster of two, and the partitions do not page one by one
   interval: 1m
   input_series:
-  - {series: 'up{job="willow", namespace="a", instance="n0"}', values: 1x10}
-  - {series: 'up{job="willow", namespace="b", instance="n0"}', values: 1x10}
-  - {series: 'willow_group_leading{job="willow", namespace="a", instance="n0", group="1"}', values: 1x10}
-  - {series: 'willow_group_leading{job="willow", namespace="b", instance="n0", group="1"}', values: 0x10}
+  - {series: 'willow_group_available{job="willow", namespace="a", instance="n0", group="0"}', values: 1x10}
+  - {series: 'willow_group_available{job="willow", namespace="b", instance="n0", group="0"}', values: 0x10}
+  - {series: 'willow_group_available{job="willow", namespace="b", instance="n0", group="7"}', values: 0x10}
   alert_rule_test:
-  - alertname: WillowUnavailable
-    eval_time: 5m
+  - alertname: WillowGroupUnavailable
+    eval_time: 2m
     exp_alerts:
-    - exp_labels: {severity: critical, job: willow, namespace: b, group: "1"}
+    - exp_labels: {severity: critical, job: willow, namespace: b, group: "0"}
       exp_annotations:
-        summary: No Willow node leads group 1.
-        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowUnavailable.md
+        summary: "Raft group 0 cannot commit. `willow cluster status` names its space or partition."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowGroupUnavailable.md
+
+- name: a partition has lost its majority, but its leader and the cluster have not
+  interval: 1m
+  input_series:
+  - {series: 'willow_group_available{job="willow", instance="n0", group="0"}', values: 1x10}
+  - {series: 'willow_group_available{job="willow", instance="n0", group="7"}', values: 0x10}
+  - {series: 'willow_group_leading{job="willow", instance="n0", group="7"}', values: 1x10}
+  - {series: 'willow_node_ready{job="willow", instance="n0"}', values: 1x10}
+  alert_rule_test:
+  - alertname: WillowGroupUnavailable
+    eval_time: 2m
+    exp_alerts:
+    - exp_labels: {severity: critical, job: willow, group: "7"}
+      exp_annotations:
+        summary: "Raft group 7 cannot commit. `willow cluster status` names its space or partition."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowGroupUnavailable.md
+
+- name: a node is cut off, and still lists a group and a member that the others have removed
+  interval: 1m
+  input_series:
+  - {series: 'up{job="willow", instance="n0"}', values: 1x20}
+  - {series: 'willow_group_available{job="willow", instance="n0", group="0"}', values: 1x20}
+  - {series: 'willow_group_replicas{job="willow", instance="n0", group="0"}', values: 3x20}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n0", group="0"}', values: 3x20}
+  - {series: 'willow_group_available{job="willow", instance="n1", group="0"}', values: 0x20}
+  - {series: 'willow_group_replicas{job="willow", instance="n1", group="0"}', values: 3x20}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n1", group="0"}', values: 1x20}
+  - {series: 'willow_group_available{job="willow", instance="n1", group="7"}', values: 0x20}
+  - {series: 'willow_group_replicas{job="willow", instance="n1", group="7"}', values: 3x20}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n1", group="7"}', values: 0x20}
+  - {series: 'willow_member_reachable{job="willow", instance="n1", member="4"}', values: 0x20}
+  promql_expr_test:
+  - {expr: ALERTS, eval_time: 15m, exp_samples: []}
+
+- name: one of five nodes has lost its disk, and has joined again with a new id
+  interval: 1m
+  input_series:
+  - {series: 'willow_group_available{job="willow", instance="n0", group="0"}', values: 1x20}
+  - {series: 'willow_group_available{job="willow", instance="n0", group="7"}', values: 1x20}
+  - {series: 'willow_group_replicas{job="willow", instance="n0", group="7"}', values: 3x20}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n0", group="7"}', values: 2x20}
+  - {series: 'willow_group_available{job="willow", instance="n0", group="8"}', values: 1x20}
+  - {series: 'willow_group_replicas{job="willow", instance="n0", group="8"}', values: 3x20}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n0", group="8"}', values: 2x20}
+  - {series: 'willow_group_available{job="willow", instance="n0", group="9"}', values: 1x20}
+  - {series: 'willow_group_replicas{job="willow", instance="n0", group="9"}', values: 3x20}
+  - {series: 'willow_group_live_replicas{job="willow", instance="n0", group="9"}', values: 3x20}
+  - {series: 'willow_member_reachable{job="willow", instance="n0", member="5"}', values: 0x20}
+  - {series: 'willow_member_reachable{job="willow", instance="n0", member="6"}', values: 1x20}
+  alert_rule_test:
+  - alertname: WillowMemberGone
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, member: "5"}
+      exp_annotations:
+        summary: "Node 5 is a member of the cluster, but no other node reaches it."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowMemberGone.md
+  - alertname: WillowGroupUnderReplicated
+    eval_time: 11m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow}
+      exp_annotations:
+        summary: "Raft groups with too few live replicas: 2. They may not survive the loss of another node."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowGroupUnderReplicated.md
 
 - name: a leader has lost all others, and still believes that it leads
   interval: 1m

@@ -4,20 +4,49 @@
 # WillowCallersDenied depend on how you use Willow.
 groups:
 - name: willow
+  # With a scrape every 15 s, an outage pages within two minutes. `cargo xtask alerts` tests this.
+  interval: 15s
   rules:
   # The cluster does not work, or will soon stop to work.
   - alert: WillowUnavailable
     expr: |-
       max by (job, namespace) (willow_node_ready) == 0
-      or max by (job, namespace, group) (willow_group_leading) == 0
       or sum by (job, namespace) (up{job="willow"}) == 0
       or absent(up{job="willow"})
     for: 1m
     labels: {severity: critical}
     annotations:
       summary: >-
-        No Willow node {{ with $labels.group }}leads group {{ . }}{{ else }}accepts writes{{ end }}.
+        No Willow node accepts writes.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowUnavailable.md
+  # Every node reports all groups, and the best view counts. A node that is cut off from the catalogue may still list deleted
+  # groups, so it counts only for the first two.
+  - alert: WillowGroupUnavailable
+    expr: |-
+      max by (job, namespace, group) (
+        willow_group_available{group=~"0|1"}
+        or willow_group_available and on (job, namespace, instance) willow_group_available{group="0"} == 1
+      ) == 0
+    for: 1m
+    labels: {severity: critical}
+    annotations:
+      summary: >-
+        Raft group {{ $labels.group }} cannot commit. `willow cluster status` names its space or partition.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowGroupUnavailable.md
+  - alert: WillowGroupUnderReplicated
+    expr: |-
+      count by (job, namespace) (
+        min by (job, namespace, group) (
+          willow_group_replicas - willow_group_live_replicas
+          and on (job, namespace, instance) willow_group_available{group="0"} == 1
+        ) > 0
+      )
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Raft groups with too few live replicas: {{ $value }}. They may not survive the loss of another node.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowGroupUnderReplicated.md
   - alert: WillowNodeDown
     expr: up{job="willow"} == 0
     for: 5m
@@ -58,12 +87,15 @@ groups:
         The node {{ $labels.instance }} lacks the data of {{ $value }} items or results.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowPayloadsMissing.md
   - alert: WillowMemberGone
-    expr: max by (job, namespace) (willow_group_voters) > count by (job, namespace) (up{job="willow"})
-    for: 30m
+    expr: |-
+      max by (job, namespace, member) (
+        willow_member_reachable and on (job, namespace, instance) willow_group_available{group="0"} == 1
+      ) == 0
+    for: 10m
     labels: {severity: warning}
     annotations:
       summary: >-
-        {{ $value }} nodes vote, but fewer exist. One that is gone for good still counts.
+        Node {{ $labels.member }} is a member of the cluster, but no other node reaches it.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowMemberGone.md
   - alert: WillowFollowerBehind
     expr: |-
