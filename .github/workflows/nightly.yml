@@ -24,6 +24,7 @@ jobs:
           - cargo xtask fuzz-http --seconds 1800
           - cargo xtask soak-pages && cargo xtask soak-window && cargo xtask soak-outage
           - cargo build --package willow && cargo xtask proxies
+          - cargo build --package willow && cargo xtask alerts
           - cargo build --package willow && cargo xtask kubernetes
           - cargo build --package willow && cargo xtask keycloak
           # Only checks that the benchmark programs work.

@@ -8,7 +8,7 @@ use crate::{go, setup, skip};
 
 /// Needs the `willow` binary, which the other tests have built.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
-    let promtool = setup::promtool(sh)?;
+    let promtool = setup::prometheus(sh, "promtool")?;
     cmd!(sh, "{promtool} check rules deploy/prometheus/willow.rules.yaml").run()?;
     cmd!(sh, "{promtool} test rules deploy/prometheus/willow.rules.test.yaml").run()?;
     if cmd!(sh, "go version").quiet().ignore_stderr().read().is_err() {

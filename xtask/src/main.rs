@@ -1,5 +1,6 @@
 //! Every task of this repository in one place: `cargo xtask <task>`.
 
+mod alerts;
 mod bench;
 mod chaos;
 mod clients;
@@ -95,6 +96,8 @@ enum Task {
     },
     /// Test the Helm chart, the alerts, the dashboard and the runbook, with real servers. Run `cargo build` first
     Deploy,
+    /// Break real clusters, and check that a real Prometheus pages in time with the shipped alerts. Run `cargo build` first
+    Alerts(alerts::Arguments),
     /// Let 32 clients use a limit of 100 a minute for ten minutes, on a temporary server
     SoakWindow,
     /// Stop a server for more than a minute while recurring items are due
@@ -153,6 +156,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::Site { test: false, .. } => site::build(&sh).map(drop),
         Task::Site { test: true, .. } => site::test(&sh),
         Task::Deploy => deploy::test(&sh),
+        Task::Alerts(arguments) => alerts::run(&sh, &arguments),
         Task::SoakPages => test::soak(&sh, "willow-query", "pages_under_writes", "soak_pages"),
         Task::SoakWindow => test::soak(&sh, "willow", "it", "soak_window"),
         Task::SoakOutage => test::soak(&sh, "willow", "it", "soak_outage"),

@@ -1,6 +1,6 @@
 //! Installs what the tasks need besides the Rust toolchain, from Debian's packages and PyPI.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use xshell::{Shell, cmd};
@@ -11,7 +11,7 @@ const PEERS: &[&str] = &["redis-server", "etcd-server", "beanstalkd", "protobuf-
 /// The folder of the Python tools for tests.
 pub(crate) const VENV: &str = "target/venv";
 
-/// The folder for `promtool`, if it is not installed.
+/// The folder for `prometheus` and `promtool`, if they are not installed.
 const PROMETHEUS: &str = "target/prometheus";
 
 pub(crate) fn run(sh: &Shell, peers: bool) -> anyhow::Result<()> {
@@ -96,21 +96,20 @@ pub(crate) fn schemathesis(sh: &Shell) -> anyhow::Result<String> {
     Ok(program)
 }
 
-/// The program that tests alerts. Debian has it only in the package of the whole server. We take it out of the package,
-/// because an installation would start the server.
-pub(crate) fn promtool(sh: &Shell) -> anyhow::Result<String> {
-    if cmd!(sh, "promtool --version").quiet().ignore_stderr().read().is_ok() {
-        return Ok("promtool".to_owned());
+/// The path of `prometheus` or `promtool`. We take them out of Debian's package, because an installation would start the server.
+pub(crate) fn prometheus(sh: &Shell, name: &str) -> anyhow::Result<PathBuf> {
+    if cmd!(sh, "{name} --version").quiet().ignore_stderr().read().is_ok() {
+        return Ok(name.into());
     }
-    let program = format!("{PROMETHEUS}/usr/bin/promtool");
+    let program = sh.current_dir().join(PROMETHEUS).join("usr/bin").join(name);
     if !sh.path_exists(&program) {
-        eprintln!("getting promtool from Debian's package of Prometheus");
+        eprintln!("getting {name} from Debian's package of Prometheus");
         sh.create_dir(PROMETHEUS)?;
         let _folder = sh.push_dir(PROMETHEUS);
         if cmd!(sh, "apt-get download prometheus").quiet().ignore_stderr().run().is_err() {
             // A fresh machine does not know its packages yet.
             apt_update(sh)?;
-            cmd!(sh, "apt-get download prometheus").quiet().run().context("download promtool")?;
+            cmd!(sh, "apt-get download prometheus").quiet().run().context("download Prometheus")?;
         }
         let files = sh.read_dir(".")?;
         let package = files.iter().find(|file| file.extension().is_some_and(|end| end == "deb"));
