@@ -28,6 +28,8 @@ test('the page goes on while another node takes over', async () => {
     await page.locator('.pill', { hasText: 'paused' }).first().waitFor()
     await page.goto(`${other.url}/#/cluster`)
     await page.locator('.pill', { hasText: 'unreachable' }).first().waitFor()
+    await page.getByRole('region', { name: 'Groups' }).getByRole('row', { name: /data.*degraded 2 of 3/ }).waitFor()
+    await page.getByRole('region', { name: 'Problems' }).getByText(`willow cluster remove ${leader}`).waitFor()
     assert.deepEqual(faults, [])
   } finally {
     await browser.close()

@@ -1,4 +1,4 @@
-<!-- The nodes, the groups with their leaders, and the spaces. -->
+<!-- The problems, the nodes, the groups with their availability, and the spaces. -->
 <script lang="ts">
   import { backUp, handOver, isolateSpace, limitSpace, removeNode } from '../actions/cluster'
   import { read, type Cluster, type Space } from '../lib/api'
@@ -6,6 +6,8 @@
   import { route } from '../lib/route.svelte'
   import { bytes, count, visible } from '../lib/text'
   import Act from '../parts/Act.svelte'
+  import Availability from '../parts/Availability.svelte'
+  import Notices from '../parts/Notices.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
 
@@ -15,6 +17,7 @@
   const groups = (node: Node) => node.groups ?? []
   const lag = (node: Node) => Math.max(0, ...groups(node).map(({ lag }) => lag))
   const hasPartitions = $derived(spaces.value?.some((space) => space.partition_by))
+  const stateOf = ({ state, availability }: Space) => (state === 'active' && (availability === 'degraded' || availability === 'unavailable') ? availability : state)
   const isSeveral = $derived((cluster.value?.nodes.length ?? 0) > 1)
 </script>
 
@@ -25,6 +28,7 @@
   </div>
   <Trouble of={cluster} />
   {#if cluster.value}
+    <Notices title="Problems" texts={cluster.value.problems} kind="bad" />
     <section class="card">
       <h2>Nodes</h2>
       <Table label="Nodes" isSlim>
@@ -49,12 +53,13 @@
     <section class="card">
       <h2>Groups</h2>
       <Table label="Groups" isSlim>
-        <thead><tr><th>Group</th><th>Contents</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
+        <thead><tr><th>Group</th><th>Contents</th><th>Availability</th><th class="number">Live replicas</th><th>Leader</th><th>Voters</th><th>Catching up</th>{#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.groups ?? [] as group (group.id)}
             <tr>
               <td class="named">{group.id}</td>
-              <td>{group.name}</td>
+              <td>{group.name}{#if group.reason}<div class="quiet">{group.reason}</div>{/if}</td>
+              <Availability of={group} />
               <td>{#if group.leader === undefined}<span class="pill failed">none</span>{:else}node {group.leader}{/if}</td>
               <td>{group.voters?.join(', ') ?? '–'}</td>
               <td class:none={!group.learners?.length}>{group.learners?.join(', ') || '–'}</td>
@@ -74,7 +79,7 @@
           {#each spaces.value as space (space.number)}
             <tr>
               <td>{space.name}{#if space.queue}{' '}<span class="quiet">the queue {space.queue}</span>{/if}</td>
-              <td><span class="pill {space.state}">{space.state}</span>{#if space.moving_to}{' '}<span class="pill delayed">moving to group {space.moving_to}</span>{/if}
+              <td><span class="pill {stateOf(space)}">{stateOf(space)}</span>{#if space.moving_to}{' '}<span class="pill delayed">moving to group {space.moving_to}</span>{/if}
                 {#if space.scaling}<span class="pill delayed">scaling {space.scaling.percent}%</span>{/if}</td>
               <td>{space.group}</td>
               {#if space.partition_by}<td><a href={route.to(['partitions'], { space: space.name })}>{space.partitions} by {visible(space.partition_by)}</a></td>

@@ -6,6 +6,7 @@
   import { pairsText } from '../lib/pairs'
   import { count, many, visible } from '../lib/text'
   import Act from '../parts/Act.svelte'
+  import Availability from '../parts/Availability.svelte'
   import Pairs from '../parts/Pairs.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
@@ -63,15 +64,17 @@
     <section class="card">
       <h2>Placement</h2>
       <Table label="Placement" isSlim>
-        <thead><tr><th>Partition</th><th>Contents</th><th>Group</th><th>Nodes</th><th>Leader</th><th><span class="unseen">Actions</span></th></tr></thead>
+        <thead><tr><th>Partition</th><th>Contents</th><th>Availability</th><th class="number">Live replicas</th><th>Group</th><th>Nodes</th><th>Leader</th><th><span class="unseen">Actions</span></th></tr></thead>
         <tbody>
-          {#each map.value.partitions as { index, share, isolated, group, nodes, leader } (index)}
+          {#each map.value.partitions as partition (partition.index)}
+            {@const { index, share, isolated, group, nodes, leader } = partition}
             <tr>
               <td class="named">{index}</td>
               <td class="bare">{#if isolated}<Pairs pairs={isolated} />{:else}{(100 * share).toFixed(1)}% of the hashes{/if}</td>
+              <Availability of={partition} />
               <td>{group}</td>
               <td>{nodes.join(', ')}</td>
-              <td>{#if leader === undefined}<span class="quiet">unknown</span>{:else}node {leader}{/if}</td>
+              <td>{#if leader === undefined}<span class="quiet">none</span>{:else}node {leader}{/if}</td>
               <td class="number bare" class:none={!isolated}>{#if isolated}{@render action(isolated, true)}{/if}</td>
             </tr>
           {/each}
