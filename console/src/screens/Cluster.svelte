@@ -18,6 +18,7 @@
   const lag = (node: Node) => Math.max(0, ...groups(node).map(({ lag }) => lag))
   const hasPartitions = $derived(spaces.value?.some((space) => space.partition_by))
   const stateOf = ({ state, availability }: Space) => (state === 'active' && (availability === 'degraded' || availability === 'unavailable') ? availability : state)
+  const hasZones = $derived(cluster.value?.nodes.some((node) => node.zone))
   const isSeveral = $derived((cluster.value?.nodes.length ?? 0) > 1)
 </script>
 
@@ -29,17 +30,20 @@
   <Trouble of={cluster} />
   {#if cluster.value}
     <Notices title="Problems" texts={cluster.value.problems} kind="bad" />
+    <Notices title="Warnings" texts={cluster.value.warnings} kind="warn" />
     <section class="card">
       <h2>Nodes</h2>
       <Table label="Nodes" isSlim>
-        <thead><tr><th>Node</th><th>Health</th><th>Address</th><th class="number">Leads</th><th class="number">Lag (entries)</th><th class="number">Used disk</th><th class="number">Free disk</th>
+        <thead><tr><th>Node</th><th>Health</th>{#if hasZones}<th>Zone</th>{/if}<th>Address</th>{#if isSeveral}<th class="number">Round trip</th>{/if}<th class="number">Leads</th><th class="number">Lag (entries)</th><th class="number">Used disk</th><th class="number">Free disk</th>
           {#if isSeveral}<th><span class="unseen">Actions</span></th>{/if}</tr></thead>
         <tbody>
           {#each cluster.value.nodes as node (node.id)}
             <tr>
               <td class="named">{node.id}{#if node.id === cluster.value.answered_by}{' '}<span class="quiet">(this page)</span>{/if}</td>
               <td><span class="pill {node.health}">{node.health}</span> {node.reason ?? ''}</td>
+              {#if hasZones}<td class:none={!node.zone}>{node.zone ?? '–'}</td>{/if}
               <td class:none={!node.client_url}>{node.client_url ?? '–'}</td>
+              {#if isSeveral}<td class="number" class:none={node.round_trip_ms === undefined}>{node.round_trip_ms === undefined ? '–' : `${count(node.round_trip_ms)} ms`}</td>{/if}
               <td class="number">{count(groups(node).filter(({ role }) => role === 'leader').length)} of {count(groups(node).length)}</td>
               <td class="number">{count(lag(node))}</td>
               <td class="number">{node.disk ? bytes(node.disk.log_bytes + node.disk.snapshot_bytes + (node.disk.payload_bytes ?? 0)) : '–'}</td>
