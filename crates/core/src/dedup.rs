@@ -431,11 +431,18 @@ impl Dedup {
         if let Outcome::Partition(PartitionOutcome::Chosen(choice)) = *outcome { Some(choice) } else { None }
     }
 
-    /// A choice is recorded like an answer, so it expires like one, and moves with the hash of the anchor.
-    pub(crate) fn set_choice(&mut self, id: RequestId, choice: Choice, now_ms: u64, version: LogVersion) {
+    /// Whether the anchor of a dequeue has noted several attempts, or a choice.
+    pub(crate) fn is_contested(&self, id: RequestId) -> bool {
+        self.records.slot(&id.of_choice()).is_some()
+    }
+
+    /// Without a choice, this only notes that there are several attempts. It is recorded like an answer, so it expires like one, and
+    /// moves with the hash of the anchor.
+    pub(crate) fn set_choice(&mut self, id: RequestId, choice: Option<Choice>, now_ms: u64, version: LogVersion) {
         let request = Request { id: id.of_choice(), command: Fingerprint::default(), call: CallId::first(0) };
+        let outcome = Outcome::Partition(choice.map_or(PartitionOutcome::Repeated, PartitionOutcome::Chosen));
         self.records.slot(&request.id).and_then(|old| self.remove(old));
-        self.record(&request, &Outcome::Partition(PartitionOutcome::Chosen(choice)), now_ms, version);
+        self.record(&request, &outcome, now_ms, version);
         self.set_value_hash(&request.id, id.anchor());
     }
 

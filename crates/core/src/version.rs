@@ -245,6 +245,8 @@ features! {
     ChosenAnswers = 18,
     /// Partitions report whether a worker waits for a loan, and the home stores an upper bound of what each has borrowed.
     LoanCeilings = 18,
+    /// Under a global limit, a partition serves any of the workers that also wait in other partitions, and not the oldest.
+    SpreadWaiters = 18,
 }
 
 /// This build is too old for the log.

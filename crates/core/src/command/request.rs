@@ -122,8 +122,9 @@ impl RequestId {
         self.part(u32::MAX as usize)
     }
 
-    /// The id of the record in which the anchor of this dequeue keeps its choice.
-    pub(crate) fn of_choice(self) -> Self {
+    /// The id of the record in which the anchor of this dequeue notes that there are several attempts, and then its choice.
+    #[must_use]
+    pub fn of_choice(self) -> Self {
         self.part(u32::MAX as usize - 1)
     }
 

@@ -154,8 +154,9 @@ impl Space {
     ) -> Reply {
         self.check_route(route, &command)?;
         let Route { expects, is_copy, records_empty, borrow_ms, anchor, repeats } = route.unwrap_or_default();
-        if anchor.is_some() && request.is_some_and(|it| self.dedup.is_retry(&it) || self.dedup.choice(it.id).is_some())
-        {
+        let anchored = request.filter(|_| anchor.is_some());
+        if let Some(retry) = anchored.filter(|it| self.dedup.is_retry(it) || self.dedup.is_contested(it.id)) {
+            self.contest(retry.id);
             return Ok(Outcome::Partition(PartitionOutcome::Repeated));
         }
         if repeats.zip(request).is_some_and(|(item, request)| !self.dedup.can_repeat(request.id, item)) {
@@ -196,6 +197,10 @@ impl Space {
             _ => self.execute(request, entropy, command),
         };
         (self.cx.value_hash, self.cx.is_copy) = (None, false);
+        // A wait that gets nothing leaves no record, so the next attempt would seem to be the first.
+        if let (Some(request), Ok(Outcome::Waiting(_))) = (anchored, &reply) {
+            self.contest(request.id);
+        }
         if let (Some(request), Ok(outcome)) = (new_request, &reply) {
             if records_empty && !outcome.has_changed() {
                 self.dedup.record(&request, outcome, self.cx.now_ms, self.cx.version);

@@ -351,6 +351,11 @@ impl Limiter {
         Some((id, self.loan(&row.bucket))).filter(|(_, amount)| *amount > 0)
     }
 
+    /// Whether this is a partition that has borrowed anything.
+    pub(crate) fn has_loans(&self) -> bool {
+        !self.loans.is_empty()
+    }
+
     /// Whether a part of some loan is unused.
     pub(crate) fn has_spare_loan(&self, now_ms: u64) -> bool {
         self.loans.iter().take(SAMPLE).any(|(_, Loan { bucket, .. })| {

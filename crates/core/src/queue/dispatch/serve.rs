@@ -15,8 +15,9 @@ use willow_model::Id;
 
 use super::{consumer_groups::Taker, take_items::TakeRequest};
 use crate::{
-    Context, WaiterId,
+    Context, Feature, WaiterId,
     limiter::Limiter,
+    paging::draw::mix,
     queue::{
         PauseKind, Queues,
         state::rows::{BlockedBy, Channel, ChannelScan, Offer, QueueRow},
@@ -24,6 +25,9 @@ use crate::{
     table::{Slot, Table},
 };
 use std::collections::VecDeque;
+
+/// The oldest consumers among which a partition draws.
+const DRAWN_FROM: usize = 16;
 
 /// What a search brought a waiting consumer.
 #[derive(Debug)]
@@ -173,7 +177,8 @@ impl Queues {
                 Taker::Nobody => return,
                 Taker::AskFrom(next) => return self.offer_later(slot, next, cx),
                 Taker::Consumer(oldest) => {
-                    let consumer = self.consumer_for(slot, oldest, cx);
+                    let drawn = self.draw_like(oldest, limiter, cx);
+                    let consumer = self.consumer_for(slot, drawn, cx);
                     match self.serve_consumer(consumer, Some(slot), None, limiter, cx) {
                         Served::Items => from = oldest,
                         Served::Nothing => return,
@@ -256,11 +261,30 @@ impl Queues {
                 }
                 return;
             }
-            if let Served::Later(scan) = self.serve_consumer(consumer, None, None, limiter, cx) {
-                self.search_in_background(consumer, scan, open_set, cx);
+            let drawn = self.draw_like(consumer, limiter, cx);
+            match self.serve_consumer(drawn, None, None, limiter, cx) {
+                Served::Items if drawn != consumer => continue,
+                Served::Later(scan) => {
+                    self.search_in_background(consumer, scan.filter(|_| drawn == consumer), open_set, cx)
+                }
+                Served::Items | Served::Nothing => {}
             }
             next = WaiterId(consumer.0 + 1);
         }
+    }
+
+    /// The consumer to serve: `oldest`, or any that wants the same if they wait in other partitions, too. If all partitions served the
+    /// oldest, those that do so at the same time would take their items back, and their loans would be idle meanwhile.
+    fn draw_like(&self, oldest: WaiterId, limiter: &Limiter, cx: &mut Context) -> WaiterId {
+        if !limiter.has_loans() || !cx.has(Feature::SpreadWaiters) {
+            return oldest;
+        }
+        let copy = |waiter| self.consumers.by_key(&waiter).filter(|it| it.is_copy && it.dequeue.batch.is_none());
+        let Some(first) = copy(oldest) else { return oldest };
+        let alike = self.state(first.queue).groups.all_like(&first.dequeue).take(DRAWN_FROM);
+        let alike: Vec<_> = alike.filter(|waiter| copy(*waiter).is_some()).collect();
+        cx.work.spend(alike.len());
+        alike.into_iter().min_by_key(|waiter| mix(cx.entropy, waiter.0)).unwrap_or(oldest)
     }
 
     /// Gives a consumer this channel and no other; true if that ended its wait.

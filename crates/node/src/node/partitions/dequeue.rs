@@ -4,7 +4,7 @@
 //!  1. the anchor, which owns the hash of the request id     one write; enough while all partitions have a backlog
 //!  2. ask all who has work, and try these in turn           reads
 //!  3. wait in all partitions                                the first answer wins, and the others are taken back
-//!  4. after 2 or 3, let the anchor choose the answer        one write, if the request has an id
+//!  4. after 2 or 3, ask the anchor for other attempts       one read; if there are any, a write lets it choose the answer
 //! ```
 //! The anchor records every request, and this record moves with its hash. So a retry is recognized, and looks for its items first.
 //! Attempts that overlap may still take items in different partitions. All but one give theirs back in step 4.
@@ -82,7 +82,7 @@ impl Router {
         let anchor = call.part(Part::FirstChoice).request.map(|id| id.anchor()).unwrap_or_default();
         let first = first_choice(map, &partitions, anchor, self.random_below(partitions.len() as u64) as usize);
         partitions.swap(0, first);
-        let repeats = Repeats { router: self, map, call, dequeue };
+        let repeats = Repeats { router: self, map, call, dequeue, began_ms: self.now_ms() };
         let mut search = Search { router: self, map, call, dequeue, repeats, partitions, skipped: None };
         match search.try_first(map.owner(anchor)).await? {
             Some(taken) => Ok(taken),

@@ -5,10 +5,10 @@ use std::collections::BTreeSet;
 
 use futures_util::future::try_join_all;
 use willow_core::{
-    Command, Feature, Outcome, Refusal, RequestId, id_of,
+    Command, Feature, Outcome, Refusal, RequestId, id_of, limits,
     partition::{
-        Choice, Choose, FindWork, FoundWork, MappedPartition, PartitionCommand, PartitionError, PartitionMap,
-        PartitionOutcome, Route,
+        Choice, Choose, FindWork, FoundWork, Locate, Location, MappedPartition, PartitionCommand, PartitionError,
+        PartitionMap, PartitionOutcome, Route,
     },
     queue::{self, Delivery, Dequeue},
 };
@@ -19,7 +19,7 @@ use willow_model::{
 
 use super::{
     outages::PROBE_MS,
-    router::{Call, Executed, Part, Result, Router, all, is_paused, matching, unexpected, whole},
+    router::{Call, Executed, Part, Result, Router, all, is_paused, matching, owner, unexpected, whole},
 };
 use crate::{ProposeError, write::receipt::Receipt};
 
@@ -44,6 +44,7 @@ pub(super) struct Repeats<'a> {
     pub(super) map: &'a PartitionMap,
     pub(super) call: &'a Call,
     pub(super) dequeue: &'a Dequeue,
+    pub(super) began_ms: u64,
 }
 
 impl Repeats<'_> {
@@ -85,7 +86,13 @@ impl Repeats<'_> {
     /// `None` if no earlier attempt has taken items.
     pub(super) async fn repeat(&self) -> Result<Option<Taken>> {
         let found = self.find_answers().await?;
-        let item = self.anchor().and_then(|_| found.iter().flat_map(|(_, work)| &work.first_items).next().copied());
+        let items = found.iter().flat_map(|(_, work)| &work.first_items).filter(|_| self.anchor().is_some());
+        let mut items: BTreeSet<Id> = items.copied().collect();
+        // The node of an earlier attempt has failed before it gave its surplus back. Its worker may have either answer.
+        if items.len() > 1 {
+            return Ok(Some((queue::Outcome::Dequeued(Vec::new()).into(), Receipt::default())));
+        }
+        let item = items.pop_first();
         match (self.gather(found, item).await?, item) {
             (Some(taken), Some(item)) => self.agree(item, taken).await.map(Some),
             (taken, _) => Ok(taken),
@@ -95,9 +102,21 @@ impl Repeats<'_> {
     /// Returns what this attempt has taken, unless the anchor has chosen the answer of another one.
     pub(super) async fn confirm(&self, mut taken: Taken) -> Executed {
         match deliveries(&mut taken.0).and_then(|items| Some(items.first()?.item)) {
-            Some(item) => self.agree(item, taken).await,
-            None => Ok(taken),
+            Some(item) if self.is_contested().await => self.agree(item, taken).await,
+            _ => Ok(taken),
         }
+    }
+
+    /// Whether another attempt may have begun. If not, later ones will find the items that this one has taken.
+    async fn is_contested(&self) -> bool {
+        let Some(request) = self.anchor() else { return false };
+        let (router, anchor) = (self.router, owner(self.map, request.anchor()));
+        // After a long wait, the anchor may have forgotten.
+        if router.outage(anchor.0).is_some() || router.now_ms() - self.began_ms > limits::REQUEST_ID_RETENTION_MS / 2 {
+            return true;
+        }
+        let locate = Locate { request: Some(request.of_choice()), ..Locate::default() };
+        !matches!(router.within(PROBE_MS, router.read(anchor, locate)).await, Ok(Location::Unknown))
     }
 
     /// An answer that is dropped here is taken back, unless another call has it, too.

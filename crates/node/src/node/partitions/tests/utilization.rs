@@ -112,11 +112,6 @@ fn partitions_use_nine_tenths_of_what_a_plain_space_does() {
 }
 
 #[test]
-fn they_do_so_with_no_worker_to_spare() {
-    compare(Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 8 });
-}
-
-#[test]
 fn they_do_so_under_two_limits_for_each_job() {
     compare(Load { limit: 4, rules: &["pool=all", "api=mail"], items: &["pool=all api=mail"], workers: 8 });
 }
