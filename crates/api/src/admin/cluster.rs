@@ -48,6 +48,9 @@ pub struct Cluster {
     /// Problems that only an operator can solve, each with its cause and what to do.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub problems: Vec<String>,
+    /// Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One node of the cluster.
@@ -84,6 +87,14 @@ pub struct Node {
     /// Its part in each group, in the order of the group ids. Empty if nothing is known about it.
     #[serde(default)]
     pub groups: Vec<NodeGroup>,
+    /// Its failure domain, if it was started with one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub zone: Option<String>,
+    /// The round-trip time to it from the node that answers, if that is another node and reaches it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub round_trip_ms: Option<u64>,
 }
 
 /// A node's disk.

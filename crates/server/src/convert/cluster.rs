@@ -52,7 +52,7 @@ pub(crate) fn nodes(status: ClusterStatus, groups: &[Group]) -> Vec<Node> {
 }
 
 fn node(status: NodeStatus, groups: &[Group]) -> Node {
-    let NodeStatus { id, peer_addr, client_url, state, report, .. } = status;
+    let NodeStatus { id, peer_addr, client_url, state, zone, round_trip_ms, report } = status;
     let some = |text: String| (!text.is_empty()).then_some(text);
     let mut node = Node {
         id: id.0,
@@ -64,6 +64,8 @@ fn node(status: NodeStatus, groups: &[Group]) -> Node {
         version: None,
         disk: None,
         groups: Vec::new(),
+        zone,
+        round_trip_ms,
     };
     match report {
         Err(reason) => node.reason = Some(reason),

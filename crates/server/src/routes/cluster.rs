@@ -34,7 +34,7 @@ pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Paramet
     };
     let (id, answered_by) = (Id::from_u128(status.cluster), status.answered_by.0);
     let groups: Vec<_> = status.groups.iter().map(convert::cluster::group).collect();
-    let problems = std::mem::take(&mut status.problems);
+    let (problems, warnings) = (std::mem::take(&mut status.problems), std::mem::take(&mut status.warnings));
     Ok(reply::json(&Cluster {
         id,
         answered_by,
@@ -44,6 +44,7 @@ pub(crate) async fn get_cluster(app: Allowed<ClusterRead, InCluster>, _: Paramet
         nodes: convert::cluster::nodes(status, &groups),
         groups,
         problems,
+        warnings,
     }))
 }
 

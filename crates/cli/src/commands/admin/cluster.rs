@@ -81,6 +81,8 @@ pub(crate) enum Verb {
 
 const NODES: Columns = &[
     "id",
+    "zone",
+    "round_trip_ms",
     "state",
     "health",
     "catalogue",
@@ -111,11 +113,14 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             output.list(&nodes(&cluster), NODES)?;
             output.line("")?;
             output.list(&groups(&cluster), GROUPS)?;
-            if !cluster.problems.is_empty() {
+            if !cluster.problems.is_empty() || !cluster.warnings.is_empty() {
                 output.line("")?;
             }
             for problem in &cluster.problems {
                 output.line(&format!("problem: {problem}"))?;
+            }
+            for warning in &cluster.warnings {
+                output.line(&format!("warning: {warning}"))?;
             }
             let Cluster { id, answered_by, revision, waiting, .. } = &cluster;
             eprintln!("cluster {id}, answered by node {answered_by}: revision {revision}, {waiting} waiting");
@@ -270,6 +275,8 @@ async fn into_file<T>(
 #[derive(Serialize)]
 struct NodeLine<'a> {
     id: u64,
+    zone: Option<&'a str>,
+    round_trip_ms: Option<u64>,
     state: NodeState,
     health: HealthState,
     catalogue: Option<Role>,
@@ -295,6 +302,9 @@ fn line(node: &Node) -> NodeLine<'_> {
     let data = part(1);
     NodeLine {
         id: node.id,
+        zone: node.zone.as_deref(),
+        // Without zones, it is usually below a millisecond, and only widens the table.
+        round_trip_ms: node.round_trip_ms.filter(|_| node.zone.is_some()),
         state: node.state,
         health: node.health,
         catalogue: part(0).map(|part| part.role),
@@ -390,6 +400,8 @@ mod tests {
                 free_bytes: Some(1 << 34),
             }),
             groups: [part(0), part(1)].into_iter().flatten().collect(),
+            zone: None,
+            round_trip_ms: Some(1),
         }
     }
 
@@ -420,6 +432,7 @@ mod tests {
                 reason: Some("node 3 does not answer".to_owned()),
             }],
             problems: vec![],
+            warnings: vec![],
         };
         expect![[r#"
             id  state   health       catalogue  data     term  lag  log        snapshot  free       version  client                peers          why
@@ -430,5 +443,7 @@ mod tests {
             group  name  availability  live  leader  voters  learners  term  committed  why
             1      data  unavailable   1/2   none    1,3     2         3     40         node 3 does not answer"#]]
         .assert_eq(&table_of(&groups(&cluster), GROUPS));
+        let in_zone = Node { zone: Some("eu-1a".to_owned()), ..node(3, None, None) };
+        assert!(table_of(&[line(&in_zone)], NODES).starts_with("id  zone   round_trip  state"));
     }
 }
