@@ -12,6 +12,7 @@ mod checks;
 mod clock_tests;
 mod digests;
 mod disk;
+mod disk_reserve;
 #[cfg(all(test, feature = "sim"))]
 mod distance_tests;
 mod groups;

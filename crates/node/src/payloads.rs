@@ -43,6 +43,8 @@ pub(crate) struct Payloads {
     peers: Option<Arc<Peers>>,
     /// The members of the cluster, in the order in which they are asked: first the one that had a payload last.
     members: Mutex<Vec<NodeId>>,
+    /// The free disk space that is left for snapshots, which free payloads.
+    min_free_bytes: u64,
     is_flushing: AtomicBool,
     /// The last flush has failed.
     is_failing: AtomicBool,
@@ -62,6 +64,7 @@ impl Payloads {
             tasks: config.runtime.tasks(),
             peers,
             members: Mutex::default(),
+            min_free_bytes: config.log.min_free_bytes / 2,
             is_flushing: AtomicBool::new(false),
             is_failing: AtomicBool::new(false),
             has_new_references: AtomicBool::new(false),
@@ -70,13 +73,13 @@ impl Payloads {
 
     /// Makes all payloads durable that were put so far. Blocks the thread.
     pub(crate) fn flush(&self) -> Result<(), SnapshotError> {
-        let flushed = self.store.flush();
+        let flushed = self.store.flush_leaving(self.min_free_bytes);
         if !self.is_failing.swap(flushed.is_err(), Ordering::Relaxed)
             && let Err(error) = &flushed
         {
-            tracing::error!(%error, "payloads cannot be written; they stay in the log, and this node takes no more items");
+            tracing::error!(%error, "payloads cannot be written; they stay in the log, and this node takes no more items or results");
         }
-        Ok(flushed.map_err(willow_storage::SnapshotError::Io)?)
+        Ok(flushed.map_err(willow_storage::SnapshotError::from)?)
     }
 
     /// Whether the last flush has failed. Then only snapshots and the periodic maintenance retry it.

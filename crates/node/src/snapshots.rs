@@ -17,14 +17,16 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
+use willow_core::snapshot::payloads::named_in;
 use willow_core::snapshot::{Reader, Restore};
 use willow_core::{LogVersion, Machine};
 use willow_model::bugs::{self, Bug};
+use willow_storage::payloads::PayloadId;
 use willow_storage::snapshot::{SnapshotReader, SnapshotStore, SnapshotWriter};
 
 use self::digest::LastDigest;
 use self::incoming::Incoming;
-use crate::payloads::Payloads;
+use crate::payloads::{Payloads, id_of};
 use crate::record::{self, EntryId, SnapshotHead};
 use crate::replica::snapshot_policy::Kept;
 use crate::replica::{Replica, State};
@@ -327,6 +329,9 @@ struct SnapshotJob {
     started: Instant,
     /// `None` before the first step and after the last one.
     started_snapshot: Option<(StartedSnapshot, SnapshotWriter)>,
+    /// The payloads in the chunks so far, if the store cannot write all of its own. Those that are unwritten may be the very ones
+    /// that this snapshot is to free.
+    named: Option<Vec<PayloadId>>,
     /// The longest time that an apply had to wait.
     longest: Duration,
     /// Held until the end, even if no task waits for the result.
@@ -336,6 +341,7 @@ struct SnapshotJob {
 impl SnapshotJob {
     fn new(snapshots: Arc<Snapshots>, replica: Arc<Replica>, busy: OwnedMutexGuard<()>) -> Self {
         Self {
+            named: (snapshots.payloads.is_failing() && !bugs::is_on(Bug::FreeingNeedsSpace)).then(Vec::new),
             snapshots,
             replica,
             started: Instant::now(),
@@ -388,6 +394,9 @@ impl SnapshotJob {
             return Ok(ControlFlow::Break(Written::NotNow));
         }
         self.longest = self.longest.max(took);
+        if let (Some(named), Some(chunk)) = (&mut self.named, &chunk) {
+            named.extend(named_in(chunk).map_err(failed)?.into_iter().map(id_of));
+        }
         match chunk {
             Some(chunk) => Ok(ControlFlow::Continue(writer.write_chunk(&chunk)?)),
             None => self.finish().map(|()| ControlFlow::Break(Written::Done)),
@@ -397,8 +406,11 @@ impl SnapshotJob {
     fn finish(&mut self) -> Result<(), SnapshotError> {
         let Some((started_snapshot, writer)) = self.started_snapshot.take() else { return Ok(()) };
         let StartedSnapshot { head, log_bytes, log_commands, size_estimate, .. } = started_snapshot;
-        if !bugs::is_on(Bug::SnapshotBeforePayloads) {
-            self.snapshots.payloads.flush()?;
+        let payloads = &self.snapshots.payloads;
+        match &self.named {
+            _ if bugs::is_on(Bug::SnapshotBeforePayloads) => {}
+            Some(named) => payloads.store.flush_only(named).map_err(willow_storage::SnapshotError::from)?,
+            None => payloads.flush()?,
         }
         let info = writer.finish()?;
         self.replica.recent_payloads.snapshot_written();

@@ -126,6 +126,9 @@ pub(crate) enum Call {
     /// Tells whether the caller lacks the disk space for more items.
     ItemDisk {
         is_low: bool,
+        /// It lacks the space for results, too.
+        #[serde(rename = "+18 refuses_results")]
+        refuses_results: bool,
     },
     /// Tells that the caller is ready to start this group with a space or a queue.
     Prepared {

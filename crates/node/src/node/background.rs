@@ -69,7 +69,10 @@ impl Inner {
         self.every(DIGEST_CHECK_MS, |node| Box::pin(async move { node.compare_digests().await }));
         self.every(DISK_CHECK_MS, |node| Box::pin(async move { node.watch_disk().await }));
         self.every(super::memory::REPEAT_MS, |node| Box::pin(async move { node.repeat_memory_report() }));
-        self.every(payload_upkeep::DISK_MS, |node| Box::pin(async move { node.watch_disk_for_items().await }));
+        self.every(super::disk_reserve::CHECK_MS, |node| Box::pin(async move { node.watch_disk_for_items().await }));
+        if self.config.log.min_free_bytes > 0 {
+            self.every(super::disk_reserve::BALLAST_MS, |node| Box::pin(async move { node.keep_ballast().await }));
+        }
         self.every(payload_upkeep::SWEEP_MS, |node| Box::pin(async move { node.sweep_payloads().await }));
         self.every(payload_upkeep::SWEEP_MS, |node| Box::pin(async move { node.repair_payloads().await }));
         self.every(EXCHANGE_MS, |node| Box::pin(async move { node.exchange_addresses().await }));

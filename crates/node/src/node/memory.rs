@@ -29,27 +29,32 @@ impl Node {
     /// A node that would have to store this command, but has no memory for it.
     #[must_use]
     pub fn lacks_memory(&self, space: SpaceNumber, command: &Command) -> Option<(NodeId, MemoryUse)> {
-        self.inner.first_that_refuses(&self.inner.peers.memory, space, command)
+        let reports = &self.inner.peers.memory;
+        if reports.is_empty() || !command.stores_more() {
+            return None;
+        }
+        self.inner.first_that_stores(reports, self.inner.storing(space, command), |used| used.refuses(command))
     }
 }
 
 impl Inner {
-    /// A node that would have to store this command, and refuses it by these reports.
-    pub(super) fn first_that_refuses(
-        &self,
-        reports: &MemoryReports,
-        space: SpaceNumber,
-        command: &Command,
-    ) -> Option<(NodeId, MemoryUse)> {
-        if reports.is_empty() || !command.stores_more() {
-            return None;
-        }
+    /// The spaces that would store what this command adds.
+    pub(super) fn storing(&self, space: SpaceNumber, command: &Command) -> Vec<SpaceNumber> {
         let space = match command.itself() {
             Command::Queue(command) => self.space_of_queue(space, || command.queue()),
             _ => space,
         };
+        self.partitioned.storing(space, command).unwrap_or_else(|| vec![space])
+    }
+
+    /// A node that has one of these spaces, and `refuses` by its report.
+    pub(super) fn first_that_stores(
+        &self,
+        reports: &MemoryReports,
+        spaces: Vec<SpaceNumber>,
+        refuses: impl Fn(MemoryUse) -> bool,
+    ) -> Option<(NodeId, MemoryUse)> {
         // The first group with data has no record, because every node has it.
-        let spaces = self.partitioned.storing(space, command).unwrap_or_else(|| vec![space]);
         let groups: std::collections::BTreeSet<_> = spaces.into_iter().map(|space| self.group_of(space)).collect();
         let groups: Vec<_> = groups.into_iter().map(|group| self.group_record(group)).collect();
         let stores = |node: &NodeId| {
@@ -60,7 +65,7 @@ impl Inner {
             })
         };
         let reports = reports.current(self.catalogue.clock.monotonic_ms());
-        reports.into_iter().find(|(node, used)| stores(node) && used.refuses(command))
+        reports.into_iter().find(|(node, used)| stores(node) && refuses(*used))
     }
 
     /// Whether some node is near its memory limit.

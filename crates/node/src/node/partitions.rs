@@ -82,9 +82,21 @@ impl PartitionedSpaces {
     pub(super) fn storing(&self, space: SpaceNumber, command: &Command) -> Option<Vec<SpaceNumber>> {
         let map = self.get(space)?.known_map()?;
         let owner = |key_values| Some(map.owner(ValueHash::of_resource(&map.key, key_values)?).space);
+        // An item that is older than the partitions may be in any of them.
+        let owners_of_item = |item| match ValueHash::in_id(item) {
+            Some(hash) => vec![map.owner(hash).space],
+            None => map.partitions.values().map(|partition| partition.space).collect(),
+        };
         match command.itself() {
             Command::Queue(willow_core::queue::Command::Enqueue(enqueue)) => {
                 enqueue.items.iter().map(|item| owner(&item.key_values)).collect()
+            }
+            Command::Queue(willow_core::queue::Command::Settle(settle)) => {
+                let large = settle.settlements.iter().filter(|it| super::disk_reserve::has_payload(it));
+                Some(large.flat_map(|it| owners_of_item(it.delivered.item)).collect())
+            }
+            Command::Queue(willow_core::queue::Command::Redrive(redrive)) => {
+                Some(owners_of_item(redrive.corrected.as_ref()?.item))
             }
             _ => Some(vec![owner(command.resource()?.1)?]),
         }

@@ -1,4 +1,4 @@
-//! Keeps the payload store in order: frees what nothing names any more, repairs damage, and refuses items before the disk is full.
+//! Keeps the payload store in order: frees what nothing names any more, and repairs damage.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -7,28 +7,21 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use willow_core::payload::PayloadRef;
 use willow_core::queue::Data;
-use willow_core::{Command, SpaceNumber};
 
 use super::{Inner, Node};
+use crate::PayloadError;
 use crate::cluster::Problem;
 use crate::group::Group;
-use crate::net::wire::Call;
 use crate::payloads::id_of;
 use crate::runtime::tasks::{blocking, stepping};
 use crate::snapshots::payload_holds::PayloadHolds;
-use crate::status::memory::{MemoryUse, VALID_MS};
-use crate::{NodeId, PayloadError};
 
 /// The pause between two sweeps, in ms.
 pub(super) const SWEEP_MS: u64 = 2_000;
-/// How often a node with payloads looks at its free disk space, in ms.
-pub(super) const DISK_MS: u64 = 250;
 /// After so many sweeps without new payloads, the store is idle.
 const IDLE_SWEEPS: u32 = 5;
 /// So many missing payloads are fetched at once.
 const REPAIRS_AT_ONCE: usize = 16;
-/// Items are refused while the free disk space is less than this many times what the log leaves free.
-const ITEM_RESERVE: u64 = 2;
 
 #[derive(Debug, Default)]
 pub(super) struct PayloadUpkeep {
@@ -57,44 +50,9 @@ impl Node {
         let ids: Vec<_> = payloads.iter().copied().map(id_of).collect();
         Box::pin(async move { self.inner.payloads.load(&ids).await })
     }
-
-    /// A node that would have to store the items of this command, but has no disk space for them.
-    #[must_use]
-    pub fn lacks_disk(&self, space: SpaceNumber, command: &Command) -> Option<NodeId> {
-        self.inner.first_that_refuses(&self.inner.peers.item_disks, space, command).map(|(node, _)| node)
-    }
 }
 
 impl Inner {
-    /// The log reuses its files, so it would not notice that payloads fill the disk.
-    pub(super) async fn watch_disk_for_items(&self) {
-        let was_low = self.is_disk_low();
-        let mut is_low = self.payloads.is_failing();
-        // A small store fits into the reserve of the log, so a queue that keeps up works on a small disk.
-        if !is_low && self.payloads.store.stats().file_bytes >= self.data.replica.policy.large_bytes() {
-            let (vfs, dir) = (Arc::clone(&self.config.vfs), self.config.data_dir.clone());
-            let free = blocking(self.tasks.as_ref(), move || vfs.free_bytes(&dir).ok()).await.flatten();
-            is_low = free.is_some_and(|free| free < ITEM_RESERVE.saturating_mul(self.config.log.min_free_bytes));
-        }
-        if is_low != was_low {
-            tracing::warn!("this node {} items", if is_low { "has no disk space for more" } else { "again accepts" });
-            self.peers.item_disks.set(self.id, level(is_low), u64::MAX);
-        }
-        if is_low || was_low {
-            self.broadcast(&Call::ItemDisk { is_low });
-        }
-    }
-
-    /// Another node has reported whether it has disk space for items.
-    pub(super) fn note_item_disk(&self, node: NodeId, is_low: bool) {
-        self.peers.item_disks.set(node, level(is_low), self.catalogue.clock.monotonic_ms().saturating_add(VALID_MS));
-    }
-
-    fn is_disk_low(&self) -> bool {
-        let reports = self.peers.item_disks.current(self.catalogue.clock.monotonic_ms());
-        reports.iter().any(|(node, _)| *node == self.id)
-    }
-
     /// Frees payloads, returns their disk space, and asks for snapshots where these would free many more.
     pub(super) async fn sweep_payloads(&self) {
         let stats = self.payloads.store.stats();
@@ -121,6 +79,7 @@ impl Inner {
             let named = named.get(&group.id).copied().unwrap_or(0);
             let frees_enough = self.snapshot_frees_enough(&group, named, is_idle).await;
             if (frees_enough || (is_repeated && unreadable.contains(&group.id))) && !group.snapshots.is_busy() {
+                self.make_room_for_snapshot().await;
                 group.snapshots.write_even_if_unchanged();
                 group.replica.request_snapshot();
             }
@@ -161,6 +120,10 @@ impl Inner {
     pub(super) async fn repair_payloads(&self) {
         let (store, mut after, mut lost) = (&self.payloads.store, None, 0);
         loop {
+            // They would pile up in memory. Until the disk takes them, reads fetch them from other nodes.
+            if self.payloads.is_failing() {
+                return;
+            }
             let ids = store.missing(after, REPAIRS_AT_ONCE);
             let Some(last) = ids.last() else { break };
             after = Some(*last);
@@ -187,9 +150,4 @@ impl Inner {
         );
         (lost > 0).then(|| Problem { about: format!("payloads of {me}"), text })
     }
-}
-
-/// A low disk refuses the same commands as high memory use.
-const fn level(is_low: bool) -> MemoryUse {
-    if is_low { MemoryUse::High } else { MemoryUse::Normal }
 }

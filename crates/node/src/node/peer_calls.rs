@@ -58,8 +58,8 @@ impl Inner {
                 self.note_memory(NodeId(from), used);
                 return Ok(Answer::Noted);
             }
-            Call::ItemDisk { is_low } => {
-                self.note_item_disk(NodeId(from), is_low);
+            Call::ItemDisk { is_low, refuses_results } => {
+                self.note_item_disk(NodeId(from), is_low, refuses_results);
                 return Ok(Answer::Noted);
             }
             Call::Prepared { group } => {

@@ -44,7 +44,8 @@ impl Inner {
             while let Some(first) = next {
                 let due;
                 (due, next) = group.replica.blocking_read(|state| state.machine.due_schedules(now_ms, first, AT_ONCE));
-                for due in due {
+                // As after an outage, `if_missed` decides about the times that pass while the disk is full.
+                for due in due.into_iter().filter(|due| self.takes_payloads(due.space)) {
                     let space = due.space;
                     if let Err(error) = propose(&group, space, command(due, now_ms).into()).await {
                         tracing::debug!(group = %group.id, %error, "could not add a recurring item yet");

@@ -60,7 +60,7 @@ pub(super) struct Harness {
     control: Control,
     stop: Option<oneshot::Sender<()>>,
     task: Option<JoinHandle<Result<(), RunError>>>,
-    _dir: tempfile::TempDir,
+    pub(super) dir: tempfile::TempDir,
 }
 
 /// An answer.
@@ -107,7 +107,7 @@ impl Harness {
             control,
             stop,
             task,
-            _dir: dir,
+            dir,
         };
         if *PLACEMENT == Placement::OtherSpace {
             server.post("/v1/spaces", &serde_json::json!({"name": OTHER_SPACE})).await.ok(201);

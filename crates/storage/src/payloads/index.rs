@@ -81,6 +81,10 @@ impl InMemory {
         }
     }
 
+    pub(super) fn get(&self, id: PayloadId) -> Option<Arc<[u8]>> {
+        self.by_id.get(&id).cloned()
+    }
+
     fn remove(&mut self, id: PayloadId) -> Option<Arc<[u8]>> {
         let removed = self.by_id.remove(&id)?;
         self.bytes -= removed.len() as u64;

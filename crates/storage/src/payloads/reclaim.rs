@@ -63,6 +63,8 @@ impl PayloadStore {
             Err(error) if is_damage(&error) => Vec::new(),
             listing => listing?.payloads,
         };
+        // Other unwritten payloads are left alone, because a full disk may have space only for these.
+        let (mut copied, mut copied_bytes) = (Vec::new(), 0);
         for (id, place) in payloads.into_iter().map(|listed| (listed.id, Place::of(file, listed))) {
             if self.index().place(id) != Some(place) {
                 continue;
@@ -72,11 +74,14 @@ impl PayloadStore {
                 Err(PayloadError::Io(error)) => return Err(error),
                 Err(PayloadError::Absent | PayloadError::Damaged { .. }) => drop(self.index().note_damage(id, place)),
             }
-            if self.unwritten_batches() > 0 {
-                self.flush_with(&mut writer)?;
+            copied.push(id);
+            copied_bytes += u64::from(place.len);
+            if copied_bytes >= self.0.options.batch_bytes {
+                self.flush_only_with(&mut writer, &std::mem::take(&mut copied))?;
+                copied_bytes = 0;
             }
         }
-        self.flush_with(&mut writer)?;
+        self.flush_only_with(&mut writer, &copied)?;
         self.index().set_state(file, FileState::Compacted);
         Ok(true)
     }

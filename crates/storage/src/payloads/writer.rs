@@ -1,10 +1,11 @@
 //! Writes payloads to the end of the open file, and seals that file when it is full.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
 use super::format::{self, DATA_SUFFIX, INDEX_SUFFIX, Listed};
-use super::index::{File, FileState, Place};
+use super::index::{Batch, File, FileState, Place};
 use super::{PayloadId, PayloadStore};
 use crate::error::{IoContext, IoError};
 use crate::vfs::{OpenMode, VfsFile};
@@ -46,21 +47,63 @@ impl PayloadStore {
     /// Makes all payloads durable that were put before this call. After an error, they stay in memory, and the call can be
     /// retried. Blocks the thread.
     pub fn flush(&self) -> Result<(), IoError> {
-        self.flush_with(&mut self.writer())
+        self.flush_leaving(0)
     }
 
-    pub(super) fn flush_with(&self, writer: &mut Writer) -> Result<(), IoError> {
+    /// Like [`Self::flush`], but fails as on a full disk if the file system has less than `min_free_bytes` free.
+    pub fn flush_leaving(&self, min_free_bytes: u64) -> Result<(), IoError> {
+        let mut writer = self.writer();
         let mut left = self.index().unwritten.positions();
         while left > 0 {
-            let (mut batch, positions) = self.index().unwritten.oldest(self.0.options.batch_bytes);
-            batch.retain(|(id, _)| !self.keeps_intact_copy(*id));
-            if !batch.is_empty() {
-                self.write(writer, &batch)?;
-            }
+            let (batch, positions) = self.index().unwritten.oldest(self.0.options.batch_bytes);
+            self.write_new(&mut writer, batch, min_free_bytes)?;
             self.index().unwritten.forget_positions(positions);
             left = left.saturating_sub(positions);
         }
         Ok(())
+    }
+
+    /// Makes only these payloads durable, for a disk that has no space for the others. Blocks the thread.
+    pub fn flush_only(&self, ids: &[PayloadId]) -> Result<(), IoError> {
+        self.flush_only_with(&mut self.writer(), ids)
+    }
+
+    pub(super) fn flush_only_with(&self, writer: &mut Writer, ids: &[PayloadId]) -> Result<(), IoError> {
+        let (mut batch, mut bytes) = (BTreeMap::new(), 0);
+        for id in ids {
+            let Some(payload) = self.step(|index| index.unwritten.get(*id)) else { continue };
+            bytes += payload.len() as u64;
+            batch.insert(*id, payload);
+            if bytes >= self.0.options.batch_bytes {
+                self.write_new(writer, std::mem::take(&mut batch).into_iter().collect(), 0)?;
+                bytes = 0;
+            }
+        }
+        self.write_new(writer, batch.into_iter().collect(), 0)
+    }
+
+    /// Writes those payloads that have no intact copy on disk.
+    fn write_new(&self, writer: &mut Writer, mut batch: Batch, min_free_bytes: u64) -> Result<(), IoError> {
+        batch.retain(|(id, _)| !self.keeps_intact_copy(*id));
+        if batch.is_empty() {
+            return Ok(());
+        }
+        if min_free_bytes > 0 {
+            self.check_free(min_free_bytes)?;
+        }
+        self.write(writer, &batch)
+    }
+
+    fn check_free(&self, min_free_bytes: u64) -> Result<(), IoError> {
+        let (vfs, dir) = (&self.0.vfs, &self.0.dir);
+        // The directory is created with the first write.
+        match vfs.free_bytes(dir).or_else(|_| vfs.free_bytes(dir.parent().unwrap_or(dir))) {
+            Ok(free) if free < min_free_bytes => {
+                let reason = format!("{free} bytes are free, and {min_free_bytes} are to stay free");
+                Err(IoError::new("write to", dir, io::Error::new(io::ErrorKind::StorageFull, reason)))
+            }
+            measured => measured.map(drop).context("measure the free space of", dir),
+        }
     }
 
     /// Whether an unwritten payload is on disk already. It then counts as written.

@@ -165,6 +165,9 @@ impl Router {
         while let Some(from) = next {
             let shipment =
                 self.read((sender, Expectation::Any), ExportRows { transfer, from, max_rows: SHIPMENT_ROWS }).await?;
+            if !shipment.payloads.is_empty() && !self.node.inner.takes_payloads(receiver) {
+                return Err(PartitionError::Paused.into());
+            }
             // An item whose data is lost moves without it, and fails with that reason as it would have here.
             let loaded = self
                 .node

@@ -276,6 +276,42 @@ async fn failure_76_a_result_that_the_history_has_no_space_for_is_an_error() {
 }
 
 #[tokio::test]
+async fn without_disk_space_a_result_waits_and_a_failure_is_shortened() {
+    let server = with_queue(&json!({})).await;
+    let (done, failed) = (json!({"key_values": {"n": 1}, "data": "d".repeat(2000)}), json!({"key_values": {"n": 2}}));
+    // A file in the place of the store's directory makes its writes fail.
+    let obstacle = server.dir.path().join("payloads");
+    std::fs::write(&obstacle, "").unwrap();
+    let (failed, failure) = (add(&server, &failed).await, take(&server).await);
+    let (done, success) = (add(&server, &done).await, take(&server).await);
+    let settle =
+        async |delivery: &Value, how: Value| server.post("/v1/queues/q/settle", &settled(delivery, &how)).await;
+    let until = async |status: u16, how: Value| {
+        let deadline = std::time::Instant::now() + crate::tests::harness::PATIENCE;
+        while settle(&success, how.clone()).await.status != status {
+            assert!(std::time::Instant::now() < deadline, "no {status} for {how}");
+            tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        }
+    };
+    until(503, json!({"action": "extend", "checkpoint": "c".repeat(2000)})).await;
+    let ack = json!({"action": "ack", "output": "r".repeat(2000)});
+    assert!(settle(&success, ack.clone()).await.problem(ErrorCode::DiskFull).retryable);
+    settle(&success, json!({"action": "extend", "checkpoint": "small"})).await.ok(200);
+
+    let traceback = format!("start{}end", "ü".repeat(2000));
+    let nack = json!({"action": "nack", "give_up": true, "traceback": traceback, "output": "o".repeat(2000)});
+    assert_eq!(settle(&failure, nack).await.ok(200)["results"][0]["status"], "dead_letter");
+    let result = server.get(&format!("/v1/queues/q/items/{failed}/result")).await.ok(200);
+    assert_eq!(result["output_error"], "the disk of the server was nearly full when the attempt failed");
+    let dead = server.get(&format!("/v1/queues/q/items/{failed}")).await.ok(200).to_string();
+    assert!(["startü", "[shortened, because the disk", "üend"].iter().all(|part| dead.contains(part)), "{dead}");
+
+    std::fs::remove_file(&obstacle).unwrap();
+    until(200, ack.clone()).await;
+    assert_eq!(server.get(&format!("/v1/queues/q/items/{done}/result")).await.ok(200)["output"], ack["output"]);
+}
+
+#[tokio::test]
 async fn max_bytes_limits_the_data_of_items_and_dead_letters() {
     let server = Harness::start().await;
     server.post("/v1/queues", &json!({"name": "q", "max_bytes": 25})).await.ok(201);
