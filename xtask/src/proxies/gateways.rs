@@ -8,6 +8,7 @@
 mod gateway;
 mod http;
 mod nodes;
+mod own_rules;
 mod page;
 mod scenarios;
 
@@ -103,6 +104,8 @@ impl Test<'_> {
             let open = Gateway::start(self, &node, Variant::FailOpen)?;
             run("Willow is up, fail open", &open, &mut node, scenarios::browser_post)?;
             run("huge headers, fail open", &open, &mut node, scenarios::huge_headers)?;
+            run("own answers", &gateway, &mut node, scenarios::own_answers)?;
+            run("own answers, fail open", &open, &mut node, scenarios::own_answers)?;
             node.revoke_token()?;
             run("invalid token", &gateway, &mut node, scenarios::invalid_token)?;
             run("invalid token, fail open", &open, &mut node, scenarios::invalid_token)?;

@@ -16,6 +16,7 @@ use super::{
     Test,
     http::{Caller, Request, TIMEOUT},
     nodes::Nodes,
+    own_rules,
     page::{self, Variant},
 };
 use crate::{
@@ -112,7 +113,8 @@ impl<'a> Gateway<'a> {
         let server = Server::start(test.launcher, |folder, public| {
             let internal = free_address()?;
             for (name, text) in files {
-                let (path, text) = (folder.join(name), substitute(&text, test, nodes, public, internal));
+                let (path, text) =
+                    (folder.join(name), substitute(&own_rules::add(name, &text)?, test, nodes, public, internal));
                 fs::create_dir_all(path.parent().unwrap_or(folder))?;
                 fs::write(path, if test.kind == Kind::Nginx { confine_nginx(&text, folder)? } else { text })?;
             }
@@ -165,6 +167,7 @@ fn substitute(text: &str, test: &Test<'_>, nodes: &Nodes, public: SocketAddr, in
         text = text.replace(" 4s", " 60s").replace(" 10s", " 100s");
     }
     text.replace(":8080 {", &format!(":{} {{", public.port()))
+        .replace("\n:8081 {", &format!("\n:{} {{", internal.port()))
         .replace("bind 0.0.0.0", &format!("bind {}", public.ip()))
         .replace("/etc/willow", &test.certificate.to_string_lossy())
         .replace("GATEWAY_TOKEN", &nodes.gateway_token)

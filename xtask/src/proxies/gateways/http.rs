@@ -88,7 +88,8 @@ impl Caller {
     }
 }
 
-/// Counts requests, and responds to each with a copy of its head and body. It runs until the task ends.
+/// Counts requests, and responds to each with a copy of its head and body. `/status/500` gets that status. It runs
+/// until the task ends.
 pub(super) struct Application {
     pub(super) address: SocketAddr,
     received: Arc<AtomicU32>,
@@ -117,7 +118,9 @@ fn echo(mut stream: BufReader<TcpStream>, received: &AtomicU32) -> anyhow::Resul
     loop {
         let Message { head, body } = Message::read(&mut stream)?;
         received.fetch_add(1, SeqCst);
-        let response = format!("HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{head}{body}", head.len() + body.len());
+        let status = head.strip_prefix("GET /status/").and_then(|rest| rest.get(..3)).unwrap_or("200");
+        let length = head.len() + body.len();
+        let response = format!("HTTP/1.1 {status} Echo\r\nContent-Length: {length}\r\n\r\n{head}{body}");
         stream.get_mut().write_all(response.as_bytes())?;
     }
 }

@@ -15,6 +15,7 @@ use super::{
     gateway::{Gateway, Kind},
     http::{Message, Request},
     nodes::Nodes,
+    own_rules,
     page::{self, Variant},
 };
 use crate::proxies::failures::joined;
@@ -147,6 +148,31 @@ pub(super) fn huge_headers(gateway: &Gateway<'_>, nodes: &mut Nodes) -> anyhow::
     Ok("refused".into())
 }
 
+pub(super) fn own_answers(gateway: &Gateway<'_>, _: &mut Nodes) -> anyhow::Result<String> {
+    expect_own_answers(gateway, "200")?;
+    Ok("unchanged".into())
+}
+
+/// Checks the answers of the proxy's own rules, and the errors of the application. `usual` is what a plain request gets now.
+fn expect_own_answers(gateway: &Gateway<'_>, usual: &str) -> anyhow::Result<()> {
+    let passes = usual == "200";
+    for own in own_rules::answers(gateway.test.kind) {
+        let request = Request { line: own.line, ..Request::get("unlimited") };
+        let is_reached = own.is_before_check || passes;
+        let response = expect(gateway, request, if is_reached { own.status } else { usual }).context(own.line)?;
+        let is_intact = format!("{response:?}").to_lowercase().contains(own.contains);
+        ensure!(!is_reached || is_intact && response.header("retry-after").is_none(), "{}: {response:?}", own.line);
+    }
+    for status in ["401", "403", "404", "429", "500", "502", "503"].into_iter().filter(|_| passes) {
+        let (line, before) = (&format!("GET /status/{status}"), gateway.test.application.received());
+        let response = gateway.caller().send(Request { line, ..Request::get("unlimited") })?;
+        let received = gateway.test.application.received() - before;
+        let is_intact = response.status() == status && response.body.starts_with(line);
+        ensure!(is_intact && received == 1, "{line} was received {received} times: {response:?}");
+    }
+    Ok(())
+}
+
 pub(super) fn invalid_token(gateway: &Gateway<'_>, _: &mut Nodes) -> anyhow::Result<String> {
     as_in_table(gateway, "The token is invalid")
 }
@@ -158,9 +184,11 @@ pub(super) fn outage(gateway: &Gateway<'_>, _: &mut Nodes) -> anyhow::Result<Str
 fn as_in_table(gateway: &Gateway<'_>, row: &str) -> anyhow::Result<String> {
     let row = if gateway.variant == Variant::FailOpen { format!("{row}, failing open") } else { row.to_owned() };
     let cell = page::cell(gateway.test.page, &row, gateway.test.kind.name()).context("the page has no such row")?;
+    let statuses = if cell == "forwarded" { "200" } else { cell };
     for request in [Request::post("unlimited"), Request::get("unlimited")] {
-        expect(gateway, request, if cell == "forwarded" { "200" } else { cell })?;
+        expect(gateway, request, statuses)?;
     }
+    expect_own_answers(gateway, statuses)?;
     Ok(cell.into())
 }
 
