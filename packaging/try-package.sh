@@ -61,6 +61,25 @@ is_active "after the reload"
 inside willow rule delete rotated
 until inside grep --quiet DELETE "$log"; do sleep 0.1; done
 
+# The sandbox of the unit must allow more than the default settings need.
+say "a public address, and the restore of a space"
+inside sh -c 'cp /etc/willow/willow.toml /willow.toml && cd /root && willow tls server tls --host localhost &&
+    install --owner willow --mode 600 tls/server/server.pem tls/server/server.key /etc/willow'
+# A data directory of its own, because a public address turns access control on for good.
+public=/var/lib/willow/public
+inside sed --in-place --regexp-extended "s/^# (listen|tls_cert|tls_key) /\1 /; s|^data_dir = .*|data_dir = \"$public\"|" /etc/willow/willow.toml
+inside systemctl restart willow
+server=$(inside systemctl show willow --property=MainPID)
+as_admin() {
+    inside env WILLOW_SERVER=https://localhost:7070 WILLOW_CA_FILE=/root/tls/server/tls-ca.pem WILLOW_TOKEN_FILE=$public/admin-token willow "$@"
+}
+as_admin space create shop
+as_admin cluster backup --file /root/backup
+as_admin cluster restore --data-dir $public --file /root/backup --space shop --as restored
+as_admin space get restored
+[ "$(inside systemctl show willow --property=MainPID)" = "$server" ] || fail "it was restarted: $(inside journalctl --unit willow --no-pager)"
+inside sh -c "mv /willow.toml /etc/willow/willow.toml && systemctl restart willow && rm -r $public /etc/willow/server.*"
+
 say "upgrade"
 inside dpkg --install /new.deb
 is_active "after the upgrade"

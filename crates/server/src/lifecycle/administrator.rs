@@ -99,8 +99,10 @@ fn write_token(path: &Path) -> io::Result<()> {
 
 /// If another user than the server's runs this, such as root, the server must be able to read the file.
 pub(super) fn give_to_owner_of_folder(path: &Path) {
-    if let Some(folder) = path.parent().and_then(|folder| folder.metadata().ok()) {
-        // Only root may do this. For other users, the file belongs to the right user already.
+    // For other users, the file belongs to the right user already, and a seccomp filter may end the process for trying.
+    if rustix::process::geteuid().is_root()
+        && let Some(folder) = path.parent().and_then(|folder| folder.metadata().ok())
+    {
         let _given = std::os::unix::fs::chown(path, Some(folder.uid()), Some(folder.gid()));
     }
 }
