@@ -6,9 +6,11 @@ import (
 	"errors"
 	"io"
 	"log/slog"
+	"maps"
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -19,6 +21,9 @@ import (
 	"helm.sh/helm/v4/pkg/chart/v2/lint"
 	"helm.sh/helm/v4/pkg/chart/v2/loader"
 	"helm.sh/helm/v4/pkg/engine"
+	apps "k8s.io/api/apps/v1"
+	core "k8s.io/api/core/v1"
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -46,9 +51,26 @@ nodeSelector: {disk: ssd}
 tolerations: [{key: dedicated, operator: Exists}]
 storage: {class: fast}
 service: {type: LoadBalancer, annotations: {example.com/internal: "true"}}`,
-	"another issuer": "certificates: {from: cert-manager, issuer: {kind: ClusterIssuer, name: company-ca}}",
-	"a trial":        "{spread: preferred, updates: manual, networkPolicy: {enabled: false}}",
+	"another issuer":   "certificates: {from: cert-manager, issuer: {kind: ClusterIssuer, name: company-ca}}",
+	"the usual values": usualValues,
+	"zones by label":   "{zones: {from: podLabel}}",
+	"a trial":          "{spread: preferred, updates: manual, networkPolicy: {enabled: false}}",
 }
+
+var usualValues = `
+nodes: 7
+image: {tag: ignored, digest: "sha256:` + strings.Repeat("0", 64) + `"}
+affinity:
+  nodeAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution: {nodeSelectorTerms: [{matchExpressions: [{key: disk, operator: Exists}]}]}
+  podAntiAffinity:
+    requiredDuringSchedulingIgnoredDuringExecution: [{topologyKey: rack, labelSelector: {matchLabels: {app: noisy}}}]
+topologySpreadConstraints: [{topologyKey: rack, maxSkew: 1, whenUnsatisfiable: DoNotSchedule}]
+podLabels: {tier: pods}
+commonLabels: {team: platform, tier: all}
+extraEnv: [{name: TZ, value: UTC}]
+podSecurityContext: {runAsUser: null, fsGroup: 1000}
+securityContext: {runAsGroup: 7}`
 
 func TestMain(m *testing.M) {
 	// Helm reports each symbolic link in the chart.
@@ -88,10 +110,45 @@ func TestObjectsFitTheKubernetesAPI(t *testing.T) {
 func TestWrongValuesAreRefused(t *testing.T) {
 	for _, text := range []string{
 		"{node: 3}", "{nodes: 4}", "{certificates: {from: thin air}}", "{settings: {MAX_CONNECTIONS: 1}}", "{settings: {max_conections: 1}}", "{settings: {allow_host: [a]}}", "{spread: no}", "{updates: never}",
-		"{certificates: {issuer: {name: without-kind}}}",
+		"{certificates: {issuer: {name: without-kind}}}", "{nodes: 1}", "{image: {digest: latest}}", "{zones: {from: node}}",
+		"{zones: {from: none, leader: north}}", "{rebuildAfter: soon}", "{podLabels: {app.kubernetes.io/name: other}}",
+		"{commonLabels: {app.kubernetes.io/component: nodes}}", "{affinity: {nodeAfinity: {}}}", "{topologySpreadConstraints: [{maxSkew: 1}]}",
 	} {
 		if _, err := rendered(t, text); err == nil {
 			t.Errorf("%s was accepted", text)
+		}
+	}
+}
+
+func TestTheUsualValuesReachThePods(t *testing.T) {
+	set := objectOf[*apps.StatefulSet](t, usualValues)
+	for _, pod := range []core.PodTemplateSpec{set.Spec.Template, objectOf[*apps.Deployment](t, usualValues).Spec.Template} {
+		context := pod.Spec.SecurityContext
+		if context.RunAsUser != nil || *context.FSGroup != 1000 || !*context.RunAsNonRoot || pod.Spec.Affinity.NodeAffinity == nil ||
+			pod.Labels["tier"] != "pods" || pod.Labels["team"] != "platform" {
+			t.Errorf("the pod is %+v", pod)
+		}
+		for _, container := range slices.Concat(pod.Spec.InitContainers, pod.Spec.Containers) {
+			context := container.SecurityContext
+			if container.Image != "willow@sha256:"+strings.Repeat("0", 64) || *context.RunAsGroup != 7 || !*context.ReadOnlyRootFilesystem {
+				t.Errorf("the container is %+v", container)
+			}
+		}
+	}
+	spec := set.Spec.Template.Spec
+	apart, spread := spec.Affinity.PodAntiAffinity.RequiredDuringSchedulingIgnoredDuringExecution, spec.TopologySpreadConstraints
+	if len(apart) != 2 || apart[0].TopologyKey != core.LabelHostname || apart[1].TopologyKey != "rack" {
+		t.Errorf("the anti-affinity is %+v", apart)
+	}
+	if len(spread) != 1 || spread[0].TopologyKey != "rack" || !maps.Equal(spread[0].LabelSelector.MatchLabels, set.Spec.Selector.MatchLabels) {
+		t.Errorf("the constraints are %+v", spread)
+	}
+	if *set.Spec.Replicas != 7 || !slices.Contains(spec.Containers[0].Env, core.EnvVar{Name: "TZ", Value: "UTC"}) {
+		t.Errorf("the StatefulSet is %+v", set.Spec)
+	}
+	for _, object := range render(t, usualValues) {
+		if object := object.(meta.Object); object.GetLabels()["tier"] != "all" {
+			t.Errorf("%s has the labels %v", object.GetName(), object.GetLabels())
 		}
 	}
 }
@@ -106,7 +163,7 @@ func TestREADMEHasEachValue(t *testing.T) {
 	compare = func(prefix string, of map[string]any) {
 		for key, value := range of {
 			inner, isMap := value.(map[string]any)
-			if name := prefix + key; isMap && len(inner) > 0 && name != "resources" {
+			if name := prefix + key; isMap && len(inner) > 0 && !slices.Contains([]string{"resources", "podSecurityContext", "securityContext"}, name) {
 				compare(name+".", inner)
 			} else if !documented[name] {
 				t.Errorf("README.md has no row for %s", name)

@@ -28,8 +28,13 @@ func TestNodesOfTheChart(t *testing.T) {
 	}
 	t.Run("alerts and dashboard use only metrics that exist", func(t *testing.T) { metricsExist(t, r) })
 
-	// An update with a new setting, in the order of Kubernetes. Each node must be ready before the next one stops.
-	r.apply("{certificates: {from: cert-manager}, settings: {max_connections: 5000}}")
+	if status, err := r.exec("willow-0", "cluster", "status", "--output", "json"); err != nil ||
+		!strings.Contains(status, `"north"`) || !strings.Contains(status, `"south"`) || !strings.Contains(status, `"west"`) {
+		t.Errorf("the nodes do not have their zones: %s%v", status, err)
+	}
+
+	// An update with new settings, in the order of Kubernetes. Each node must be ready before the next one stops.
+	r.apply("{certificates: {from: cert-manager}, settings: {max_connections: 5000}, zones: {leader: south}, rebuildAfter: 1h, electionTimeout: 2s}")
 	for _, pod := range []string{"willow-2", "willow-1", "willow-0"} {
 		r.stop(pod, syscall.SIGTERM)
 		r.run(pod)

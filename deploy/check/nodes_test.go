@@ -33,6 +33,8 @@ type release struct {
 	set       *apps.StatefulSet
 	// specs has the pods that are not as the StatefulSet says now.
 	specs map[string]*core.PodSpec
+	// api tells the pods their zones.
+	api apiServer
 }
 
 func start(t *testing.T) *release {
@@ -44,6 +46,7 @@ func start(t *testing.T) *release {
 	r := &release{
 		t: t, program: program, dir: t.TempDir(), pods: map[string]*exec.Cmd{}, specs: map[string]*core.PodSpec{},
 	}
+	r.api = startAPI(t, endpoints(t))
 	r.secrets = secretsOf(t, render(t, cases["everything"]))
 	r.secrets["willow-admin"] = map[string][]byte{"token": []byte(strings.Repeat("secret", 6))}
 	r.apply("{certificates: {from: cert-manager}}")
@@ -72,7 +75,10 @@ func (r *release) apply(values string) {
 
 // command is the program with these arguments and the environment of a pod.
 func (r *release) command(pod string, arguments ...string) *exec.Cmd {
-	container := r.spec(pod).Containers[0]
+	return r.commandIn(pod, r.spec(pod).Containers[0], arguments...)
+}
+
+func (r *release) commandIn(pod string, container core.Container, arguments ...string) *exec.Cmd {
 	own := []string{}
 	for at := 0; at < len(r.addresses); at += 2 {
 		// Each pod listens on all its addresses.
@@ -85,8 +91,8 @@ func (r *release) command(pod string, arguments ...string) *exec.Cmd {
 	command := exec.Command(r.program)
 	for _, variable := range container.Env {
 		value := expand(variable.Value, variables)
-		if variable.ValueFrom != nil && variable.ValueFrom.FieldRef.FieldPath == "metadata.name" {
-			value = pod
+		if variable.ValueFrom != nil {
+			value = map[string]string{"metadata.name": pod, "metadata.uid": uidOf(pod)}[variable.ValueFrom.FieldRef.FieldPath]
 		}
 		variables[variable.Name] = value
 		command.Env = append(command.Env, variable.Name+"="+replace.Replace(value))
@@ -147,6 +153,9 @@ func (r *release) mounts(pod string, container *core.Container) []string {
 }
 
 func (r *release) run(pod string) {
+	if output, err := r.findZone(pod).CombinedOutput(); err != nil {
+		r.t.Fatalf("the init container of %s: %v: %s", pod, err, output)
+	}
 	command := r.command(pod, r.spec(pod).Containers[0].Args...)
 	log, err := os.OpenFile(filepath.Join(r.dir, pod+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	r.must(err)

@@ -211,21 +211,8 @@ type updater struct {
 func (m *machines) startUpdates() *updater {
 	t, r := m.t, m.release
 	t.Helper()
-	u := &updater{machines: m, done: freeAddress(t), role: objectOf[*rbac.Role](t, "{}")}
-	ca, files := sign(t, &certmanager.CertificateSpec{IsCA: true, Duration: &meta.Duration{Duration: patience * 60}}, nil)
-	_, certificate := sign(t, &certmanager.CertificateSpec{
-		Duration: &meta.Duration{Duration: patience * 60}, Usages: []certmanager.KeyUsage{certmanager.UsageServerAuth},
-	}, ca)
-	pair, err := tls.X509KeyPair(certificate["tls.crt"], certificate["tls.key"])
-	must(t, err)
-	server := httptest.NewUnstartedServer(u)
-	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
-	server.StartTLS()
-	t.Cleanup(server.Close)
+	u := &updater{machines: m, done: freeAddress(t), role: named[*rbac.Role](t, "{}", "willow-updates")}
 	account := t.TempDir()
-	for name, content := range map[string][]byte{"ca.crt": files["tls.crt"], "namespace": []byte("team"), "token": []byte("secret")} {
-		must(t, os.WriteFile(filepath.Join(account, name), content, 0o600))
-	}
 
 	spec := &objectOf[*apps.Deployment](t, "{certificates: {from: cert-manager}}").Spec.Template.Spec
 	r.specs["updates"] = spec
@@ -234,11 +221,42 @@ func (m *machines) startUpdates() *updater {
 		arguments[at] = strings.Replace(argument, "0.0.0.0:7272", u.done, 1)
 	}
 	command := r.command("updates", append(arguments, "--every", "200ms", "--service-account", account)...)
-	host, port, err := net.SplitHostPort(server.Listener.Addr().String())
-	must(t, err)
-	command.Env = append(command.Env, "KUBERNETES_SERVICE_HOST="+host, "KUBERNETES_SERVICE_PORT="+port)
+	command.Env = append(command.Env, startAPI(t, u).connect(t, account)...)
 	u.run(command)
 	return u
+}
+
+// apiServer stands in for that of Kubernetes.
+type apiServer struct {
+	*httptest.Server
+	ca []byte
+}
+
+func startAPI(t *testing.T, handler http.Handler) apiServer {
+	t.Helper()
+	ca, files := sign(t, &certmanager.CertificateSpec{IsCA: true, Duration: &meta.Duration{Duration: patience * 60}}, nil)
+	_, certificate := sign(t, &certmanager.CertificateSpec{
+		Duration: &meta.Duration{Duration: patience * 60}, Usages: []certmanager.KeyUsage{certmanager.UsageServerAuth},
+	}, ca)
+	pair, err := tls.X509KeyPair(certificate["tls.crt"], certificate["tls.key"])
+	must(t, err)
+	server := httptest.NewUnstartedServer(handler)
+	server.TLS = &tls.Config{Certificates: []tls.Certificate{pair}}
+	server.StartTLS()
+	t.Cleanup(server.Close)
+	return apiServer{server, files["tls.crt"]}
+}
+
+// connect writes the files of a service account, and returns the variables that Kubernetes gives each container.
+func (s apiServer) connect(t *testing.T, account string) []string {
+	t.Helper()
+	must(t, os.MkdirAll(account, 0o700))
+	for name, content := range map[string][]byte{"ca.crt": s.ca, "namespace": []byte("team"), "token": []byte("secret")} {
+		must(t, os.WriteFile(filepath.Join(account, name), content, 0o600))
+	}
+	host, port, err := net.SplitHostPort(s.Listener.Addr().String())
+	must(t, err)
+	return []string{"KUBERNETES_SERVICE_HOST=" + host, "KUBERNETES_SERVICE_PORT=" + port}
 }
 
 func (u *updater) run(command *exec.Cmd) {
@@ -341,6 +359,18 @@ func objectOf[T any](t *testing.T, values string) T {
 		}
 	}
 	t.Fatal("the release has no such object")
+	panic("unreachable")
+}
+
+// named returns the object of this type that has the name.
+func named[T meta.Object](t *testing.T, values, name string) T {
+	t.Helper()
+	for _, object := range render(t, values) {
+		if object, isIt := object.(T); isIt && object.GetName() == name {
+			return object
+		}
+	}
+	t.Fatalf("the release has no such object with the name %s", name)
 	panic("unreachable")
 }
 

@@ -4,11 +4,25 @@ image:
   repository: willow
   # The default is the version of the chart's app.
   tag: ""
+  # Such as sha256:…. It takes precedence over the tag.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# 3 nodes go on if one fails, and 5 if two fail. More nodes make writes slower, not faster.
+# 3 nodes go on if one fails, and 5 if two fail. Further nodes are for partitioned and isolated spaces.
 nodes: 3
+
+zones:
+  # How a node learns the label topology.kubernetes.io/zone of its host. `endpoints`: an init container reads it from the
+  # EndpointSlices of the release, which needs a Role. `podLabel`: Kubernetes 1.35 and later copy it to the pod. `none`: no zones.
+  from: endpoints
+  # The zone that leaders prefer.
+  leader: ""
+
+# How long a node may stay away before its replicas are rebuilt on other nodes. The default is 10m.
+rebuildAfter: ""
+# The minimum of Raft's election timeout, which grows with the round trips between the nodes. The default is 550ms.
+electionTimeout: ""
 
 # `automatic`: when something changes, the release replaces its pods, one after the other. This needs a Role. `manual`: a pod gets
 # the change when you delete it. Wait until it is ready before you delete the next one.
@@ -67,7 +81,31 @@ spread: required
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
+# Terms of `podAntiAffinity` are added to that of `spread`.
+affinity: {}
+# Replaces the default, which spreads the nodes over zones if possible. Without a labelSelector, a constraint selects the nodes.
+topologySpreadConstraints: []
 podAnnotations: {}
+podLabels: {}
+# Labels of all objects and pods.
+commonLabels: {}
+# Environment variables of the nodes, as `env` of a container.
+extraEnv: []
+
+# `null` removes a field. On OpenShift, which assigns the ids, remove runAsUser, runAsGroup and fsGroup.
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # Otherwise, each start changes the owner of all files.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: { type: RuntimeDefault }
+# Of each container.
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
 
 service:
   type: ClusterIP

@@ -5,6 +5,7 @@ pub(crate) mod certs;
 pub(crate) mod cluster;
 pub(crate) mod context;
 pub(crate) mod login;
+pub(super) mod pod_zone;
 pub(crate) mod space;
 pub(crate) mod tls;
 pub(super) mod update_pods;

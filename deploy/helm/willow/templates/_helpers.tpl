@@ -21,6 +21,49 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version }}
 namespace: {{ .Release.Namespace }}
 labels:
   {{- include "willow.labels" . | nindent 2 }}
+  {{- with .Values.commonLabels }}
+  {{- toYaml . | nindent 2 }}
+  {{- end }}
+{{- end }}
+
+{{/* The user's labels of each pod. */}}
+{{- define "willow.podLabels" -}}
+{{- with merge (dict) .Values.podLabels .Values.commonLabels }}{{ toYaml . }}{{ end }}
+{{- end }}
+
+{{/* The image of each container, and how it is confined. */}}
+{{- define "willow.container" -}}
+{{- with .Values.image -}}
+image: "{{ .repository }}{{ ternary (printf ":%s" (.tag | default $.Chart.AppVersion)) (printf "@%s" .digest) (empty .digest) }}"
+imagePullPolicy: {{ .pullPolicy }}
+{{- end }}
+securityContext:
+  {{- toYaml .Values.securityContext | nindent 2 }}
+{{- end }}
+
+{{/* The user's affinity, with the term that keeps two nodes from sharing a host. */}}
+{{- define "willow.affinity" -}}
+{{- $selector := dict "matchLabels" (include "willow.selector" . | fromYaml) }}
+{{- $term := dict "topologyKey" "kubernetes.io/hostname" "labelSelector" $selector }}
+{{- if eq .Values.spread "preferred" }}
+{{- $term = dict "weight" 100 "podAffinityTerm" $term }}
+{{- end }}
+{{- $key := printf "%sDuringSchedulingIgnoredDuringExecution" .Values.spread }}
+{{- $affinity := deepCopy .Values.affinity }}
+{{- $apart := $affinity.podAntiAffinity | default (dict) }}
+{{- $apart = set $apart $key (prepend (get $apart $key | default list) $term) }}
+{{- toYaml (set $affinity "podAntiAffinity" $apart) }}
+{{- end }}
+
+{{- define "willow.spreadConstraints" -}}
+{{- /* Some clusters have only one zone. */}}
+{{- $zones := dict "topologyKey" "topology.kubernetes.io/zone" "maxSkew" 1 "whenUnsatisfiable" "ScheduleAnyway" }}
+{{- $selector := dict "matchLabels" (include "willow.selector" . | fromYaml) }}
+{{- $constraints := list }}
+{{- range .Values.topologySpreadConstraints | default (list $zones) }}
+{{- $constraints = append $constraints (set (deepCopy .) "labelSelector" (.labelSelector | default $selector)) }}
+{{- end }}
+{{- toYaml $constraints }}
 {{- end }}
 
 {{/* The domain in which each pod has a name of its own. */}}

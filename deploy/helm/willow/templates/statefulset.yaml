@@ -1,4 +1,8 @@
 {{- $name := include "willow.name" . }}
+{{- $asksForZone := eq .Values.zones.from "endpoints" }}
+{{- if and .Values.zones.leader (eq .Values.zones.from "none") }}
+{{- fail "zones.leader needs zones: set zones.from to endpoints or podLabel" }}
+{{- end }}
 {{- $domain := include "willow.domain" . }}
 {{- /* By server-side apply, as in Helm 4, the chart cannot remove the settings of a policy that Kubernetes has chosen itself. */}}
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
@@ -35,24 +39,24 @@ spec:
     metadata:
       labels:
         {{- include "willow.labels" . | nindent 8 }}
+        {{- with include "willow.podLabels" . }}
+        {{- . | nindent 8 }}
+        {{- end }}
       {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
+      {{- if $asksForZone }}
+      serviceAccountName: {{ $name }}-zone
+      {{- end }}
       automountServiceAccountToken: false
       # Otherwise, a Service with the name `willow-server-…` would set variables that look like settings.
       enableServiceLinks: false
       # At the end, a node answers its calls for up to 10 s, and gives its leadership to another one.
       terminationGracePeriodSeconds: 30
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        # Otherwise, each start changes the owner of all files.
-        fsGroupChangePolicy: OnRootMismatch
-        seccompProfile: { type: RuntimeDefault }
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -69,34 +73,34 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       affinity:
-        podAntiAffinity:
-          {{- if eq .Values.spread "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-          - topologyKey: kubernetes.io/hostname
-            labelSelector:
-              matchLabels:
-                {{- include "willow.selector" . | nindent 16 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-          - weight: 100
-            podAffinityTerm:
-              topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  {{- include "willow.selector" . | nindent 18 }}
-          {{- end }}
+        {{- include "willow.affinity" . | nindent 8 }}
       topologySpreadConstraints:
-      # Some clusters have only one zone.
-      - topologyKey: topology.kubernetes.io/zone
-        maxSkew: 1
-        whenUnsatisfiable: ScheduleAnyway
-        labelSelector:
-          matchLabels:
-            {{- include "willow.selector" . | nindent 12 }}
+        {{- include "willow.spreadConstraints" . | nindent 8 }}
+      {{- if $asksForZone }}
+      initContainers:
+      - name: zone
+        {{- include "willow.container" . | nindent 8 }}
+        args:
+        - cluster
+        - pod-zone
+        - {{ $name }}-nodes
+        - --pod=$(POD_UID)
+        - --file=/zone/willow.toml
+        - --service-account=/kubernetes
+        env:
+        - name: POD_UID
+          valueFrom:
+            fieldRef: { fieldPath: metadata.uid }
+        # With the same resources, the pod keeps its quality of service, and needs no more.
+        resources:
+          {{- toYaml .Values.resources | nindent 10 }}
+        volumeMounts:
+        - { name: zone, mountPath: /zone }
+        - { name: kubernetes, mountPath: /kubernetes, readOnly: true }
+      {{- end }}
       containers:
       - name: willow
-        image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-        imagePullPolicy: {{ .Values.image.pullPolicy }}
+        {{- include "willow.container" . | nindent 8 }}
         # All nodes have the same arguments. Those about the beginning of the cluster only matter while /data is empty.
         args:
         - server
@@ -112,6 +116,18 @@ spec:
         - --join={{ include "willow.addresses" (list . "" 7171) }}
         - --bootstrap
         - --admin-token-file=/access/token
+        {{- if $asksForZone }}
+        - --config=/zone/willow.toml
+        {{- end }}
+        {{- with .Values.zones.leader }}
+        - {{ printf "--leader-zone=%s" . | quote }}
+        {{- end }}
+        {{- with .Values.rebuildAfter }}
+        - --rebuild-after={{ . }}
+        {{- end }}
+        {{- with .Values.electionTimeout }}
+        - --election-timeout={{ . }}
+        {{- end }}
         env:
         - name: POD_NAME
           valueFrom:
@@ -121,6 +137,11 @@ spec:
         # For `willow access recover`.
         - name: WILLOW_SERVER_DATA_DIR
           value: /data/willow
+        {{- if eq .Values.zones.from "podLabel" }}
+        - name: WILLOW_SERVER_ZONE
+          valueFrom:
+            fieldRef: { fieldPath: "metadata.labels['topology.kubernetes.io/zone']" }
+        {{- end }}
         {{- if .Values.access.issuerCA }}
         - name: WILLOW_SERVER_ISSUER_CA
           value: /issuers/ca.crt
@@ -129,6 +150,9 @@ spec:
         - name: WILLOW_SERVER_{{ upper $setting }}
           {{- /* A large number must not become 1e+06. */}}
           value: {{ ternary (printf "%.0f" (float64 $value)) (toString $value) (kindIs "float64" $value) | quote }}
+        {{- end }}
+        {{- with .Values.extraEnv }}
+        {{- toYaml . | nindent 8 }}
         {{- end }}
         ports:
         - { name: clients, containerPort: 7070 }
@@ -152,15 +176,14 @@ spec:
           failureThreshold: 2
         resources:
           {{- toYaml .Values.resources | nindent 10 }}
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: { drop: [ALL] }
         volumeMounts:
         - { name: data, mountPath: /data }
         - { name: clients, mountPath: /certificates/clients, readOnly: true }
         - { name: nodes, mountPath: /certificates/nodes, readOnly: true }
         - { name: access, mountPath: /access, readOnly: true }
+        {{- if $asksForZone }}
+        - { name: zone, mountPath: /zone, readOnly: true }
+        {{- end }}
         {{- if .Values.access.issuerCA }}
         - { name: issuers, mountPath: /issuers, readOnly: true }
         {{- end }}
@@ -181,6 +204,16 @@ spec:
         secret:
           secretName: {{ .Values.access.secret }}
           defaultMode: 0400
+      {{- if $asksForZone }}
+      - name: zone
+        emptyDir: {}
+      - name: kubernetes
+        projected:
+          sources:
+          - serviceAccountToken: { path: token, expirationSeconds: 600 }
+          - configMap: { name: kube-root-ca.crt, items: [{ key: ca.crt, path: ca.crt }] }
+          - downwardAPI: { items: [{ path: namespace, fieldRef: { fieldPath: metadata.namespace } }] }
+      {{- end }}
       {{- with .Values.access.issuerCA }}
       - name: issuers
         configMap:

@@ -19,6 +19,9 @@ spec:
     metadata:
       labels:
         {{- include "willow.updates" . | nindent 8 }}
+        {{- with include "willow.podLabels" . }}
+        {{- . | nindent 8 }}
+        {{- end }}
       annotations:
         # Each update of the nodes begins with a new pod, which is not ready before the end.
         willow.dev/nodes: {{ include (print $.Template.BasePath "/statefulset.yaml") . | sha256sum }}
@@ -31,11 +34,7 @@ spec:
       # It has nothing to finish.
       terminationGracePeriodSeconds: 1
       securityContext:
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile: { type: RuntimeDefault }
+        {{- toYaml .Values.podSecurityContext | nindent 8 }}
       {{- with .Values.imagePullSecrets }}
       imagePullSecrets:
         {{- toYaml . | nindent 8 }}
@@ -48,10 +47,14 @@ spec:
       tolerations:
         {{- toYaml . | nindent 8 }}
       {{- end }}
+      {{- with .Values.affinity.nodeAffinity }}
+      affinity:
+        nodeAffinity:
+          {{- toYaml . | nindent 10 }}
+      {{- end }}
       containers:
       - name: updates
-        image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
-        imagePullPolicy: {{ .Values.image.pullPolicy }}
+        {{- include "willow.container" . | nindent 8 }}
         args: [cluster, update-pods, {{ $name }}, "--listen-when-done={{ .Values.listen }}:7272"]
         env:
         {{- include "willow.connection" . | nindent 8 }}
@@ -64,10 +67,6 @@ spec:
         resources:
           requests: { cpu: 10m, memory: 32Mi }
           limits: { memory: 128Mi }
-        securityContext:
-          allowPrivilegeEscalation: false
-          readOnlyRootFilesystem: true
-          capabilities: { drop: [ALL] }
         volumeMounts:
         - { name: clients, mountPath: /certificates/clients, readOnly: true }
         - { name: access, mountPath: /access, readOnly: true }

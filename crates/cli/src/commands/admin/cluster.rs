@@ -20,7 +20,7 @@ use willow_client::{
 };
 use willow_server::{BackupContents, RestoredSpace};
 
-use super::{certs, update_pods};
+use super::{certs, pod_zone, update_pods};
 use crate::{
     exec::signals::{ENDING, Signals},
     output::{BACKUP, Columns, Format, Output, failure::Failure, table_of},
@@ -77,6 +77,8 @@ pub(crate) enum Verb {
     Certs(certs::Arguments),
     /// Perform a rolling update of the pods of a StatefulSet; the Helm chart runs this in Kubernetes
     UpdatePods(update_pods::Arguments),
+    /// Write the zone of a pod to a configuration file; the Helm chart runs this in Kubernetes
+    PodZone(pod_zone::Arguments),
 }
 
 const NODES: Columns = &[
@@ -105,6 +107,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
     match verb {
         Verb::Certs(arguments) => certs::run(&arguments, output),
         Verb::UpdatePods(arguments) => update_pods::run(client, &arguments).await,
+        Verb::PodZone(arguments) => pod_zone::run(&arguments),
         Verb::Status => {
             let cluster = client.cluster().await?;
             if output.format() != Format::Table {

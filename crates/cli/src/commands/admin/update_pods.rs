@@ -9,7 +9,7 @@
 //!                                    ask Willow, and evict a pod that works
 //! ```
 
-mod kubernetes;
+pub(super) mod kubernetes;
 mod step;
 
 use std::{net::SocketAddr, path::PathBuf, time::Duration};

@@ -1,4 +1,4 @@
-//! The few calls of the Kubernetes API that an update needs.
+//! The few calls of the Kubernetes API that the Helm chart needs.
 
 use std::{env, fs, path::Path, sync::Arc, time::Duration};
 
@@ -18,16 +18,16 @@ use super::step::{Pod, PodState};
 const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The API server of the Kubernetes in which this program runs.
-pub(super) struct Kubernetes {
+pub(crate) struct Kubernetes {
     agent: Agent,
     url: String,
-    namespace: String,
+    pub(crate) namespace: String,
     authorization: String,
 }
 
 impl Kubernetes {
     /// Reads the files of the service account, which Kubernetes replaces from time to time.
-    pub(super) fn connect(service_account: &Path) -> anyhow::Result<Self> {
+    pub(crate) fn connect(service_account: &Path) -> anyhow::Result<Self> {
         let variable =
             |name| env::var(name).with_context(|| format!("{name} is missing: does this run in Kubernetes?"));
         let (host, port) = (variable("KUBERNETES_SERVICE_HOST")?, variable("KUBERNETES_SERVICE_PORT")?);
@@ -99,7 +99,7 @@ impl Kubernetes {
     }
 
     /// `None` if there is no such object.
-    fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
         let request = self.agent.get(format!("{}{path}", self.url)).header("authorization", &self.authorization);
         self.read(request.call()?)
     }
@@ -173,6 +173,7 @@ struct PodStatus {
     phase: String,
     conditions: Vec<Condition>,
     container_statuses: Vec<ContainerStatus>,
+    init_container_statuses: Vec<ContainerStatus>,
 }
 
 #[derive(Deserialize)]
@@ -204,12 +205,13 @@ impl PodObject {
         let has = |kind: &str, status: &str| {
             self.status.conditions.iter().any(|condition| condition.kind == kind && condition.status == status)
         };
+        let mut containers = self.status.init_container_statuses.iter().chain(&self.status.container_statuses);
         // Kubernetes itself deletes pods that have ended.
         if self.metadata.deletion_timestamp.is_some() || matches!(self.status.phase.as_str(), "Failed" | "Succeeded") {
             PodState::Missing
         } else if has("Ready", "True") {
             PodState::Ready
-        } else if has("PodScheduled", "False") || self.status.container_statuses.iter().any(ContainerStatus::is_stuck) {
+        } else if has("PodScheduled", "False") || containers.any(ContainerStatus::is_stuck) {
             PodState::CannotStart
         } else {
             PodState::NotReady
@@ -242,6 +244,10 @@ mod tests {
         assert_eq!(state(json!({"phase": "Pending"})), PodState::NotReady);
         assert_eq!(state(waits("ContainerCreating")), PodState::NotReady);
         assert_eq!(state(waits("ImagePullBackOff")), PodState::CannotStart);
+        let mut initializes = waits("PodInitializing");
+        assert_eq!(state(initializes.clone()), PodState::NotReady);
+        initializes["initContainerStatuses"] = waits("ImagePullBackOff")["containerStatuses"].clone();
+        assert_eq!(state(initializes), PodState::CannotStart);
         assert_eq!(
             state(json!({"phase": "Running", "containerStatuses": [{"state": {"running": {}}}]})),
             PodState::NotReady
