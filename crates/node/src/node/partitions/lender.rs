@@ -249,7 +249,7 @@ impl Account {
         let held =
             self.buckets.values().take(BUCKETS_COMPARED).filter(|(usage, _)| usage.used > 0).count().max(1) as u64;
         let turn_ms = (TURN_EXCHANGES * held * terms.exchange_ms).clamp(TURN_MIN_MS, TURN_MAX_MS);
-        let new_ms = if usage.used < usage.loan { PROTECTED_MS + PROTECTED_EXCHANGES * terms.exchange_ms } else { 0 };
+        let new_ms = if grant.is_unused { PROTECTED_MS + PROTECTED_EXCHANGES * terms.exchange_ms } else { 0 };
         // Work under two global limits needs both loans at once. Only the earlier one is kept, so partitions cannot block each other.
         let is_incomplete = grant.is_unused && report.short.iter().any(|other| other > bucket);
         let is_busy = usage.used > 0 && (report.has_backlog || !report.short.is_empty());

@@ -10,6 +10,7 @@ use willow_model::bugs::Bug;
 
 use super::shop::*;
 use crate::GroupId;
+use crate::node::distance_tests::{delayed, set_links};
 use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Cluster, catches, sleep_ms};
 
@@ -183,14 +184,43 @@ async fn pass_around(shop: &Shop) {
 }
 
 #[test]
-fn a_global_limit_serves_again_soon_after_leaders_die() {
+fn a_global_limit_serves_again_soon_after_leaders_fall_silent() {
     catches(&[], || async {
-        let (mut cluster, shop) = partitioned(5, 4).await;
+        set_links(|_, _, _| [Some(0); 2]);
+        let cluster = Cluster::with(5, delayed).await;
+        let shop = Shop::create(&cluster).await;
+        shop.change(resize(4)).await;
         shop.run(global(Limit::At(1))).await;
         pass_around(&shop).await;
         let (lender, began_ms) = (cluster.leader(GroupId::DATA).unwrap(), now_ms());
-        crash(&mut cluster, &shop, lender).await;
+        shop.nodes.lock().remove(&lender);
+        set_links(move |from, to, _| [(from != lender && to != lender).then_some(0); 2]);
         pass_around(&shop).await;
+        println!("all tenants were served after {} ms", now_ms() - began_ms);
         now_ms() - began_ms < 5_000
+    });
+}
+
+#[test]
+fn loans_change_hands_over_a_round_trip_of_300_ms() {
+    catches(&[], || async {
+        set_links(|_, _, _| [Some(0); 2]);
+        let cluster = Cluster::with(3, delayed).await;
+        let shop = Shop::create(&cluster).await;
+        shop.change(resize(1)).await;
+        shop.change(isolate(0)).await;
+        shop.run(global(Limit::At(1))).await;
+        set_links(|_, _, _| [Some(150); 2]);
+        sleep_ms(10_000).await;
+        for tenant in [0, 1, 0, 1] {
+            let began_ms = now_ms();
+            let held = shop.run(hold(tenant, 0)).await;
+            let granted_ms = now_ms();
+            assert_eq!(denial(shop.try_run(hold(1 - tenant, 0)).await).used, 1);
+            println!("granted after {} ms, refused after {} ms", granted_ms - began_ms, now_ms() - granted_ms);
+            assert!(now_ms() - granted_ms < 2_000);
+            shop.run(release_hold(&held)).await;
+        }
+        true
     });
 }
