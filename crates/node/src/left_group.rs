@@ -24,7 +24,16 @@ pub(crate) async fn leave(config: &Config, log: &Log, group: GroupId, tasks: &dy
     let kept = blocking(tasks, move || what_stays(&from, group)).await.ok_or_else(interrupted)??;
     write(log, kept).await?;
     let config = config.clone();
-    blocking(tasks, move || delete_snapshots(&config, group)).await.ok_or_else(interrupted)?
+    blocking(tasks, move || delete_snapshots(&config, group).map(|()| remove_dir(&config, group)))
+        .await
+        .ok_or_else(interrupted)?
+}
+
+/// A directory without snapshots does no harm, so this is only tried again later. Blocks the thread.
+pub(crate) fn remove_dir(config: &Config, group: GroupId) {
+    if let Err(error) = snapshots::remove_dir(config, group) {
+        tracing::debug!(%group, %error, "could not remove the directory of the group yet");
+    }
 }
 
 /// Prepares for a group that this node has left and may enter again. From now on, its snapshots are kept.
@@ -82,10 +91,16 @@ fn what_stays(log: &Log, group: GroupId) -> Result<Vec<Record>, StartError> {
     Ok(records)
 }
 
-/// Deletes the snapshots of a group if a crash has interrupted [`leave`]. Blocks the thread.
+/// Deletes the directory of a group if a crash has interrupted [`leave`], or an earlier version has left it. Blocks the thread.
 pub(crate) fn finish_leaving(config: &Config, log: &Log, group: GroupId) -> Result<(), StartError> {
     let has_snapshot = || first_snapshot::has_snapshot(config.vfs.as_ref(), &snapshots::dir(config, group));
-    if is_out(log, group) && has_snapshot() { delete_snapshots(config, group) } else { Ok(()) }
+    if is_out(log, group) {
+        if has_snapshot() {
+            delete_snapshots(config, group)?;
+        }
+        remove_dir(config, group);
+    }
+    Ok(())
 }
 
 fn delete_snapshots(config: &Config, group: GroupId) -> Result<(), StartError> {

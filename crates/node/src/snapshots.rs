@@ -35,7 +35,7 @@ use crate::snapshots::first_snapshot::FIRST_ENTRY;
 use crate::status::stats::{Counters, load, micros};
 use crate::{Config, GroupId, SnapshotError, StartError};
 
-pub(crate) use self::directories::{dir, groups};
+pub(crate) use self::directories::{dir, groups, remove_dir};
 pub(crate) use self::incoming::ReceivedSnapshot;
 pub(crate) use self::outgoing::OutgoingSnapshot;
 

@@ -35,6 +35,8 @@ const CONTACT_MS: u64 = 250;
 const NOTE_CLOCKS_MS: u64 = 1000;
 /// How often a leader compares the members of its group with the catalogue, in ms.
 pub(super) const RECONCILE_MS: u64 = 300;
+/// How often a node looks for directories of removed groups, in ms.
+const DIRECTORIES_MS: u64 = 60_000;
 /// How often a stopping node checks whether the members still change.
 const SETTLE_PAUSE: Duration = Duration::from_millis(20);
 
@@ -108,6 +110,7 @@ impl Inner {
     /// Some changes of groups cannot wait for the next regular check of the catalogue, because callers wait for them.
     fn spawn_group_tasks(self: &Arc<Self>) {
         self.every(RECONCILE_MS, |node| Box::pin(async move { node.prepare_move().await }));
+        self.every(DIRECTORIES_MS, |node| Box::pin(async move { node.remove_unused_directories().await }));
         let (weak, clock) = (Arc::downgrade(self), Arc::clone(&self.catalogue.clock));
         let moves_wanted = Arc::clone(&self.moves_wanted);
         self.running.push(self.tasks.spawn(Box::pin(async move {

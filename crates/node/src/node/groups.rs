@@ -38,7 +38,7 @@ use crate::write::caller::Caller;
 use crate::write::receipt::GoneCaller;
 use crate::{
     Config, GroupId, NodeId, ProposeError, ReadError, SnapshotError, StartError, Unavailable, left_group,
-    snapshots::first_snapshot,
+    snapshots::{self, first_snapshot},
 };
 
 /// How long a node may take to open a group that the catalogue gives it, in ms.
@@ -98,12 +98,16 @@ fn groups_on_disk(config: &Config, log: &Log) -> Result<Vec<GroupId>, StartError
     let mut groups = Vec::new();
     for group in log.groups().into_iter().filter(|group| *group >= FIRST_GROUP).map(GroupId) {
         left_group::finish_leaving(config, log, group)?;
-        let bounds = log.bounds(group.0);
-        if !bounds.is_empty() || bounds.purged.is_some() {
+        if has_replica(log, group) {
             groups.push(group);
         }
     }
     Ok(groups)
+}
+
+fn has_replica(log: &Log, group: GroupId) -> bool {
+    let bounds = log.bounds(group.0);
+    !bounds.is_empty() || bounds.purged.is_some()
 }
 
 impl Inner {
@@ -142,6 +146,19 @@ impl Inner {
             };
             if let Err(error) = changed {
                 tracing::warn!(%group, %error, "this node cannot change its groups as the catalogue says; retrying");
+            }
+        }
+    }
+
+    /// Removes the directories of removed groups that this node has never opened, and so never left: it may have written a draft, or
+    /// the first snapshot.
+    pub(super) async fn remove_unused_directories(&self) {
+        let config = self.config.clone();
+        let found = blocking(self.tasks.as_ref(), move || snapshots::groups(&config)).await;
+        for group in found.into_iter().flatten() {
+            if self.listed.get(group).is_none() && self.is_group_removed(group) && !has_replica(&self.log, group) {
+                let config = self.config.clone();
+                blocking(self.tasks.as_ref(), move || left_group::remove_dir(&config, group)).await;
             }
         }
     }

@@ -64,9 +64,12 @@ impl SnapshotStore {
         })
     }
 
-    /// Opens all snapshots in `dir` without its lock, while a store may add and remove some.
+    /// Opens all snapshots in `dir` without its lock, while a store may add and remove some, or `dir` may be removed.
     pub fn peek(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<SnapshotReader>, SnapshotError> {
-        let names = vfs.list(dir).context("list", dir)?;
+        let names = match vfs.list(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+            listed => listed.context("list", dir)?,
+        };
         let ids = names.iter().filter_map(|name| Some((format::parse_name(name, SUFFIX)?, dir.join(name))));
         ids.map(|(id, path)| SnapshotReader::open(vfs, &path, id)).collect()
     }

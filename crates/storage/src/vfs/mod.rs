@@ -39,6 +39,10 @@ pub trait Vfs: Debug + Send + Sync {
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
     /// Removes a file; durable only after [`Vfs::sync_dir`].
     fn remove(&self, path: &Path) -> io::Result<()>;
+    /// Removes an empty directory. A file system whose directories exist only through their files has nothing to do.
+    fn remove_dir(&self, _dir: &Path) -> io::Result<()> {
+        Ok(())
+    }
     /// Makes creations, renames and removals in `dir` durable.
     fn sync_dir(&self, dir: &Path) -> io::Result<()>;
     /// Bytes that an ordinary process can still write to the file system of `dir`.
