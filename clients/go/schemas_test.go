@@ -193,6 +193,7 @@ var schemaTypes = map[string]any{
 	"Rule":                    Rule{},
 	"RuleExplanation":         RuleExplanation{},
 	"Scaling":                 Scaling{},
+	"TransferAborts":          TransferAborts{},
 	"Schedule":                Schedule{},
 	"ScheduleActionRequest":   ScheduleActionRequest{},
 	"SealItemGroupRequest":    SealItemGroupRequest{},

@@ -199,6 +199,7 @@ fn replies_about_channels_and_operations() {
         partition::Partition,
         partition::HashRange,
         partition::Scaling,
+        partition::TransferAborts,
         partition::TopValues,
         partition::ValueLoad,
         problem::Problem,

@@ -4,7 +4,8 @@
 pub use crate::types::partition::TotalUsage;
 pub use crate::{
     command::partition::{
-        Anchor, Choose, Definition, Expectation, HomeCommand, PartitionCommand, PlanChange, Route, Routed, Transfer,
+        AbortReason, Anchor, Choose, Definition, Expectation, HomeCommand, LostPartition, PartitionCommand, PlanChange,
+        Route, Routed, Transfer,
     },
     partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, PartitionMap, ValueHash},
     read::{
@@ -17,7 +18,7 @@ pub use crate::{
     },
     space::partition::{
         PauseStage,
-        home::{IsolatedValue, Partitioning},
+        home::{Aborts, IsolatedValue, LastStep, Partitioning},
     },
     types::{
         partition::{BoundSession, Ceilings, Choice, PartitionError, PartitionOutcome},

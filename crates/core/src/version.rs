@@ -247,6 +247,8 @@ features! {
     LoanCeilings = 18,
     /// Under a global limit, a partition serves any of the workers that also wait in other partitions, and not the oldest.
     SpreadWaiters = 18,
+    /// The home of a partitioned space commits or aborts each transfer. An isolation can be taken back, and a lost partition given up.
+    AbortableTransfers = 18,
 }
 
 /// This build is too old for the log.

@@ -78,7 +78,7 @@ pub struct Partitions {
     pub key: Option<String>,
     /// How many hash partitions the space has when it is done scaling. Isolated values have further ones.
     pub hash_partitions: u32,
-    /// Grows whenever values have moved.
+    /// Grows whenever a transfer of values has ended.
     pub epoch: u64,
     /// Present while values or Raft groups move.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -88,6 +88,27 @@ pub struct Partitions {
     pub partitions: Vec<Partition>,
     /// Which partition has which hashes, in ascending order. A range ends where the next one starts.
     pub ranges: Vec<HashRange>,
+    /// Present if transfers were aborted since the partitions were last changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub aborts: Option<TransferAborts>,
+}
+
+/// The aborted transfers of a space. Their values have stayed where they were. Willow retries a move until it is done or taken back.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({
+    "count": 1, "sender": 1, "receiver": 2, "reason": "the receiver did not take the rows in time"
+})))]
+pub struct TransferAborts {
+    /// How many transfers were aborted.
+    pub count: u32,
+    /// The index of the partition that should have sent values in the last one.
+    pub sender: u32,
+    /// The index of the partition that should have received them.
+    pub receiver: u32,
+    /// Why the last one was aborted. The text is for people, and may change.
+    pub reason: String,
 }
 
 /// A partition.

@@ -110,6 +110,49 @@ pub struct Transfer {
     /// Whether the records of dequeues over several values are copied, so that they follow all their items.
     #[serde(rename = "+17 copies_dequeues")]
     pub copies_dequeues: bool,
+    /// Whether the home decides its outcome, before the sender releases anything. Otherwise, it can only go forward.
+    #[serde(rename = "+18 is_abortable")]
+    pub is_abortable: bool,
+    /// Set if the values belong to a lost partition. The home is the sender then, because it has the queues and the rules.
+    #[serde(rename = "+18 lost")]
+    pub lost: Option<LostPartition>,
+}
+
+impl Transfer {
+    /// The partition that has the values in the map.
+    #[must_use]
+    pub fn old_owner(&self) -> PartitionIndex {
+        self.lost.map_or(self.from.0, |lost| lost.index)
+    }
+}
+
+/// A partition that an operator has given up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LostPartition {
+    /// Its index.
+    pub index: PartitionIndex,
+    /// Greater than every fencing token that it can have granted.
+    pub revision: Revision,
+}
+
+/// Why a transfer was aborted.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum AbortReason {
+    /// It is unreachable, its disk is full, or it is busy with a long job.
+    #[error("the receiver did not take the rows in time")]
+    Receiver,
+    /// It is unreachable, or busy with a long job.
+    #[error("the sender did not provide the rows in time")]
+    Sender,
+    /// No running node has an intact copy of a payload, but another node may.
+    #[error("the data of an item is damaged or missing on all nodes that answer")]
+    Payload,
+    /// The plan no longer has this move.
+    #[error("an operator took the move back")]
+    TakenBack,
+    /// See [`HomeCommand::GiveUp`].
+    #[error("an operator gave up one of the two partitions")]
+    GivenUp,
 }
 
 /// What an operator wants of the partitions.
@@ -151,7 +194,7 @@ pub enum HomeCommand {
     Abandon,
     /// Starts a transfer. Until it ends, definitions are refused.
     BeginTransfer(Transfer),
-    /// Changes the map, because both partitions have completed the transfer with this epoch.
+    /// Commits the transfer with this epoch, and changes the map. If it is not abortable, both partitions have completed it already.
     EndTransfer(u64),
     /// All partitions have the definitions up to this one.
     TrimDefinitions(u64),
@@ -188,6 +231,12 @@ pub enum HomeCommand {
         /// `None` if it has borrowed for too many buckets.
         ceilings: Option<Ceilings>,
     },
+    /// Aborts the transfer with this epoch, unless it has been committed.
+    AbortTransfer(u64, AbortReason),
+    /// This partition has taken its last step in the transfer with this epoch, or was deleted.
+    ConfirmStep(SpaceNumber, u64),
+    /// Replaces a partition by an empty one.
+    GiveUp(LostPartition),
 }
 
 /// A command for a partition.
@@ -220,6 +269,12 @@ pub enum PartitionCommand {
     Resume(Transfer),
     /// Chooses the answer to a dequeue.
     Choose(Choose),
+    /// The sender stops answering reads of the values, so the receiver can take over even if the sender is never heard of again.
+    Seal(Transfer),
+    /// The transfer was aborted. The sender keeps the values, and resumes.
+    Keep(Transfer),
+    /// The transfer was aborted. The receiver removes what it has imported, and resumes.
+    Discard(Transfer),
 }
 
 impl PartitionCommand {
@@ -228,6 +283,10 @@ impl PartitionCommand {
         match self {
             Self::Choose(_) => Feature::ChosenAnswers,
             Self::Home(HomeCommand::ClaimCeilings { .. } | HomeCommand::SetCeilings { .. }) => Feature::LoanCeilings,
+            Self::Home(HomeCommand::AbortTransfer(..) | HomeCommand::ConfirmStep(..) | HomeCommand::GiveUp(_))
+            | Self::Seal(_)
+            | Self::Keep(_)
+            | Self::Discard(_) => Feature::AbortableTransfers,
             _ => Feature::Partitions,
         }
         .since()

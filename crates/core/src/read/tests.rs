@@ -155,6 +155,8 @@ const TRANSFER: Transfer = Transfer {
     is_last: true,
     moves_charges: true,
     copies_dequeues: true,
+    is_abortable: true,
+    lost: None,
 };
 
 fn frozen_partition() -> Machine {

@@ -33,7 +33,7 @@ use crate::{command::partition::Anchor, types::partition::PartitionOutcome};
 pub(crate) struct Partition {
     pub(crate) key: Key,
     owns: Owners<bool>,
-    /// That of the last transfer that it has completed.
+    /// That of the last transfer that it has completed or aborted.
     pub(crate) epoch: u64,
     /// The number of the last definition that it has applied, and of the last one that changed a limit.
     pub(crate) defined: u64,
@@ -55,7 +55,7 @@ impl Row for Partition {
 pub enum PauseStage {
     /// It sends waiting callers away, and completes its jobs.
     Settling,
-    /// Only imports change it. The next one starts at this position; `None` after the last one.
+    /// Only imports change it. The next one starts at this position; `None` after the last one, and in a sealed sender.
     Frozen(Option<RowPosition>),
     /// It removes the rows that have moved, and continues at this position.
     Removing(RowPosition),
@@ -223,6 +223,9 @@ impl Space {
                 self.import((epoch, from), &shipment, payloads)?
             }
             PartitionCommand::Resume(transfer) => self.take_over(transfer)?,
+            PartitionCommand::Seal(transfer) => self.seal(transfer)?,
+            PartitionCommand::Keep(transfer) => self.keep(transfer)?,
+            PartitionCommand::Discard(transfer) => return self.discard(transfer),
             PartitionCommand::SetLoans(_) | PartitionCommand::AdoptSession(_) | PartitionCommand::Choose(_)
                 if self.is_paused() =>
             {

@@ -3,7 +3,7 @@
 //! ```text
 //!  command ─► `commands` ─► one value │ `batches`: each value │ `dequeue`: any partition │ `definitions`: the home, then all
 //!  read    ─► `reads`    ─► one value │ `pages`: merged │ `sums`: added up │ `waits`: the first with news
-//!  leader of group 1 ─► `scaling` moves values, `lender` lends the capacity of global limits
+//!  leader of group 1 ─► `scaling` and `transfer` move values, `lender` lends the capacity of global limits
 //! ```
 
 mod admin;
@@ -18,6 +18,7 @@ mod global_limits;
 mod gone_callers;
 mod lender;
 mod locate;
+mod lost;
 mod outages;
 mod pages;
 mod reads;
@@ -28,6 +29,7 @@ mod startable;
 mod sums;
 #[cfg(test)]
 mod tests;
+mod transfer;
 mod waits;
 mod why;
 
@@ -189,9 +191,9 @@ async fn in_charge(node: &Weak<Inner>, home: SpaceNumber, mut pause_ms: u64) -> 
 }
 
 async fn keep_scaling(node: &Weak<Inner>, home: SpaceNumber) {
-    let mut pause_ms = 0;
+    let (mut delays, mut pause_ms) = (scaling::Delays::default(), 0);
     while let Some(router) = in_charge(node, home, pause_ms).await {
-        let step = Box::pin(router.scale())
+        let step = Box::pin(router.scale(&mut delays))
             .await
             .inspect_err(|error| tracing::debug!(space = home.0, %error, "could not scale the space yet"));
         pause_ms = step.ok().flatten().unwrap_or(UPKEEP_MS);

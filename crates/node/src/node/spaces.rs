@@ -4,7 +4,7 @@
 //!  create ─► catalogue: Creating ─► group: AddSpace    ─► catalogue: Active
 //!  delete ─► catalogue: Deleting ─► group: RemoveSpace ─► catalogue: gone, with its group if that has no other space
 //! ```
-//! The node that has the call takes all steps. If it fails in between, the leader of the first group with
+//! A space keeps its name until its partitions and the spaces of its isolated queues are gone. The node that has the call takes all steps. If it fails in between, the leader of the first group with
 //! data takes the rest. [`super::isolate`] moves spaces to other groups.
 
 use std::collections::BTreeSet;
@@ -14,9 +14,11 @@ use std::time::Duration;
 use futures_util::future::{BoxFuture, join_all};
 use willow_core::detach::queue::MovedQueue;
 use willow_core::machine::{self, AddSpace};
+use willow_core::partition::PartitionError;
 use willow_core::space_list::{self, DEFAULT_NAME, SpaceRecord, SpaceState};
-use willow_core::{Command, Machine, Outcome, RequestId, SpaceNumber};
+use willow_core::{Command, Machine, Outcome, Refusal, RequestId, SpaceNumber};
 use willow_model::Revision;
+use willow_model::bugs::{self, Bug};
 
 use super::{Inner, Node};
 use crate::backup::first_revision;
@@ -25,7 +27,10 @@ use crate::group::Group;
 use crate::group::leader::LEADER_TIMEOUT_MS;
 use crate::runtime::tasks::timeout;
 use crate::write::caller::Caller;
-use crate::{GroupId, ProposeError, ReadError};
+use crate::{GroupId, ProposeError, ReadError, Unavailable};
+
+/// How long the group of an unused partition may take to remove it, in ms. Then the group is removed without that.
+const PARTITION_REMOVAL_MS: u64 = 2_000;
 
 impl Node {
     /// The number of the space with this name, or `None` if there is no such space.
@@ -92,56 +97,119 @@ impl Node {
         name: &str,
         request_id: Option<RequestId>,
     ) -> BoxFuture<'_, Result<SpaceRecord, ProposeError>> {
-        let delete = space_list::Command::Delete { name: name.into() };
+        let name = Box::<str>::from(name);
         Box::pin(async move {
-            let record = self.inner.change_spaces(delete, request_id).await?;
-            if let Err(error) = self.inner.remove_space(&record).await {
+            if self.inner.find_partition(&name).await?.is_some() {
+                let why = format!("{name} is a partition; if its nodes are lost, give it up with `--force`");
+                return Err(PartitionError::Unsupported(why.into()).into());
+            }
+            let record = self.inner.change_spaces(space_list::Command::Delete { name }, request_id).await?;
+            if let Err(error) = self.inner.remove_with_children(&record).await {
                 tracing::debug!(%error, space = &*record.name, "the leader will finish the deletion of the space");
             }
             Ok(record)
         })
     }
 
-    /// Like [`Node::delete_space`], but also works if the nodes of the space are lost, so that it cannot be removed there. If
-    /// one of them comes back, it deletes what it has.
+    /// Like [`Node::delete_space`], but also works if nodes of the space, its partitions or its isolated queues are lost, so that it
+    /// cannot be removed there. If one of them comes back, it deletes what it has. With the name of a partition, such as `shop/3`,
+    /// this gives up only that partition, and its values start again empty.
     ///
     /// If these nodes work, and only cannot be reached, they may serve callers of the deleted space until they hear of this.
     ///
     /// # Errors
-    /// [`willow_core::Refusal::SpaceList`] if there is no such space.
+    /// [`willow_core::Refusal::SpaceList`] if there is no such space. [`willow_core::Refusal::Partition`] if the partition is not lost.
     pub fn delete_lost_space(
         &self,
         name: &str,
         request_id: Option<RequestId>,
     ) -> BoxFuture<'_, Result<SpaceRecord, ProposeError>> {
-        let delete = space_list::Command::Delete { name: name.into() };
+        let (inner, name) = (&self.inner, Box::<str>::from(name));
         Box::pin(async move {
-            let record = self.inner.change_spaces(delete, request_id).await?;
-            let limit = Duration::from_millis(LEADER_TIMEOUT_MS);
-            let removed = timeout(self.inner.tasks.as_ref(), limit, self.inner.remove_space(&record)).await;
-            // While the space is in the first group or on its way out, a majority of all nodes has it.
-            if !matches!(removed, Some(Ok(()))) && record.moving_to.is_none() && record.group != self.inner.data.id.0 {
-                self.inner.forget_lost_space(&record).await?;
+            if let Some(partition) = inner.find_partition(&name).await?.filter(|it| it.state != SpaceState::Deleting) {
+                self.give_up_partition(&partition).await?;
+                return Ok(SpaceRecord { state: SpaceState::Deleting, ..partition });
             }
+            let record = inner.change_spaces(space_list::Command::Delete { name }, request_id).await?;
+            let limit = Duration::from_millis(LEADER_TIMEOUT_MS);
+            let _in_part = timeout(inner.tasks.as_ref(), limit, inner.remove_with_children(&record)).await;
+            inner.abandon_with_children(&record).await?;
             Ok(record)
         })
     }
 }
 
 impl Inner {
-    /// The last revision of the space is unknown. So those of new spaces start far above.
-    async fn forget_lost_space(&self, record: &SpaceRecord) -> Result<(), ProposeError> {
-        tracing::warn!(
-            space = &*record.name,
-            group = record.group,
-            "a space is abandoned, because its nodes do not answer"
-        );
-        let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
-        let revision = first_revision(record.after.max(deleted).0, self.config.clock.now_ms());
-        let revision = Revision(revision.unwrap_or(u64::MAX));
-        let forget = space_list::Command::Forget { space: record.space, revision };
-        self.catalogue.propose(forget.into(), None, Caller::default()).await?.outcome().await?;
+    /// The newest records that pass a test.
+    async fn spaces_where(&self, test: impl Fn(&SpaceRecord) -> bool + Send) -> Result<Vec<SpaceRecord>, ProposeError> {
+        let find = move |machine: &Machine| machine.space_list().iter().filter(|it| test(it)).cloned().collect();
+        self.catalogue.read(find).await.map_err(|_| ProposeError::Unavailable(Unavailable::NoLeader))
+    }
+
+    /// The hidden space with this name. Only their names have a slash.
+    async fn find_partition(&self, name: &str) -> Result<Option<SpaceRecord>, ProposeError> {
+        if !name.contains('/') {
+            return Ok(None);
+        }
+        let found = self.spaces_where(|record| *record.name == *name).await?.pop();
+        found.map(Some).ok_or_else(|| Refusal::from(space_list::Error::NoSuchSpace { name: name.into() }).into())
+    }
+
+    /// The partitions of a space, and the spaces of its isolated queues.
+    async fn children_of(&self, space: SpaceNumber) -> Result<Vec<SpaceRecord>, ProposeError> {
+        if bugs::is_on(Bug::TokensReusedAfterDelete) {
+            return Ok(Vec::new());
+        }
+        self.spaces_where(|record| record.parent() == Some(space)).await
+    }
+
+    async fn remove_with_children(&self, record: &SpaceRecord) -> Result<(), ProposeError> {
+        let children = self.children_of(record.space).await?;
+        let removed = join_all(children.iter().map(|child| self.remove_space(child))).await;
+        self.remove_space(record).await.and_then(|()| removed.into_iter().collect())
+    }
+
+    /// Forgets what is left of a deleted space in groups of its own. The last revisions there are unknown, so those of new spaces
+    /// start far above.
+    async fn abandon_with_children(&self, record: &SpaceRecord) -> Result<(), ProposeError> {
+        let is_child =
+            |other: &SpaceRecord| other.parent() == Some(record.space) && !bugs::is_on(Bug::ForceMissesPartitions);
+        let mut lost = self.spaces_where(|other| other.space == record.space || is_child(other)).await?;
+        lost.retain(has_own_group);
+        // The name goes last, so that the call can be repeated.
+        lost.sort_by_key(|other| other.space == record.space);
+        let revision = self.revision_after_loss(record);
+        for SpaceRecord { name, space, group, .. } in &lost {
+            tracing::warn!(space = &**name, group, "a space is abandoned, because its nodes do not answer");
+            self.forget_space(*space, revision).await?;
+        }
+        if lost.last().is_some_and(|last| last.space != record.space) {
+            self.remove_space(record).await?;
+        }
         Ok(())
+    }
+
+    /// A revision above all that a lost space can have had.
+    pub(super) fn revision_after_loss(&self, record: &SpaceRecord) -> Revision {
+        let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
+        Revision(first_revision(record.after.max(deleted).0, self.config.clock.now_ms()).unwrap_or(u64::MAX))
+    }
+
+    /// Deletes a partition that no longer serves, even if its nodes do not answer. No token that only it knows of is above `revision`.
+    pub(super) async fn delete_partition(&self, record: SpaceRecord, revision: Revision) -> Result<(), ProposeError> {
+        let record = self.change_spaces(space_list::Command::Delete { name: record.name }, None).await?;
+        let limit = Duration::from_millis(PARTITION_REMOVAL_MS);
+        match timeout(self.tasks.as_ref(), limit, self.remove_space(&record)).await {
+            Some(Ok(())) => Ok(()),
+            _ if has_own_group(&record) => self.forget_space(record.space, revision).await,
+            // The leader of the first group finishes it.
+            _ => Ok(()),
+        }
+    }
+
+    async fn forget_space(&self, space: SpaceNumber, revision: Revision) -> Result<(), ProposeError> {
+        let forget = space_list::Command::Forget { space, revision };
+        self.catalogue.propose(forget.into(), None, Caller::default()).await?.outcome().await.map(drop)
     }
 
     pub(super) async fn change_spaces(
@@ -186,8 +254,10 @@ impl Inner {
         let group = self.destination(group).await?;
         let proposed = group.propose_in(SpaceNumber::DEFAULT, remove, None, Caller::default()).await?;
         let Outcome::SpaceRemoved { revision } = proposed.outcome().await? else { return Ok(Revision(0)) };
-        let forget = space_list::Command::Forget { space, revision };
-        self.catalogue.propose(forget.into(), None, Caller::default()).await?.outcome().await?;
+        // A new space with this name must start above the revisions of its children, too. It can get no more of them.
+        if self.children_of(space).await?.is_empty() {
+            self.forget_space(space, revision).await?;
+        }
         Ok(revision)
     }
 
@@ -256,4 +326,9 @@ impl Inner {
         }
         self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_of(spaces))
     }
+}
+
+/// Whether the space can be lost by itself. While it is in the first group or on its way out, a majority of all nodes has it.
+fn has_own_group(record: &SpaceRecord) -> bool {
+    record.moving_to.is_none() && record.group != GroupId::DATA.0
 }

@@ -52,6 +52,8 @@ pub struct Stats {
     pub waiting_callers: u64,
     /// The commands that were refused because too many others waited.
     pub overloaded: u64,
+    /// The transfers between partitions that this node has aborted, because they could not go on.
+    pub transfers_aborted: u64,
     /// The snapshots that were written.
     pub snapshots: u64,
     /// The snapshots that could not be written.
@@ -126,6 +128,7 @@ pub(crate) struct Counters {
     pub(crate) durable_us: AtomicHistogram<14>,
     pub(crate) apply_us: AtomicHistogram<14>,
     pub(crate) overloaded: AtomicU64,
+    pub(crate) transfers_aborted: AtomicU64,
     pub(crate) snapshots: AtomicU64,
     pub(crate) snapshots_failed: AtomicU64,
     pub(crate) snapshot_us: AtomicU64,
@@ -145,6 +148,7 @@ impl Counters {
             durable_us: AtomicHistogram::new(&LATENCY_BOUNDS_US),
             apply_us: AtomicHistogram::new(&LATENCY_BOUNDS_US),
             overloaded: AtomicU64::new(0),
+            transfers_aborted: AtomicU64::new(0),
             snapshots: AtomicU64::new(0),
             snapshots_failed: AtomicU64::new(0),
             snapshot_us: AtomicU64::new(0),
@@ -168,6 +172,7 @@ impl Counters {
             queue_depth: count(queue_depth),
             waiting_callers: count(waiting_callers),
             overloaded: load(&self.overloaded),
+            transfers_aborted: load(&self.transfers_aborted),
             snapshots: load(&self.snapshots),
             snapshots_failed: load(&self.snapshots_failed),
             snapshot_us: load(&self.snapshot_us),

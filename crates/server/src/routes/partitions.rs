@@ -8,7 +8,7 @@ use willow_api::{
     Consistency, ErrorCode, KeyValuesInput, Problem,
     partition::{
         HashRange, IsolateValueRequest, Partition, Partitions, RejoinValueRequest, Scaling, SetPartitionsRequest,
-        TopValues, ValueLoad,
+        TopValues, TransferAborts, ValueLoad,
     },
 };
 use willow_core::journal::AddEntry;
@@ -86,6 +86,12 @@ async fn describe(app: &InSpace, consistency: Consistency) -> Result<Partitions,
             .ranges()
             .map(|(range, partition)| HashRange { first: range.first.into(), partition })
             .collect(),
+        aborts: state.aborts.map(|core::Aborts { count, from, to, reason }| TransferAborts {
+            count,
+            sender: from,
+            receiver: to,
+            reason: reason.to_string(),
+        }),
     })
 }
 

@@ -176,7 +176,7 @@ pub(crate) async fn patch_space(
 #[serde(default, deny_unknown_fields)]
 #[cfg_attr(test, into_params(parameter_in = Query))]
 pub(crate) struct DeleteParams {
-    /// Delete the space even if its nodes are lost. If they are running but unreachable, they may still serve callers of
+    /// Delete the space even if nodes that store it are lost, or give up a lost partition. If they are running but unreachable, they may still serve callers of
     /// the deleted space for some time.
     #[cfg_attr(test, param(required = false))]
     force: bool,
@@ -188,8 +188,11 @@ pub(crate) async fn delete_space(
     Parameters(DeleteParams { force }): Parameters<DeleteParams>,
     caller: Caller,
 ) -> HandlerResult {
-    check_visible(&name)?;
     let deleted = app.backend.delete_space(&name, force, caller.request_id).await;
     let deleted = deleted.map_err(|error| refusal::propose_error(error, caller.request_id.is_some()))?;
+    if let (Some(home), Some((home_name, index))) = (deleted.partition_of(), name.split_once('/')) {
+        let entry = AddEntry::PartitionsChanged(format!("partition {index} was given up").into());
+        add_entry(&app, (home_name, home), entry, caller).await;
+    }
     Ok(reply::json_with(StatusCode::ACCEPTED, &to::space(deleted, &[])))
 }

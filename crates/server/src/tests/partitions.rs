@@ -219,3 +219,15 @@ async fn each_value_has_its_own_idempotency_keys_and_buckets() {
         assert_eq!(server.get("/v1/limiter/rules/each").await.ok(200)["buckets"], 2);
     }
 }
+
+#[tokio::test]
+async fn a_partition_that_is_available_is_not_given_up() {
+    let server = shop().await;
+    server.partition("tenant", 2).await;
+    let spaces = server.get("/v1/spaces").await.ok(200);
+    let partitioned = spaces["spaces"].as_array().unwrap().iter().find(|space| space["partition_by"] == "tenant");
+    let path = format!("/v1/spaces/{}", partitioned.unwrap()["name"].as_str().unwrap());
+    server.delete(&format!("{path}%2F1?force=true")).await.problem(ErrorCode::PartitionConflict);
+    server.delete(&format!("{path}%2F1")).await.problem(ErrorCode::PartitionConflict);
+    server.delete(&format!("{path}%2F9?force=true")).await.problem(ErrorCode::SpaceNotFound);
+}

@@ -220,6 +220,7 @@ impl Collector for Moment {
         out.gauge("node_queue_depth", "Commands waiting to be proposed", stats.queue_depth)?;
         out.gauge("node_waiters", "Requests that are waiting", stats.waiting_callers)?;
         out.counter("node_overloaded", "Proposals refused because too many were queued", stats.overloaded)?;
+        out.counter("node_transfers_aborted", "Stalled transfers between partitions", stats.transfers_aborted)?;
         out.counter("node_snapshots", "Snapshots written", stats.snapshots)?;
         out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
         out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;

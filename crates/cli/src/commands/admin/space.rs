@@ -92,7 +92,7 @@ pub(crate) enum Verb {
         #[command(flatten)]
         place: Place,
     },
-    /// Return an isolated value to its hash partition
+    /// Return an isolated value to its hash partition, or take back an isolation that is under way
     Rejoin {
         /// Space name
         name: String,
@@ -103,11 +103,11 @@ pub(crate) enum Verb {
         #[arg(long)]
         no_wait: bool,
     },
-    /// Delete a space with all its locks, rules and queues
+    /// Delete a space with all its locks, rules and queues, or give up a lost partition
     Delete {
-        /// Space name
+        /// Space name, or a partition such as shop/3, whose values then start again empty
         name: String,
-        /// Delete it even if its nodes are permanently lost
+        /// Delete it even if nodes that store it are permanently lost; required for a partition
         #[arg(long)]
         force: bool,
     },
@@ -218,7 +218,15 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             arrived(client, space, &place, output).await
         }
         Verb::Delete { name, force: false } => output.one(&client.delete_space(&name).await?),
-        Verb::Delete { name, force: true } => output.one(&client.delete_lost_space(&name).await?),
+        Verb::Delete { name, force: true } => {
+            output.one(&client.delete_lost_space(&name).await?)?;
+            if let Some((space, index)) = name.split_once('/') {
+                eprintln!(
+                    "partition {index} is given up; `willow space partitions {space}` shows its empty replacement"
+                );
+            }
+            Ok(())
+        }
     }
 }
 

@@ -1,5 +1,7 @@
 //! The home of a partitioned space: the map, the plan that it moves towards, and what all partitions share.
 
+mod transfers;
+
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
@@ -8,8 +10,8 @@ use willow_query::Position;
 
 use super::ceilings::{self, StoredCeilings};
 use crate::{
-    Context, Outcome, Refusal, Reply, Space, SpaceNumber,
-    command::partition::{Definition, HomeCommand, PlanChange, Transfer},
+    Context, Feature, Outcome, Refusal, Reply, Space, SpaceNumber,
+    command::partition::{AbortReason, Definition, HomeCommand, LostPartition, PartitionCommand, PlanChange, Transfer},
     limits,
     partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, PartitionMap, ValueHash},
     table::{Row, Slot, Table},
@@ -48,6 +50,39 @@ pub struct Partitioning {
     pub journals: BTreeMap<PartitionIndex, u64>,
     /// How many hashes had to move after the last change of the plan.
     planned_width: u64,
+    /// What partitions still have to do in transfers that were committed or aborted. At most one step for each.
+    #[serde(rename = "+18 last_steps")]
+    pub last_steps: Vec<LastStep>,
+    /// The partitions that were given up, for as long as they are in the map.
+    #[serde(rename = "+18 lost")]
+    pub lost: Vec<LostPartition>,
+    /// The transfers that were aborted since a change of the plan last started a move.
+    #[serde(rename = "+18 aborts")]
+    pub aborts: Option<Aborts>,
+}
+
+/// The step with which a partition leaves a transfer. Until it is confirmed, the partition takes part in no other one.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct LastStep {
+    /// The partition.
+    pub space: SpaceNumber,
+    /// That of the transfer.
+    pub epoch: u64,
+    /// What it has to do.
+    pub command: PartitionCommand,
+}
+
+/// How many transfers were aborted, and the last of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Aborts {
+    /// Their number.
+    pub count: u32,
+    /// The partition that has kept the values.
+    pub from: PartitionIndex,
+    /// The receiver.
+    pub to: PartitionIndex,
+    /// Why.
+    pub reason: AbortReason,
 }
 
 /// A value with a partition of its own.
@@ -175,21 +210,6 @@ impl Partitioning {
         self.hashed.add_owners(&new);
         Ok(())
     }
-
-    fn end_transfer(&mut self, now_ms: u64) {
-        let Some(Transfer { epoch, range, from, to, is_last, .. }) = self.transfer.take() else { return };
-        let map = &mut self.map;
-        map.epoch = epoch;
-        map.owners.assign(range, to.0);
-        map.partitions.extend([from, to].map(|(index, space)| (index, MappedPartition { space, epoch })));
-        if is_last {
-            map.partitions.remove(&from.0);
-            self.journals.remove(&from.0);
-            if from.0 == HOME && map.old_requests_until_ms > 0 {
-                map.old_requests_until_ms = now_ms.saturating_add(limits::REQUEST_ID_RETENTION_MS);
-            }
-        }
-    }
 }
 
 fn move_cursor(
@@ -227,19 +247,26 @@ impl Space {
                 self.home.state.remove(Slot::MIN);
                 self.partition.remove(Slot::MIN);
             }
-            HomeCommand::BeginTransfer(transfer)
-                if state.transfer.is_none() && transfer.epoch == state.map.epoch + 1 =>
-            {
-                if !definitions.is_empty() {
+            HomeCommand::BeginTransfer(transfer) if state.can_begin(&transfer, self.cx.version) => {
+                // A lost partition never applies them, and the home sends what it has applied itself.
+                if !definitions.is_empty() && transfer.lost.is_none() {
                     return Err(PartitionError::Paused.into());
                 }
                 state.transfer = Some(transfer);
             }
             HomeCommand::EndTransfer(epoch) if epoch == state.map.epoch + 1 => state.end_transfer(self.cx.now_ms),
+            HomeCommand::AbortTransfer(epoch, reason) if epoch == state.map.epoch + 1 => {
+                state.abort_transfer(reason)?
+            }
             HomeCommand::Plan { .. }
             | HomeCommand::Abandon
             | HomeCommand::BeginTransfer(_)
-            | HomeCommand::EndTransfer(_) => {}
+            | HomeCommand::EndTransfer(_)
+            | HomeCommand::AbortTransfer(..) => {}
+            HomeCommand::ConfirmStep(space, epoch) => {
+                state.last_steps.retain(|it| (it.space, it.epoch) != (space, epoch))
+            }
+            HomeCommand::GiveUp(lost) => state.give_up(lost)?,
             HomeCommand::TrimDefinitions(last) => definitions.retain(|definition| definition.number > last),
             HomeCommand::ClaimCeilings { space, fence } => {
                 let claimed = ceilings::claim(stored, &state.map, (space, fence))?;
@@ -285,12 +312,19 @@ impl Space {
             (None, PlanChange::Resize { key, .. }) => self.first_plan(home, key),
             (None, _) => return Err(PartitionError::not_partitioned().into()),
         };
+        if let PlanChange::Rejoin(value) = &change
+            && self.cx.has(Feature::AbortableTransfers)
+            && state.take_back(ValueHash::of(value.as_ref()))?
+        {
+            self.home.state.replace(state);
+            return Ok(Outcome::Done);
+        }
         state.change(change, moves_neighbours)?;
         if old.is_none_or(|old| old.target() != state.target()) {
             if old.is_some_and(|old| old.percent_done().is_some()) {
                 return Err(PartitionError::Scaling.into());
             }
-            state.planned_width = state.width_to_move();
+            (state.planned_width, state.aborts) = (state.width_to_move(), None);
         }
         if old.is_none() {
             self.become_partition(state.map.key.clone(), true);
@@ -320,6 +354,9 @@ impl Space {
             transfer: None,
             journals,
             planned_width: 0,
+            last_steps: Vec::new(),
+            lost: Vec::new(),
+            aborts: None,
         }
     }
 }

@@ -1,10 +1,11 @@
 //! A partition's steps in a transfer.
 //!
 //! ```text
-//!  sender    Pause ─► Settling ─► Frozen ── export (reads) ──────► Release ─► Removing ─► runs
-//!  receiver  Pause ─► Settling ─► Frozen ── Import, Import, … ─────────────────► Resume ─► runs
+//!                                                                    the home commits       the home aborts
+//!  sender    Pause ─► Settling ─► Frozen ── export (reads) ─► Seal   Release ─► Removing    Keep
+//!  receiver  Pause ─► Settling ─► Frozen ── Import, Import, …        Resume                 Discard ─► Removing
 //! ```
-//! Every command names the epoch of its transfer, so late and repeated ones change nothing.
+//! Every command names the epoch of its transfer, and an aborted transfer uses up its epoch. So late and repeated ones change nothing.
 
 use willow_model::{
     Key,
@@ -14,7 +15,7 @@ use willow_model::{
 use super::PauseStage;
 use super::rows::ROW_TESTED;
 use crate::{
-    Effect, Outcome, Reply, Space, WaiterId,
+    Effect, Feature, Outcome, Reply, Space, WaiterId,
     command::partition::Transfer,
     context::callers::NOT_DATED_MS,
     dedup::Record,
@@ -143,7 +144,11 @@ impl Space {
         shipment: &Shipment,
         payloads: Vec<Data>,
     ) -> Result<(), PartitionError> {
-        if self.as_partition()?.pause != Some((epoch, PauseStage::Frozen(Some(from)))) {
+        let partition = self.as_partition()?;
+        // After an abort, a new definition can reach either partition before the news of the abort does.
+        let has_other_definitions =
+            partition.epoch > 0 && partition.defined != shipment.defined && self.cx.has(Feature::AbortableTransfers);
+        if partition.pause != Some((epoch, PauseStage::Frozen(Some(from)))) || has_other_definitions {
             return Err(PartitionError::StaleMap);
         }
         let partition = self.partition_mut();
@@ -184,6 +189,42 @@ impl Space {
             of_lock.iter().for_each(|parcel| locker.import_wait(waiter, parcel, shift, cx));
             of_limit.iter().for_each(|parcel| limiter.import_wait(waiter, parcel, shift, cx));
         }
+    }
+
+    pub(super) fn seal(&mut self, transfer: Transfer) -> Result<(), PartitionError> {
+        let partition = self.as_partition()?;
+        if partition.epoch >= transfer.epoch {
+            return Ok(());
+        }
+        if !matches!(partition.pause, Some((epoch, PauseStage::Frozen(_))) if epoch == transfer.epoch) {
+            return Err(PartitionError::StaleMap);
+        }
+        let partition = self.partition_mut();
+        partition.pause = Some((transfer.epoch, PauseStage::Frozen(None)));
+        partition.owns.assign(transfer.range, false);
+        Ok(())
+    }
+
+    pub(super) fn keep(&mut self, transfer: Transfer) -> Result<(), PartitionError> {
+        if self.as_partition()?.epoch < transfer.epoch {
+            // The home has never owned the values of a lost partition.
+            self.partition_mut().owns.assign(transfer.range, transfer.lost.is_none());
+            self.resume(transfer.epoch);
+        }
+        Ok(())
+    }
+
+    pub(super) fn discard(&mut self, transfer: Transfer) -> Reply {
+        if self.is_frozen() {
+            // The last transfer of a partition merges whole global windows into those of the receiver. They cannot be told apart
+            // again, so that usage counts twice until it leaves its window. This can only refuse more.
+            let moves_charges = transfer.moves_charges && !transfer.is_last;
+            return self.release(Transfer { is_last: false, moves_charges, ..transfer });
+        }
+        if self.as_partition()?.epoch < transfer.epoch {
+            self.resume(transfer.epoch);
+        }
+        Ok(Outcome::Done)
     }
 
     pub(super) fn release(&mut self, transfer: Transfer) -> Reply {
@@ -240,6 +281,7 @@ impl Space {
             return Err(PartitionError::StaleMap);
         }
         self.partition_mut().owns.assign(transfer.range, true);
+        self.cx.revision = self.cx.revision.max(transfer.lost.map_or(0, |lost| lost.revision.0));
         self.resume(transfer.epoch);
         Ok(())
     }

@@ -75,7 +75,8 @@ impl Node {
                 percents.push(if lacks_group { 0 } else { moving.unwrap_or(100) });
             }
             let placed = Some(percents.iter().sum::<u32>() / percents.len() as u32).filter(|percent| *percent < 100);
-            Ok(Some(Partitions { percent_done: state.percent_done().or(placed), state: *state, places }))
+            let finishing = (!state.last_steps.is_empty()).then_some(99);
+            Ok(Some(Partitions { percent_done: state.percent_done().or(placed).or(finishing), state: *state, places }))
         })
     }
 
@@ -116,7 +117,10 @@ impl Node {
             let (mut new_key, mut moves_neighbours) = (None, false);
             match (router.read_home(false).await?.partitioning, &change) {
                 (None, PlanChange::Resize { key, .. }) => router.prepare(new_key.insert(key.clone())).await?,
-                (Some(state), PlanChange::Isolate { value, .. } | PlanChange::Rejoin(value)) => {
+                // While values move, a change can only take that back, and must not depend on any partition.
+                (Some(state), PlanChange::Isolate { value, .. } | PlanChange::Rejoin(value))
+                    if state.percent_done().is_none() =>
+                {
                     moves_neighbours = router.outweighs_neighbours(&state, ValueHash::of(value.as_ref())).await?;
                 }
                 _ => {}
@@ -178,7 +182,8 @@ impl Node {
             let view = self.router(home.space).read_home(false).await.ok()?;
             let Some(state) = view.partitioning else { continue };
             let is_listed = |partition: &_| spaces.iter().any(|space| space.space == *partition);
-            if state.transfer.is_some() || !state.map.partitions.values().all(|partition| is_listed(&partition.space)) {
+            let is_moving = state.transfer.is_some() || !state.last_steps.is_empty();
+            if is_moving || !state.map.partitions.values().all(|partition| is_listed(&partition.space)) {
                 return None;
             }
             versions.push((state.map.epoch, view.defined, view.pending.len()));

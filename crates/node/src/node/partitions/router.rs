@@ -1,6 +1,10 @@
 //! The means of routing: the cached map, requests to one partition or to several, and retries while the map changes.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 use futures_util::future::{BoxFuture, try_join_all};
 use parking_lot::{Mutex, RwLock};
@@ -45,6 +49,8 @@ pub(super) struct RoutingState {
     /// The positions of event streams in each partition, by the position that their clients have.
     pub(super) streams: Mutex<BTreeMap<(u64, u64), StreamPosition>>,
     pub(super) page_token_key: tokio::sync::OnceCell<willow_core::all_spaces::PageTokenKey>,
+    /// The partitions for which a task is sending the last step of a transfer.
+    pub(super) finishing: Mutex<BTreeSet<SpaceNumber>>,
     /// Held by the task that scales the space and lends its capacity.
     pub(super) upkeep: Arc<tokio::sync::Mutex<()>>,
 }
@@ -249,6 +255,10 @@ impl Router {
                 retries.began_ms = now_ms;
             }
             let spent_ms = now_ms - retries.began_ms;
+            if matches!(error, ProposeError::Unavailable(_) | ProposeError::NoQuorum { .. }) {
+                // A sender that has failed at the end of a transfer cannot say that the values have moved.
+                let _for_next_request = self.within(RETRY_MAX_MS, self.read_home(true)).await;
+            }
             if !(is_paused(&error) || is_stale(&error)) || spent_ms > LEADER_TIMEOUT_MS {
                 return Err(error);
             }
@@ -329,7 +339,7 @@ impl Router {
                 return Err(PartitionError::Paused.into());
             }
             // The others wait for jobs of the partition.
-            if !matches!(command, PartitionCommand::Release(_)) {
+            if !matches!(command, PartitionCommand::Release(_) | PartitionCommand::Discard(_)) {
                 self.sleep((spent_ms / 4).clamp(1, RETRY_MAX_MS)).await;
             }
         }

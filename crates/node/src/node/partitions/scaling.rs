@@ -3,47 +3,93 @@
 //! All progress is stored in the home and in the two partitions of a transfer. So another node can continue at any point, and two
 //! nodes at once do no harm.
 
-use futures_util::future::try_join_all;
+use std::collections::BTreeMap;
+
+use futures_util::future::{join_all, try_join_all};
 use willow_core::{
-    Refusal,
+    Feature, Refusal, SpaceNumber,
     catalogue::NodeState,
     partition::{
-        CheckPartitioning, Expectation, ExportRows, GetPartition, HOME, HashRange, HomeCommand, MeasureRange,
-        PartitionCommand, PartitionError, PartitionIndex, Partitioning, PauseStage, Transfer,
+        CheckPartitioning, Expectation, GetPartition, HOME, HashRange, HomeCommand, MeasureRange, PartitionIndex,
+        Partitioning, Transfer,
     },
     space_list::{self, PartitionRole, SpaceRecord, SpaceState},
 };
-use willow_model::Key;
+use willow_model::{
+    Key,
+    bugs::{self, Bug},
+};
 
-use super::router::{Result, Router};
-use crate::{GroupId, PayloadError, ProposeError};
+use super::{
+    outages::PROBE_MS,
+    router::{Result, Router},
+    transfer::Ending,
+};
+use crate::{GroupId, ProposeError};
 
 /// The size of a transfer, in rows. Both partitions are paused while it moves. One value is never split.
 const TRANSFER_ROWS: u64 = if cfg!(test) { 300 } else { 10_000 };
-/// Rows in one log entry.
-const SHIPMENT_ROWS: u32 = if cfg!(test) { 40 } else { 1_000 };
 /// Up to this many nodes, every node would store every partition anyway, so they share one group.
 const SHARED_UP_TO_NODES: usize = 3;
+/// The pause before an aborted move is tried again. It doubles with each abort, because each attempt pauses the sender.
+const FIRST_DELAY_MS: u64 = 5_000;
+const DELAY_MAX_MS: u64 = 300_000;
+
+/// Hashes that have to move, with their old and their new owner.
+type Move = (HashRange, PartitionIndex, PartitionIndex);
+
+/// The moves that have failed, by their old owner and their first hash. A new leader tries them at once.
+#[derive(Debug, Default)]
+pub(super) struct Delays(BTreeMap<(PartitionIndex, u32), Delay>);
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Delay {
+    length_ms: u64,
+    until_ms: u64,
+}
+
+impl Delays {
+    fn until_ms(&self, &(range, from, _): &Move) -> u64 {
+        self.0.get(&(from, range.first)).map_or(0, |delay| delay.until_ms)
+    }
+
+    fn of(&mut self, from: PartitionIndex, range: HashRange) -> &mut Delay {
+        self.0.entry((from, range.first)).or_default()
+    }
+}
 
 impl Router {
     /// Does the next step. Returns the pause before another one, if there was something to do.
-    pub(super) async fn scale(&self) -> Result<Option<u64>> {
+    pub(super) async fn scale(&self, delays: &mut Delays) -> Result<Option<u64>> {
         let home = self.read_home(true).await?;
         let Some(state) = home.partitioning else { return Ok(None) };
+        self.start_last_steps(&state);
         if let Some(transfer) = state.transfer {
             let began_ms = self.now_ms();
-            let rows = self.transfer(transfer, &state.map.key).await?;
-            // The sender is often that of the next transfer, too, and its clients need their turn.
-            return Ok(Some(if rows == 0 { 0 } else { (self.now_ms() - began_ms).min(1_000) }));
+            return Ok(Some(match self.transfer(transfer, &state).await? {
+                Ending::Moved { rows: 0 } | Ending::Interrupted => 0,
+                // The sender is often that of the next transfer, too, and its clients need their turn.
+                Ending::Moved { .. } => (self.now_ms() - began_ms).min(1_000),
+                Ending::Aborted => {
+                    let delay = delays.of(transfer.old_owner(), transfer.range);
+                    delay.length_ms = (2 * delay.length_ms).clamp(FIRST_DELAY_MS, DELAY_MAX_MS);
+                    delay.until_ms = self.now_ms() + delay.length_ms;
+                    0
+                }
+            }));
         }
-        if !home.pending.is_empty() {
+        self.delete_unused_partitions(&state).await?;
+        if !state.lost.is_empty() {
+            // This fails until the lost partitions have left the map, but reaches the others.
+            let _in_part = self.within(PROBE_MS, self.push_definitions()).await;
+        } else if !home.pending.is_empty() {
             self.push_definitions().await?;
         }
         if state.map.epoch == 0 && self.partition_records().is_empty() {
             self.check_or_abandon(&state.map.key).await?;
         }
         self.follow_plan_in_catalogue(&state).await?;
-        let Some(transfer) = self.next_transfer(&state).await? else { return Ok(None) };
+        let Some(transfer) = self.next_transfer(&state, delays).await? else { return Ok(None) };
         self.order(self.home, HomeCommand::BeginTransfer(transfer)).await?;
         Ok(Some(0))
     }
@@ -87,6 +133,24 @@ impl Router {
         }
     }
 
+    /// Deletes the partitions that have no values and will get none, and those that were given up. Their nodes need not answer.
+    async fn delete_unused_partitions(&self, state: &Partitioning) -> Result<()> {
+        let planned = state.target().widths();
+        let is_unused = |(index, record): &(PartitionIndex, SpaceRecord)| {
+            let has_values = state.map.partitions.contains_key(index) && state.find_lost(*index).is_none();
+            // What this node knows of the home may be older than a new partition.
+            let is_known = *index <= state.last_index && record.state != SpaceState::Creating;
+            is_known && !has_values && !planned.contains_key(index) && record.moving_to.is_none()
+        };
+        let delete = |(index, record): (PartitionIndex, SpaceRecord)| {
+            // Any other has passed its revision on with its values, or has never granted anything.
+            let revision = state.find_lost(index).map(|lost| lost.revision).unwrap_or_default();
+            self.node.inner.delete_partition(record, revision)
+        };
+        let unused: Vec<_> = self.partition_records().into_iter().filter(is_unused).collect();
+        join_all(unused.into_iter().map(delete)).await.into_iter().collect()
+    }
+
     async fn follow_plan_in_catalogue(&self, state: &Partitioning) -> Result<()> {
         let (inner, planned, records) = (&self.node.inner, state.target().widths(), self.partition_records());
         let create = |index| async move {
@@ -100,13 +164,7 @@ impl Router {
             planned.keys().copied().filter(|index| records.iter().all(|(other, _)| other != index)).collect();
         try_join_all(missing.into_iter().map(create)).await?;
         for (index, SpaceRecord { name, group, moving_to, state: progress, .. }) in self.partition_records() {
-            if progress != SpaceState::Active || moving_to.is_some() || index > state.last_index {
-                continue;
-            }
-            if !planned.contains_key(&index) {
-                if !state.map.partitions.contains_key(&index) {
-                    self.node.delete_space(&name, None).await?;
-                }
+            if progress != SpaceState::Active || moving_to.is_some() || !planned.contains_key(&index) {
                 continue;
             }
             let nodes = self.own_group(state, index);
@@ -124,68 +182,68 @@ impl Router {
         Ok(())
     }
 
-    /// `None` if all values are in place, or the receiver is not ready.
-    async fn next_transfer(&self, state: &Partitioning) -> Result<Option<Transfer>> {
-        let map = &state.map;
-        let Some(&(range, from, to)) = map.owners.moves_to(&state.target()).first() else { return Ok(None) };
-        // A receiver gets its own group first, so that its rows never burden all nodes.
-        let is_ready = |(index, record): &(_, SpaceRecord)| {
-            *index == to
-                && record.state == SpaceState::Active
-                && (record.group != GroupId::DATA.0 || self.own_group(state, to).is_none())
-        };
-        let Some((_, receiver)) = self.partition_records().into_iter().find(is_ready) else { return Ok(None) };
-        // If it were unreachable, the transfer would block all definitions.
-        self.read((receiver.space, Expectation::Any), GetPartition).await?;
-        let sender = map.partitions[&from].space;
-        let size = self.read((sender, Expectation::Any), MeasureRange { range, max_rows: TRANSFER_ROWS }).await?;
-        let range = HashRange { last: size.cut.map_or(range.last, |cut| cut - 1), ..range };
-        Ok(Some(Transfer {
-            epoch: map.epoch + 1,
-            range,
-            from: (from, sender),
-            to: (to, receiver.space),
-            is_first: !map.partitions.contains_key(&to),
-            is_last: map.owners.widths()[&from] == range.width(),
-            moves_charges: self.node.inner.data.has_version(willow_core::Feature::MovedCharges.since()),
-            copies_dequeues: self.node.inner.data.has_version(willow_core::Feature::AnchoredDequeues.since()),
-        }))
+    /// `None` if all values are in place, or no move can begin now.
+    async fn next_transfer(&self, state: &Partitioning, delays: &mut Delays) -> Result<Option<Transfer>> {
+        let (mut moves, records) = (state.map.owners.moves_to(&state.target()), self.partition_records());
+        if moves.is_empty() {
+            delays.0.clear();
+        }
+        // Values without a partition go first, and a move that fails does not hold back the others.
+        moves.retain(|it| delays.until_ms(it) <= self.now_ms());
+        moves.sort_by_key(|it| (delays.until_ms(it), state.find_lost(it.1).is_none()));
+        let with_receiver = |it: Move| Some((it, self.ready_receiver(state, &records, it)?));
+        let Some((chosen, receiver)) = moves.into_iter().find_map(with_receiver) else { return Ok(None) };
+        let planned = self.plan_transfer(state, chosen, receiver).await;
+        if matches!(planned, Err(ProposeError::Unavailable(_))) {
+            delays.of(chosen.1, chosen.0).until_ms = self.now_ms();
+        }
+        planned.map(Some)
     }
 
-    /// Runs a transfer from wherever it is to its end. Returns the number of rows that this call has moved.
-    async fn transfer(&self, transfer: Transfer, key: &Key) -> Result<usize> {
-        let Transfer { epoch, from: (index, sender), to: (_, receiver), .. } = transfer;
-        self.complete(receiver, PartitionCommand::Pause(transfer, key.clone())).await?;
-        self.complete(sender, PartitionCommand::Pause(transfer, key.clone())).await?;
-        let mut next = match self.read((receiver, Expectation::Any), GetPartition).await?.pause {
-            Some((paused, PauseStage::Frozen(next))) if paused == epoch => next,
-            _ => None,
+    /// The space of the receiver, if both partitions are free for a transfer.
+    fn ready_receiver(
+        &self,
+        state: &Partitioning,
+        records: &[(PartitionIndex, SpaceRecord)],
+        (_, from, to): Move,
+    ) -> Option<SpaceNumber> {
+        let (_, receiver) = records.iter().find(|(index, _)| *index == to)?;
+        let old_owner = state.map.partitions[&from].space;
+        let is_sender_ready = match state.find_lost(from) {
+            // Its group is removed first, so that no node sends it a request if it returns.
+            Some(_) => self.is_deleted(old_owner) && !state.has_last_step(self.home),
+            None => !state.has_last_step(old_owner),
         };
-        let mut rows = 0;
-        while let Some(from) = next {
-            let shipment =
-                self.read((sender, Expectation::Any), ExportRows { transfer, from, max_rows: SHIPMENT_ROWS }).await?;
-            if !shipment.payloads.is_empty() && !self.node.inner.takes_payloads(receiver) {
-                return Err(PartitionError::Paused.into());
-            }
-            // An item whose data is lost moves without it, and fails with that reason as it would have here.
-            let loaded = self
-                .node
-                .load_payloads(&shipment.payloads)
-                .await
-                .into_iter()
-                .filter(|data| *data != Err(PayloadError::Lost));
-            let payloads = loaded.collect::<std::result::Result<_, _>>().map_err(|_| PartitionError::Paused)?;
-            (next, rows) = (shipment.next, rows + shipment.row_count());
-            self.order(receiver, PartitionCommand::Import { epoch, from, shipment, payloads }).await?;
-        }
-        if transfer.is_last && index != HOME {
-            self.copy_journal(transfer.from, 0).await?;
-        }
-        self.complete(sender, PartitionCommand::Release(transfer)).await?;
-        self.order(receiver, PartitionCommand::Resume(transfer)).await?;
-        self.order(self.home, HomeCommand::EndTransfer(epoch)).await?;
-        tracing::debug!(space = self.home.0, ?transfer, rows, "values have moved to another partition");
-        Ok(rows)
+        // A receiver gets its own group first, so that its rows never burden all nodes.
+        let is_placed = || receiver.group != GroupId::DATA.0 || self.own_group(state, to).is_none();
+        let is_free = receiver.state == SpaceState::Active && !state.has_last_step(receiver.space);
+        (is_sender_ready && is_free && is_placed()).then_some(receiver.space)
+    }
+
+    async fn plan_transfer(
+        &self,
+        state: &Partitioning,
+        (mut range, from, to): Move,
+        receiver: SpaceNumber,
+    ) -> Result<Transfer> {
+        let (map, lost) = (&state.map, state.find_lost(from));
+        // If it were unreachable, the transfer would pause the sender in vain.
+        self.read((receiver, Expectation::Any), GetPartition).await?;
+        let sender = if lost.is_some() { (HOME, self.home) } else { (from, map.partitions[&from].space) };
+        let size = self.read((sender.1, Expectation::Any), MeasureRange { range, max_rows: TRANSFER_ROWS }).await?;
+        range.last = size.cut.map_or(range.last, |cut| cut - 1);
+        let has = |feature: Feature| self.node.inner.data.has_version(feature.since());
+        Ok(Transfer {
+            epoch: map.epoch + 1,
+            range,
+            from: sender,
+            to: (to, receiver),
+            is_first: !map.partitions.contains_key(&to),
+            is_last: lost.is_none() && map.owners.widths()[&from] == range.width(),
+            moves_charges: has(Feature::MovedCharges),
+            copies_dequeues: has(Feature::AnchoredDequeues),
+            is_abortable: has(Feature::AbortableTransfers) && !bugs::is_on(Bug::TransferNeverAborted),
+            lost,
+        })
     }
 }

@@ -1,6 +1,8 @@
 //! Partitioned spaces in simulated clusters. The server's tests compare their answers with those of unpartitioned ones.
 
+mod aborts;
 mod checks;
+mod deletion;
 mod faults;
 mod loans;
 mod moves;

@@ -47,7 +47,8 @@ endpoints! { "spaces"
 
     /// End the isolation of a value
     ///
-    /// Returns an isolated value to its hash partition. Nothing changes if it is not isolated.
+    /// Returns an isolated value to its hash partition. Nothing changes if it is not isolated. If its isolation is still under
+    /// way, this takes it back.
     post "/v1/partitions/rejoin" partitions::rejoin_value {
         allowed: SpacesManage, effect: Changes, time: Long, reply: Small, batched: false,
         parameters: [], body: [RejoinValueRequest],

@@ -56,11 +56,13 @@ endpoints! { "spaces"
     ///
     /// Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with `SPACE_NOT_FOUND`.
     /// A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
+    /// With `force`, the name can be that of a lost partition, such as `shop%2F3`. Its values then start again empty, with greater
+    /// fencing tokens. This is refused while the partition is available.
     delete "/v1/spaces/{space}" spaces::delete_space {
         allowed: SpacesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [DeleteParams], body: [],
         answers: [202 "The space is being deleted" Space],
-        errors: [SpaceNotFound, InvalidName, InvalidParameter],
+        errors: [SpaceNotFound, InvalidName, InvalidParameter, PartitionConflict, ChangePending],
     }
 
     /// Isolate a space

@@ -7,7 +7,9 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Value, json};
 use willow_api::{
     ErrorCode, KeyValues,
-    partition::{IsolateValueRequest, Partition, Partitions, RejoinValueRequest, Scaling, SetPartitionsRequest},
+    partition::{
+        IsolateValueRequest, Partition, Partitions, RejoinValueRequest, Scaling, SetPartitionsRequest, TransferAborts,
+    },
     space::CreateSpaceRequest,
 };
 use willow_client::Client;
@@ -182,6 +184,14 @@ pub(super) async fn list(client: &Client, name: &str, output: &Output) -> Result
     match map.key {
         Some(key) => eprintln!("{name} is partitioned by {}{scaling}", printable(&key)),
         None => eprintln!("note: {name} is not partitioned; see `willow space partition --help`"),
+    }
+    if let Some(TransferAborts { count, sender, receiver, reason }) = map.aborts {
+        let next = if map.scaling.is_some() { "; Willow retries what is left of the move" } else { "" };
+        let last = format!("from partition {sender} to {receiver}, because {}", printable(&reason));
+        match count {
+            1 => eprintln!("note: a transfer was aborted {last}{next}"),
+            _ => eprintln!("note: {count} transfers were aborted, the last one {last}{next}"),
+        }
     }
     Ok(())
 }

@@ -120,6 +120,27 @@ impl Shop {
         panic!("it still scales: {last:?}");
     }
 
+    /// Crashes a node, and sends it no more calls.
+    pub(super) async fn crash(&self, cluster: &mut Cluster, id: u64) {
+        let node = self.nodes.lock().remove(&id).expect("it runs");
+        cluster.crash(id as usize - 1);
+        node.inner.running.end().await;
+    }
+
+    pub(super) async fn restart(&self, cluster: &mut Cluster, id: u64) {
+        cluster.start(id as usize - 1).await;
+        self.nodes.lock().insert(id, cluster.node(id).clone());
+    }
+
+    /// Whether a tenant gets a new lock within this time.
+    pub(super) async fn serves(&self, tenant: u32, within_ms: u64) -> bool {
+        tokio::select! {
+            biased;
+            _ = self.run(lock(tenant, 1_000 + self.next() as u32, 0)) => true,
+            () = sleep_ms(within_ms) => false,
+        }
+    }
+
     /// The number of an item, after a check of all its bytes.
     pub(super) async fn number_of(&self, delivery: &Delivery) -> u32 {
         let mut data = delivery.data.clone();
