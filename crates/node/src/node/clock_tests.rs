@@ -156,7 +156,7 @@ fn leases_pause_while_a_group_has_no_majority() {
             let node = cluster.node(stays as u64 + 1);
             until("a new entry is applied", || node.peek(willow_core::Machine::now_ms) > granted_ms + 1_000).await;
             let has_ended = || !node.peek(|machine| holds(machine, &taken));
-            !has_ended().await && within(10_000, has_ended).await
+            !has_ended() && within(10_000, has_ended).await
         });
     }
 }

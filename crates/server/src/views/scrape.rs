@@ -270,7 +270,7 @@ impl Collector for Moment {
         }
         // Prometheus compares it with its own clock.
         out.seconds("node_time", "The clock of this machine, as Unix time", since_1970(SystemTime::now()))?;
-        let lag = std::time::Duration::from_millis(stats.log_time_lag_ms).as_secs_f64();
+        let lag = Duration::from_millis(stats.log_time_lag_ms).as_secs_f64();
         out.seconds(
             "log_time_lag",
             "How far log time is behind the wall clock, in the groups that this node leads",
