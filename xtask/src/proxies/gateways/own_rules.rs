@@ -17,6 +17,8 @@ const PRIVATE: OwnAnswer =
     OwnAnswer { line: "GET /private", status: "401", contains: "www-authenticate: basic", is_before_check: true };
 const DENIED: OwnAnswer = OwnAnswer { line: "GET /denied", status: "403", contains: "", is_before_check: true };
 const LATE: OwnAnswer = OwnAnswer { line: "GET /late/", status: "403", contains: "", is_before_check: false };
+/// Envoy does not check a route with a direct response.
+const DIRECT: OwnAnswer = OwnAnswer { is_before_check: true, ..LATE };
 const MISSING: OwnAnswer =
     OwnAnswer { line: "GET /late/missing", status: "404", contains: "our own page", is_before_check: false };
 
@@ -24,8 +26,7 @@ pub(super) fn answers(kind: Kind) -> &'static [OwnAnswer] {
     match kind {
         Kind::Nginx | Kind::Caddy => &[PRIVATE, DENIED, LATE, MISSING],
         Kind::Traefik => &[PRIVATE, DENIED, LATE],
-        // Envoy does not check a route with a direct response.
-        Kind::Envoy => &[DENIED, OwnAnswer { is_before_check: true, ..LATE }],
+        Kind::Envoy => &[DENIED, DIRECT],
         Kind::GrpcClient => &[],
     }
 }
