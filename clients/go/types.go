@@ -102,6 +102,17 @@ type ActivityMinute struct {
 	Worked Millis `json:"worked_ms"`
 }
 
+// Availability says whether a Raft group serves, as the responding node sees it.
+type Availability string
+
+// The values of Availability.
+const (
+	AvailabilityAvailable   Availability = "available"
+	AvailabilityStarting    Availability = "starting"
+	AvailabilityDegraded    Availability = "degraded"
+	AvailabilityUnavailable Availability = "unavailable"
+)
+
 // AwaitedItem is an item whose result a client waits for.
 type AwaitedItem struct {
 	// Its id.
@@ -606,16 +617,25 @@ type ClusterGroup struct {
 	// What it stores: catalogue (the lists of nodes, groups and spaces), data (the space default, and all others that
 	// were not isolated), or the name of a space that was isolated.
 	Name string `json:"name"`
-	// Its leader. Absent if no reachable node reports that it is the leader.
+	// Its leader. Absent if no reachable node reports that it is the leader. availability says whether it can commit.
 	Leader *uint64 `json:"leader,omitzero"`
 	// The newest term that any node is in.
 	Term uint64 `json:"term"`
 	// Last entry that any node knows to be committed.
 	CommittedIndex uint64 `json:"committed_index"`
 	// The nodes that vote in it, according to its leader. If there is none, according to the node with the newest term.
+	// If none of its nodes responds, according to the catalogue.
 	Voters []uint64 `json:"voters,omitzero"`
 	// The nodes that follow it without a vote, because they are catching up.
 	Learners []uint64 `json:"learners,omitzero"`
+	// Whether it can commit, and has all its replicas. Older servers omit this and the following fields.
+	Availability Availability `json:"availability,omitzero"`
+	// How many of its voters respond, can write, are not in repair, and follow the leader.
+	LiveReplicas *uint32 `json:"live_replicas,omitzero"`
+	// Why it is degraded or unavailable.
+	Reason string `json:"reason,omitzero"`
+	// How many replicas it should have.
+	Replicas *uint32 `json:"replicas,omitzero"`
 }
 
 // ClusterInfo is the cluster, as the node that answers sees it.
@@ -632,10 +652,12 @@ type ClusterInfo struct {
 	Waiting uint64 `json:"waiting"`
 	// Its nodes, in the order of their ids, without those that were removed.
 	Nodes []Node `json:"nodes"`
-	// Its Raft groups, by id.
+	// Its Raft groups, by id, including those of which no node responds.
 	Groups []ClusterGroup `json:"groups,omitzero"`
 	// Problems that only an operator can solve, each with its cause and what to do.
 	Problems []string `json:"problems,omitzero"`
+	// Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do.
+	Warnings []string `json:"warnings,omitzero"`
 }
 
 // CorrectItemRequest corrects the data of a dead letter, and moves it back to its channel.
@@ -2319,6 +2341,10 @@ type Node struct {
 	Disk *Disk `json:"disk,omitzero"`
 	// Its part in each group, in the order of the group ids. Empty if nothing is known about it.
 	Groups []NodeGroup `json:"groups,omitzero"`
+	// The round-trip time to it from the node that answers, if that is another node and reaches it.
+	RoundTrip *Millis `json:"round_trip_ms,omitzero"`
+	// Its failure domain, if it was started with one.
+	Zone string `json:"zone,omitzero"`
 }
 
 // NodeGroup is a node's part in a group.
@@ -2467,7 +2493,7 @@ type Partition struct {
 	Index uint32 `json:"index"`
 	// The value for which it exists. Absent for a hash partition, and if you may not see everything in the space.
 	Isolated KV `json:"isolated,omitzero"`
-	// The node that leads its group. Absent if that is unknown.
+	// The node that leads its group. Absent if that is unknown, or if the group cannot commit.
 	Leader *uint64 `json:"leader,omitzero"`
 	// The URL of that node. Any node accepts any request, but this one does not have to forward it.
 	LeaderURL string `json:"leader_url,omitzero"`
@@ -2475,11 +2501,17 @@ type Partition struct {
 	Nodes []uint64 `json:"nodes"`
 	// Its part of all hashes, from 0 to 1.
 	Share float64 `json:"share"`
+	// Whether its group can commit, and has all its replicas. Absent if that is unknown.
+	Availability Availability `json:"availability,omitzero"`
+	// How many replicas of its group are live.
+	LiveReplicas *uint32 `json:"live_replicas,omitzero"`
+	// How many replicas its group should have.
+	Replicas *uint32 `json:"replicas,omitzero"`
 }
 
 // PartitionMap is the partition map of a space.
 type PartitionMap struct {
-	// Grows whenever values have moved.
+	// Grows whenever a transfer of values has ended.
 	Epoch uint64 `json:"epoch"`
 	// How many hash partitions the space has when it is done scaling. Isolated values have further ones.
 	HashPartitions uint32 `json:"hash_partitions"`
@@ -2491,6 +2523,8 @@ type PartitionMap struct {
 	Ranges []HashRange `json:"ranges"`
 	// Present while values or Raft groups move.
 	Scaling *Scaling `json:"scaling,omitzero"`
+	// Present if transfers were aborted since the partitions were last changed.
+	Aborts *TransferAborts `json:"aborts,omitzero"`
 }
 
 // Party is a party that blocks a waiter.
@@ -3374,6 +3408,8 @@ type Space struct {
 	Partitions *uint32 `json:"partitions,omitzero"`
 	// Present while its data moves to other partitions or nodes.
 	Scaling *Scaling `json:"scaling,omitzero"`
+	// The worst availability among its Raft group and those of its partitions. Present when you get or list spaces.
+	Availability Availability `json:"availability,omitzero"`
 }
 
 // SpaceList has all spaces, or a page of them.
@@ -3485,6 +3521,19 @@ const (
 type TopValues struct {
 	// Those with the most operations or the most items, in the order of their operations.
 	Values []ValueLoad `json:"values"`
+}
+
+// TransferAborts is the aborted transfers of a space. Their values have stayed where they were. Willow retries a move
+// until it is done or taken back.
+type TransferAborts struct {
+	// How many transfers were aborted.
+	Count uint32 `json:"count"`
+	// Why the last one was aborted. The text is for people, and may change.
+	Reason string `json:"reason"`
+	// The index of the partition that should have received them.
+	Receiver uint32 `json:"receiver"`
+	// The index of the partition that should have sent values in the last one.
+	Sender uint32 `json:"sender"`
 }
 
 // TransferLeaderRequest makes another node the leader of a group.

@@ -1121,7 +1121,9 @@ export class Spaces extends Part {
 
   /**
    * Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with `SPACE_NOT_FOUND`.
-   * A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted.
+   * A new space with the same name continues with greater fencing tokens. The space `default` cannot be deleted. With
+   * `force`, the name can be that of a lost partition, such as `shop%2F3`. Its values then start again empty, with
+   * greater fencing tokens. This is refused while the partition is available.
    */
   delete(space: string, options: CallOptions & { force?: boolean; } = {}): Promise<t.Space> {
     return this.core.change("DELETE /v1/spaces/{space}", [space], undefined, options);
@@ -1156,7 +1158,8 @@ export class Partitions extends Part {
   }
 
   /**
-   * Returns an isolated value to its hash partition. Nothing changes if it is not isolated.
+   * Returns an isolated value to its hash partition. Nothing changes if it is not isolated. If its isolation is still
+   * under way, this takes it back.
    */
   rejoin(request: t.RejoinValueRequest, options: CallOptions = {}): Promise<t.PartitionMap> {
     return this.core.change("POST /v1/partitions/rejoin", [], request, options);

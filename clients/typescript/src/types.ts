@@ -92,6 +92,9 @@ export interface Activity {
   minutes: ActivityMinute[];
 }
 
+/** Whether a Raft group serves, as the responding node sees it. */
+export type Availability = "available" | "starting" | "degraded" | "unavailable";
+
 /** An item whose result a client waits for. */
 export interface AwaitedItem {
   /** Its id. */
@@ -582,7 +585,7 @@ export interface Claims {
 export interface ClusterInfo {
   /** The node that answers. The response reflects its view. */
   answered_by?: number;
-  /** Its Raft groups, by id. */
+  /** Its Raft groups, by id, including those of which no node responds. */
   groups?: ClusterGroup[];
   /** Its id, generated at random when it was created. */
   id: Id;
@@ -599,6 +602,8 @@ export interface ClusterInfo {
    * knows.
    */
   waiting: number;
+  /** Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do. */
+  warnings?: string[];
 }
 
 /** A condition of a query, and how many rows meet it. */
@@ -1659,23 +1664,34 @@ export type GrantEnd = "held" | "released" | "expired" | "forced";
 
 /** A Raft group. */
 export interface ClusterGroup {
+  /** Whether it can commit, and has all its replicas. Older servers omit this and the following fields. */
+  availability?: Availability;
   /** Last entry that any node knows to be committed. */
   committed_index: number;
   /** Its id. */
   id: number;
-  /** Its leader. Absent if no reachable node reports that it is the leader. */
+  /**
+   * Its leader. Absent if no reachable node reports that it is the leader. `availability` says whether it can commit.
+   */
   leader?: number;
   /** The nodes that follow it without a vote, because they are catching up. */
   learners?: number[];
+  /** How many of its voters respond, can write, are not in repair, and follow the leader. */
+  live_replicas?: number;
   /**
    * What it stores: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
    * that were not isolated), or the name of a space that was isolated.
    */
   name: string;
+  /** Why it is `degraded` or `unavailable`. */
+  reason?: string;
+  /** How many replicas it should have. */
+  replicas?: number;
   /** The newest term that any node is in. */
   term: number;
   /**
    * The nodes that vote in it, according to its leader. If there is none, according to the node with the newest term.
+   * If none of its nodes responds, according to the catalogue.
    */
   voters?: number[];
 }
@@ -2716,10 +2732,14 @@ export interface Node {
   peer_addr?: string;
   /** Why it does not accept writes, or why nothing is known about it. */
   reason?: string;
+  /** The round-trip time to it from the node that answers, if that is another node and reaches it. */
+  round_trip_ms?: number;
   /** Whether it belongs to the cluster, or is leaving it. */
   state?: NodeState;
   /** Version of its software. */
   version?: string;
+  /** Its failure domain, if it was started with one. */
+  zone?: string;
 }
 
 /** A node's part in a group. */
@@ -2845,6 +2865,8 @@ export interface ParseQueryRequest {
 
 /** A partition. */
 export interface Partition {
+  /** Whether its group can commit, and has all its replicas. Absent if that is unknown. */
+  availability?: Availability;
   /** The Raft group that has its data. */
   group: number;
   /**
@@ -2853,19 +2875,25 @@ export interface Partition {
   index: number;
   /** The value for which it exists. Absent for a hash partition, and if you may not see everything in the space. */
   isolated?: KeyValues;
-  /** The node that leads its group. Absent if that is unknown. */
+  /** The node that leads its group. Absent if that is unknown, or if the group cannot commit. */
   leader?: number;
   /** The URL of that node. Any node accepts any request, but this one does not have to forward it. */
   leader_url?: string;
+  /** How many replicas of its group are live. */
+  live_replicas?: number;
   /** The nodes that store it. */
   nodes: number[];
+  /** How many replicas its group should have. */
+  replicas?: number;
   /** Its part of all hashes, from 0 to 1. */
   share: number;
 }
 
 /** The partition map of a space. */
 export interface PartitionMap {
-  /** Grows whenever values have moved. */
+  /** Present if transfers were aborted since the partitions were last changed. */
+  aborts?: TransferAborts;
+  /** Grows whenever a transfer of values has ended. */
   epoch: number;
   /** How many hash partitions the space has when it is done scaling. Isolated values have further ones. */
   hash_partitions: number;
@@ -3897,6 +3925,8 @@ export type SourceStatus = "added" | "not_added" | "forgotten";
 
 /** A space. */
 export interface Space {
+  /** The worst availability among its Raft group and those of its partitions. Present when you get or list spaces. */
+  availability?: Availability;
   /**
    * The bytes of data in the items and dead letters of its queues. An isolated queue counts in its own space. Absent
    * if the space cannot be read now, or if you may neither manage spaces nor read all its queues.
@@ -4049,6 +4079,21 @@ export type TolerationOperator = "Equal" | "Exists";
 export interface TopValues {
   /** Those with the most operations or the most items, in the order of their operations. */
   values: ValueLoad[];
+}
+
+/**
+ * The aborted transfers of a space. Their values have stayed where they were. Willow retries a move until it is done
+ * or taken back.
+ */
+export interface TransferAborts {
+  /** How many transfers were aborted. */
+  count: number;
+  /** Why the last one was aborted. The text is for people, and may change. */
+  reason: string;
+  /** The index of the partition that should have received them. */
+  receiver: number;
+  /** The index of the partition that should have sent values in the last one. */
+  sender: number;
 }
 
 /** Makes another node the leader of a group. */

@@ -1571,7 +1571,8 @@ class Spaces(Part[R]):
     async def delete(self, space: str, /, *, force: bool | None = None) -> t.Space:
         """Deletes a space with all its locks, rules, counters and queues. Its waiting requests end with
         `SPACE_NOT_FOUND`. A new space with the same name continues with greater fencing tokens. The space `default`
-        cannot be deleted.
+        cannot be deleted. With `force`, the name can be that of a lost partition, such as `shop%2F3`. Its values then
+        start again empty, with greater fencing tokens. This is refused while the partition is available.
         """
         return await self._core.change("DELETE /v1/spaces/{space}", space, force=flag(force))
 
@@ -1613,7 +1614,8 @@ class Partitions(Part[R]):
 
     @both
     async def rejoin(self, **request: Unpack[t.RejoinValueRequest]) -> t.PartitionMap:
-        """Returns an isolated value to its hash partition. Nothing changes if it is not isolated.
+        """Returns an isolated value to its hash partition. Nothing changes if it is not isolated. If its isolation is
+        still under way, this takes it back.
 
         Arguments:
             key_values (KeyValues, required): The partition key with the value.

@@ -119,6 +119,10 @@ class Activity(TypedDict):
     """60 minutes, the oldest first. The last one is the current minute, which is not over yet."""
 
 
+Availability: TypeAlias = Literal["available", "starting", "degraded", "unavailable"]
+"""Whether a Raft group serves, as the responding node sees it."""
+
+
 class AwaitedItem(TypedDict):
     """An item whose result a client waits for."""
 
@@ -742,7 +746,7 @@ class ClusterInfo(TypedDict):
     """The node that answers. The response reflects its view."""
 
     groups: NotRequired[list[ClusterGroup]]
-    """Its Raft groups, by id."""
+    """Its Raft groups, by id, including those of which no node responds."""
 
     id: Id
     """Its id, generated at random when it was created."""
@@ -761,6 +765,9 @@ class ClusterInfo(TypedDict):
 
     waiting: int
     """How many requests wait for a lock, for capacity under a limit, or for an item, as far as the answering node knows."""
+
+    warnings: NotRequired[list[str]]
+    """Risks that stop nothing yet, such as a zone whose loss would, each with its cause and what to do."""
 
 
 class PlanCondition(TypedDict):
@@ -1996,6 +2003,9 @@ GrantEnd: TypeAlias = Literal["held", "released", "expired", "forced"]
 class ClusterGroup(TypedDict):
     """A Raft group."""
 
+    availability: NotRequired[Availability]
+    """Whether it can commit, and has all its replicas. Older servers omit this and the following fields."""
+
     committed_index: int
     """Last entry that any node knows to be committed."""
 
@@ -2003,21 +2013,32 @@ class ClusterGroup(TypedDict):
     """Its id."""
 
     leader: NotRequired[int]
-    """Its leader. Absent if no reachable node reports that it is the leader."""
+    """Its leader. Absent if no reachable node reports that it is the leader. `availability` says whether it can commit."""
 
     learners: NotRequired[list[int]]
     """The nodes that follow it without a vote, because they are catching up."""
+
+    live_replicas: NotRequired[int]
+    """How many of its voters respond, can write, are not in repair, and follow the leader."""
 
     name: str
     """What it stores: `catalogue` (the lists of nodes, groups and spaces), `data` (the space `default`, and all others
     that were not isolated), or the name of a space that was isolated.
     """
 
+    reason: NotRequired[str]
+    """Why it is `degraded` or `unavailable`."""
+
+    replicas: NotRequired[int]
+    """How many replicas it should have."""
+
     term: int
     """The newest term that any node is in."""
 
     voters: NotRequired[list[int]]
-    """The nodes that vote in it, according to its leader. If there is none, according to the node with the newest term."""
+    """The nodes that vote in it, according to its leader. If there is none, according to the node with the newest term.
+    If none of its nodes responds, according to the catalogue.
+    """
 
 
 class GroupDependent(TypedDict):
@@ -3341,11 +3362,17 @@ class Node(TypedDict):
     reason: NotRequired[str]
     """Why it does not accept writes, or why nothing is known about it."""
 
+    round_trip_ms: NotRequired[int]
+    """The round-trip time to it from the node that answers, if that is another node and reaches it."""
+
     state: NotRequired[NodeState]
     """Whether it belongs to the cluster, or is leaving it."""
 
     version: NotRequired[str]
     """Version of its software."""
+
+    zone: NotRequired[str]
+    """Its failure domain, if it was started with one."""
 
 
 class NodeGroup(TypedDict):
@@ -3508,6 +3535,9 @@ class ParseQueryRequest(TypedDict):
 class Partition(TypedDict):
     """A partition."""
 
+    availability: NotRequired[Availability]
+    """Whether its group can commit, and has all its replicas. Absent if that is unknown."""
+
     group: int
     """The Raft group that has its data."""
 
@@ -3518,13 +3548,19 @@ class Partition(TypedDict):
     """The value for which it exists. Absent for a hash partition, and if you may not see everything in the space."""
 
     leader: NotRequired[int]
-    """The node that leads its group. Absent if that is unknown."""
+    """The node that leads its group. Absent if that is unknown, or if the group cannot commit."""
 
     leader_url: NotRequired[str]
     """The URL of that node. Any node accepts any request, but this one does not have to forward it."""
 
+    live_replicas: NotRequired[int]
+    """How many replicas of its group are live."""
+
     nodes: list[int]
     """The nodes that store it."""
+
+    replicas: NotRequired[int]
+    """How many replicas its group should have."""
 
     share: float
     """Its part of all hashes, from 0 to 1."""
@@ -3533,8 +3569,11 @@ class Partition(TypedDict):
 class PartitionMap(TypedDict):
     """The partition map of a space."""
 
+    aborts: NotRequired[TransferAborts]
+    """Present if transfers were aborted since the partitions were last changed."""
+
     epoch: int
-    """Grows whenever values have moved."""
+    """Grows whenever a transfer of values has ended."""
 
     hash_partitions: int
     """How many hash partitions the space has when it is done scaling. Isolated values have further ones."""
@@ -4782,6 +4821,9 @@ SourceStatus: TypeAlias = Literal["added", "not_added", "forgotten"]
 class Space(TypedDict):
     """A space."""
 
+    availability: NotRequired[Availability]
+    """The worst availability among its Raft group and those of its partitions. Present when you get or list spaces."""
+
     data_bytes: NotRequired[int]
     """The bytes of data in the items and dead letters of its queues. An isolated queue counts in its own space. Absent
     if the space cannot be read now, or if you may neither manage spaces nor read all its queues.
@@ -4970,6 +5012,24 @@ class TopValues(TypedDict):
 
     values: list[ValueLoad]
     """Those with the most operations or the most items, in the order of their operations."""
+
+
+class TransferAborts(TypedDict):
+    """The aborted transfers of a space. Their values have stayed where they were. Willow retries a move until it is done
+    or taken back.
+    """
+
+    count: int
+    """How many transfers were aborted."""
+
+    reason: str
+    """Why the last one was aborted. The text is for people, and may change."""
+
+    receiver: int
+    """The index of the partition that should have received them."""
+
+    sender: int
+    """The index of the partition that should have sent values in the last one."""
 
 
 class TransferLeaderRequest(TypedDict):
