@@ -4,7 +4,7 @@ use std::path::Path;
 
 use willow_core::catalogue::NodeState;
 use willow_core::queue::{Enqueue, GetQueue, Timing};
-use willow_core::{Command, SpaceNumber, locker};
+use willow_core::{Command, LogVersion, SpaceNumber, locker, machine};
 use willow_model::bugs::Bug;
 
 use crate::runtime::clock::skewed::{HOUR_MS, no_skew, skew, skip};
@@ -144,19 +144,21 @@ fn leases_pause_while_a_group_has_no_majority() {
             let mut cluster = Cluster::with(3, skew).await;
             let stays = (cluster.leader(GroupId::DATA).expect("a leader") as usize - 1 + offset) % 3;
             let Command::Lock(locker::Command::Acquire(acquire)) = take_lock("a") else { panic!("it is an acquire") };
-            let taken = propose(cluster.node(1), locker::Acquire { ttl_ms: Some(8_000), ..acquire }).await;
+            let taken = propose(cluster.node(1), locker::Acquire { ttl_ms: Some(9_000), ..acquire }).await;
             sleep_ms(200).await;
-            let granted_ms = cluster.node(1).peek(willow_core::Machine::now_ms);
             let others = [(stays + 1) % 3, (stays + 2) % 3];
             others.into_iter().for_each(|at| cluster.crash(at));
-            sleep_ms(9_000).await;
+            sleep_ms(10_000).await;
             for at in others {
                 cluster.start(at).await;
             }
             let node = cluster.node(stays as u64 + 1);
-            until("a new entry is applied", || node.peek(willow_core::Machine::now_ms) > granted_ms + 1_000).await;
-            let has_ended = || !node.peek(|machine| holds(machine, &taken));
-            !has_ended() && within(10_000, has_ended).await
+            // Only an entry shows the time of the log.
+            while node.propose(machine::Command::RaiseVersion { to: LogVersion::FIRST }.into(), None).await.is_err() {
+                sleep_ms(100).await;
+            }
+            let is_held = node.read(|machine| holds(machine, &taken)).await.expect("there is a leader");
+            is_held && within(10_000, || !node.peek(|machine| holds(machine, &taken))).await
         });
     }
 }
