@@ -191,7 +191,9 @@ fn an_isolation_can_be_taken_back_at_any_time() {
 #[test]
 fn a_damaged_payload_does_not_keep_the_sender_paused() {
     catches(&[Bug::TransferNeverAborted], || async {
-        let (mut cluster, shop) = partitioned(3, 1).await;
+        let mut cluster = Cluster::with(3, |config| config.payloads.cache_bytes = 0).await;
+        let shop = Shop::create(&cluster).await;
+        shop.change(resize(1)).await;
         shop.run(enqueue([(0, 10)])).await;
         sleep_ms(1_000).await;
         for node in cluster.running() {
