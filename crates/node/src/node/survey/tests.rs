@@ -47,7 +47,7 @@ fn failure_130_a_sleeping_leader_without_followers_is_unavailable() {
 
         let followers: Vec<usize> = (2..5).filter(|at| *at as u64 + 1 != leader).collect();
         followers.iter().for_each(|at| cluster.crash(*at));
-        sleep_ms(2_000).await;
+        sleep_ms(600).await;
         if state(cluster.node(1), group).await.0 != Availability::Unavailable {
             return false;
         }
@@ -58,7 +58,14 @@ fn failure_130_a_sleeping_leader_without_followers_is_unavailable() {
         for at in followers {
             cluster.start(at).await;
         }
-        sleep_ms(4_000).await;
+        for _ in 0..8 {
+            sleep_ms(500).await;
+            if cluster.node(1).status().await.expect("it is a member").problems.is_empty()
+                && state(cluster.node(1), group).await.0 == Availability::Available
+            {
+                break;
+            }
+        }
         assert_eq!(state(cluster.node(1), group).await, (Availability::Available, 3, 3));
         assert_eq!(cluster.node(1).status().await.expect("it is a member").problems, Vec::<String>::new());
         true
