@@ -277,7 +277,7 @@ async fn failure_76_a_result_that_the_history_has_no_space_for_is_an_error() {
 
 #[tokio::test]
 async fn without_disk_space_a_result_waits_and_a_failure_is_shortened() {
-    let server = with_queue(&json!({})).await;
+    let server = with_queue(&json!({"lease_ms": 3_600_000})).await;
     let (done, failed) = (json!({"key_values": {"n": 1}, "data": "d".repeat(2000)}), json!({"key_values": {"n": 2}}));
     // A file in the place of the store's directory makes its writes fail.
     let obstacle = server.dir.path().join("payloads");
@@ -287,9 +287,11 @@ async fn without_disk_space_a_result_waits_and_a_failure_is_shortened() {
     let settle =
         async |delivery: &Value, how: Value| server.post("/v1/queues/q/settle", &settled(delivery, &how)).await;
     let until = async |status: u16, how: Value| {
-        let deadline = std::time::Instant::now() + crate::tests::harness::PATIENCE;
+        let deadline = std::time::Instant::now() + PATIENCE;
         while settle(&success, how.clone()).await.status != status {
-            assert!(std::time::Instant::now() < deadline, "no {status} for {how}");
+            assert!(std::time::Instant::now() < deadline, "no {status} for {}", how["action"]);
+            // The node writes payloads and looks at its disk by this clock.
+            server.clock.advance(250);
             tokio::time::sleep(std::time::Duration::from_millis(50)).await;
         }
     };
