@@ -36,7 +36,9 @@ const LINES_PER_REPORT: usize = 256;
 const SAMPLE: usize = 16;
 /// The most [`LoanRequest`]s, and how long one counts. Its node repeats it until it has the loan.
 const LOAN_REQUESTS: usize = 256;
-const LOAN_REQUEST_MS: u64 = 500;
+/// It must outlast the round trips between two attempts, and since [`Feature::LoanCeilings`], it reserves nothing meanwhile.
+const LOAN_REQUEST_MS: u64 = 3_000;
+const RESERVING_LOAN_REQUEST_MS: u64 = 500;
 
 /// A bucket of a global limit. It has the same name in all partitions.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -207,7 +209,8 @@ impl Limiter {
         cx.work.spend(self.loan_requests.len());
         self.loan_requests.retain(|request| request.until_ms > cx.now_ms && request.bucket != bucket);
         if self.loan_requests.len() < LOAN_REQUESTS {
-            self.loan_requests.insert(LoanRequest { bucket, amount, until_ms: cx.after(LOAN_REQUEST_MS) });
+            let ttl_ms = if cx.has(Feature::LoanCeilings) { LOAN_REQUEST_MS } else { RESERVING_LOAN_REQUEST_MS };
+            self.loan_requests.insert(LoanRequest { bucket, amount, until_ms: cx.after(ttl_ms) });
         }
     }
 

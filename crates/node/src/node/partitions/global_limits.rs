@@ -24,6 +24,8 @@ use crate::{ProposeError, Unavailable};
 pub(super) const BORROW_MS: u64 = 5_000;
 /// After this time, an increment checks again whether the capacity is still free.
 const BORROW_STEP_MS: u64 = 300;
+/// The lender sees an increment only while it waits. So over slow links, a step lasts as long as this many reads of the usage.
+const BORROW_STEP_READS: u64 = 16;
 
 pub(super) fn global_bucket(
     map: &PartitionMap,
@@ -185,11 +187,13 @@ impl Router {
                 Err(ProposeError::Refused(Refusal::Limit(limiter::Error::LimitReached { denied_by, .. }))) => denied_by,
                 executed => return executed,
             };
-            let patience = Patience::after(self.now_ms() - began_ms);
+            let refused_ms = self.now_ms();
+            let patience = Patience::after(refused_ms - began_ms);
             let unlent = Box::pin(self.correct_denials(map, &mut denied_by, patience)).await?;
             if denied_by.is_empty() {
                 if self.now_ms() + increment.wait_ms < began_ms + BORROW_MS {
-                    route.borrow_ms = BORROW_STEP_MS;
+                    let read_ms = self.now_ms() - refused_ms;
+                    route.borrow_ms = (BORROW_STEP_READS * read_ms).clamp(BORROW_STEP_MS, BORROW_MS);
                     continue;
                 }
                 denied_by = unlent;

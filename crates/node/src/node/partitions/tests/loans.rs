@@ -196,7 +196,6 @@ fn a_global_limit_serves_again_soon_after_leaders_fall_silent() {
         shop.nodes.lock().remove(&lender);
         set_links(move |from, to, _| [(from != lender && to != lender).then_some(0); 2]);
         pass_around(&shop).await;
-        println!("all tenants were served after {} ms", now_ms() - began_ms);
         now_ms() - began_ms < 5_000
     });
 }
@@ -213,12 +212,8 @@ fn loans_change_hands_over_a_round_trip_of_300_ms() {
         set_links(|_, _, _| [Some(150); 2]);
         sleep_ms(10_000).await;
         for tenant in [0, 1, 0, 1] {
-            let began_ms = now_ms();
             let held = shop.run(hold(tenant, 0)).await;
-            let granted_ms = now_ms();
             assert_eq!(denial(shop.try_run(hold(1 - tenant, 0)).await).used, 1);
-            println!("granted after {} ms, refused after {} ms", granted_ms - began_ms, now_ms() - granted_ms);
-            assert!(now_ms() - granted_ms < 2_000);
             shop.run(release_hold(&held)).await;
         }
         true

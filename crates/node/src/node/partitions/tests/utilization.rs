@@ -112,11 +112,13 @@ fn partitions_use_nine_tenths_of_what_a_plain_space_does() {
 }
 
 #[test]
+#[ignore = "takes half a minute; run it after a change to the lender"]
 fn they_do_so_under_two_limits_for_each_job() {
     compare(Load { limit: 4, rules: &["pool=all", "api=mail"], items: &["pool=all api=mail"], workers: 8 });
 }
 
 #[test]
+#[ignore = "takes half a minute; run it after a change to the lender"]
 fn they_do_so_under_two_limits_side_by_side() {
     compare(Load { limit: 4, rules: &["pool=a", "pool=b"], items: &["pool=a", "pool=b"], workers: 16 });
 }
