@@ -49,6 +49,8 @@ pub(super) struct Agreement {
     /// Whether the partition has confirmed the last command.
     is_fenced: bool,
     generation: u64,
+    /// How long to wait for each answer. It grows with the time that the last report took.
+    timeout_ms: u64,
     /// The limits under which the ceilings were listed.
     listed_for: Option<u64>,
     /// When to list them again, if they may have become too high.
@@ -65,6 +67,7 @@ impl Agreement {
             is_stored: true,
             is_fenced: false,
             generation: 0,
+            timeout_ms: PROBE_MS,
             listed_for: None,
             relist_ms: None,
         }
@@ -89,8 +92,10 @@ impl Agreement {
             self.order(router, self.partition.space, command.into()).await?;
             self.is_fenced = true;
         }
-        let report = router.within(PROBE_MS, router.read(whole(self.partition), read)).await?;
+        let began_ms = router.now_ms();
+        let report = router.within(self.timeout_ms, router.read(whole(self.partition), read)).await?;
         self.generation = report.generation;
+        self.timeout_ms = PROBE_MS + 2 * (router.now_ms() - began_ms).min(PROBE_MS);
         if let Some(limits_defined) = report.limits_defined.filter(|_| has_ceilings)
             && (self.listed_for != Some(limits_defined) || self.relist_ms.is_some_and(|ms| ms <= router.now_ms()))
         {
@@ -134,7 +139,8 @@ impl Agreement {
     }
 
     async fn list(&mut self, router: &Router, limits_defined: u64) {
-        let listed = router.within(PROBE_MS, router.read(whole(self.partition), ListBorrowed)).await.ok().flatten();
+        let listed =
+            router.within(self.timeout_ms, router.read(whole(self.partition), ListBorrowed)).await.ok().flatten();
         let is_final = listed.as_ref().is_some_and(|listed| !listed.exceeds_loans);
         (self.listed_for, self.relist_ms) = (Some(limits_defined), (!is_final).then(|| router.now_ms() + RELIST_MS));
         let epoch = self.partition.epoch;
@@ -153,7 +159,7 @@ impl Agreement {
     }
 
     async fn order(&mut self, router: &Router, space: SpaceNumber, command: Command) -> Result<Outcome> {
-        let sent = router.within(PROBE_MS, router.order(space, command)).await;
+        let sent = router.within(self.timeout_ms, router.order(space, command)).await;
         self.is_outdated |= sent.as_ref().is_err_and(is_stale);
         sent
     }

@@ -24,8 +24,9 @@ use crate::{ProposeError, Unavailable};
 pub(super) const BORROW_MS: u64 = 5_000;
 /// After this time, an increment checks again whether the capacity is still free.
 const BORROW_STEP_MS: u64 = 300;
-/// The lender sees an increment only while it waits. So over slow links, a step lasts as long as this many reads of the usage.
-const BORROW_STEP_READS: u64 = 16;
+/// The lender sees an increment only while it waits. So over slow links, a step lasts for this many round trips.
+const BORROW_STEP_ROUND_TRIPS: u64 = 60;
+const BORROW_STEP_MAX_MS: u64 = 20_000;
 
 pub(super) fn global_bucket(
     map: &PartitionMap,
@@ -192,8 +193,11 @@ impl Router {
             let unlent = Box::pin(self.correct_denials(map, &mut denied_by, patience)).await?;
             if denied_by.is_empty() {
                 if self.now_ms() + increment.wait_ms < began_ms + BORROW_MS {
-                    let read_ms = self.now_ms() - refused_ms;
-                    route.borrow_ms = (BORROW_STEP_READS * read_ms).clamp(BORROW_STEP_MS, BORROW_MS);
+                    // An election slows only the write, and a partition that is down only the read.
+                    let write_ms = (refused_ms - began_ms).saturating_sub(increment.wait_ms);
+                    let round_trip_ms = write_ms.min(self.now_ms() - refused_ms);
+                    let step_ms = (BORROW_STEP_ROUND_TRIPS * round_trip_ms).clamp(BORROW_STEP_MS, BORROW_STEP_MAX_MS);
+                    route.borrow_ms = if route.borrow_ms == 0 { step_ms } else { route.borrow_ms };
                     continue;
                 }
                 denied_by = unlent;
