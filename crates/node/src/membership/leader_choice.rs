@@ -11,7 +11,7 @@ const TOLERANCE_MS: u64 = 50;
 /// What is known of the nodes that could lead now.
 #[derive(Debug, Default)]
 pub(crate) struct LeaderChoice {
-    /// The round-trip times of each of them to the nodes that it reaches, in ms. `None` if it is too old to report them.
+    /// The distances of each of them to the nodes that it reaches, in ms. `None` if it is too old to report them.
     pub(crate) candidates: BTreeMap<NodeId, Option<Vec<(NodeId, u64)>>>,
     /// The nodes in the zone in which leaders should be.
     pub(crate) preferred: BTreeSet<NodeId>,

@@ -1,27 +1,32 @@
 //! What this node has measured of its links to the other nodes: whether they answer, and their round-trip times.
 //!
-//! Each node pings all others. The answer has the round-trip times of that node, so each node knows the distances between all.
+//! Each node pings all others. The *round-trip time* is what the last pings took, so it includes the load of both nodes. The *distance*
+//! is the least of half a minute. A busy node looks slow, but not distant: otherwise, each leader would flee from its own load.
+//! The answer to a ping has the distances of that node, so each node knows those between all.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::NodeId;
 
+/// The distance is the least of this many round-trip times.
+const SAMPLES: usize = 60;
+
 /// The answer to a ping.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Pong {
     /// The node is ready: it does not start, stop, wait for a repair or have a bad disk.
     pub(crate) may_lead: bool,
-    /// The nodes that answer it, each with its round-trip time in ms.
-    pub(crate) round_trips: Vec<(NodeId, u64)>,
+    /// The nodes that answer it, each with its distance in ms.
+    pub(crate) distances: Vec<(NodeId, u64)>,
 }
 
 #[derive(Debug, Default)]
 struct Link {
-    /// The last three round-trip times in ms, the newest first.
-    samples: Option<[u64; 3]>,
+    /// The last round-trip times in ms, the newest first.
+    samples: VecDeque<u64>,
     /// The first and the last of the pings in a row that had no answer, in monotonic ms.
     failed: Option<(u64, u64)>,
     /// `None` if the node does not answer, or is too old to know pings.
@@ -30,15 +35,21 @@ struct Link {
 }
 
 impl Link {
-    /// The median, so that one pause of a process changes nothing.
+    /// The median of the last three, so that one pause of a process changes nothing.
     fn round_trip_ms(&self) -> Option<u64> {
-        let mut samples = self.samples?;
-        samples.sort_unstable();
-        Some(samples[1])
+        let first = self.samples.back()?;
+        let mut last = [0, 1, 2].map(|at| *self.samples.get(at).unwrap_or(first));
+        last.sort_unstable();
+        Some(last[1])
+    }
+
+    /// Zero until there are enough samples to tell distance from load.
+    fn distance_ms(&self) -> u64 {
+        self.samples.iter().min().copied().filter(|_| self.samples.len() == SAMPLES).unwrap_or(0)
     }
 
     fn answers(&self) -> bool {
-        self.samples.is_some() && self.failed.is_none()
+        !self.samples.is_empty() && self.failed.is_none()
     }
 }
 
@@ -57,8 +68,9 @@ impl Links {
 
     pub(crate) fn answered(&self, node: NodeId, took_ms: u64, pong: Option<Pong>) {
         if let Some(link) = self.0.lock().get_mut(&node) {
-            let samples = link.samples.map_or([took_ms; 3], |[newest, older, _]| [took_ms, newest, older]);
-            *link = Link { samples: Some(samples), failed: None, pong, is_pinging: false };
+            link.samples.truncate(SAMPLES - 1);
+            link.samples.push_front(took_ms);
+            (link.failed, link.pong, link.is_pinging) = (None, pong, false);
         }
     }
 
@@ -82,6 +94,16 @@ impl Links {
         answering.filter_map(|(node, link)| Some((*node, link.round_trip_ms()?))).collect()
     }
 
+    /// The nodes that answer, each with its distance in ms.
+    pub(crate) fn distances(&self) -> Vec<(NodeId, u64)> {
+        self.0
+            .lock()
+            .iter()
+            .filter(|(_, link)| link.answers())
+            .map(|(node, link)| (*node, link.distance_ms()))
+            .collect()
+    }
+
     /// Whether the node has answered the last ping.
     pub(crate) fn answers(&self, node: NodeId) -> bool {
         self.0.lock().get(&node).is_some_and(Link::answers)
@@ -101,6 +123,19 @@ impl Links {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_busy_node_is_not_distant() {
+        let (links, node) = (Links::default(), NodeId(2));
+        links.start_pings(&[node].into());
+        let distance_after = |pings: usize, took_ms: fn(usize) -> u64| {
+            (0..pings).for_each(|ping| links.answered(node, took_ms(ping), None));
+            links.distances()[0].1
+        };
+        assert_eq!(distance_after(SAMPLES - 1, |_| 400), 0, "it may have been busy since it started");
+        assert_eq!(distance_after(2 * SAMPLES, |ping| if ping % 50 == 0 { 2 } else { 400 }), 2);
+        assert_eq!(distance_after(SAMPLES, |_| 120), 120);
+    }
 
     #[test]
     fn one_slow_answer_is_ignored_and_two_are_believed() {

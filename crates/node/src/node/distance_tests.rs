@@ -146,7 +146,7 @@ fn a_distant_leader_hands_over_to_a_node_near_the_majority() {
         set_links(move |from, to, _| [Some(if from == leader || to == leader { 60 } else { 0 }); 2]);
         let other = cluster.node(leader % 3 + 1);
         assert!(write_ms(other).await.is_some_and(|ms| ms < 500), "it works meanwhile");
-        sleep_ms(10_000).await;
+        sleep_ms(45_000).await;
         write_ms(other).await.is_some_and(|ms| ms < 20)
     });
 }

@@ -65,7 +65,7 @@ impl Inner {
         for record in self.records().into_iter().filter(|record| record.state == NodeState::Active) {
             let node = NodeId(record.node);
             if let Some(pong) = pongs.remove(&node).filter(|pong| pong.as_ref().is_none_or(|pong| pong.may_lead)) {
-                choice.candidates.insert(node, pong.map(|pong| pong.round_trips));
+                choice.candidates.insert(node, pong.map(|pong| pong.distances));
                 choice.preferred.extend(record.is_preferred_leader().then_some(node));
             }
         }

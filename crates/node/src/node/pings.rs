@@ -41,6 +41,6 @@ impl Inner {
     /// Answers [`Call::Ping`].
     pub(super) fn pong(&self) -> Pong {
         let may_lead = self.health() == Health::Ready && self.repair_watch.groups() == 0;
-        Pong { may_lead, round_trips: self.peers.links.round_trips() }
+        Pong { may_lead, distances: self.peers.links.distances() }
     }
 }
