@@ -1,6 +1,5 @@
 //! The only code that uses the consensus library.
 
-mod append_stream;
 mod consensus;
 mod contradiction;
 mod disk_probe;

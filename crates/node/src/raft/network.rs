@@ -1,5 +1,7 @@
 //! Sends the calls of the consensus library to other nodes, as messages of this crate.
 
+mod append_stream;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::Arc;
@@ -19,7 +21,6 @@ use openraft::raft::{
 use openraft::{AsyncRuntime, BasicNode, OptionalSend, Snapshot};
 use parking_lot::Mutex;
 
-use super::append_stream;
 use super::disk_probe::DiskProbe;
 use super::log_store::encode_entry;
 use super::state_machine::SnapshotData;
@@ -156,7 +157,7 @@ impl<R: AsyncRuntime> RaftNetworkFactory<TypeConfig<R>> for Network {
 }
 
 impl MemberConnection {
-    pub(super) fn round_trip_ms(&self) -> u64 {
+    fn round_trip_ms(&self) -> u64 {
         self.network.peers.links.round_trip_ms([self.target])
     }
 

@@ -10,8 +10,8 @@ use openraft::errors::RPCError;
 use openraft::network::{RPCOption, RaftNetworkV2};
 use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
 
-use super::network::MemberConnection;
-use super::types::TypeConfig;
+use super::MemberConnection;
+use crate::raft::types::TypeConfig;
 
 /// With a shorter round trip, in ms, it is cheaper to wait for the answer than to cancel the call.
 const DISTANT_MS: u64 = 5;
