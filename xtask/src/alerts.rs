@@ -56,8 +56,8 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     let passed = concurrently(subjects, |(scenario, mut subject)| {
         let result = check(scenario, &mut subject, &prometheus);
         match &result {
-            Ok(seen) => println!("ok      {:<28}{seen}", scenario.name),
-            Err(error) => println!("FAILED  {:<28}{error:#}", scenario.name),
+            Ok(seen) => eprintln!("ok      {:<28}{seen}", scenario.name),
+            Err(error) => eprintln!("FAILED  {:<28}{error:#}", scenario.name),
         }
         result.is_ok()
     });

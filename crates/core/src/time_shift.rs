@@ -62,7 +62,7 @@ pub(crate) trait Number {
 }
 
 impl Number for u64 {
-    fn convert(&mut self, convert: impl FnOnce(u64) -> u64) {
+    fn convert(&mut self, convert: impl FnOnce(Self) -> Self) {
         *self = convert(*self);
     }
 }

@@ -30,6 +30,7 @@ const HISTORY: &[&str] = &[
 /// The checkers that check the property which the bug breaks. Other checkers may also complain, or complain earlier:
 /// for example, if the cluster makes no progress or replicas differ. But this does not show what is wrong.
 #[must_use]
+#[expect(clippy::too_many_lines, reason = "a table with a row for each bug")]
 pub const fn finders(bug: Bug) -> &'static [&'static str] {
     match bug {
         Bug::BargingNewcomer => &["lines are fair"],

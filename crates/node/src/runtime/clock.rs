@@ -299,7 +299,7 @@ impl LogClock {
         let monotonic_ms = self.clock.monotonic_ms();
         let mut state = self.state.lock();
         if is_leaderless {
-            state.stops_at_ms.get_or_insert(monotonic_ms.saturating_add(LEADERLESS_MS));
+            state.stops_at_ms.get_or_insert_with(|| monotonic_ms.saturating_add(LEADERLESS_MS));
         } else if state.stops_at_ms.is_some() {
             state.go_on(monotonic_ms);
             self.should_ask.notify_one();

@@ -83,7 +83,7 @@ impl Agreement {
         self.adjust_ceilings(&loans, &bounds);
         self.store_ceilings(router, fence).await?;
         if !loans.is_empty() {
-            self.relist_ms.get_or_insert(router.now_ms() + RELIST_MS);
+            self.relist_ms.get_or_insert_with(|| router.now_ms() + RELIST_MS);
         }
         if !loans.is_empty() || !self.is_fenced {
             let loans = loans.into_iter().map(|(bucket, _, amount)| (bucket, amount)).collect();
