@@ -14,7 +14,7 @@ use std::{
 use anyhow::{Context as _, ensure};
 use comfy_table::{CellAlignment, Table};
 use willow_api::space::IsolateQueueRequest;
-use willow_harness::Cluster;
+use willow_harness::{Cluster, ClusterOptions};
 
 use super::{
     Options, Phase, QUEUE, Queue as _, RESTART_TIMEOUT, consume_exactly,
@@ -51,7 +51,9 @@ pub struct Measurement {
 /// # Errors
 /// If a node fails, or if an item is lost, changed or delivered twice.
 pub async fn run(willow: &Path, options: &Options) -> anyhow::Result<Measurement> {
-    let mut cluster = Cluster::start(willow)?;
+    // The client does not retry, so a machine that stalls must cause no election.
+    let arguments = vec!["--election-timeout=5s".to_owned()];
+    let mut cluster = Cluster::with(willow, ClusterOptions { arguments, ..ClusterOptions::default() })?;
     let (leader, items) = (cluster.leader()?, options.items());
     let follower = (leader + 1) % cluster.len();
     let payloads = Arc::new(Payloads::new(items + SPARE_ITEMS, options.item_bytes()));
