@@ -46,7 +46,8 @@ func TestNodesOfTheChart(t *testing.T) {
 	r.waitFor("willow-1", 2, 1, 2, 3)
 	r.must(os.RemoveAll(filepath.Join(r.dir, "willow-0", "data")))
 	r.run("willow-0")
-	r.waitFor("willow-0", 3, 1, 2, 3, 4)
+	// Its zone has a voter already, so it is a learner until the lost node is removed.
+	r.waitFor("willow-0", 3, 1, 2, 3)
 	r.removeLost()
 	if held, err := r.exec("willow-0", "lock", "get", "deploy=web"); err != nil || !strings.Contains(held, "web") {
 		t.Errorf("the lock is lost: %s%v", held, err)
