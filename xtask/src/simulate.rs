@@ -4,7 +4,7 @@ use xshell::{Shell, cmd};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Passed on: --seeds, --from, --seed, --bug, --bugs, --trace, --keep-going, --faults, --seconds, --check
+    /// Passed on: --seeds, --from, --seed, --bug, --bugs, --trace, --keep-going, --faults, --check
     #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
     pub(crate) arguments: Vec<String>,
 }

@@ -14,11 +14,11 @@ use crate::history::Micros;
 use crate::time;
 
 /// Injects all faults of the plan.
-pub(super) async fn run(world: &World, plan: &Plan, seed: u64, options: &Options, until_us: Micros) {
+pub(super) async fn run(world: &World, plan: &Plan, seed: u64, options: &Options) {
     for fault in &plan.faults {
         time::sleep_until_us(fault.at_us).await;
         options.say(|| format!("{} us: {:?} for {} us", time::now_us(), fault.kind, fault.for_us));
-        strike(world, fault, plan, seed, options, until_us);
+        strike(world, fault, plan, seed, options);
     }
 }
 
@@ -59,17 +59,18 @@ pub(super) fn heal(world: &World) {
     }
 }
 
-fn strike(world: &World, fault: &Fault, plan: &Plan, seed: u64, options: &Options, until_us: Micros) {
+fn strike(world: &World, fault: &Fault, plan: &Plan, seed: u64, options: &Options) {
     let for_us = fault.for_us;
-    let replacing = || Replacing { skew_ms: plan.skew_ms.clone(), options: options.clone() };
+    let replacing = || Replacing { skew_ms: plan.skew_ms.clone(), seed, options: options.clone() };
     match &fault.kind {
         Kind::Partition(shape) => cut(world, shape.clone(), for_us),
-        Kind::Lossy(percent) => mend_after(world, world.net.lose(*percent), for_us),
-        Kind::Latency(latency) => mend_after(world, world.net.delay(*latency), for_us),
-        Kind::ZoneOutage(zone, mode) => {
-            world.members().iter().filter(|host| host.zone() == *zone).for_each(|host| crash(host, *mode, for_us));
+        Kind::Lossy(percent) => {
+            let (net, name) = (world.net.clone(), world.net.lose(*percent));
+            time::spawn(async move {
+                time::sleep_us(for_us).await;
+                net.mend(name);
+            });
         }
-        Kind::RollingRestart => time::spawn(lifecycle::restart_all(world.clone(), until_us)),
         Kind::Crash(place, mode) => world.host(*place).into_iter().for_each(|host| crash(&host, *mode, for_us)),
         Kind::CrashInWrite(place, ops, mode) => {
             if let Some(host) = world.host(*place) {
@@ -139,11 +140,7 @@ pub(super) fn role(node: &willow_node::Node, group: GroupId) -> Option<Role> {
 }
 
 fn cut(world: &World, shape: Shape, for_us: Micros) {
-    mend_after(world, world.net.cut(shape), for_us);
-}
-
-fn mend_after(world: &World, name: u64, for_us: Micros) {
-    let net = world.net.clone();
+    let (net, name) = (world.net.clone(), world.net.cut(shape));
     time::spawn(async move {
         time::sleep_us(for_us).await;
         net.mend(name);
@@ -151,7 +148,7 @@ fn mend_after(world: &World, name: u64, for_us: Micros) {
 }
 
 /// Pauses a node for a while: nothing runs, and no message reaches or leaves it. Its clocks continue.
-pub(super) fn pause(world: &World, host: &Host, for_us: Micros) {
+fn pause(world: &World, host: &Host, for_us: Micros) {
     let Some(life) = host.pause() else { return };
     world.net.freeze(host.place(), time::now_us() + for_us);
     time::spawn(async move {
@@ -233,13 +230,14 @@ fn transfer(world: &World, place: usize) {
 /// The data for replacing a node.
 struct Replacing {
     skew_ms: Vec<i64>,
+    seed: u64,
     options: Options,
 }
 
 impl Replacing {
     /// Removes a node with its computer, and lets a new one join.
     async fn run(self, world: World, host: Host, id: NodeId) {
-        let Self { skew_ms, options } = self;
+        let Self { skew_ms, seed, options } = self;
         if !remove(&world, &host, id).await {
             return;
         }
@@ -247,7 +245,8 @@ impl Replacing {
         let fresh = world.hosts().len();
         let members = world.hosts().iter().map(Host::addr).collect();
         let skew_ms = skew_ms.get(fresh).copied().unwrap_or(0);
-        let fresh = Host::new(host.scenario(), fresh, host.zone(), Start::Join { members }, skew_ms, world.net.clone());
+        let commands = options.snapshot_commands(seed);
+        let fresh = Host::new(seed, fresh, Start::Join { members }, skew_ms, commands, world.net.clone());
         options.say(|| format!("{} us: node {id} is removed, n{} joins", time::now_us(), fresh.place()));
         world.add(fresh.clone());
         fresh.start();

@@ -3,6 +3,7 @@
 mod aborts;
 mod checks;
 mod deletion;
+mod faults;
 mod loans;
 mod moves;
 mod scenarios;
