@@ -59,7 +59,8 @@ async fn write_ms(cluster: &Cluster, node: usize) -> anyhow::Result<f64> {
         let started = Instant::now();
         let granted = client.locks().acquire(&request()).await?;
         times_ms.push(millis(started.elapsed()));
-        client.sessions().end(granted.session).await?;
+        // This only cleans up, because the lease is short.
+        let _ended = client.sessions().end(granted.session).await;
     }
     Ok(median(times_ms))
 }

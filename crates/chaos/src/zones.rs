@@ -136,7 +136,7 @@ async fn work(client: Client, tenant: usize, end: Instant) -> (u64, Duration) {
 
 async fn job(client: &Client, tenant: &str) -> anyhow::Result<()> {
     post(client, "/v1/queues/jobs/items", json!({"key_values": {"tenant": tenant, "pool": "all"}, "data": 1})).await?;
-    let dequeue = json!({"query": format!("tenant = \"{tenant}\""), "wait_ms": OUTAGE.as_millis()});
+    let dequeue = json!({"query": {"where": {"tenant": {"eq": tenant}}}, "wait_ms": OUTAGE.as_millis()});
     let taken = post(client, "/v1/queues/jobs/dequeue", dequeue).await?;
     let item = &taken["items"][0];
     ensure!(item.is_object(), "the item was not delivered");
