@@ -140,7 +140,11 @@ async fn job(client: &Client, tenant: &str) -> anyhow::Result<()> {
     let taken = post(client, "/v1/queues/jobs/dequeue", dequeue).await?;
     let item = &taken["items"][0];
     ensure!(item.is_object(), "the item was not delivered");
-    post(client, "/v1/queues/jobs/ack", json!({"items": [{"item": item["item"], "lease_token": item["lease_token"]}]}))
-        .await
-        .map(drop)
+    post(
+        client,
+        "/v1/queues/jobs/items/ack",
+        json!({"items": [{"item": item["item"], "lease_token": item["lease_token"]}]}),
+    )
+    .await
+    .map(drop)
 }
