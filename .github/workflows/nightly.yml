@@ -30,7 +30,7 @@ jobs:
           # Only checks that the benchmark programs work.
           - cargo build --package willow && cargo xtask bench clients --willow target/debug/willow --rounds 1 --count 100
           # Without the variable, this includes the test that compiles an API server of Kubernetes.
-          - env -u CI ./run test go
+          - env -u CI ./run test go controllers
     steps:
       - uses: actions/checkout@v4
       - uses: Swatinem/rust-cache@v2

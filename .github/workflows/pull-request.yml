@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lanes: [format lints, unit slow, process, console clients docs, sim, go, java, deploy, proxies]
+        lanes: [format lints, unit slow, process, console clients docs, sim, go controllers, java, deploy, proxies]
     env:
       CARGO_PROFILE_DEV_DEBUG: "false"
     steps:

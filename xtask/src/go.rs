@@ -18,15 +18,35 @@ const BENCHMARK: &str = "bench/clients/go";
 const WITH_API_SERVER: &str = "e2e";
 
 /// Needs the `willow` binary, which the other tests have built.
-pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
-    if cmd!(sh, "go version").quiet().ignore_stderr().read().is_err() {
-        skip::note("Go is missing, so the Go client is not tested; get it from https://go.dev/dl");
+pub(crate) fn test_client(sh: &Shell) -> anyhow::Result<()> {
+    if !is_installed(sh) {
         return Ok(());
     }
     let offered = cmd!(sh, "go run clients/promises/golang.go clients/go").quiet().read()?;
     promises::check("go.txt", &offered)?;
+    test_modules(sh, false)?;
+    installs::go(sh)
+}
+
+/// The same for the modules that use Kubernetes' libraries, which take minutes to compile.
+pub(crate) fn test_controllers(sh: &Shell) -> anyhow::Result<()> {
+    if is_installed(sh) { test_modules(sh, true) } else { Ok(()) }
+}
+
+fn is_installed(sh: &Shell) -> bool {
+    let is_installed = cmd!(sh, "go version").quiet().ignore_stderr().read().is_ok();
+    if !is_installed {
+        skip::note("Go is missing, so the Go modules are not tested; get it from https://go.dev/dl");
+    }
+    is_installed
+}
+
+fn test_modules(sh: &Shell, with_kubernetes: bool) -> anyhow::Result<()> {
     let modules: Vec<_> = FOLDERS.iter().map(|folder| modules(sh, Path::new(folder))).collect::<Result<_, _>>()?;
     for module in modules.into_iter().flatten() {
+        if sh.read_file(module.join("go.mod"))?.contains("k8s.io/") != with_kubernetes {
+            continue;
+        }
         if module.ends_with(WITH_API_SERVER) && std::env::var_os("CI").is_some() {
             eprintln!("{}: left out, because CI has no time to compile an API server", module.display());
             continue;
@@ -40,7 +60,7 @@ pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
         let race: &[&str] = if module.ends_with(WITH_API_SERVER) { &[] } else { &["-race"] };
         test_module(sh, &module, race)?;
     }
-    installs::go(sh)
+    Ok(())
 }
 
 /// Tests the module in this folder.

@@ -149,7 +149,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::Proxies(arguments) => proxies::run(&sh, &arguments),
         Task::Keycloak(arguments) => keycloak::run(&sh, &arguments),
         Task::Console => console::test(&sh),
-        Task::Go => go::test(&sh),
+        Task::Go => go::test_client(&sh).and_then(|()| go::test_controllers(&sh)),
         Task::Kubernetes(arguments) => kubernetes::run(&sh, &arguments),
         Task::Clients => clients::test(&sh),
         Task::Site { pages, .. } if !pages.is_empty() => site::read(&sh, &pages),

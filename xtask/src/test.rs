@@ -16,7 +16,7 @@ use clap::ValueEnum as _;
 use xshell::{Shell, cmd};
 
 use crate::skip;
-pub(crate) use lanes::{Lane, PROGRAM_PACKAGES};
+pub(crate) use lanes::Lane;
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
@@ -39,9 +39,13 @@ impl Arguments {
     }
 }
 
-/// These lanes wait for servers much of the time, so two run at once. `docs` uses what the lanes before it have installed.
-const SIDE_BY_SIDE: [&[Lane]; 2] =
-    [&[Lane::Console, Lane::Clients, Lane::Docs], &[Lane::Go, Lane::Java, Lane::Deploy, Lane::Proxies, Lane::Sim]];
+/// The first two rows wait for servers much of the time, and the third computes meanwhile, with a low priority. `docs` uses what the
+/// lanes before it have installed.
+const SIDE_BY_SIDE: [&[Lane]; 3] = [
+    &[Lane::Console, Lane::Clients, Lane::Docs],
+    &[Lane::Go, Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies],
+    &[Lane::Lints, Lane::Sim],
+];
 
 /// How often a lane whose output is captured shows where it is. Otherwise, one that hangs would leave no trace.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(300);
@@ -78,11 +82,11 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     let chosen = arguments.chosen();
     ensure!(!chosen.is_empty(), "--except leaves no lane to run");
     let mut reports = Vec::new();
+    if chosen.iter().any(|lane| lane.needs_programs()) {
+        lanes::build_programs(sh)?;
+    }
     for lane in chosen.iter().filter(|lane| !SIDE_BY_SIDE.concat().contains(lane)) {
         reports.push(run_lane(*lane, None)?);
-    }
-    if chosen.iter().any(|lane| lane.needs_program()) {
-        lanes::build_program(sh)?;
     }
     reports.extend(side_by_side(sh, &chosen)?);
     eprintln!();
@@ -92,7 +96,7 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
             Verdict::Skipped => "SKIPPED",
             Verdict::Failed => "FAILED",
         };
-        eprintln!("{:<8} {seconds:>5} s  {verdict}", lane.name());
+        eprintln!("{:<11} {seconds:>5} s  {verdict}", lane.name());
     }
     let is_ci = std::env::var_os("CI").is_some();
     let bad = reports.iter().filter(|report| !report.verdict.is_acceptable(is_ci));
@@ -111,18 +115,18 @@ fn side_by_side(sh: &Shell, chosen: &[Lane]) -> anyhow::Result<Vec<Report>> {
     let run = |lanes: &[Lane]| -> anyhow::Result<Vec<Report>> {
         lanes.iter().filter(|lane| chosen.contains(lane)).map(|lane| run_lane(*lane, captured)).collect()
     };
-    let [first, second] = thread::scope(|scope| {
+    let [first, second, third] = thread::scope(|scope| {
         SIDE_BY_SIDE.map(|lanes| scope.spawn(move || run(lanes))).map(|running| running.join().expect("no panic"))
     });
-    Ok(first?.into_iter().chain(second?).collect())
+    Ok(first?.into_iter().chain(second?).chain(third?).collect())
 }
 
 /// Runs a lane in a process of its own. With a `folder`, its output goes there, and is shown when the lane has ended.
 fn run_lane(lane: Lane, folder: Option<&Path>) -> anyhow::Result<Report> {
     let (start, name) = (Instant::now(), lane.name());
     eprintln!("{name}: started");
-    let mut command = Command::new(own_program()?);
-    command.args(["lane", &name]);
+    let mut command = Command::new("nice");
+    command.args(["-n", if lane.is_background() { "10" } else { "0" }, &own_program()?, "lane", &name]);
     let path = folder.map(|folder| folder.join(&name));
     if let Some(path) = &path {
         let output = File::create(path)?;
@@ -170,14 +174,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_two_calls_of_ci_run_each_lane_once() {
-        let quick = Arguments { lanes: vec![], all: false, except: vec![] }.chosen();
-        let mut lanes = Arguments { lanes: vec![], all: true, except: quick.clone() }.chosen();
-        lanes.extend(&quick);
-        lanes.sort();
-        assert_eq!(lanes, Lane::value_variants());
-        let names: Vec<String> = quick.iter().map(|lane| lane.name()).collect();
-        assert!(include_str!("../../.ci/run").contains(&format!("./run test --all --except {}\n", names.join(","))));
+    fn the_two_calls_of_ci_leave_out_only_the_integrations() {
+        let mut left_out = Arguments { lanes: vec![], all: false, except: vec![] }.chosen();
+        left_out.extend([Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies]);
+        let names: Vec<String> = left_out.iter().map(|lane| lane.name()).collect();
+        let calls = format!("./run test\n./run test --all --except {}\n", names.join(","));
+        assert!(include_str!("../../.ci/run").ends_with(&calls));
     }
 
     #[test]

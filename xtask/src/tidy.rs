@@ -11,6 +11,7 @@ use std::{
 
 use anyhow::{Context, bail};
 use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
+use xshell::{Shell, cmd};
 
 use crate::version;
 
@@ -72,6 +73,9 @@ const IMPURE: &[&str] = &["tokio", "rand", "tracing", "parking_lot", "rustix", "
 const BUILD_SETTINGS: &[&str] =
     &["cfg!(debug_assertions", "cfg(debug_assertions", "cfg(not(debug_assertions", "cfg!(target_"];
 
+/// Features that put known bugs back, shrink budgets or simulate time. Only tests may turn them on.
+const TEST_FEATURES: &[&str] = &["bugs", "visits", "sim"];
+
 /// Longest file. Split longer ones.
 const MAX_LINES: usize = 600;
 
@@ -87,6 +91,7 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     }
     faults.extend(untested_failures(root, &files)?);
     faults.extend(cycles::faults(root)?);
+    faults.extend(test_features(root, "willow")?);
     if faults.is_empty() {
         return Ok(());
     }
@@ -118,6 +123,18 @@ fn arrows(metadata: &Metadata) -> Vec<String> {
         }
     }
     faults
+}
+
+/// Finds [`TEST_FEATURES`] in a release build of the package.
+fn test_features(root: &Path, package: &str) -> anyhow::Result<Vec<String>> {
+    let sh = Shell::new()?;
+    sh.change_dir(root);
+    let options = ["--edges=normal", "--prefix=none", "--format={f} {p}"];
+    let tree = cmd!(sh, "cargo tree --package {package} {options...}").quiet().read()?;
+    let own = tree.lines().filter_map(|line| line.split_once(" willow-"));
+    let features = own.flat_map(|(features, _)| features.split(',')).filter(|name| TEST_FEATURES.contains(name));
+    let fault = |name| format!("{package} is built with the feature `{name}`; turn it on only in dev-dependencies");
+    Ok(BTreeSet::from_iter(features).into_iter().map(fault).collect())
 }
 
 /// Finds dependencies that docs/dependencies.md does not list, and lines there without a dependency.
@@ -232,6 +249,11 @@ mod tests {
         let core = metadata.workspace_packages().into_iter().find(|package| *package.name == "willow-core");
         assert!(core.is_some_and(|package| !package.dependencies.is_empty()), "the check must see real dependencies");
         assert_eq!(arrows(&metadata), Vec::<String>::new());
+    }
+
+    #[test]
+    fn the_features_of_the_simulator_are_found() {
+        assert_eq!(test_features(&crate::root(), "willow-sim").expect("a tree").len(), TEST_FEATURES.len());
     }
 
     #[test]

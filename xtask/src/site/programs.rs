@@ -11,7 +11,7 @@ use anyhow::{Context, ensure};
 use xshell::{Shell, cmd};
 
 use super::steps::{Language, Step, steps};
-use crate::{skip, test::PROGRAM_PACKAGES};
+use crate::skip;
 
 /// The address of the server in all programs.
 const ADDRESS: &str = "\"http://127.0.0.1:7070\"";
@@ -109,8 +109,8 @@ impl Programs {
     }
 
     fn rust(&mut self, sh: &Shell) -> anyhow::Result<()> {
-        // With these packages, so that their dependencies have the same features as in other builds.
-        cmd!(sh, "cargo build {PROGRAM_PACKAGES...} --example guides").run()?;
+        // With all packages, so that their dependencies have the same features as in other builds.
+        cmd!(sh, "cargo build --workspace --example guides").run()?;
         self.languages.push(Language::Rust);
         Ok(())
     }

@@ -11,10 +11,9 @@ const SEEDS: &str = "50";
 /// Property tests use the same cases each time, so that a change fails only for what it did. `cargo test` draws new ones.
 const CASES: &str = "17";
 
-/// The program, and the packages that start it. Cargo unifies the features of the packages in one command. So these are built
-/// apart from the libraries, whose tests switch on the features of the simulator.
-pub(crate) const PROGRAM_PACKAGES: [&str; 4] =
-    ["--package=willow", "--package=willow-bench", "--package=willow-chaos", "--package=willow-examples"];
+/// The tests of the program, and of the packages that start it, as a filter of nextest. Every lane builds the whole workspace and
+/// then filters, because Cargo would compile each crate again for another set of packages, with their features.
+const PROCESS: &str = "package(willow) | package(willow-bench) | package(willow-chaos) | package(willow-examples)";
 
 /// Parts of the names of library tests that take many seconds each: random models, large states and simulated clusters.
 const SLOW: &[&str] = &[
@@ -56,8 +55,10 @@ pub(crate) enum Lane {
     Docs,
     /// 50 seeds of the simulator
     Sim,
-    /// The Go client and the Kubernetes controllers. Needs Go
+    /// The Go client. Needs Go
     Go,
+    /// The Kubernetes controllers. Needs Go
+    Controllers,
     /// A Java client that is generated from the API document. Needs Java and Maven
     Java,
     /// The Helm charts, alerts, dashboard and runbook. Needs Go
@@ -71,42 +72,37 @@ impl Lane {
         self.to_possible_value().expect("no lane is hidden").get_name().to_owned()
     }
 
-    /// Whether it uses the program that [`build_program`] makes.
-    pub(super) fn needs_program(self) -> bool {
-        matches!(
-            self,
-            Self::Console | Self::Clients | Self::Docs | Self::Go | Self::Java | Self::Deploy | Self::Proxies
-        )
+    /// Whether it uses what [`build_programs`] makes.
+    pub(super) fn needs_programs(self) -> bool {
+        !matches!(self, Self::Format | Self::Lints | Self::Unit | Self::Slow)
+    }
+
+    /// Whether it only computes, so that it can use the time in which other lanes wait for their servers.
+    pub(super) fn is_background(self) -> bool {
+        matches!(self, Self::Lints | Self::Sim)
     }
 
     pub(crate) fn run(self, sh: &Shell) -> anyhow::Result<()> {
         let _cases = sh.push_env("PROPTEST_RNG_SEED", CASES);
-        let mut libraries = vec!["--workspace".to_owned()];
-        libraries.extend(PROGRAM_PACKAGES.map(|package| package.replace("--package", "--exclude")));
-        // Many tests wait for servers, so there can be more of them than cores.
-        let threads = format!("--test-threads={}", 2 * std::thread::available_parallelism()?.get());
+        let slow = SLOW.iter().map(|name| format!("test({name})")).collect::<Vec<_>>().join(" | ");
         match self {
             Self::Format => if_installed(sh, "fmt", &["--all", "--check"]),
             Self::Lints => if_installed(sh, "clippy", &["--workspace", "--all-targets", "--", "-D", "warnings"]),
             Self::Unit => {
-                let skipped = SLOW.iter().map(|name| format!("--skip={name}"));
-                Ok(cmd!(sh, "cargo test {libraries...} --no-fail-fast -- --quiet {threads} {skipped...}").run()?)
+                nextest(sh, &format!("not ({PROCESS} | {slow})"), 2)?;
+                Ok(cmd!(sh, "cargo test --workspace --doc -- --quiet").run()?)
             }
-            Self::Slow => {
-                setup::nextest(sh)?;
-                Ok(cmd!(sh, "cargo nextest run {libraries...} --no-fail-fast {SLOW...}").run()?)
-            }
+            Self::Slow => nextest(sh, &format!("({slow}) - ({PROCESS})"), 1),
             Self::Process => {
-                setup::nextest(sh)?;
                 setup::postgres(sh)?;
-                cmd!(sh, "cargo nextest run {PROGRAM_PACKAGES...} --no-fail-fast {threads}").run()?;
-                Ok(cmd!(sh, "cargo test {PROGRAM_PACKAGES...} --doc").run()?)
+                nextest(sh, PROCESS, 2)
             }
             Self::Console => console::test(sh),
             Self::Clients => clients::test(sh),
             Self::Docs => site::test(sh),
-            Self::Sim => simulate::run(sh, &["--seeds", SEEDS]),
-            Self::Go => go::test(sh),
+            Self::Sim => simulate::run_built(sh, &["--seeds", SEEDS]),
+            Self::Go => go::test_client(sh),
+            Self::Controllers => go::test_controllers(sh),
             Self::Java => java::test(sh),
             Self::Deploy => deploy::test(sh),
             Self::Proxies => proxies::test(sh),
@@ -114,9 +110,17 @@ impl Lane {
     }
 }
 
-/// Builds `willow` and the examples, with the same features as the lane `process`.
-pub(super) fn build_program(sh: &Shell) -> anyhow::Result<()> {
-    Ok(cmd!(sh, "cargo build {PROGRAM_PACKAGES...} --bins --examples").run()?)
+/// Builds the programs and examples with the features of the tests, so that no library is compiled again. Unlike a release,
+/// this `willow` contains the simulator's hooks. Nothing in it turns them on.
+pub(super) fn build_programs(sh: &Shell) -> anyhow::Result<()> {
+    Ok(cmd!(sh, "cargo build --workspace --bins --examples").run()?)
+}
+
+/// Tests that wait for servers can have more threads than there are cores.
+fn nextest(sh: &Shell, filter: &str, threads_per_core: usize) -> anyhow::Result<()> {
+    setup::nextest(sh)?;
+    let threads = format!("--test-threads={}", threads_per_core * std::thread::available_parallelism()?.get());
+    Ok(cmd!(sh, "cargo nextest run --workspace --no-fail-fast {threads} --filterset {filter}").run()?)
 }
 
 /// Runs a command of cargo that not every toolchain has.
