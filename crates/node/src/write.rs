@@ -3,6 +3,7 @@
 pub(crate) mod batcher;
 pub(crate) mod caller;
 pub(crate) mod command_answer;
+mod deferral;
 pub(crate) mod encoded_command;
 pub(crate) mod fair_queue;
 pub(crate) mod pending_batch;

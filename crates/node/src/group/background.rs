@@ -66,7 +66,7 @@ impl Group {
         }
     }
 
-    async fn report_gone_caller(self: Arc<Self>, GoneCaller { space, gone }: GoneCaller) {
+    async fn report_gone_caller(self: Arc<Self>, GoneCaller { space, gone, .. }: GoneCaller) {
         let report = self.propose_in(space, Command::CallerGone(gone), None, Caller::default());
         if let Err(error) = report.await {
             // This is normal while there is no leader. What the caller left behind ends at its own deadline.

@@ -161,7 +161,7 @@ impl Destination {
         }
     }
 
-    async fn report_gone_caller(self, GoneCaller { space, gone }: GoneCaller) {
+    async fn report_gone_caller(self, GoneCaller { space, gone, .. }: GoneCaller) {
         let report = self.propose_in(space, Command::CallerGone(gone), None, Caller::default());
         if let Err(error) = report.await {
             // This is normal while there is no leader. What the caller left behind ends at its own deadline.

@@ -83,8 +83,10 @@ impl NewCommand {
         reporter: impl FnOnce() -> Arc<dyn CallerGoneReporter>,
     ) -> Receipt {
         let Some(Request { id, call, .. }) = command.granting_request() else { return Receipt::default() };
-        let gone = CallerGone { request: id, call: gone_call(call), for_good: is_gone_for_good };
-        Receipt::new(GoneCaller { space: command.envelope.space, gone }, reporter())
+        // The copy of a wait keeps no position. Otherwise, its end would need another log entry.
+        let is_deferrable = command.is_deferrable();
+        let gone = CallerGone { request: id, call: gone_call(call), for_good: is_gone_for_good || is_deferrable };
+        Receipt::new(GoneCaller { space: command.envelope.space, gone, is_deferrable }, reporter())
     }
 }
 

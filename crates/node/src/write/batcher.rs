@@ -13,6 +13,7 @@ use willow_storage::log::Capacity;
 
 use super::caller::Caller;
 use super::command_answer::AnswerSender;
+use super::deferral::Deferral;
 use super::encoded_command::{self, EncodedCommand};
 use super::fair_queue::FairQueue;
 use super::pending_batch::Proposal;
@@ -89,7 +90,7 @@ impl BatchBuilder {
     /// A batch that reports callers that are gone.
     fn of_gone_callers(gone_callers: &[GoneCaller], mut entropy: impl FnMut() -> u128) -> Self {
         let mut builder = Self::default();
-        for GoneCaller { space, gone } in gone_callers.iter().copied() {
+        for GoneCaller { space, gone, .. } in gone_callers.iter().copied() {
             let command = Command::CallerGone(gone);
             let envelope = Envelope { space, request_id: None, entropy: entropy(), command };
             match EncodedCommand::new(envelope, LogVersion::FIRST) {
@@ -165,6 +166,7 @@ pub(crate) struct Batcher {
     /// to the next leader. They do not cause a batch themselves. Otherwise, a node that has lost its leadership without
     /// knowing it would propose them again and again.
     unconfirmed_gone_callers: Vec<GoneCaller>,
+    deferral: Deferral,
     /// A deadline has passed. So an empty batch is needed, unless there is another one.
     is_tick_requested: bool,
     /// The thread of callers that will propose the next batch. See [`Batcher::claim`].
@@ -187,6 +189,7 @@ impl Batcher {
             commands: FairQueue::new(limits.batch_commands.min(limits.batch_work)),
             gone_callers: VecDeque::new(),
             unconfirmed_gone_callers: Vec::new(),
+            deferral: Deferral::default(),
             is_tick_requested: false,
             claimed_by: None,
             in_flight: VecDeque::new(),
@@ -235,8 +238,10 @@ impl Batcher {
             failed.add(answer, error);
             return failed;
         }
+        self.deferral.add(command.is_deferrable(), command.work());
         self.commands.push(caller, command, answer);
         while self.is_full() {
+            self.deferral.end();
             let error = ProposeError::Overloaded { retry_after: self.retry_after() };
             let Some(last) = self.commands.pop_last() else { break };
             failed.add(last, error);
@@ -252,7 +257,17 @@ impl Batcher {
 
     /// Adds a report that a caller is gone.
     pub(crate) fn push_gone_caller(&mut self, gone: GoneCaller) {
+        self.deferral.add(gone.is_deferrable, 0);
         self.gone_callers.push_back(gone);
+    }
+
+    /// Whether some commands wait for others, or for [`Batcher::end_deferral`].
+    pub(crate) fn has_deferred(&self) -> bool {
+        self.deferral.deferred() > 0
+    }
+
+    pub(crate) fn end_deferral(&mut self) {
+        self.deferral.end();
     }
 
     /// Requests a batch, even an empty one, so that the time of the machine goes on.
@@ -264,9 +279,10 @@ impl Batcher {
     pub(crate) fn is_ready(&self) -> bool {
         let may_start = |command: &EncodedCommand| !(command.is_long_write() && self.has_long_write());
         let capacity = self.capacity();
+        let has_next =
+            || !self.gone_callers.is_empty() && capacity >= Capacity::Freeing || self.commands.has_next(may_start);
         let is_needed = self.is_tick_requested && capacity >= Capacity::Upkeep
-            || !self.gone_callers.is_empty() && capacity >= Capacity::Freeing
-            || self.commands.has_next(may_start);
+            || self.waiting_commands() > self.deferral.deferred() && has_next();
         is_needed
             && self.claimed_by.is_none()
             && self.is_leading
@@ -276,7 +292,7 @@ impl Batcher {
     }
 
     fn may_start_beside(&self, earlier: &BatchInFlight) -> bool {
-        !earlier.is_only_one && self.commands.work() >= self.limits.early_batch_work
+        !earlier.is_only_one && self.commands.work() >= self.limits.early_batch_work + self.deferral.work()
     }
 
     /// Reserves the next batch for the thread that has just added a command, if nothing else is on its way. Every caller asks for this.
@@ -306,7 +322,7 @@ impl Batcher {
             return None;
         }
         // Each batch lets the time of the machine go on.
-        self.is_tick_requested = false;
+        self.deferral.start_batch(std::mem::take(&mut self.is_tick_requested));
         self.gone_callers.extend(self.unconfirmed_gone_callers.drain(..));
         let mut builder = BatchBuilder::with_capacity(self.commands.len().min(self.limits.batch_commands));
         let has_long_write = self.has_long_write();
@@ -424,6 +440,7 @@ impl Batcher {
     fn refuse_what_needs_more(&mut self) -> FailedCallers {
         let (capacity, mut failed) = (self.capacity(), FailedCallers::default());
         if capacity < Capacity::LastSegment {
+            self.deferral.end();
             let refused = self.commands.remove_all(|command| command.needs() > capacity);
             refused.into_iter().for_each(|caller| failed.add(caller, self.no_capacity.clone()));
         }
@@ -452,6 +469,7 @@ impl Batcher {
 
     fn fail_all(&mut self, refusal: &ProposeError, unknown: &ProposeError) -> FailedCallers {
         let mut failed = FailedCallers::default();
+        self.deferral = Deferral::default();
         self.commands.drain().into_iter().for_each(|caller| failed.add(caller, refusal.clone()));
         for batch in &mut self.in_flight {
             let callers = batch.proposal.iter().flat_map(Proposal::take_callers);

@@ -1,7 +1,7 @@
 //! A command in the form in which the log stores it.
 
 use bytes::Bytes;
-use willow_core::{Command, Envelope, LogVersion, Refusal, Request, SpaceNumber};
+use willow_core::{Command, Envelope, LogVersion, Refusal, Request, SpaceNumber, queue};
 use willow_model::bugs::{self, Bug};
 use willow_storage::log::Capacity;
 
@@ -15,6 +15,9 @@ const BYTES_PER_WORK: usize = 1024;
 /// A command with more bytes is a long write. Only one long write runs at a time, so a small command waits for at most
 /// one of them.
 const LONG_WRITE_BYTES: usize = 1024 * 1024;
+
+/// A shorter wait would take much longer if it was deferred.
+const LONG_WAIT_MS: u64 = 500;
 
 /// A command and its encoding. The caller's task encodes it, without any lock.
 #[derive(Debug)]
@@ -68,6 +71,16 @@ impl EncodedCommand {
     /// What the command costs a log entry. One unit is a lock, an item or the like.
     pub(crate) fn work(&self) -> usize {
         self.envelope.command.weight() + work_of_bytes(self.bytes.len())
+    }
+
+    /// Whether it begins or ends a long wait in a partition, for a worker that also waits in others. That matters only to later commands.
+    pub(crate) fn is_deferrable(&self) -> bool {
+        let Command::Routed(routed) = &self.envelope.command else { return false };
+        routed.route.is_copy
+            && match routed.command.itself() {
+                Command::Queue(queue::Command::Dequeue(dequeue)) => dequeue.wait_ms >= LONG_WAIT_MS,
+                command => matches!(command, Command::CallerGone(_)),
+            }
     }
 
     pub(crate) fn is_long_write(&self) -> bool {

@@ -22,6 +22,9 @@ use super::receipt::{CallerGoneReporter, GoneCaller};
 use crate::runtime::clock::{Entropy, LogClock};
 use crate::{Config, ProposeError};
 
+/// How long deferrable commands wait for a batch: see [`super::deferral`].
+const DEFERRAL_MS: u64 = 100;
+
 /// The batcher with its lock, clock and notifications.
 #[derive(Debug)]
 pub(crate) struct Proposer {
@@ -126,10 +129,11 @@ impl Proposer {
     /// the end of one of them wakes it.
     fn update<T>(&self, change: impl FnOnce(&mut Batcher) -> T) -> T {
         let mut batcher = self.batcher.lock();
+        let had_deferred = batcher.has_deferred();
         let changed = change(&mut batcher);
-        let is_ready = batcher.is_ready();
+        let has_news = batcher.is_ready() || batcher.has_deferred() && !had_deferred;
         drop(batcher);
-        if is_ready {
+        if has_news {
             self.batch_ready.notify_one();
         }
         changed
@@ -143,7 +147,15 @@ impl Proposer {
             if let Some(next) = self.try_next(&mut capacity, false) {
                 return next;
             }
-            self.batch_ready.notified().await;
+            if self.batcher.lock().has_deferred() {
+                tokio::select! {
+                    biased;
+                    () = self.batch_ready.notified() => {}
+                    () = self.clock.sleep(DEFERRAL_MS) => self.batcher.lock().end_deferral(),
+                }
+            } else {
+                self.batch_ready.notified().await;
+            }
             let_callers_add_commands().await;
         }
     }
@@ -317,7 +329,7 @@ mod tests {
 
     fn gone_caller() -> GoneCaller {
         let gone = CallerGone { request: RequestId::new("a").unwrap(), call: CallId::first(1), for_good: true };
-        GoneCaller { space: SpaceNumber(3), gone }
+        GoneCaller { space: SpaceNumber(3), gone, is_deferrable: false }
     }
 
     #[tokio::test]

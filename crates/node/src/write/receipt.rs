@@ -12,6 +12,8 @@ use crate::ProposeError;
 pub(crate) struct GoneCaller {
     pub(crate) space: SpaceNumber,
     pub(crate) gone: CallerGone,
+    /// Whether the report can wait for the next batch, because it probably only ends the copy of a wait.
+    pub(crate) is_deferrable: bool,
 }
 
 /// Reports callers that are gone.
@@ -88,9 +90,12 @@ impl Receipt {
 
     /// Adds this receipt to the outcome. If the command certainly had no effect, there is nothing to take back, and
     /// nothing is reported.
-    pub(crate) fn attach(self, answer: Result<Outcome, ProposeError>) -> Result<(Outcome, Self), ProposeError> {
+    pub(crate) fn attach(mut self, answer: Result<Outcome, ProposeError>) -> Result<(Outcome, Self), ProposeError> {
         match answer {
-            Ok(outcome) => Ok((outcome, self)),
+            Ok(outcome) => {
+                self.unreported.iter_mut().for_each(|(gone, _)| gone.is_deferrable = false);
+                Ok((outcome, self))
+            }
             Err(error) => {
                 if error.had_no_effect() && !self.may_have_effect {
                     self.received();
@@ -137,7 +142,7 @@ pub(crate) mod tests {
     fn the_report_follows_the_request_to_another_group() {
         let (old, new) = (Arc::new(Reports::default()), Arc::new(Reports::default()));
         let gone = CallerGone { request: RequestId::new("a").unwrap(), call: CallId::first(1), for_good: true };
-        let gone = GoneCaller { space: SpaceNumber(3), gone };
+        let gone = GoneCaller { space: SpaceNumber(3), gone, is_deferrable: false };
         let mut receipt = Receipt::new(gone, Arc::clone(&old) as _);
         receipt.set_reporter(Arc::clone(&new) as _);
         drop(receipt);

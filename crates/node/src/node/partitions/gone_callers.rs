@@ -3,7 +3,11 @@
 use std::{sync::Arc, time::Duration};
 
 use futures_util::future::try_join_all;
-use willow_core::{Command, SpaceNumber, command::CallerGone, partition::Expectation};
+use willow_core::{
+    Command, SpaceNumber,
+    command::CallerGone,
+    partition::{Expectation, Route},
+};
 use willow_model::bugs::{self, Bug};
 
 use super::router::{Call, Result, Router, all, is_paused, is_stale, whole};
@@ -42,9 +46,10 @@ impl Node {
 }
 
 impl Router {
-    async fn report(&self, GoneCaller { space, gone }: GoneCaller, expects: Expectation) -> Result<()> {
-        let call = Call::default();
-        match self.send((space, expects), &call, Command::CallerGone(gone)).await {
+    async fn report(&self, caller: GoneCaller, expects: Expectation) -> Result<()> {
+        let (GoneCaller { space, gone, is_deferrable }, call) = (caller, Call::default());
+        let route = Route { expects, is_copy: is_deferrable, ..Route::default() };
+        match self.propose(space, Some(route), &call, Command::CallerGone(gone)).await {
             Err(error) if is_stale(&error) && !bugs::is_on(Bug::ReportStaysBehind) => self.read_home(false).await?,
             sent => return sent.map(drop),
         };

@@ -26,7 +26,7 @@ fn batcher(change: impl FnOnce(&mut Config)) -> Batcher {
 
 fn gone_caller(call: u128) -> GoneCaller {
     let gone = CallerGone { request: RequestId::new("gone").unwrap(), call: CallId::first(call), for_good: true };
-    GoneCaller { space: SpaceNumber::DEFAULT, gone }
+    GoneCaller { space: SpaceNumber::DEFAULT, gone, is_deferrable: false }
 }
 
 /// A command that is known by its name.

@@ -8,6 +8,7 @@ use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use parking_lot::Mutex;
 use willow_core::limiter::{CreateRule, Limit};
+use willow_core::partition::PlanChange;
 use willow_core::queue::{Enqueue, NewItem};
 use willow_storage::log::Pace;
 
@@ -44,11 +45,11 @@ struct Load {
 }
 
 /// The jobs that run at once on average, and the number of tenants that were served.
-async fn measure(load: Load, partitions: Option<u32>) -> (f64, usize) {
+async fn measure(load: Load, changes: Vec<PlanChange>) -> (f64, usize) {
     let cluster = Cluster::with(3, |config| config.log.pace = Some(Arc::new(Disk))).await;
     let shop = Shop::create(&cluster).await;
-    if let Some(partitions) = partitions {
-        shop.change(resize(partitions)).await;
+    for change in changes {
+        shop.change(change).await;
     }
     for (number, rule) in load.rules.iter().enumerate() {
         let name = format!("rule-{number}").into();
@@ -96,30 +97,40 @@ async fn measure(load: Load, partitions: Option<u32>) -> (f64, usize) {
     )
 }
 
-fn compare(load: Load) {
+/// The jobs that run at once in 16 partitions, as a part of those in a plain space.
+fn ratio(load: Load, has_own_groups: bool) -> f64 {
+    let changes = [resize(16)].into_iter().chain(has_own_groups.then_some(PlanChange::Spread)).collect();
     let [(plain, _), (partitioned, tenants)] =
-        [None, Some(16)].map(|partitions| SimRuntime::with_seed(1).block_on(Box::pin(measure(load, partitions))));
+        [vec![], changes].map(|changes| SimRuntime::with_seed(1).block_on(Box::pin(measure(load, changes))));
     println!(
         "{load:?}: {plain:.2} jobs at once in a plain space, {partitioned:.2} of {tenants} tenants in 16 partitions"
     );
-    // The target is 0.9, which is not reached yet. This floor keeps the present 0.82 from falling.
-    assert!(partitioned >= 0.78 * plain, "{partitioned:.2} of {plain:.2}");
     assert!(tenants >= 12, "only {tenants} tenants had a turn");
+    partitioned / plain
+}
+
+const ONE_LIMIT: Load = Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 16 };
+
+#[test]
+fn partitions_use_nine_tenths_of_what_a_plain_space_does() {
+    assert!(ratio(ONE_LIMIT, true) >= 0.9);
 }
 
 #[test]
-fn partitions_use_most_of_what_a_plain_space_does() {
-    compare(Load { limit: 8, rules: &["pool=all"], items: &["pool=all"], workers: 16 });
-}
-
-#[test]
-#[ignore = "takes half a minute; run it after a change to the lender"]
-fn they_do_so_under_two_limits_for_each_job() {
-    compare(Load { limit: 4, rules: &["pool=all", "api=mail"], items: &["pool=all api=mail"], workers: 8 });
-}
-
-#[test]
-#[ignore = "takes half a minute; run it after a change to the lender"]
 fn they_do_so_under_two_limits_side_by_side() {
-    compare(Load { limit: 4, rules: &["pool=a", "pool=b"], items: &["pool=a", "pool=b"], workers: 16 });
+    let load = Load { limit: 4, rules: &["pool=a", "pool=b"], items: &["pool=a", "pool=b"], workers: 16 };
+    assert!(ratio(load, true) >= 0.9);
+}
+
+/// The two loans change hands one after the other.
+#[test]
+fn they_use_a_little_less_under_two_limits_for_each_job() {
+    let load = Load { limit: 4, rules: &["pool=all", "api=mail"], items: &["pool=all api=mail"], workers: 8 };
+    assert!(ratio(load, true) >= 0.87);
+}
+
+/// A dequeue takes two writes instead of one. The only group is then always writing, and each acknowledgement waits for an entry.
+#[test]
+fn they_use_less_if_they_share_one_group_with_a_slow_disk() {
+    assert!(ratio(ONE_LIMIT, false) >= 0.83);
 }
