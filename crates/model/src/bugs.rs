@@ -142,6 +142,8 @@ pub enum Bug {
     LearnerPromotedEarly,
     /// Upgrades: the version of the log rises as soon as the leader can follow it.
     VersionRaisedEarly,
+    /// Upgrades: a group applies a forwarded command before its own log has the version that the command needs.
+    CommandBeforeItsVersion,
     /// A partition executes a command for a value that has moved away.
     StaleMapAccepted,
     /// The lender counts only loans, and forgets that a partition still uses recalled capacity.

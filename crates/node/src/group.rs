@@ -12,6 +12,7 @@ mod progress;
 pub(crate) mod read_index;
 pub(crate) mod remote_backup;
 mod repair;
+mod version;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};

@@ -119,6 +119,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::StalledLeaderStays
         | Bug::ZoneHoldsMajority
         | Bug::LostReplicaNotRebuilt
+        | Bug::CommandBeforeItsVersion
         | Bug::LearnerPromotedEarly => &[],
     }
 }

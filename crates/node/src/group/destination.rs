@@ -243,7 +243,7 @@ impl RemoteGroup {
         self.catalogue.readable(command)
     }
 
-    /// The version of its log. It is at least that of the catalogue, or will be in a moment.
+    /// The version of its log. It is at least that of the catalogue, or its leader raises it when a command needs that.
     pub(crate) fn version(&self) -> LogVersion {
         self.catalogue.version()
     }

@@ -35,7 +35,7 @@ use crate::write::pending_outcome::{PendingOutcome, Proposed};
 use crate::write::proposer::ClaimedBatch;
 use crate::write::receipt::{CallerGoneReporter, GoneCaller};
 use crate::write::waiting_callers::WaitHandle;
-use crate::{GroupId, Health, ProposeError, Receipt, Unavailable};
+use crate::{GroupId, ProposeError, Receipt, Unavailable};
 
 /// The pause after a failed attempt if a leader was known, in ms.
 const RETRY_PAUSE_MS: u64 = 50;
@@ -204,31 +204,6 @@ impl Group {
         Box::pin(command.send(may_wait)).await
     }
 
-    /// The command as every node can read it. During an upgrade, a node that still runs the old build could not read a new
-    /// command, so it is refused.
-    pub(crate) fn readable(&self, command: Command) -> Result<Command, ProposeError> {
-        let since = command.since();
-        if !self.has_version(since) {
-            // A node that has just joined does not know the version of the log yet.
-            if self.health.get() == Health::Starting && !bugs::is_on(Bug::EmptyReplicaRefuses) {
-                return Err(ProposeError::Unavailable(Unavailable::NoLeader));
-            }
-            return Err(ProposeError::Refused(Refusal::NodeTooOld { version: since }));
-        }
-        // Clients may send traces with every call, without knowing it. So these are left out, not refused.
-        Ok(if self.has_version(command.complete_since()) { command } else { command.without_extras(self.version()) })
-    }
-
-    /// Whether the log has this version, as far as this node knows.
-    pub(crate) fn has_version(&self, version: LogVersion) -> bool {
-        self.version() >= version
-    }
-
-    /// The version of the log, as far as this node knows.
-    pub(crate) fn version(&self) -> LogVersion {
-        self.replica.version()
-    }
-
     /// See [`NewCommand::receipt`].
     fn receipt(
         &self,
@@ -240,7 +215,11 @@ impl Group {
     }
 
     /// Proposes a command to the log. This fails if this node is not the leader.
-    async fn propose_here(&self, encoded: EncodedCommand, caller: Caller) -> Result<CommandAnswer, ProposeError> {
+    pub(super) async fn propose_here(
+        &self,
+        encoded: EncodedCommand,
+        caller: Caller,
+    ) -> Result<CommandAnswer, ProposeError> {
         let (sender, answer) = oneshot::channel();
         let receipt = self.receipt(&encoded, |call| call, false);
         if let Some(claimed) = self.proposer.push(caller, encoded, AnswerSender::new(sender, receipt)) {
@@ -281,6 +260,9 @@ impl Group {
         encoded: EncodedCommand,
         caller: Caller,
     ) -> Result<Outcome, ProposeError> {
+        if !self.has_version(LogVersion::NEWEST) {
+            Box::pin(self.raise_version_for(&encoded)).await?;
+        }
         match self.propose_here(encoded, caller).await? {
             CommandAnswer::Done(outcome) => Ok(outcome),
             CommandAnswer::Waiting(wait) => wait.await,

@@ -66,11 +66,14 @@ async fn raise(group: &Arc<Group>, to: LogVersion) {
 mod tests {
     use openraft::AsyncRuntime;
     use openraft_rt_sim::SimRuntime;
-    use willow_core::{Outcome, queue};
+    use willow_core::limiter::ReleaseHold;
+    use willow_core::{Envelope, Feature, Outcome, SpaceNumber, queue};
+    use willow_model::Id;
 
     use super::*;
     use crate::testing::queue::{create, dequeue, enqueue, propose};
-    use crate::testing::{Computer, Network};
+    use crate::testing::{Computer, Network, catches};
+    use crate::write::encoded_command::EncodedCommand;
     use crate::{Config, Node, Start};
 
     /// The trace of an item, when it arrives at its consumer.
@@ -113,6 +116,21 @@ mod tests {
             let mut other = Computer::new(2, &Network::default());
             let new = start(other.config(Start::Bootstrap { others: vec![] }), LogVersion::NEWEST).await;
             assert_eq!(versions(&new), [LogVersion::NEWEST; 2]);
+        });
+    }
+
+    /// Its sender has seen the new version in another group. The old log would release the hold, and ignore the reported usage.
+    #[test]
+    fn failure_142_a_forwarded_command_raises_the_log_to_the_version_that_it_needs() {
+        catches(&[Bug::CommandBeforeItsVersion], || async {
+            let config = Computer::new(1, &Network::default()).config(Start::Bootstrap { others: vec![] });
+            let node = Node::open(Config { log_version: LogVersion(13), ..config }).await.expect("it starts");
+            node.ready().await.expect("it can serve");
+            let command = ReleaseHold { hold: Id::from_u128(1), used: [("tokens", 74)].into_iter().collect() }.into();
+            let envelope = Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: 1, command };
+            let command = EncodedCommand::new(envelope, LogVersion::NEWEST).expect("it is small");
+            node.inner.data.answer_propose(command.bytes().clone(), Caller::default()).await;
+            node.inner.data.version() == Feature::NamedCosts.since()
         });
     }
 

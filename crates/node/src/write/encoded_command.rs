@@ -63,6 +63,13 @@ impl EncodedCommand {
         Ok(Self { envelope, bytes })
     }
 
+    /// The first version of the log that keeps everything of it. This encodes it again.
+    pub(crate) fn since(&self) -> Result<LogVersion, ProposeError> {
+        let (_, fields) =
+            record::encode_envelope(LogVersion::NEWEST.layout(), &self.envelope).map_err(encoding_error)?;
+        Ok(fields.max(self.envelope.command.complete_since()))
+    }
+
     /// The encoding.
     pub(crate) fn bytes(&self) -> &Bytes {
         &self.bytes
