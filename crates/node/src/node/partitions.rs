@@ -25,6 +25,7 @@ mod reads;
 mod repeats;
 mod router;
 mod scaling;
+mod sessions;
 mod startable;
 mod sums;
 #[cfg(test)]

@@ -87,7 +87,6 @@ impl Router {
 
     async fn lock_command(&self, map: &PartitionMap, call: &Call, command: &locker::Command) -> Executed {
         use locker::Command as C;
-        let of_session = |session| self.locate_session(map, session, None, call.request);
         let hash = match command {
             C::CreateSession(_) => None,
             C::Acquire(acquire) => self.value_of_locks(map, acquire).await?,
@@ -95,7 +94,9 @@ impl Router {
             | C::Downgrade(locker::Downgrade { session, .. })
             | C::HeartbeatLock(locker::HeartbeatLock { session, .. })
             | C::HeartbeatSession(locker::HeartbeatSession { session })
-            | C::EndSession(locker::EndSession { session }) => of_session(*session).await?,
+            | C::EndSession(locker::EndSession { session }) => {
+                return self.in_session(map, call, *session, command).await;
+            }
             C::ForceRelease(force) => Some(self.locate(map, force.lock, None, call.request).await?),
         };
         self.send(hash.map_or_else(|| self.at_home(), |hash| owner(map, hash)), call, Command::Lock(command.clone()))

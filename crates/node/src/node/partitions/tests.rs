@@ -7,6 +7,7 @@ mod faults;
 mod loans;
 mod moves;
 mod scenarios;
+mod sessions;
 mod shop;
 mod times;
 mod twins;

@@ -1,0 +1,107 @@
+//! Finds sessions. One that was created without a lock lives in the home, and moves to a partition with its first lock.
+//!
+//! ```text
+//!  the home binds it to a value ─► the partition adopts it ─► the home forgets it
+//! ```
+//! A late adoption must not bring back a session that has ended. So it has a request id, which makes it happen at most once, and
+//! which is cancelled in all partitions before anybody is told that the session is over.
+
+use futures_util::future::try_join_all;
+use willow_core::{
+    Command, Outcome, Refusal, RequestId,
+    command::CancelRequest,
+    locker::{self, SessionId},
+    partition::{
+        BoundSession, HomeCommand, Locate, Location, PartitionCommand, PartitionError, PartitionMap, PartitionOutcome,
+        ValueHash,
+    },
+};
+use willow_model::Id;
+
+use super::router::{Call, Executed, Result, Router, all, owner, unexpected, whole};
+use crate::ProposeError;
+
+fn adoption_of(session: SessionId) -> Result<RequestId> {
+    RequestId::new(&format!("adopt session {:x}", session.0)).ok_or_else(unexpected)
+}
+
+impl Router {
+    /// Sends a command to wherever its session is.
+    pub(super) async fn in_session(
+        &self,
+        map: &PartitionMap,
+        call: &Call,
+        session: SessionId,
+        command: &locker::Command,
+    ) -> Executed {
+        let command = Command::Lock(command.clone());
+        if let Some(hash) = self.locate_session(map, session, None, call.request).await? {
+            return self.send(owner(map, hash), call, command).await;
+        }
+        let executed = self.send(self.at_home(), call, command).await;
+        // It may have been bound since, and have expired in the home before its adoption.
+        if matches!(executed, Err(ProposeError::Refused(Refusal::Lock(_))))
+            && Box::pin(self.locate_session(map, session, None, None)).await?.is_some()
+        {
+            return Err(PartitionError::StaleMap.into());
+        }
+        executed
+    }
+
+    /// The value of a session. If it has none, it gets `wanted`. `None` if it is still in the home, or has ended.
+    pub(super) async fn locate_session(
+        &self,
+        map: &PartitionMap,
+        session: SessionId,
+        wanted: Option<ValueHash>,
+        request: Option<RequestId>,
+    ) -> Result<Option<ValueHash>> {
+        let id = Id::from_u128(session.0);
+        if let Some(hash) = ValueHash::in_session(session.0).or_else(|| self.state.located.lock().get(&id).copied()) {
+            return Ok(Some(hash));
+        }
+        // The home comes first, because sessions move from there to a partition.
+        let locate = Locate { id: Some(id), queue: None, request };
+        match (self.read(self.at_home(), locate).await?, wanted) {
+            (Location::Value(hash) | Location::Recorded(hash), _) => Ok(Some(hash)),
+            (Location::Bound(hash), _) | (Location::Here, Some(hash)) => {
+                Box::pin(self.bind(map, session, hash)).await.map(Some)
+            }
+            (Location::Here, None) => Ok(None),
+            (Location::Unknown, _) => Box::pin(self.find_adopted(map, session, locate)).await,
+        }
+    }
+
+    async fn find_adopted(&self, map: &PartitionMap, session: SessionId, locate: Locate) -> Result<Option<ValueHash>> {
+        let id = Id::from_u128(session.0);
+        let found = self.ask_all(map, id, locate).await?;
+        if found.is_some() || self.is_stale {
+            return Ok(found);
+        }
+        let (cancel, call) = (CancelRequest { request: adoption_of(session)? }, Call::default());
+        try_join_all(all(map).into_iter().map(|partition| self.send(whole(partition), &call, cancel.into()))).await?;
+        self.ask_all(map, id, locate).await
+    }
+
+    async fn bind(&self, map: &PartitionMap, session: SessionId, hash: ValueHash) -> Result<ValueHash> {
+        let bound = match self.order(self.home, HomeCommand::BindSession(session, hash)).await {
+            Ok(Outcome::Partition(PartitionOutcome::Session(bound))) => bound,
+            // Another request may just have moved it.
+            Err(ProposeError::Refused(Refusal::Lock(_))) => return Err(PartitionError::StaleMap.into()),
+            other => return Err(other.err().unwrap_or_else(unexpected)),
+        };
+        let hash = bound.hash;
+        self.adopt(map, session, bound).await?;
+        self.order(self.home, HomeCommand::ForgetSession(session, hash)).await?;
+        Ok(hash)
+    }
+
+    pub(super) async fn adopt(&self, map: &PartitionMap, session: SessionId, bound: BoundSession) -> Result<()> {
+        let call = Call::default().with_request(Some(adoption_of(session)?));
+        match self.send(owner(map, bound.hash), &call, PartitionCommand::AdoptSession(bound).into()).await {
+            // Another request was first, or the session has ended. The partition says which.
+            Ok(_) | Err(ProposeError::Refused(Refusal::RequestIdReused | Refusal::WaitCancelled)) => Ok(()),
+            Err(error) => Err(error),
+        }
+    }
+}
