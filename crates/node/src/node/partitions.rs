@@ -135,13 +135,14 @@ impl Node {
         let unnamed = || Request::unnamed(router.random(), CallId::first(0), command.identity()).id;
         let request = request.or_else(|| command.may_grant().then(unnamed));
         let (call, command) = Call::of(command, request, caller);
+        let is_left = Arc::clone(&call.is_left);
         let executing = Box::pin(async move { router.execute(&call, &command).await });
         Box::pin(async move {
             if may_wait {
                 return Ok(Proposed::Waiting(PendingOutcome {
                     outcome: executing,
                     tasks: Arc::clone(&self.inner.tasks),
-                    is_left: Arc::default(),
+                    is_left,
                 }));
             }
             executing.await.map(|(outcome, receipt)| Proposed::Done(outcome, receipt))

@@ -72,6 +72,15 @@ impl PendingOutcome {
         })));
         None
     }
+
+    /// Waits for the outcome as a part of a larger command, whose caller may leave.
+    pub(crate) async fn left_with(mut self, is_left: &AtomicBool) -> Result<(Outcome, Receipt), ProposeError> {
+        std::future::poll_fn(|cx| {
+            self.is_left.store(is_left.load(Ordering::Relaxed), Ordering::Relaxed);
+            self.outcome.as_mut().poll(cx)
+        })
+        .await
+    }
 }
 
 impl Future for PendingOutcome {

@@ -40,7 +40,7 @@ impl Router {
                 None => self.propose(self.home, None, call, command.clone()).await,
             };
             let Err(error) = attempt else { return attempt };
-            if let Err(error) = self.recover(error, &mut retries).await {
+            if let Err(error) = self.recover(error, &mut retries).await.and_then(|()| call.check_may_retry()) {
                 break error;
             }
         };

@@ -273,7 +273,8 @@ impl Search<'_> {
                     if (is_paused(&error) || !matches!(error, ProposeError::Refused(_)))
                         && self.router.now_ms() < until_ms =>
                 {
-                    self.router.sleep(RETRY_MS).await
+                    self.router.sleep(RETRY_MS).await;
+                    self.call.check_may_retry()?;
                 }
                 executed => return executed,
             }

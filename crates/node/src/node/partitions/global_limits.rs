@@ -198,6 +198,7 @@ impl Router {
                     let round_trip_ms = write_ms.min(self.now_ms() - refused_ms);
                     let step_ms = (BORROW_STEP_ROUND_TRIPS * round_trip_ms).clamp(BORROW_STEP_MS, BORROW_STEP_MAX_MS);
                     route.borrow_ms = if route.borrow_ms == 0 { step_ms } else { route.borrow_ms };
+                    call.check_may_retry()?;
                     continue;
                 }
                 denied_by = unlent;

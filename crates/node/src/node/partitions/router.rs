@@ -2,7 +2,10 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 
@@ -77,6 +80,8 @@ pub(super) struct Call {
     pub(super) request: Option<RequestId>,
     caller: Caller,
     identity: Option<(Right, Option<Box<str>>)>,
+    /// Whether the caller has stopped waiting, and retries the request by itself.
+    pub(super) is_left: Arc<AtomicBool>,
 }
 
 /// A part of a command.
@@ -100,10 +105,16 @@ pub(super) enum Part {
 impl Call {
     /// Separates the identity from a command.
     pub(super) fn of(command: Command, request: Option<RequestId>, caller: Caller) -> (Self, Command) {
-        match command {
-            Command::OnBehalf(it) => (Self { request, caller, identity: Some((it.right, it.name)) }, it.command),
-            command => (Self { request, caller, identity: None }, command),
-        }
+        let (identity, command) = match command {
+            Command::OnBehalf(it) => (Some((it.right, it.name)), it.command),
+            command => (None, command),
+        };
+        (Self { request, caller, identity, is_left: Arc::default() }, command)
+    }
+
+    /// Fails if the caller retries by itself. It may have been refused since, so another attempt could take something for nobody.
+    pub(super) fn check_may_retry(&self) -> Result<()> {
+        if self.is_left.load(Ordering::Relaxed) { Err(Refusal::WaitCancelled.into()) } else { Ok(()) }
     }
 
     pub(super) fn part(&self, part: Part) -> Self {
@@ -304,7 +315,7 @@ impl Router {
         Box::pin(async move {
             let executed = match proposing.await {
                 Ok(Proposed::Done(outcome, receipt)) => Ok((outcome, receipt)),
-                Ok(Proposed::Waiting(pending)) => pending.await,
+                Ok(Proposed::Waiting(pending)) => pending.left_with(&call.is_left).await,
                 Err(error) => Err(error),
             };
             // The home also refuses definitions in this way, while others are paused.

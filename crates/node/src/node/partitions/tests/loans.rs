@@ -1,18 +1,22 @@
 //! Reservations under a global limit, and loans while a partition is down.
 
+use std::time::Duration;
+
 use futures_util::future::{join, join_all};
+use openraft::AsyncRuntime;
+use openraft_rt_sim::SimRuntime;
 use willow_core::chain::GetItemChain;
-use willow_core::limiter::{self, Blocking, ExplainLimits, Limit};
+use willow_core::limiter::{self, Blocking, ExplainLimits, Increment, Limit};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{self, Dequeue, Enqueue};
-use willow_core::{Outcome, Refusal};
+use willow_core::{Outcome, Refusal, RequestId};
 use willow_model::bugs::Bug;
 
 use super::shop::*;
-use crate::GroupId;
 use crate::node::distance_tests::{delayed, set_links};
 use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Cluster, catches, sleep_ms};
+use crate::{Caller, GroupId, Proposed};
 
 /// A limit of 4, and an item of tenant 0 that needs all of it.
 async fn with_heavy_item() -> (Cluster, Shop) {
@@ -218,4 +222,19 @@ fn loans_change_hands_over_a_round_trip_of_300_ms() {
         }
         true
     });
+}
+
+/// The client polls, and its next attempt may already have been refused.
+#[test]
+fn failure_144_an_attempt_whose_caller_has_left_does_not_ask_again() {
+    SimRuntime::with_seed(1).block_on(Box::pin(async {
+        let (cluster, shop) = partitioned(3, 2).await;
+        shop.run(global(Limit::At(1))).await;
+        let (increment, request) = (Increment { wait_ms: 1, ..hold(1, 0) }, RequestId::new("polls"));
+        let proposed = cluster.node(1).propose_in(shop.space, increment.into(), request, Caller::default()).await;
+        let Ok(Proposed::Waiting(waiting)) = proposed else { panic!("it waits for a loan") };
+        assert!(waiting.within(Duration::ZERO).await.is_none());
+        sleep_ms(1_000).await;
+        shop.run(hold(2, 0)).await;
+    }));
 }
