@@ -167,6 +167,8 @@ struct State {
     anchor: Anchor,
     /// The last entry from which the time was taken.
     index: u64,
+    /// Whether this node has seen a time of the log, or has led it. Otherwise, it has only its wall clock, which others must not adopt.
+    has_time: bool,
     /// The highest [`Anchor::zero_ms`] since the time was last known. `None` if it never was.
     known_zero_ms: Option<i64>,
     /// From when this node last ran, until it knows better.
@@ -265,6 +267,7 @@ impl LogClock {
         let mut state = self.state.lock();
         let has_followed = std::mem::take(&mut state.is_following);
         state.go_on(monotonic_ms);
+        state.has_time = true;
         if !self.is_alone() {
             state.is_writing = !state.is_in_doubt();
             self.is_held.store(!state.is_writing, Ordering::Relaxed);
@@ -326,6 +329,9 @@ impl LogClock {
     pub(crate) fn reading(&self, index: u64) -> Reading {
         let (monotonic_ms, wall_ms) = (self.clock.monotonic_ms(), self.clock.now_ms());
         let mut state = self.state.lock();
+        if !state.has_time {
+            return Reading { index, log_ms: 0, is_in_doubt: true };
+        }
         state.recall(monotonic_ms);
         Reading { index, log_ms: self.at(&mut state, monotonic_ms, wall_ms), is_in_doubt: state.is_in_doubt() }
     }
@@ -384,7 +390,7 @@ impl LogClock {
         Offset {
             behind_ms: wall_ms.saturating_sub(log_ms),
             zero_ms: Some(log_ms.saturating_sub(monotonic_ms)),
-            progress: (!self.is_alone()).then_some(Progress { index, log_ms }),
+            progress: (state.has_time && !self.is_alone()).then_some(Progress { index, log_ms }),
         }
     }
 
@@ -415,7 +421,7 @@ impl LogClock {
         let was_in_doubt = state.is_in_doubt();
         let before_ms = state.anchor.zero_ms();
         state.known_zero_ms = state.known_zero_ms.map(|known_ms| known_ms.max(before_ms));
-        (state.anchor, state.index, state.stops_at_ms) = (anchor, index, None);
+        (state.anchor, state.index, state.stops_at_ms, state.has_time) = (anchor, index, None, true);
         if state.is_in_doubt() && !was_in_doubt {
             self.should_ask.notify_one();
         }

@@ -249,3 +249,14 @@ async fn a_deadline_in_the_past_is_not_waited_for() {
     let clock = LogClock::new(Arc::new(SystemClock));
     clock.sleep_until(clock.now_ms().saturating_sub(5)).await;
 }
+
+/// The first snapshot of a space that has moved has the index 0, like a replica that has nothing yet.
+#[test]
+fn failure_145_an_empty_replica_does_not_pass_on_its_wall_clock() {
+    let [leader, empty] = [1_000, 300_000].map(|wall_ms| LogClock::new(Arc::new(ManualClock::new(wall_ms))));
+    leader.observe(0, 1_000);
+    leader.start_leading();
+    leader.learn(empty.reading(0));
+    leader.settle(true);
+    assert_eq!((leader.now_ms(), empty.offset(0).progress), (1_000, None));
+}
