@@ -1,76 +1,20 @@
 //! Checks the history of a partitioned space.
-//!
-//! Each partition has its own counter for tokens, so tokens are ordered only within a value of the partition key. Checkers that
-//! compare the tokens of different resources therefore see one tenant at a time. All others see the whole history, including those
-//! for the global limit, lost items and pages.
 
 use willow_sim::{
-    check::{CHECKERS, Check, Found},
-    history::{Action, Answer, History, Operation, Outcome},
+    check::{Found, per_tenant},
+    history::History,
 };
 
 use crate::names::{TENANTS, tenant_of};
 
-/// The checkers that rely on the order of tokens.
-const PER_TENANT: [&str; 6] = [
-    "locks linearizable",
-    "counters linearizable",
-    "tokens increase",
-    "once in flight",
-    "leases last",
-    "dead sessions",
-];
-
 /// Everything that is found in the history.
 pub(crate) fn find_all(history: &History) -> Found {
-    let mut all = Found::default();
-    let mut check = |history: &History, is_of_tenant: bool| {
-        for checker in CHECKERS.iter().filter(|checker| PER_TENANT.contains(&checker.name) == is_of_tenant) {
-            match checker.check {
-                Check::Plain(check) => all.violations.extend(check(history)),
-                Check::Search(search) => {
-                    let found = search(history);
-                    all.violations.extend(found.violations);
-                    all.objects += found.objects;
-                    all.undecided += found.undecided;
-                }
-            }
-        }
-    };
-    check(history, false);
-    for tenant in TENANTS {
-        let mut setup = history.setup.clone();
-        setup.buckets.retain(|counter, _| tenant_of(counter) == tenant);
-        let operations = history.operations.iter().filter_map(|operation| project(operation, tenant)).collect();
-        check(&History { setup, operations, facts: history.facts.clone() }, true);
-    }
-    all
-}
-
-/// The part of an operation that may concern a tenant. Calls that name only an id get no token, and stay for all tenants.
-fn project(operation: &Operation, tenant: &str) -> Option<Operation> {
-    let is_relevant = match &operation.action {
-        Action::Acquire { locks, .. } => locks.iter().any(|(lock, _)| tenant_of(lock) == tenant),
-        Action::Release { lock: name, .. }
-        | Action::RenewLock { lock: name, .. }
-        | Action::ForceRelease { lock: name }
-        | Action::ReadLock { lock: name, .. }
-        | Action::Increment { counter: name, .. }
-        | Action::Decrement { counter: name, .. }
-        | Action::ReadCounter { counter: name, .. }
-        | Action::Enqueue { channel: name, .. } => tenant_of(name) == tenant,
-        _ => true,
-    };
-    let mut operation = is_relevant.then(|| operation.clone())?;
-    if let Outcome::Ok(Answer::Delivered(deliveries)) = &mut operation.outcome {
-        deliveries.retain(|delivery| tenant_of(&delivery.channel) == tenant);
-    }
-    Some(operation)
+    per_tenant::find_all(history, TENANTS, |name, tenant| tenant_of(name) == tenant)
 }
 
 #[cfg(test)]
 mod tests {
-    use willow_sim::history::{Grant, Mode};
+    use willow_sim::history::{Action, Answer, Grant, Mode, Operation, Outcome};
 
     use super::*;
     use crate::names::Names;

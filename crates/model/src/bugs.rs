@@ -262,6 +262,21 @@ impl Bug {
         Self::LostTailIgnored,
         Self::DamagedNodeVotes,
         Self::VersionRaisedEarly,
+        Self::CommandBeforeItsVersion,
+        Self::IdleClockSetBack,
+        Self::TransferForgetsShift,
+        Self::TokensReusedAfterDelete,
+        Self::ForceMissesPartitions,
+        Self::GroupFolderLeft,
+        Self::TransferNeverAborted,
+        Self::LostReplicaNotRebuilt,
+        Self::ReservationOutlivesDemand,
+        Self::LoanWaitsForAllPartitions,
+        Self::FixedRaftTimeouts,
+        Self::StalledLeaderStays,
+        Self::TwinDequeueTakesTwice,
+        Self::HealthFromRole,
+        Self::ZoneHoldsMajority,
     ];
 
     /// The bug with this name, as [`Debug`](std::fmt::Debug) writes it.

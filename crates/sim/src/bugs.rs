@@ -73,6 +73,21 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::LostTailIgnored | Bug::DamagedNodeVotes => HISTORY,
         Bug::PayloadFreedTooEarly | Bug::PayloadNeverFreed => &["liveness"],
         Bug::VersionRaisedEarly => &["liveness"],
+        Bug::CommandBeforeItsVersion => &["quotas are exact"],
+        Bug::IdleClockSetBack => &["time holds"],
+        Bug::TransferForgetsShift => &["time holds", "leases last"],
+        Bug::TokensReusedAfterDelete => &["spaces go on", "lost tokens never repeat"],
+        Bug::ForceMissesPartitions => &["operations end", "lost tokens never repeat"],
+        Bug::GroupFolderLeft => &["operations end"],
+        Bug::TransferNeverAborted => &["operations end"],
+        Bug::LostReplicaNotRebuilt => &["operations end"],
+        Bug::ReservationOutlivesDemand => &["capacity is available"],
+        Bug::LoanWaitsForAllPartitions => &["progress during faults"],
+        Bug::FixedRaftTimeouts => &["progress during faults"],
+        Bug::StalledLeaderStays => &["progress during faults"],
+        Bug::TwinDequeueTakesTwice => &["overlapping attempts"],
+        Bug::HealthFromRole => &["health is accurate"],
+        Bug::ZoneHoldsMajority => &["no zone has a majority"],
         // These are not in `Bug::ALL`.
         Bug::TornTailAccepted
         | Bug::AppliedEntryOverwritten
@@ -99,27 +114,12 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::HeartbeatOutlivesTimeout
         | Bug::GroupEndsUnsealed
         | Bug::SnoozeLosesPosition
-        | Bug::IdleClockSetBack
-        | Bug::TransferForgetsShift
         | Bug::ClockFileUnchecked
         | Bug::DueAtByLogTime
         | Bug::LeasesRunWithoutLeader
-        | Bug::TokensReusedAfterDelete
-        | Bug::ForceMissesPartitions
-        | Bug::GroupFolderLeft
-        | Bug::TransferNeverAborted
-        | Bug::ReservationOutlivesDemand
-        | Bug::LoanWaitsForAllPartitions
-        | Bug::TwinDequeueTakesTwice
         | Bug::ResultsIgnoreReserve
         | Bug::FreeingNeedsSpace
-        | Bug::HealthFromRole
         | Bug::ReadyDuringRepair
-        | Bug::FixedRaftTimeouts
-        | Bug::StalledLeaderStays
-        | Bug::ZoneHoldsMajority
-        | Bug::LostReplicaNotRebuilt
-        | Bug::CommandBeforeItsVersion
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -25,9 +25,28 @@ pub async fn sleep_until_us(at_us: Micros) {
     sleep_us(at_us.saturating_sub(now_us())).await;
 }
 
+/// Polls a condition for at most `us`. Returns whether it holds.
+pub async fn until(us: Micros, mut is_so: impl FnMut() -> bool) -> bool {
+    const POLL_US: Micros = 100_000;
+    let give_up_us = now_us() + us;
+    while !is_so() {
+        if now_us() >= give_up_us {
+            return false;
+        }
+        sleep_us(POLL_US).await;
+    }
+    true
+}
+
 /// Starts a task.
 pub fn spawn(work: impl Future<Output = ()> + Send + 'static) {
     drop(SimRuntime::spawn(work));
+}
+
+/// Runs `work` as a task of its own, which is not polled each time that its caller is.
+pub async fn task(work: impl Future<Output = ()> + Send + 'static) {
+    // A panic is reported by its hook.
+    let _ended = SimRuntime::spawn(work).await;
 }
 
 /// Waits for `work`. Returns `None` if it takes too long.

@@ -20,7 +20,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const UNDECIDED_PERCENT: u64 = 1;
 /// A run takes seconds. But simulated time stands still while any task is runnable, so a task that never waits runs forever.
 const ENDLESS: Duration = Duration::from_secs(600);
-/// Two runs with three nodes and one with five.
+/// These seeds run twice. Two have three nodes, and one has five.
 const REPEATED: [u64; 3] = [0, 4, 13];
 
 /// Simulates whole clusters, each from one seed.
@@ -53,6 +53,9 @@ struct Arguments {
     /// Number of faults in each run
     #[arg(long, default_value_t = 8)]
     faults: usize,
+    /// Virtual time over which the faults are spread
+    #[arg(long, default_value_t = 14)]
+    seconds: u64,
 }
 
 fn main() -> ExitCode {
@@ -68,7 +71,8 @@ fn main() -> ExitCode {
             return ExitCode::FAILURE;
         }
     };
-    let options = Options { verbose: arguments.trace.is_some(), faults: arguments.faults, ..Options::default() };
+    let length_us = arguments.seconds.saturating_mul(1_000_000);
+    let options = Options { verbose: arguments.trace.is_some(), faults: arguments.faults, length_us };
     let (from, seeds) = match arguments.seed {
         Some(seed) => (seed, 1),
         None => (arguments.from, arguments.seeds),
@@ -76,11 +80,6 @@ fn main() -> ExitCode {
     if arguments.bugs {
         let bugs = bug.as_ref().map_or(Bug::ALL, std::slice::from_ref);
         return if find_bugs(bugs, &options, arguments.seeds) { ExitCode::SUCCESS } else { ExitCode::FAILURE };
-    }
-    bugs::switch(bug);
-    let repeated = REPEATED.into_iter().map(|after| from + after).filter(|seed| *seed < from + seeds);
-    if !are_repeatable(&repeated.collect::<Vec<_>>(), bug, &options) {
-        return ExitCode::FAILURE;
     }
     if all(from, seeds, bug, &options, &arguments) { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
@@ -100,19 +99,11 @@ fn run(seed: u64, options: &Options) -> Report {
 }
 
 /// Checks that the same seed gives the same run. Otherwise failures could not be reproduced.
-fn are_repeatable(seeds: &[u64], bug: Option<Bug>, options: &Options) -> bool {
-    let quiet = Options { verbose: false, ..options.clone() };
-    let runs: Vec<u64> = seeds.iter().flat_map(|seed| [*seed, *seed]).collect();
-    let reports = side_by_side(&runs, |seed| {
-        bugs::switch(bug);
-        run(*seed, &quiet).trace
-    });
-    let different = reports.chunks_exact(2).zip(seeds).filter(|(pair, _)| pair[0] != pair[1]);
-    let different: Vec<u64> = different.map(|(_, seed)| *seed).collect();
-    if !different.is_empty() {
-        eprintln!("the same seed gave two different runs: {different:?}");
+fn check_repeatable(report: &mut Report, options: &Options) {
+    if run(report.seed, &Options { verbose: false, ..options.clone() }).trace != report.trace {
+        let what = "the same seed gave two different runs".to_owned();
+        report.violations.push(check::Violation { checker: "repeatable", what, operations: vec![] });
     }
-    different.is_empty()
 }
 
 /// Calls `work` for each element, on as many threads as there are processors. The results are in the order of `all`.
@@ -256,7 +247,10 @@ fn all(from: u64, seeds: u64, bug: Option<Bug>, options: &Options, arguments: &A
             return;
         }
         bugs::switch(bug);
-        let report = run(*seed, options);
+        let mut report = run(*seed, options);
+        if arguments.seed.is_none() && REPEATED.contains(seed) {
+            check_repeatable(&mut report, options);
+        }
         let done = {
             let mut sum = sum.lock().unwrap_or_else(PoisonError::into_inner);
             sum.add(&report);
@@ -294,8 +288,8 @@ fn tell(report: &Report, arguments: &Arguments) {
     }
     let bug = arguments.bug.as_ref().map_or_else(String::new, |bug| format!(" --bug {bug}"));
     eprintln!(
-        "to repeat it: cargo xtask simulate --seed {seed} --faults {}{bug} --trace history.jsonl",
-        arguments.faults
+        "to repeat it: cargo xtask simulate --seed {seed} --faults {} --seconds {}{bug} --trace history.jsonl",
+        arguments.faults, arguments.seconds
     );
     if let Some(path) = &arguments.trace
         && let Err(error) = std::fs::write(path, report.history.to_json())

@@ -20,6 +20,8 @@ pub mod nobody;
 pub mod over_limit;
 pub mod pages;
 pub mod payloads;
+pub mod per_tenant;
+mod probes;
 pub mod reads;
 pub mod recurring;
 pub mod repeats;
@@ -33,7 +35,9 @@ pub mod tokens;
 pub mod turns;
 pub mod windows;
 
-use crate::history::{History, OpId};
+use std::collections::BTreeSet;
+
+use crate::history::{History, OpId, Property};
 
 /// A property that does not hold.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -73,6 +77,17 @@ pub struct Found {
 }
 
 impl Found {
+    /// Adds the findings of a checker.
+    fn run(&mut self, checker: &Checker, history: &History) {
+        let found = match checker.check {
+            Check::Plain(check) => Self { violations: check(history), ..Self::default() },
+            Check::Search(search) => search(history),
+        };
+        self.violations.extend(found.violations);
+        self.objects += found.objects;
+        self.undecided += found.undecided;
+    }
+
     /// Adds the result of a search. `impossible` creates the violation.
     fn add(&mut self, verdict: linear::Verdict, impossible: impl FnOnce(OpId) -> Violation) {
         self.objects += 1;
@@ -90,6 +105,16 @@ pub struct Checker {
     pub name: &'static str,
     /// Its function.
     pub check: Check,
+}
+
+/// The checker that reports what probes have found about a property.
+macro_rules! probed {
+    ($property:ident) => {
+        Checker {
+            name: Property::$property.name(),
+            check: Check::Plain(|history| probes::check(history, Property::$property)),
+        }
+    };
 }
 
 pub const CHECKERS: &[Checker] = &[
@@ -118,6 +143,16 @@ pub const CHECKERS: &[Checker] = &[
     Checker { name: "due times count once", check: Check::Plain(recurring::check) },
     Checker { name: "lost rights stay lost", check: Check::Plain(revoked::check) },
     Checker { name: "liveness", check: Check::Plain(liveness::check) },
+    probed!(Progress),
+    probed!(Time),
+    probed!(OperationsEnd),
+    probed!(Tokens),
+    probed!(Zones),
+    probed!(Health),
+    probed!(ItemGroups),
+    probed!(Quotas),
+    probed!(Capacity),
+    probed!(OverlappingAttempts),
 ];
 
 /// Everything that is wrong with a history.
@@ -129,16 +164,13 @@ pub fn all(history: &History) -> Vec<Violation> {
 /// Everything that is found in a history.
 #[must_use]
 pub fn find_all(history: &History) -> Found {
-    let mut all = Found::default();
-    for checker in CHECKERS {
-        let found = match checker.check {
-            Check::Plain(check) => Found { violations: check(history), ..Found::default() },
-            Check::Search(search) => search(history),
-        };
-        all.violations.extend(found.violations);
-        all.objects += found.objects;
-        all.undecided += found.undecided;
+    let tenants = &history.setup.tenants;
+    if !tenants.is_empty() {
+        let all: BTreeSet<&str> = tenants.values().map(String::as_str).collect();
+        return per_tenant::find_all(history, all, |name, tenant| tenants.get(name).is_some_and(|own| own == tenant));
     }
+    let mut all = Found::default();
+    CHECKERS.iter().for_each(|checker| all.run(checker, history));
     all
 }
 

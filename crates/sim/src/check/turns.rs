@@ -3,7 +3,8 @@
 //! item was there. So a value with few items is served soon, however many the others have.
 //!
 //! If the response to a dequeue was lost, the values of its items have had their turn, and the items go back. So each item that
-//! such a call may have taken allows one delivery more.
+//! such a call may have taken allows one delivery more. So does each transfer between partitions, because the receiver continues its
+//! own rotation.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +42,8 @@ pub fn check(history: &History) -> Vec<Violation> {
         let Some((value, mut operations)) = others.into_iter().max_by_key(|(_, turns)| turns.len()) else { continue };
         let until_us = issued.not_after(turn.fence);
         let may_be_lost = lost.iter().filter(|lost| lost.from_us <= until_us && lost.until_us >= *added_us);
-        let most = 1 + may_be_lost.map(|lost| lost.items).sum::<usize>();
+        let transfers = history.facts.transfers_us.iter().filter(|ended_us| *ended_us >= added_us).count();
+        let most = 1 + transfers + may_be_lost.map(|lost| lost.items).sum::<usize>();
         if operations.len() > most {
             let what = format!("{value} had {} turns while {} waited for one", operations.len(), turn.value);
             operations.extend([*enqueue, turn.operation]);
@@ -119,6 +121,15 @@ mod tests {
     #[test]
     fn two_turns_of_another_value_are_found() {
         assert!(script(&["a", "a", "b"]).fails(check));
+    }
+
+    #[test]
+    fn a_transfer_allows_one_more_turn_to_items_that_were_there() {
+        for (ended_us, violations) in [(9_000, 1), (150_000, 0)] {
+            let mut script = script(&["a", "a", "b"]);
+            script.history.facts.transfers_us.push(ended_us);
+            assert_eq!(check(&script.history).len(), violations);
+        }
     }
 
     #[test]

@@ -56,11 +56,14 @@ fn starts(history: &History, issued: &Issued, counters: &BTreeSet<String>) -> Ve
             }
             (_, Some(Answer::Delivered(deliveries))) => {
                 let counted = deliveries.iter().filter(|delivery| counters.contains(&delivery.channel));
-                starts.extend(counted.map(|delivery| Start {
-                    from_us: issued.not_before(delivery.fence),
-                    until_us: issued.not_after(delivery.fence),
-                    amount: delivery.weight,
-                    operation: call.id,
+                starts.extend(counted.map(|delivery| {
+                    // The tokens of different partitions say nothing about time.
+                    let (from_us, until_us) = if history.setup.tenants.is_empty() {
+                        (issued.not_before(delivery.fence), issued.not_after(delivery.fence))
+                    } else {
+                        (call.invoked_us, call.completed_us.unwrap_or(Micros::MAX))
+                    };
+                    Start { from_us, until_us, amount: delivery.weight, operation: call.id }
                 }));
             }
             _ => {}

@@ -9,7 +9,7 @@ use willow_core::{
 use willow_model::KeyValues;
 
 use super::endpoint::World;
-use crate::workload::{CallError, Endpoint as _, Proposal};
+use crate::workload::{CallError, Endpoint as _, Proposal, TENANT, TENANTS};
 
 /// Longer than the whole check may take.
 const LEASE_MS: u64 = 20_000;
@@ -35,7 +35,8 @@ struct Client<'a> {
 
 impl Client<'_> {
     async fn acquire(&self, lock: &str, within: &[Holding]) -> Result<Acquired, CallError> {
-        let key_values = KeyValues::user([("circle", lock)]).expect("a short name is a valid key value");
+        let key_values =
+            KeyValues::user([("circle", lock), (TENANT, TENANTS[0])]).expect("a short name is a valid key value");
         let (locks, within) = (vec![LockRequest { key_values, mode: Mode::Exclusive }], within.into());
         let acquire = Acquire { locks, session: None, ttl_ms: Some(LEASE_MS), wait_ms: WAIT_MS, owner: None, within };
         let request = RequestId::new(&format!("circle-{}-{lock}", self.name));

@@ -1,7 +1,7 @@
 //! The clocks and the random numbers of a simulated computer.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use openraft_rt::AsyncRuntime;
@@ -27,16 +27,18 @@ pub(super) fn now_ms() -> u64 {
 pub(super) struct SimClock {
     /// The error of the wall clock in ms. It belongs to the host, because it outlives the node.
     pub(super) skew_ms: Arc<AtomicI64>,
+    /// Time that has passed without being simulated, in ms. See [`super::host::Host::skip`].
+    pub(super) skipped_ms: Arc<AtomicU64>,
     pub(super) born_us: Micros,
 }
 
 impl Clock for SimClock {
     fn now_ms(&self) -> u64 {
-        now_ms().saturating_add_signed(self.skew_ms.load(Ordering::Relaxed))
+        (now_ms() + self.skipped_ms.load(Ordering::Relaxed)).saturating_add_signed(self.skew_ms.load(Ordering::Relaxed))
     }
 
     fn monotonic_ms(&self) -> u64 {
-        time::now_us().saturating_sub(self.born_us) / 1000
+        time::now_us().saturating_sub(self.born_us) / 1000 + self.skipped_ms.load(Ordering::Relaxed)
     }
 
     fn sleep(&self, ms: u64) -> Sleep<'_> {

@@ -1,15 +1,17 @@
 //! The cluster's interface for clients.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use willow_core::limiter::Selector;
+use willow_core::partition::PartitionError;
 use willow_core::queue::GetQueue;
 use willow_core::space_list::QueueOfSpace;
-use willow_core::{Outcome, Refusal, Space, SpaceNumber};
+use willow_core::{Outcome, Read, ReadReply, Refusal, Space, SpaceNumber};
 use willow_model::bugs::{self, Bug};
-use willow_node::{Caller, Node, ProposeError, Proposed};
+use willow_node::{Caller, Node, ProposeError, Proposed, SpaceRead};
 
 use super::damage::Counted;
 use super::host::Host;
@@ -27,21 +29,26 @@ const RESET_US: u64 = 20_000;
 #[derive(Clone, Debug)]
 pub(super) struct World {
     pub(super) space: SpaceNumber,
+    /// Whether the space is or will be partitioned. Then no single replica can answer a read.
+    pub(super) is_partitioned: bool,
     pub(super) net: Net,
     pub(super) damages: Counted,
     /// What nodes have done wrong towards their operator.
     pub(super) complaints: Arc<Mutex<Vec<String>>>,
     hosts: Arc<Mutex<Vec<Host>>>,
+    numbers: Arc<AtomicU64>,
 }
 
 impl World {
     pub(super) fn new(net: Net) -> Self {
         Self {
             space: SpaceNumber::DEFAULT,
+            is_partitioned: false,
             net,
             damages: Counted::default(),
             complaints: Arc::default(),
             hosts: Arc::default(),
+            numbers: Arc::default(),
         }
     }
 
@@ -51,7 +58,26 @@ impl World {
 
     /// The same cluster, for calls in another space.
     pub(super) fn in_space(&self, space: SpaceNumber) -> Self {
-        Self { space, ..self.clone() }
+        Self { space, is_partitioned: false, ..self.clone() }
+    }
+
+    /// A number that is unique in the run.
+    pub(super) fn next_number(&self) -> u64 {
+        self.numbers.fetch_add(1, Ordering::Relaxed)
+    }
+
+    /// Sends a linearizable read to a node, which routes it.
+    pub(super) async fn route_read(&self, place: usize, read: Read) -> Result<(ReadReply, u32), CallError> {
+        let (node, life) = self.reach(place).await?;
+        let read = SpaceRead { space: self.space, read, seed: 0, is_stale: false };
+        let reply = life.run(async move { node.read_in(read).await }).await;
+        self.hop(place).await;
+        match reply.ok_or_else(|| CallError::NotDone("the node went away".to_owned()))? {
+            Ok(Ok(reply)) => Ok((reply, life.number)),
+            Ok(Err(refusal)) if is_transient(&refusal) => Err(CallError::NotDone(refusal.to_string())),
+            Ok(Err(refusal)) => Err(CallError::Refused(refusal)),
+            Err(error) => Err(CallError::NotDone(error.to_string())),
+        }
     }
 
     pub(super) fn add(&self, host: Host) {
@@ -132,11 +158,21 @@ impl Endpoint for World {
     fn read(&self, node: usize, stale: bool, look: Look) -> BoxFuture<'static, Result<(Looked, u32), CallError>> {
         let world = self.clone();
         Box::pin(async move {
+            if world.is_partitioned {
+                return match world.route_read(node, look.request).await {
+                    Ok((reply, life)) => Ok(((look.convert)(Some(reply)), life)),
+                    Err(CallError::Refused(Refusal::NoSuchSpace)) => {
+                        Err(CallError::NotDone("the node does not have the data".to_owned()))
+                    }
+                    Err(CallError::Refused(_)) => Ok(((look.convert)(None), 0)),
+                    Err(error) => Err(error),
+                };
+            }
             let (running, life) = world.reach(node).await?;
             let gone = || CallError::NotDone("the node went away".to_owned());
             let space = world.space;
             let read = life.run(async move {
-                let Look { queue, read } = look;
+                let Look { queue, read, .. } = look;
                 let queue = queue.map(|queue| QueueOfSpace { space, queue: queue.into() });
                 let space = queue.as_ref().map_or(space, |queue| running.space_of_queue(queue));
                 // The node may not know yet that the queue has moved.
@@ -156,9 +192,16 @@ impl Endpoint for World {
     }
 }
 
+/// Whether the server tells clients to retry after this refusal.
+const fn is_transient(refusal: &Refusal) -> bool {
+    matches!(refusal, Refusal::Partition(PartitionError::StaleMap | PartitionError::Paused))
+}
+
 /// Trusts the node's report about whether the call was executed.
 fn call_error(error: ProposeError) -> CallError {
     match error {
+        // A call that has waited gets this, too, and loses its position.
+        ProposeError::Refused(refusal) if is_transient(&refusal) => CallError::Unknown(refusal.to_string()),
         ProposeError::Refused(refusal) => CallError::Refused(refusal),
         ProposeError::OutcomeUnknown { reason } => CallError::Unknown(reason),
         error @ ProposeError::NoQuorum { .. } => CallError::Unknown(error.to_string()),

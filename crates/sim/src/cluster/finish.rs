@@ -1,16 +1,17 @@
 //! The end of a run: waits until everything is quiet, checks that everything works, and counts what is stored.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use willow_core::space_list::QueueOfSpace;
 use willow_core::{LogVersion, Space};
 use willow_node::{GroupId, Node, Role};
 
+use super::client::{Client, Verdict};
 use super::endpoint::World;
 use super::host::Host;
 use super::nemesis::role;
-use crate::history::{Action, Answer, Census, Digest, Micros, Mode, Outcome};
+use crate::history::{Action, Answer, Census, Digest, Micros, Mode, Outcome, Property};
 use crate::scripts::{Actor, Call};
 use crate::time;
 use crate::workload::{self, Caller, Endpoint, LENT, LIMIT, LOCKS, LoadOptions, QUEUES, Recorder, UPDATED, WORK};
@@ -158,6 +159,12 @@ async fn work_is_handed_out(prober: &mut Caller, recorder: &Recorder) {
 /// Exactly one item is in flight now.
 async fn take_census(world: &World, prober: &mut Caller, recorder: &Recorder) {
     let _looked = prober.look(Action::ReadCounter { counter: "t0.j0".to_owned(), stale: false }, None).await;
+    if world.is_partitioned {
+        return match census_of_partitions(world).await {
+            Ok(census) => recorder.facts(|facts| facts.census = Some(census)),
+            Err(broken) => recorder.facts(|facts| facts.broken.push(broken)),
+        };
+    }
     for host in world.members() {
         let Some((node, life)) = host.node() else { continue };
         let space = world.space;
@@ -190,6 +197,33 @@ async fn take_census(world: &World, prober: &mut Caller, recorder: &Recorder) {
     recorder.facts(|facts| facts.stuck.push("no node answers a read".to_owned()));
 }
 
+/// The sum of the home and all partitions.
+async fn census_of_partitions(world: &World) -> Verdict<Census> {
+    let client = Client::new(world, Property::Progress);
+    let mut spaces = BTreeSet::from([world.space]);
+    if let Some(partitions) = client.partitions().await? {
+        spaces.extend(partitions.state.map.partitions.values().map(|partition| partition.space));
+    }
+    let mut sum = Census::default();
+    for space in spaces {
+        let read = move |node: Node| async move {
+            let now_ms = node.now_ms_in(space).unwrap_or(0);
+            let census = node.read_space(space, false, |space: &Space| workload::census(space, now_ms)).await;
+            census.ok().flatten().ok_or("the node does not have the partition")
+        };
+        let Census { items, counters, channels, overdue_ms, locks, holders, waiting } =
+            client.at_any_node("a census", read).await?;
+        sum.items.extend(items);
+        sum.counters.extend(counters);
+        sum.channels.extend(channels);
+        sum.holders.extend(holders);
+        sum.overdue_ms = sum.overdue_ms.max(overdue_ms);
+        sum.locks += locks;
+        sum.waiting += waiting;
+    }
+    Ok(sum)
+}
+
 /// Waits until all replicas have applied the same entries, and compares them.
 async fn level(world: &World, recorder: &Recorder) {
     let give_up_us = time::now_us() + LEVEL_US;
@@ -214,10 +248,10 @@ async fn level(world: &World, recorder: &Recorder) {
     }
 }
 
-/// The term of the data group, as known to a host.
-pub(super) fn term(host: &Host) -> Option<u64> {
-    let (node, _) = host.node()?;
-    node.report().groups.into_iter().find(|report| report.group == GroupId::DATA).map(|report| report.term)
+/// The term of each group with data, as known to a host.
+pub(super) fn terms(host: &Host) -> Vec<(GroupId, u64)> {
+    let reports = host.node().into_iter().flat_map(|(node, _)| node.report().groups);
+    reports.filter(|report| report.group != GroupId::CATALOGUE).map(|report| (report.group, report.term)).collect()
 }
 
 /// The digests of all replicas on a host, and the last entries that they have applied.

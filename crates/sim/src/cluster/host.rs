@@ -1,7 +1,7 @@
 //! A simulated computer. Its disk and its wall clock outlive the node on it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -16,6 +16,7 @@ use super::clock::{SimClock, SimEntropy};
 use super::lazy::LazyVfs;
 use super::life::Life;
 use super::net::Net;
+use super::scenario::Scenario;
 use super::speed::{Paced, Speed};
 use crate::faults::Crash;
 use crate::history::Micros;
@@ -27,6 +28,9 @@ const RESTART_US: u64 = 500_000;
 /// Each run has several comparisons of digests.
 const DIGEST_INTERVAL_MS: u64 = 3_000;
 
+/// The replicas of a node that is away for this time are rebuilt. Only overlapping random faults last so long.
+pub(super) const REBUILD_AFTER_US: Micros = 12_000_000;
+
 /// A simulated computer. Clones are the same one.
 #[derive(Clone, Debug)]
 pub(super) struct Host(Arc<Inner>);
@@ -34,13 +38,15 @@ pub(super) struct Host(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     place: usize,
+    zone: usize,
+    scenario: Scenario,
     settings: Mutex<Settings>,
     disk: FaultVfs,
     speed: Speed,
     skew_ms: Arc<AtomicI64>,
+    skipped_ms: Arc<AtomicU64>,
     entropy: Arc<SimEntropy>,
     net: Net,
-    snapshot_commands: u64,
     prepared_move_rows: usize,
     running: Mutex<Running>,
 }
@@ -71,12 +77,15 @@ struct Running {
 }
 
 impl Host {
-    pub(super) fn new(seed: u64, place: usize, start: Start, skew_ms: i64, snapshot_commands: u64, net: Net) -> Self {
-        let seed = seed.wrapping_mul(1_000_003).wrapping_add(place as u64);
+    pub(super) fn new(scenario: Scenario, place: usize, zone: usize, start: Start, skew_ms: i64, net: Net) -> Self {
+        net.add_host(zone);
+        let seed = scenario.seed.wrapping_mul(1_000_003).wrapping_add(place as u64);
         let life = Life::new(0);
         life.end();
         Self(Arc::new(Inner {
             place,
+            zone,
+            scenario,
             settings: Mutex::new(Settings {
                 addr: addr(place, 1),
                 start,
@@ -86,9 +95,9 @@ impl Host {
             disk: FaultVfs::new(seed),
             speed: Speed::new(seed),
             skew_ms: Arc::new(AtomicI64::new(skew_ms)),
+            skipped_ms: Arc::default(),
             entropy: Arc::new(SimEntropy::new(seed)),
             net,
-            snapshot_commands,
             // Moves are prepared by all nodes, by none, or by some.
             prepared_move_rows: if (seed >> (place % 2)).is_multiple_of(2) { 0 } else { usize::MAX },
             running: Mutex::new(Running {
@@ -104,6 +113,15 @@ impl Host {
 
     pub(super) fn place(&self) -> usize {
         self.0.place
+    }
+
+    /// Where the computer is. The node knows this only if [`Scenario::has_zones`].
+    pub(super) fn zone(&self) -> usize {
+        self.0.zone
+    }
+
+    pub(super) fn scenario(&self) -> Scenario {
+        self.0.scenario
     }
 
     /// Where other nodes reach the node from its next start on.
@@ -191,6 +209,17 @@ impl Host {
         self.0.skew_ms.fetch_add(by_ms, Ordering::Relaxed);
     }
 
+    /// The error of the wall clock, in ms.
+    pub(super) fn skew_ms(&self) -> i64 {
+        self.0.skew_ms.load(Ordering::Relaxed)
+    }
+
+    /// Advances both clocks, but not the timers of Raft. If all hosts do this at once, the cluster is as it would be after so much time
+    /// with nothing but heartbeats. Nodes notice their deadlines within a second.
+    pub(super) fn skip(&self, ms: u64) {
+        self.0.skipped_ms.fetch_add(ms, Ordering::Relaxed);
+    }
+
     /// Starts the node, unless it is running. A node that should join waits until it is accepted. A node that cannot
     /// start tries again.
     pub(super) fn start(&self) {
@@ -261,9 +290,13 @@ impl Host {
         let mut config = Config::new("data");
         config.peering = peering;
         config.log_version = self.version();
+        config.zone = inner.scenario.has_zones.then(|| format!("z{}", inner.zone));
+        config.leader_zone = inner.scenario.leader_zone.map(|zone| format!("z{zone}"));
+        config.rebuild_after_ms = REBUILD_AFTER_US / 1000;
         config.digest_interval_ms = DIGEST_INTERVAL_MS;
         config.runtime = RuntimeKind::Simulated;
-        config.clock = Arc::new(SimClock { skew_ms: Arc::clone(&inner.skew_ms), born_us: time::now_us() });
+        let (skew_ms, skipped_ms) = (Arc::clone(&inner.skew_ms), Arc::clone(&inner.skipped_ms));
+        config.clock = Arc::new(SimClock { skew_ms, skipped_ms, born_us: time::now_us() });
         config.entropy = Arc::clone(&inner.entropy) as _;
         let disk = inner.disk.for_process();
         config.vfs =
@@ -272,7 +305,7 @@ impl Host {
         config.log = log::Options { retry_interval: Duration::ZERO, pace: Some(pace), ..log::Options::small_inline() };
         config.snapshots = SnapshotOptions { keep: 2, min_free_bytes: 0 };
         config.payloads = willow_storage::payloads::PayloadOptions::small();
-        config.snapshot_commands = inner.snapshot_commands;
+        config.snapshot_commands = inner.scenario.snapshot_commands();
         config.snapshot_chunk_bytes = 2048;
         config.prepared_move_rows = inner.prepared_move_rows;
         config

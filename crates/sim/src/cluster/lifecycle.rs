@@ -15,6 +15,9 @@ const ALONE_US: Micros = 1_000_000;
 pub(super) const GROWTH_US: Micros = 4_000_000;
 /// How long a node is down for its upgrade.
 const UPGRADE_US: Micros = 300_000;
+/// The longest time for a node to shut down, and to serve again, in a rolling restart.
+const SHUTDOWN_US: Micros = 1_500_000;
+const RETURN_US: Micros = 10_000_000;
 
 /// Whether the cluster starts as one node without peer settings.
 pub(super) fn grows(seed: u64) -> bool {
@@ -64,6 +67,27 @@ pub(super) async fn upgrade(world: &World, until_us: Micros) {
         host.set_version(LogVersion::NEWEST);
         nemesis::crash(host, Crash::KeepAll, UPGRADE_US);
     }
+}
+
+/// Shuts one node after the other down, restarts it, and waits until it serves. Begins no restart after `until_us`.
+pub(super) async fn restart_all(world: World, until_us: Micros) {
+    for host in world.members() {
+        let Some((node, life)) = host.node().filter(|_| time::now_us() < until_us) else { continue };
+        time::within_us(SHUTDOWN_US, life.run(async move { node.shutdown().await })).await;
+        if life.is_over() {
+            continue;
+        }
+        host.crash(Crash::KeepAll);
+        time::sleep_us(UPGRADE_US).await;
+        host.start();
+        time::until(RETURN_US, || host.node().is_some_and(|(node, _)| node.health().is_ready())).await;
+    }
+}
+
+/// Waits until the log has this version. Returns whether it has.
+pub(super) async fn has_version(world: &World, version: LogVersion, until_us: Micros) -> bool {
+    let has_it = |host: &Host| host.node().is_some_and(|(node, _)| node.peek(|machine| machine.version()) >= version);
+    time::until(until_us.saturating_sub(time::now_us()), || world.members().iter().any(has_it)).await
 }
 
 /// Starts a member without its peer settings for a while. It must refuse to start.

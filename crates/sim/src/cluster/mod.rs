@@ -5,15 +5,18 @@
 //!      │             ▲            ▲
 //!      │       faults by plan   clients by workload
 //!      ▼
-//!   heal ► quiet ► probes ► census, digests ──► History ──► check::all ──► Report
+//!   heal ► quiet ► probes ► census, digests ► finale ──► History ──► check::all ──► Report
 //! ```
 
 mod addresses;
 mod circle;
+mod client;
 mod clock;
 mod damage;
 mod disks;
 mod endpoint;
+mod features;
+mod finale;
 mod finish;
 mod host;
 mod installs;
@@ -29,6 +32,8 @@ mod proxy;
 mod recurring;
 mod revocations;
 mod run;
+mod scaling;
+mod scenario;
 mod spaces;
 mod speed;
 

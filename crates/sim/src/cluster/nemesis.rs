@@ -14,11 +14,11 @@ use crate::history::Micros;
 use crate::time;
 
 /// Injects all faults of the plan.
-pub(super) async fn run(world: &World, plan: &Plan, seed: u64, options: &Options) {
+pub(super) async fn run(world: &World, plan: &Plan, seed: u64, options: &Options, until_us: Micros) {
     for fault in &plan.faults {
         time::sleep_until_us(fault.at_us).await;
         options.say(|| format!("{} us: {:?} for {} us", time::now_us(), fault.kind, fault.for_us));
-        strike(world, fault, plan, seed, options);
+        strike(world, fault, plan, seed, options, until_us);
     }
 }
 
@@ -59,18 +59,17 @@ pub(super) fn heal(world: &World) {
     }
 }
 
-fn strike(world: &World, fault: &Fault, plan: &Plan, seed: u64, options: &Options) {
+fn strike(world: &World, fault: &Fault, plan: &Plan, seed: u64, options: &Options, until_us: Micros) {
     let for_us = fault.for_us;
-    let replacing = || Replacing { skew_ms: plan.skew_ms.clone(), seed, options: options.clone() };
+    let replacing = || Replacing { skew_ms: plan.skew_ms.clone(), options: options.clone() };
     match &fault.kind {
         Kind::Partition(shape) => cut(world, shape.clone(), for_us),
-        Kind::Lossy(percent) => {
-            let (net, name) = (world.net.clone(), world.net.lose(*percent));
-            time::spawn(async move {
-                time::sleep_us(for_us).await;
-                net.mend(name);
-            });
+        Kind::Lossy(percent) => mend_after(world, world.net.lose(*percent), for_us),
+        Kind::Latency(latency) => mend_after(world, world.net.delay(*latency), for_us),
+        Kind::ZoneOutage(zone, mode) => {
+            world.members().iter().filter(|host| host.zone() == *zone).for_each(|host| crash(host, *mode, for_us));
         }
+        Kind::RollingRestart => time::spawn(lifecycle::restart_all(world.clone(), until_us)),
         Kind::Crash(place, mode) => world.host(*place).into_iter().for_each(|host| crash(&host, *mode, for_us)),
         Kind::CrashInWrite(place, ops, mode) => {
             if let Some(host) = world.host(*place) {
@@ -140,7 +139,11 @@ pub(super) fn role(node: &willow_node::Node, group: GroupId) -> Option<Role> {
 }
 
 fn cut(world: &World, shape: Shape, for_us: Micros) {
-    let (net, name) = (world.net.clone(), world.net.cut(shape));
+    mend_after(world, world.net.cut(shape), for_us);
+}
+
+fn mend_after(world: &World, name: u64, for_us: Micros) {
+    let net = world.net.clone();
     time::spawn(async move {
         time::sleep_us(for_us).await;
         net.mend(name);
@@ -148,7 +151,7 @@ fn cut(world: &World, shape: Shape, for_us: Micros) {
 }
 
 /// Pauses a node for a while: nothing runs, and no message reaches or leaves it. Its clocks continue.
-fn pause(world: &World, host: &Host, for_us: Micros) {
+pub(super) fn pause(world: &World, host: &Host, for_us: Micros) {
     let Some(life) = host.pause() else { return };
     world.net.freeze(host.place(), time::now_us() + for_us);
     time::spawn(async move {
@@ -230,14 +233,13 @@ fn transfer(world: &World, place: usize) {
 /// The data for replacing a node.
 struct Replacing {
     skew_ms: Vec<i64>,
-    seed: u64,
     options: Options,
 }
 
 impl Replacing {
     /// Removes a node with its computer, and lets a new one join.
     async fn run(self, world: World, host: Host, id: NodeId) {
-        let Self { skew_ms, seed, options } = self;
+        let Self { skew_ms, options } = self;
         if !remove(&world, &host, id).await {
             return;
         }
@@ -245,8 +247,7 @@ impl Replacing {
         let fresh = world.hosts().len();
         let members = world.hosts().iter().map(Host::addr).collect();
         let skew_ms = skew_ms.get(fresh).copied().unwrap_or(0);
-        let commands = options.snapshot_commands(seed);
-        let fresh = Host::new(seed, fresh, Start::Join { members }, skew_ms, commands, world.net.clone());
+        let fresh = Host::new(host.scenario(), fresh, host.zone(), Start::Join { members }, skew_ms, world.net.clone());
         options.say(|| format!("{} us: node {id} is removed, n{} joins", time::now_us(), fresh.place()));
         world.add(fresh.clone());
         fresh.start();

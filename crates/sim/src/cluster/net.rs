@@ -18,7 +18,7 @@ use tokio::sync::{mpsc, oneshot};
 use willow_node::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 
 use super::life::Life;
-use crate::faults::Shape;
+use crate::faults::{Latency, Shape};
 use crate::history::Micros;
 use crate::time;
 
@@ -40,9 +40,12 @@ struct State {
     rng: StdRng,
     hosts: Vec<Listener>,
     by_addr: BTreeMap<String, usize>,
-    /// Number of hosts at the start. The shapes of partitions refer to these.
+    /// The zone of each host.
+    zones: Vec<usize>,
+    /// Number of hosts at the start. The shapes of planned partitions refer to these.
     founders: usize,
-    cuts: BTreeMap<u64, (Shape, Micros)>,
+    cuts: BTreeMap<u64, Cut>,
+    latencies: BTreeMap<u64, Latency>,
     lossy: BTreeMap<u64, u32>,
     frozen: BTreeMap<usize, Micros>,
     next_fault: u64,
@@ -50,6 +53,26 @@ struct State {
     hasher: DefaultHasher,
     /// Gets the number of each host to which a part of a snapshot is sent.
     snapshot_parts: Option<mpsc::UnboundedSender<usize>>,
+}
+
+/// A partition of the network.
+#[derive(Debug)]
+struct Cut {
+    shape: Shape,
+    /// The number of hosts that the shape refers to. A later host is on the side of an earlier one.
+    hosts: usize,
+    since_us: Micros,
+}
+
+impl State {
+    /// The time that slow links add to a message.
+    fn latency_us(&self, from: usize, to: usize) -> Micros {
+        let applies = |latency: &&Latency| match latency.node {
+            Some(node) => (from == node) != (to == node),
+            None => self.zones.get(from) != self.zones.get(to),
+        };
+        self.latencies.values().filter(applies).map(|latency| latency.round_trip_us / 2).max().unwrap_or(0)
+    }
 }
 
 /// A node that listens at an address.
@@ -74,8 +97,10 @@ impl Net {
             rng: StdRng::seed_from_u64(seed ^ 0x0e7),
             hosts: Vec::new(),
             by_addr: BTreeMap::new(),
+            zones: Vec::new(),
             founders,
             cuts: BTreeMap::new(),
+            latencies: BTreeMap::new(),
             lossy: BTreeMap::new(),
             frozen: BTreeMap::new(),
             next_fault: 0,
@@ -107,11 +132,31 @@ impl Net {
 
     /// Starts a partition. Returns an id for ending it.
     pub(super) fn cut(&self, shape: Shape) -> u64 {
+        let founders = self.0.lock().founders;
+        self.cut_among(shape, founders)
+    }
+
+    /// Like [`Net::cut`], for a shape that refers to this number of hosts.
+    pub(super) fn cut_among(&self, shape: Shape, hosts: usize) -> u64 {
         let mut state = self.0.lock();
         state.next_fault += 1;
         let name = state.next_fault;
-        state.cuts.insert(name, (shape, time::now_us()));
+        state.cuts.insert(name, Cut { shape, hosts, since_us: time::now_us() });
         name
+    }
+
+    /// Makes links slow. Returns an id for ending it.
+    pub(super) fn delay(&self, latency: Latency) -> u64 {
+        let mut state = self.0.lock();
+        state.next_fault += 1;
+        let name = state.next_fault;
+        state.latencies.insert(name, latency);
+        name
+    }
+
+    /// Connects the next host.
+    pub(super) fn add_host(&self, zone: usize) {
+        self.0.lock().zones.push(zone);
     }
 
     /// Starts to lose messages. Returns an id for ending it.
@@ -127,6 +172,7 @@ impl Net {
         let mut state = self.0.lock();
         state.cuts.remove(&name);
         state.lossy.remove(&name);
+        state.latencies.remove(&name);
     }
 
     /// Blocks all messages to and from a host until this time.
@@ -140,6 +186,7 @@ impl Net {
         let mut state = self.0.lock();
         state.cuts.clear();
         state.lossy.clear();
+        state.latencies.clear();
         state.frozen.clear();
     }
 
@@ -174,9 +221,8 @@ impl Net {
     /// Since when no message gets from one host to the other.
     fn cut_since_us(&self, from: usize, to: usize) -> Option<Micros> {
         let state = self.0.lock();
-        let place = |host: usize| host % state.founders.max(1);
-        let apart = |(shape, _): &&(Shape, Micros)| !shape.lets_through(place(from), place(to), state.founders);
-        state.cuts.values().filter(apart).map(|(_, since_us)| *since_us).min()
+        let apart = |cut: &&Cut| !cut.shape.lets_through(from % cut.hosts, to % cut.hosts, cut.hosts);
+        state.cuts.values().filter(apart).map(|cut| cut.since_us).min()
     }
 
     /// Sends a message. Returns when it has arrived, or when it is lost permanently.
@@ -190,7 +236,7 @@ impl Net {
             let is_late = rng.random_range(0..100) < percent;
             let is_lost = rng.random_range(0..100) < percent;
             let delay_us = rng.random_range(100..1500) + if is_late { rng.random_range(0..400_000) } else { 0 };
-            (delay_us, is_lost)
+            (delay_us + state.latency_us(from, to), is_lost)
         };
         time::sleep_us(delay_us).await;
         self.thawed(from).await;

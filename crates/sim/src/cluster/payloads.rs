@@ -14,6 +14,8 @@ use crate::workload::QUEUES;
 
 /// How often the nodes are polled. A node needs longer to repair a payload.
 const LOOK_US: Micros = 200_000;
+/// How long work in progress may still hold a payload.
+const RELEASE_US: Micros = 10_000_000;
 
 /// Without damage on a disk, no node ever lacks the payload of one of its items. A repair from other nodes would hide this.
 pub(super) async fn none_is_missing(world: &World, until_us: Micros) {
@@ -33,7 +35,11 @@ pub(super) async fn are_exact(world: &World) {
     for host in world.members() {
         let Some((node, life)) = host.node() else { continue };
         let checked = life.run(async move {
-            let leaked = node.leaked_payloads().await;
+            let mut leaked = node.leaked_payloads().await;
+            if leaked != Ok(0) {
+                time::sleep_us(RELEASE_US).await;
+                leaked = node.leaked_payloads().await;
+            }
             let loaded = node.load_payloads(&node.peek(of_items)).await;
             (leaked, loaded.iter().filter(|loaded| **loaded == Err(PayloadError::Lost)).count())
         });

@@ -1,16 +1,17 @@
 //! A schedule that is due every second, while there are faults. No worker takes its items, so they can be counted.
 
+use willow_core::Command;
 use willow_core::limiter::Selector;
 use willow_core::queue::{CreateQueue, GetQueue, GetSchedule, IfMissed, NewItem, QueueConfig, SetSchedule, Timetable};
-use willow_core::{Command, Space};
 use willow_model::KeyValues;
 
+use super::client::Client;
 use super::clock::now_ms;
 use super::endpoint::World;
 use super::run::propose_all;
-use crate::history::Recurring;
-use crate::time;
-use crate::workload::{Recorder, defaults};
+use super::spaces::TRIES;
+use crate::history::{Property, Recurring};
+use crate::workload::{Recorder, TENANT, TENANTS, defaults};
 
 const QUEUE: &str = "recurring";
 const EVERY_MS: u64 = 1000;
@@ -38,17 +39,17 @@ pub(super) async fn begin(world: &World) -> Option<u64> {
 
 /// Counts the items and the due times when everything is quiet.
 pub(super) async fn count(world: &World, first_ms: u64, recorder: &Recorder) {
-    let counted = move |space: &Space| {
-        let items = space.read(&GetQueue { queue: queue() }).ok()?.counts.waiting;
-        let schedule = space.read(&GetSchedule { queue: queue(), key_values: key_values() }).ok()?;
-        let due_times = schedule.last.map_or(0, |last| (last.due_ms - first_ms) / EVERY_MS + 1);
-        Some(Recurring { items, due_times })
+    let client = Client::new(world, Property::Progress);
+    let due_times = async || {
+        let schedule = client.read(GetSchedule { queue: queue(), key_values: key_values() }).await.ok()?;
+        Some(schedule.last.map_or(0, |last| (last.due_ms - first_ms) / EVERY_MS + 1))
     };
-    for host in world.members() {
-        let Some((node, life)) = host.node() else { continue };
-        let space = world.space;
-        let read = life.run(async move { node.read_space(space, false, counted).await.ok().flatten().flatten() });
-        if let Some(Some(Some(recurring))) = time::within_us(3_000_000, read).await {
+    for _ in 0..TRIES {
+        let Some(before) = due_times().await else { break };
+        let Ok(view) = client.read(GetQueue { queue: queue() }).await else { break };
+        // The schedule goes on meanwhile.
+        if due_times().await == Some(before) {
+            let recurring = Recurring { items: view.counts.waiting, due_times: before };
             return recorder.facts(|facts| facts.recurring = Some(recurring));
         }
     }
@@ -60,5 +61,5 @@ fn queue() -> Selector {
 }
 
 fn key_values() -> KeyValues {
-    KeyValues::user([("name", "every second")]).expect("a short name is a valid key value")
+    KeyValues::user([("name", "every second"), (TENANT, TENANTS[1])]).expect("a short name is a valid key value")
 }

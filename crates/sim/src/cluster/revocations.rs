@@ -21,7 +21,7 @@ use super::endpoint::World;
 use super::spaces::{PATIENCE_US, PAUSE_US, TRIES};
 use crate::history::Micros;
 use crate::time;
-use crate::workload::{Endpoint, Proposal, Recorder};
+use crate::workload::{Endpoint, Proposal, Recorder, TENANT, TENANTS};
 
 /// How long a guest waits, and how long the gate is held at most.
 const WAIT_MS: u64 = 60_000;
@@ -126,7 +126,8 @@ async fn change(world: &World, rng: &mut StdRng, command: access::Command) -> Op
 }
 
 fn acquire(name: &str, wait_ms: u64) -> Command {
-    let key_values = KeyValues::user([("guest", name)]).expect("a short name is a valid key value");
+    let key_values = KeyValues::user([("guest", name), (TENANT, TENANTS[name.len() % TENANTS.len()])])
+        .expect("a short name is a valid key value");
     let locks = vec![LockRequest { key_values, mode: Mode::Exclusive }];
     Acquire { locks, session: None, ttl_ms: Some(GATE_MS), wait_ms, owner: None, within: Box::default() }.into()
 }

@@ -1,9 +1,11 @@
 //! Runs a simulation from a seed.
 
+use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
+use futures_util::future::{join, join3, join4};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use willow_core::{Command, Refusal};
@@ -15,9 +17,13 @@ use super::host::{Host, addr};
 use super::moves::{self, Mover};
 use super::net::Net;
 use super::proxy::Proxy;
-use super::{addresses, disks, finish, installs, lifecycle, nemesis, panics, recurring, revocations, spaces};
+use super::scenario::{Finale, Scenario};
+use super::{
+    addresses, client, disks, features, finale, finish, installs, lifecycle, nemesis, panics, recurring, revocations,
+    scaling, spaces,
+};
 use crate::check::{self, Violation};
-use crate::faults::plan;
+use crate::faults::{ZONES, plan};
 use crate::history::{Facts, History, Micros};
 use crate::time;
 use crate::workload::{self, CallError, Endpoint, LEFT, LoadOptions, Proposal, Recorder, SHELF, TURNS, WORK};
@@ -36,7 +42,7 @@ const ENOUGH: usize = 150;
 /// The spaces with clients. Each has a history of its own, and is checked like a cluster of its own.
 const SPACES: usize = 2;
 /// The name of the second one.
-const OTHER: &str = "other";
+pub(super) const OTHER: &str = "other";
 /// The space of a queue that is isolated.
 const ISOLATED: &str = "isolated";
 /// Keeps the random numbers of the guests apart from others.
@@ -69,11 +75,6 @@ impl Options {
             // It does not matter if the output is not read.
             let _unread = std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes());
         }
-    }
-
-    /// Number of commands between two snapshots, which depends on the seed.
-    pub(super) fn snapshot_commands(&self, seed: u64) -> u64 {
-        [60, 200, 500, 100_000][(seed % 4) as usize]
     }
 }
 
@@ -121,16 +122,18 @@ impl Report {
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Report {
     panics::listen();
-    let recorders = [isolated_queue(seed), None].map(|isolated| {
-        let recorder = Recorder::new(workload::setup());
-        if let Some(queue) = isolated { recorder.isolating(queue) } else { recorder }
-    });
-    let founders = if matches!(seed % 5, 2 | 4) { 5 } else { 3 };
-    let net = Net::new(seed, founders);
+    let scenario = Scenario::of(seed);
+    options.say(|| format!("{scenario:?}"));
+    let first = Recorder::new(workload::setup());
+    let recorders = [
+        if let Some(queue) = isolated_queue(seed) { first.isolating(queue) } else { first },
+        Recorder::new(if scenario.is_partitioned { workload::partitioned_setup() } else { workload::setup() }),
+    ];
+    let net = Net::new(seed, scenario.founders);
     let world = World::new(net.clone());
     let played = catch_unwind(AssertUnwindSafe(|| {
         let mut runtime = SimRuntime::with_seed(seed);
-        runtime.block_on(play(seed, options, founders, &world, &recorders))
+        runtime.block_on(Box::pin(play(scenario, options, &world, &recorders)))
     }));
     let damages = *world.damages.lock();
     recorders[0].facts(|facts| facts.stuck.append(&mut world.complaints.lock()));
@@ -180,25 +183,50 @@ fn isolated_queue(seed: u64) -> Option<&'static str> {
     [None, Some(WORK), Some(SHELF), Some(TURNS), Some(LEFT)][(seed / 2 % 5) as usize]
 }
 
-async fn play(seed: u64, options: &Options, founders: usize, world: &World, recorders: &[Recorder; SPACES]) {
-    start_founders(seed, options, founders, world);
-    let grows = lifecycle::grows(seed);
-    let other = match grows || finish::formed(world, FORM_US).await {
+async fn play(scenario: Scenario, options: &Options, world: &World, recorders: &[Recorder; SPACES]) {
+    let Scenario { seed, is_partitioned, .. } = scenario;
+    start_founders(scenario, world);
+    let other = match lifecycle::grows(seed) || finish::formed(world, FORM_US).await {
         true => spaces::create(world, OTHER).await.map(|space| world.in_space(space)),
         false => None,
     };
-    let Some(other) = other else { return did_not_form(world, recorders) };
+    let Some(mut other) = other else { return did_not_form(world, recorders) };
+    other.is_partitioned = is_partitioned;
     let Some(first_due_ms) = prepare(world, &other).await else { return did_not_form(world, recorders) };
-    let begun_us = time::now_us();
-    options.say(|| format!("{begun_us} us: the cluster has formed"));
-    let grown_us = begun_us + if grows { lifecycle::GROWTH_US } else { 0 };
+    options.say(|| format!("{} us: the cluster has formed", time::now_us()));
+    let [load, other_load] = Box::pin(work_under_faults(scenario, options, [world, &other], recorders)).await;
+    moves::have_arrived(world, &recorders[0]).await;
+    client::record(&recorders[1], scaling::has_ended(&other).await);
+    moves::waits_go_along(world, &recorders[0]).await;
+    finish::all_serve(world).await;
+    addresses::are_listed(world, &recorders[0]).await;
+    if scenario.finale == Finale::BadDisks {
+        disks::stop_nobody(world, &recorders[0], seed).await;
+    }
+    let settled = finish::settle(world, &recorders[0], load);
+    Box::pin(join(settled, finish::settle(&other, &recorders[1], other_load))).await;
+    recurring::count(&other, first_due_ms, &recorders[1]).await;
+    note(recorders, |facts| facts.ended_us = time::now_us());
+    super::payloads::are_exact(world).await;
+    client::record(&recorders[0], Box::pin(finale::run(scenario, world, options)).await);
+    recorders[0].facts(|facts| facts.digests.extend(world.members().iter().flat_map(finish::digests)));
+    options.say(|| format!("{} us: {}", time::now_us(), standing(world)));
+}
+
+/// Runs the clients of both spaces, the operators and the faults, until all have ended. Returns the load of each space.
+async fn work_under_faults(
+    scenario: Scenario,
+    options: &Options,
+    [world, other]: [&World; SPACES],
+    recorders: &[Recorder; SPACES],
+) -> [LoadOptions; SPACES] {
+    let seed = scenario.seed;
+    let grown_us = time::now_us() + if lifecycle::grows(seed) { lifecycle::GROWTH_US } else { 0 };
     let healed_us = grown_us + options.length_us;
     let until_us = healed_us + BOUND_US + AFTER_US;
-    let load =
-        LoadOptions { lockers: 4, counters: 2, producers: 2, readers: 2, leavers: 2, until_us, think_us: 120_000 };
-    let faults = plan(seed, founders, options.faults, grown_us + 500_000, healed_us);
-    // The other space has fewer clients, which reach it through a proxy. They must not notice those of `default`.
-    let less = LoadOptions { lockers: 2, counters: 1, producers: 1, readers: 1, leavers: 1, ..load };
+    let loads = scenario.loads(until_us);
+    let faults = plan(seed, scenario.founders, options.faults, grown_us + 500_000, healed_us);
+    // The clients of the other space reach it through a proxy. They must not notice those of `default`.
     let proxy = Proxy::new(other.clone(), !seed, healed_us);
     let endpoints: [Arc<dyn Endpoint>; SPACES] = [Arc::new(world.clone()), Arc::new(proxy)];
     let least = if faults.loses_a_disk() { 3 } else { 1 };
@@ -206,20 +234,25 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
         let Some(queue) = isolated_queue(seed) else { return 0 };
         Mover::new(world, ISOLATED, !seed, least, healed_us).of_queue(queue).wander().await
     };
-    let places = [world.clone(), other.clone()];
-    let guests = revocations::run(places, seed ^ GUESTS, healed_us, &recorders[0]);
-    let clients = futures_util::future::join5(
-        workload::run(load, &recorders[0], &endpoints[0], seed),
-        workload::run(less, &recorders[1], &endpoints[1], !seed),
+    let move_other = async {
+        let mover = Mover::new(other, OTHER, seed, least, healed_us);
+        if scenario.is_partitioned { scaling::wander(mover).await } else { mover.wander().await }
+    };
+    let operators = join4(
         spaces::come_and_go(Mover::new(world, SHORT, !seed, least, healed_us), &recorders[0]),
-        Mover::new(world, OTHER, seed, least, healed_us).wander(),
-        futures_util::future::join(isolate, guests),
+        move_other,
+        isolate,
+        revocations::run([world.clone(), other.clone()], seed ^ GUESTS, healed_us, &recorders[0]),
+    );
+    let clients = join3(
+        workload::run(loads[0], &recorders[0], &endpoints[0], seed),
+        workload::run(loads[1], &recorders[1], &endpoints[1], !seed),
+        time::task(features::run(other.clone(), recorders[1].clone(), seed, healed_us, healed_us + BOUND_US)),
     );
     let trouble = async {
         lifecycle::grow(world, seed).await;
         time::spawn(installs::disturb(world.clone(), seed, healed_us));
-        futures_util::future::join(nemesis::run(world, &faults, seed, options), lifecycle::upgrade(world, healed_us))
-            .await;
+        join(nemesis::run(world, &faults, seed, options, healed_us), lifecycle::upgrade(world, healed_us)).await;
         time::sleep_until_us(healed_us).await;
         nemesis::heal(world);
         // Faults that should end later have ended by then, and must not come back.
@@ -227,25 +260,18 @@ async fn play(seed: u64, options: &Options, founders: usize, world: &World, reco
         options.say(|| format!("{} us: healed", time::now_us()));
         note(recorders, |facts| (facts.healed_us, facts.bound_us) = (Some(healed_us), BOUND_US));
     };
-    let compare = compare_digests(world, &recorders[0], options, until_us);
-    let stores = super::payloads::none_is_missing(world, until_us);
-    let (((), (), tokens, moves, (moves_of_queue, guests)), ..) =
-        futures_util::future::join5(clients, trouble, compare, elections(world, recorders, until_us), stores).await;
+    let monitors = join4(
+        scaling::note_transfers(other, &recorders[1], until_us),
+        compare_digests(world, &recorders[0], options, until_us),
+        elections(world, recorders, until_us),
+        super::payloads::none_is_missing(world, until_us),
+    );
+    let ((tokens, moves, moves_of_queue, guests), ..) = join4(operators, clients, trouble, monitors).await;
     options.say(|| {
-        let now_us = time::now_us();
-        let moves = moves + moves_of_queue;
+        let (now_us, moves) = (time::now_us(), moves + moves_of_queue);
         format!("{now_us} us: the clients are done; {tokens} short-lived spaces gave out a token, {moves} moves, {guests} guests")
     });
-    moves::have_arrived(world, &recorders[0]).await;
-    moves::waits_go_along(world, &recorders[0]).await;
-    finish::all_serve(world).await;
-    addresses::are_listed(world, &recorders[0]).await;
-    disks::stop_nobody(world, &recorders[0], seed).await;
-    let settled = finish::settle(world, &recorders[0], load);
-    futures_util::future::join(settled, finish::settle(&other, &recorders[1], less)).await;
-    recurring::count(&other, first_due_ms, &recorders[1]).await;
-    note(recorders, |facts| facts.ended_us = time::now_us());
-    super::payloads::are_exact(world).await;
+    loads
 }
 
 /// Records the digests of all replicas every second.
@@ -259,13 +285,13 @@ async fn compare_digests(world: &World, recorder: &Recorder, options: &Options, 
 }
 
 /// Starts the first nodes, which form the cluster.
-fn start_founders(seed: u64, options: &Options, founders: usize, world: &World) {
+fn start_founders(scenario: Scenario, world: &World) {
+    let Scenario { seed, founders, .. } = scenario;
     let skews = plan(seed, founders, 0, 0, 1).skew_ms;
     for (place, skew_ms) in skews.into_iter().enumerate().take(founders) {
         let others = (0..founders).filter(|other| *other != place).map(|other| addr(other, 1)).collect();
         let start = if place == 0 { Start::Bootstrap { others } } else { Start::Join { members: others } };
-        let commands = options.snapshot_commands(seed);
-        let host = Host::new(seed, place, start, skew_ms, commands, world.net.clone());
+        let host = Host::new(scenario, place, place % ZONES, start, skew_ms, world.net.clone());
         world.add(host.clone());
         host.set_version(lifecycle::first_version(seed));
         host.set_alone(place == 0 && lifecycle::grows(seed));
@@ -275,15 +301,18 @@ fn start_founders(seed: u64, options: &Options, founders: usize, world: &World) 
     }
 }
 
-/// Records when there is a new leader.
+/// Records when a group with data has a new leader.
 async fn elections(world: &World, recorders: &[Recorder; SPACES], until_us: Micros) {
-    let mut newest = 0;
+    let mut newest = BTreeMap::new();
     while time::now_us() < until_us {
         time::sleep_us(ELECTIONS_US).await;
-        let terms = world.members().into_iter().filter_map(|host| finish::term(&host));
-        let term = terms.max().unwrap_or(0);
-        if term > newest {
-            newest = term;
+        let mut has_risen = false;
+        for (group, term) in world.members().iter().flat_map(finish::terms) {
+            let known = newest.entry(group).or_insert(0);
+            has_risen |= term > *known;
+            *known = term.max(*known);
+        }
+        if has_risen {
             note(recorders, |facts| facts.leaders_us.push(time::now_us()));
         }
     }
@@ -334,7 +363,9 @@ fn standing(world: &World) -> String {
 /// Creates the resources that the clients use, and a scheduled item in the space that moves. Returns its first due time.
 async fn prepare(world: &World, other: &World) -> Option<u64> {
     for space in [world, other] {
-        if !propose_all(space, workload::prepare()).await {
+        let mut commands = workload::prepare();
+        commands.extend(space.is_partitioned.then(workload::global_rule));
+        if !propose_all(space, commands).await {
             return None;
         }
     }

@@ -5,11 +5,13 @@ use willow_core::locker::{self, Acquire, LockRequest, Mode};
 use willow_core::{Outcome, Refusal, RequestId, SpaceNumber};
 use willow_model::KeyValues;
 
+use super::client::{self, Client};
 use super::endpoint::World;
 use super::moves::Mover;
-use crate::history::{Micros, ShortLived};
+use super::scaling;
+use crate::history::{Micros, Property, ShortLived};
 use crate::time;
-use crate::workload::{CallError, Endpoint, Proposal, Recorder};
+use crate::workload::{CallError, Endpoint, Proposal, Recorder, TENANT, TENANTS};
 
 /// How long a client waits for a node before it tries another one.
 pub(super) const PATIENCE_US: Micros = 3_000_000;
@@ -38,7 +40,7 @@ pub(super) async fn create(world: &World, name: &'static str) -> Option<SpaceNum
     None
 }
 
-async fn delete(world: &World, name: &'static str) -> bool {
+pub(super) async fn delete(world: &World, name: &'static str) -> bool {
     for node in 0..TRIES {
         if let Some((node, life)) = world.host(node % world.nodes().max(1)).and_then(|host| host.node()) {
             let deleted = life.run(async move {
@@ -56,7 +58,8 @@ async fn delete(world: &World, name: &'static str) -> bool {
 
 /// Asks for the only lock in a short-lived space.
 pub(super) fn acquire(wait_ms: u64) -> Acquire {
-    let key_values = KeyValues::user([("name", "lock")]).expect("a short name is a valid key value");
+    let key_values =
+        KeyValues::user([("name", "lock"), (TENANT, TENANTS[0])]).expect("a short name is a valid key value");
     let locks = vec![LockRequest { key_values, mode: Mode::Exclusive }];
     Acquire { locks, session: None, ttl_ms: Some(60_000), wait_ms, owner: None, within: Box::default() }
 }
@@ -76,7 +79,22 @@ async fn take_lock(world: &World, request: &str) -> Option<u64> {
     None
 }
 
-/// Repeatedly creates a space with the same name, and deletes it. Some are deleted while they move, or from a group of their own.
+/// Partitions a space, and takes locks until the tokens of a partition are ahead of those of its home. Returns the last token.
+async fn partition_and_lock(world: &World, mover: &mut Mover) -> Option<u64> {
+    let is_accepted = scaling::request(world, &mut mover.rng, scaling::resize(2)).await;
+    time::sleep_us(mover.rng.random_range(0..1_500_000)).await;
+    let client = Client::new(world, Property::Progress);
+    let mut token = None;
+    for number in 0..if is_accepted { 8 } else { 0 } {
+        let acquire = client::acquire(TENANTS[0], &format!("lock-{number}"), 60_000);
+        let place = mover.rng.random_range(0..world.nodes());
+        let Ok(acquired) = client.attempt(place, client.new_request(), acquire).await else { break };
+        token = acquired.locks.first().map(|grant| grant.token.0);
+    }
+    token
+}
+
+/// Repeatedly creates a space with the same name, and deletes it. Some are deleted while they move or get partitions, or afterwards.
 /// [`crate::check::short_lived`] checks what happened in them. Returns the number of spaces in which it got a lock.
 pub(super) async fn come_and_go(mut mover: Mover, recorder: &Recorder) -> usize {
     let (world, name) = (mover.world.clone(), mover.name);
@@ -93,6 +111,12 @@ pub(super) async fn come_and_go(mut mover: Mover, recorder: &Recorder) -> usize 
                 taken_again = take_lock(&here, &format!("second-{number}")).await;
             }
             recorder.facts(|facts| facts.short_lived.push(ShortLived { token, taken_again }));
+            if locked >= 2 && mover.rng.random_bool(0.4) {
+                let token = partition_and_lock(&here, &mut mover).await;
+                recorder.facts(|facts| {
+                    facts.short_lived.extend(token.map(|token| ShortLived { token, taken_again: None }))
+                });
+            }
         }
         delete(&world, name).await;
         time::sleep_us(PAUSE_US).await;

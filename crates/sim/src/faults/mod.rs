@@ -2,4 +2,4 @@
 
 mod plan;
 
-pub use plan::{Crash, Damage, DiskTrouble, Fault, Kind, Plan, Rest, Shape, plan};
+pub use plan::{Crash, Damage, DiskTrouble, Fault, Kind, Latency, Plan, Rest, Shape, ZONES, plan};

@@ -141,6 +141,30 @@ pub enum Kind {
     CrashLeader(Crash),
     /// The current leader is isolated.
     IsolateLeader,
+    /// For a while, some links are slow.
+    Latency(Latency),
+    /// All nodes of a zone crash, and restart after a while.
+    ZoneOutage(usize, Crash),
+    /// One node after the other shuts down, and restarts.
+    RollingRestart,
+}
+
+/// The number of zones over which the nodes are spread.
+pub const ZONES: usize = 3;
+
+/// Links with a long round trip.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Latency {
+    /// The links of this node. `None` means all links between zones.
+    pub node: Option<usize>,
+    pub round_trip_us: Micros,
+}
+
+impl Latency {
+    /// A round trip of 20 to 300 ms.
+    pub fn random(rng: &mut StdRng, node: Option<usize>) -> Self {
+        Self { node, round_trip_us: [20_000, 80_000, 150_000, 300_000, 300_000][rng.random_range(0..5)] }
+    }
 }
 
 /// A fault with its time.
@@ -194,7 +218,7 @@ pub fn plan(seed: u64, nodes: usize, count: usize, from_us: Micros, until_us: Mi
 
 fn kind(rng: &mut StdRng, nodes: usize) -> Kind {
     let node = rng.random_range(0..nodes);
-    match rng.random_range(0..118) {
+    match rng.random_range(0..130) {
         0..12 => Kind::Partition(shape(rng, nodes)),
         12..19 => Kind::Lossy(rng.random_range(2..25)),
         19..28 => Kind::Crash(node, crash(rng)),
@@ -222,7 +246,11 @@ fn kind(rng: &mut StdRng, nodes: usize) -> Kind {
                 [Rest::InUse(crash), Rest::Down(crash), Rest::DownWithLeader][rng.random_range(0..3)],
             )
         }
-        115.. => Kind::WrongOptions(node, crash(rng)),
+        115..118 => Kind::WrongOptions(node, crash(rng)),
+        118..121 => Kind::Latency(Latency::random(rng, Some(node))),
+        121..124 => Kind::Latency(Latency::random(rng, None)),
+        124..127 => Kind::ZoneOutage(node % ZONES, crash(rng)),
+        127.. => Kind::RollingRestart,
         83..93 => Kind::CrashLeader(crash(rng)),
         93..100 => Kind::IsolateLeader,
         100..104 => Kind::Move(node, crash(rng)),

@@ -27,6 +27,9 @@ pub struct Facts {
     /// When a new leader may have started. It ignores waiting callers until they are known to be connected.
     #[serde(default)]
     pub leaders_us: Vec<Micros>,
+    /// For each transfer between partitions, a time at which it had ended.
+    #[serde(default)]
+    pub transfers_us: Vec<Micros>,
     /// Spaces with the same name that were created one after the other.
     #[serde(default)]
     pub short_lived: Vec<ShortLived>,
@@ -37,6 +40,62 @@ pub struct Facts {
     pub granted_to_guests: Vec<String>,
     /// Problems that the test itself noticed after healing.
     pub stuck: Vec<String>,
+    /// Violations that probes have found.
+    #[serde(default)]
+    pub broken: Vec<Broken>,
+}
+
+/// A property that needs no history. A probe checks it directly, because it knows what the right response is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Property {
+    /// A group with a healthy majority serves requests, however long a fault lasts.
+    Progress,
+    /// Durations keep their length, and wall-clock times their meaning, across idle periods, restarts and moves.
+    Time,
+    /// A transfer, a deletion or the rebuilding of a replica completes, or is aborted.
+    OperationsEnd,
+    /// The fencing tokens of a lost partition are never given out again.
+    Tokens,
+    /// With three zones, none has a majority of a group that the cluster has placed.
+    Zones,
+    /// The status says of each group whether it can commit.
+    Health,
+    /// An item group ends after its last member, and has the result of each.
+    ItemGroups,
+    /// Checks and costs use up exactly the capacity of a rate limit.
+    Quotas,
+    /// Capacity that is neither used nor awaited is available.
+    Capacity,
+    /// Overlapping attempts of a dequeue get the same items.
+    OverlappingAttempts,
+}
+
+impl Property {
+    /// The name of its checker.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Progress => "progress during faults",
+            Self::Time => "time holds",
+            Self::OperationsEnd => "operations end",
+            Self::Tokens => "lost tokens never repeat",
+            Self::Zones => "no zone has a majority",
+            Self::Health => "health is accurate",
+            Self::ItemGroups => "item groups are exact",
+            Self::Quotas => "quotas are exact",
+            Self::Capacity => "capacity is available",
+            Self::OverlappingAttempts => "overlapping attempts",
+        }
+    }
+}
+
+/// A violation that a probe has found.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Broken {
+    pub property: Property,
+    /// What happened.
+    pub what: String,
 }
 
 /// What a client saw in a space before it deleted it. The client takes the only lock there, and never releases it.

@@ -12,7 +12,9 @@ use serde::{Deserialize, Serialize};
 
 pub use action::{Action, Mode};
 pub use answer::{Answer, Delivery, Grant, Holder, How, ItemView, LockView, Nacked, Refusal};
-pub use facts::{Census, ChannelCensus, CounterCensus, Digest, Facts, ItemState, Recurring, ShortLived, Stored};
+pub use facts::{
+    Broken, Census, ChannelCensus, CounterCensus, Digest, Facts, ItemState, Property, Recurring, ShortLived, Stored,
+};
 pub use lines::{BadLine, Line};
 
 /// Microseconds of true time since the start of the test. The clocks of the tested nodes do not show it.
@@ -46,6 +48,9 @@ pub struct Setup {
     /// Strict FIFO channels, each with the channel that its items depend on.
     #[serde(default)]
     pub in_order: std::collections::BTreeMap<String, Option<String>>,
+    /// In a partitioned space: the value of the partition key of each lock, counter and channel.
+    #[serde(default)]
+    pub tenants: std::collections::BTreeMap<String, String>,
     /// Collections whose pages are checked. Their items are never changed or removed.
     pub shelves: std::collections::BTreeSet<String>,
     /// How much faster than true time the log time may run, in thousandths.

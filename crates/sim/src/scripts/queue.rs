@@ -5,6 +5,9 @@ use rand::RngExt;
 use super::actor::{Actor, Call, is_gone, ok};
 use crate::history::{Action, Answer, Delivery, How, Outcome};
 
+/// The number of channels in the queue from which no worker takes items.
+pub const SHELF_CHANNELS: i32 = 8;
+
 /// Enqueues until the time is up.
 pub async fn produce(mut caller: impl Actor) {
     let (stage, work, shelf) = (caller.stage(), caller.work(), caller.shelf());
@@ -17,7 +20,7 @@ pub async fn produce(mut caller: impl Actor) {
         let data = caller.label();
         let (queue, channel, updatable) = match (caller.rng().random_range(0..100), &shelf) {
             (55..80, _) => (&work, caller.pick(stage.updated), true),
-            (80.., Some(shelf)) => (shelf, format!("s{}", caller.rng().random_range(0..8)), false),
+            (80.., Some(shelf)) => (shelf, format!("s{}", caller.rng().random_range(0..SHELF_CHANNELS)), false),
             _ => (&work, caller.pick(stage.channels), false),
         };
         let action = Action::Enqueue { queue: queue.clone(), channel, data, updatable };

@@ -165,7 +165,7 @@ impl Caller {
         let patience_us = wait_us + PATIENCE_US;
         let timed_out = || CallError::Unknown("timed out".to_owned());
         if action.is_read() {
-            let look = translate::look(action, page);
+            let look = translate::look(action, page).ok_or_else(|| CallError::NotDone("no such read".to_owned()))?;
             let read = self.endpoint.read(node, action.is_stale_read(), look);
             let (looked, life) = time::within_us(patience_us, read).await.unwrap_or_else(|| Err(timed_out()))?;
             let node = u32::try_from(node).unwrap_or(u32::MAX);

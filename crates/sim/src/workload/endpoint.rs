@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
-use willow_core::{Command, Outcome, Refusal, RequestId, Space};
+use willow_core::{Command, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, Space};
 
 use crate::history::{Answer, Micros};
 use crate::time;
@@ -71,6 +71,24 @@ pub struct Look {
     pub queue: Option<String>,
     /// Reads from the space that has this queue.
     pub read: Box<dyn FnOnce(&Space) -> Looked + Send>,
+    /// The same read as a request that a node routes.
+    pub request: Read,
+    /// Converts the reply to that request. `None` is a refusal.
+    pub convert: Box<dyn FnOnce(Option<ReadReply>) -> Looked + Send>,
+}
+
+impl Look {
+    pub(super) fn new<R>(queue: Option<&str>, read: R, convert: fn(Option<R::Reply>) -> Looked) -> Self
+    where
+        R: ReadOperation + Clone + Send + 'static,
+    {
+        Self {
+            queue: queue.map(str::to_owned),
+            request: read.clone().into(),
+            read: Box::new(move |space| convert(space.read(&read).ok())),
+            convert: Box::new(move |reply| convert(reply.and_then(R::reply))),
+        }
+    }
 }
 
 impl Debug for Look {

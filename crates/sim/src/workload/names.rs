@@ -12,6 +12,7 @@ use willow_model::{Id, KeyValues, Value};
 use willow_query::Query;
 
 use crate::history::{Census, ChannelCensus, CounterCensus, ItemState, Setup, Stored, Window};
+use crate::scripts::queue::SHELF_CHANNELS;
 use crate::scripts::{Stage, pairs};
 
 /// Locks; the last one is a semaphore.
@@ -53,6 +54,15 @@ pub const QUEUES: [&str; 5] = [WORK, SHELF, LEFT, TURNS, ORDERED];
 /// Number of namespaces, and of channels that each of them has.
 pub(super) const NAMESPACES: u32 = 4;
 pub(super) const PARTS: u32 = 3;
+/// The partition key, and its values. Every resource has it, so that any space can be partitioned.
+pub const TENANT: &str = "tenant";
+pub const TENANTS: [&str; 6] = ["t0", "t1", "t2", "t3", "t4", "t5"];
+/// Resources with this key belong to probes, and are in no history.
+pub const PROBE: &str = "probe";
+/// In a partitioned space, these teams also share a global limit.
+const POOLED: [&str; 2] = ["t0.", "t1."];
+const POOL: &str = "pool";
+const POOL_LIMIT: u64 = 8;
 /// The limit of each team.
 pub const LIMIT: u64 = 6;
 /// The rate limit of [`MAILS`], and its window in ms.
@@ -63,7 +73,7 @@ const FAST_MILLI: u64 = 5;
 /// How far ahead a leader may jump at once while it catches up with its wall clock, in ms.
 const AHEAD_MS: u64 = 1;
 
-/// The setup, which is the same forevery run.
+/// The setup, which is the same for every run.
 #[must_use]
 pub fn setup() -> Setup {
     let mut setup = Setup { clock_fast_milli: FAST_MILLI, clock_ahead_ms: AHEAD_MS, ..Setup::default() };
@@ -82,9 +92,57 @@ pub fn setup() -> Setup {
     setup
 }
 
+/// The setup of a space that gets partitioned, and has [`global_rule`].
+#[must_use]
+pub fn partitioned_setup() -> Setup {
+    let mut setup = setup();
+    setup.limits.insert(POOL.to_owned(), POOL_LIMIT);
+    let pooled = setup.buckets.iter_mut().filter(|(name, _)| is_pooled(name));
+    pooled.for_each(|(_, buckets)| buckets.push(POOL.to_owned()));
+    let fixed = [&LOCKS[..], &LEFT_LOCKS, &UPDATED, &STEPS, &[LEFT]].concat().into_iter().map(str::to_owned);
+    let shelved = (0..SHELF_CHANNELS).map(|number| format!("s{number}"));
+    let names = fixed.chain(shelved).chain(setup.buckets.keys().chain(setup.turns.keys()).cloned());
+    setup.tenants = names.map(|name| (name.clone(), tenant_of(&name).to_owned())).collect();
+    setup
+}
+
+/// A concurrency limit without the partition key.
+#[must_use]
+pub fn global_rule() -> Command {
+    rule(POOL, [(POOL, Value::Any)], Limit::At(POOL_LIMIT)).into()
+}
+
+/// A rule that is enforced, and counts amounts.
+#[must_use]
+pub fn rule<const N: usize>(name: &str, pattern: [(&str, Value); N], limit: Limit) -> CreateRule {
+    let key_values = KeyValues::pattern(pattern).expect("short names are valid patterns");
+    let mode = RuleMode::Enforce;
+    CreateRule { name: name.into(), key_values, limit, mode, beside: false, zone: None, unit: None, anchor: None }
+}
+
+fn is_pooled(name: &str) -> bool {
+    POOLED.iter().any(|team| name.starts_with(team))
+}
+
+/// Resources that are used together, or whose order is checked, have the same tenant.
+fn tenant_of(name: &str) -> &'static str {
+    let number = match name.as_bytes() {
+        _ if name.starts_with(LEFT) => 2,
+        [b't' | b'u', digit, ..] => digit - b'0',
+        [b's', digit] => digit - b'0' + 1,
+        [b'l', ..] => 0,
+        [b'n', ..] => 3,
+        _ => 4,
+    };
+    TENANTS[usize::from(number) % TENANTS.len()]
+}
+
 /// The key values of a lock, counter or channel.
 pub(super) fn key_values(name: &str) -> KeyValues {
-    KeyValues::user(pairs(name)).expect("short names are valid key values")
+    let mut pairs = pairs(name);
+    pairs.push((TENANT, tenant_of(name)));
+    pairs.extend(is_pooled(name).then_some((POOL, "teams")));
+    KeyValues::user(pairs).expect("short names are valid key values")
 }
 
 /// A channel of a namespace.
@@ -115,21 +173,13 @@ pub fn prepare() -> Vec<Command> {
         };
         Command::from(CreateQueue { name: name.into(), key_values: None, config })
     };
-    let rule = |key: &str, limit| {
-        let key_values = KeyValues::pattern([(key, Value::Any)]).expect("a wildcard is a pattern");
-        Command::from(CreateRule {
-            name: key.into(),
-            key_values,
-            limit,
-            mode: RuleMode::Enforce,
-            beside: false,
-            zone: None,
-            unit: None,
-            anchor: None,
-        })
-    };
     let window = Limit::new(Some(WINDOW_LIMIT), Some(WINDOW_MS));
-    let rules = [rule("team", Limit::At(LIMIT)), rule("mail", window)];
+    // In a partitioned space, the second one is global.
+    let rules = [
+        rule("team", [("team", Value::Any), (TENANT, Value::Any)], Limit::At(LIMIT)),
+        rule("mail", [("mail", Value::Any)], window),
+    ]
+    .map(Command::from);
     let share = CreateOverride {
         rule: Selector::Name("team".into()),
         name: "lent".into(),
@@ -204,7 +254,8 @@ pub fn census(space: &Space, now_ms: u64) -> Census {
         amount: counter.amount,
         held: counter.held,
     };
-    census.counters = counters.into_iter().map(counter).collect();
+    let counters = counters.into_iter().filter(|counter| counter.key_values.get(PROBE).is_none());
+    census.counters = counters.map(counter).collect();
     // The Limiter stores only counters to which a rule applies.
     census.channels = in_flight.into_iter().map(|(channel, in_flight)| ChannelCensus { channel, in_flight }).collect();
     census

@@ -9,7 +9,7 @@ use willow_core::queue::{
     self, Ack, After, CancelItem, Delivered, Dequeue, Enqueue, Extend, GetItem, LeaseToken, Nack, NewItem, Order,
     Other, QueryItems, Settle, SettleReply, Settled, Settlement, Settling, Timing,
 };
-use willow_core::{Command, Outcome, Refusal as Refused, Space};
+use willow_core::{Command, Outcome, Refusal as Refused};
 use willow_model::{Id, Key, Revision};
 use willow_query::Query;
 
@@ -320,56 +320,52 @@ pub(super) fn refusal(refused: &Refused) -> Refusal {
     }
 }
 
-/// The read for an operation.
-pub(super) fn look(action: &Action, page: Option<String>) -> Look {
-    let action = action.clone();
-    let queue = action.queue().map(str::to_owned);
-    let read = Box::new(move |space: &Space| {
-        let only = |answer| Looked { answer, next_page: None };
-        match &action {
-            Action::ReadLock { lock, .. } => only(Answer::Lock(lock_view(space, lock))),
-            Action::ReadCounter { counter, .. } => {
-                let id = Id::derive(willow_model::Kind::Counter, None, key_values(counter).as_bytes());
-                let amount = space.read(&GetCounter { counter: id }).map_or(0, |counter| counter.amount);
-                only(Answer::Counter { amount })
-            }
-            Action::ReadItem { queue, item, .. } => {
-                let queue = Selector::Name(queue.as_str().into());
-                let view = item.parse().ok().and_then(|item| space.read(&GetItem { queue, item }).ok());
+/// The read for an operation. `None` for commands, and for names that no server has given out.
+pub(super) fn look(action: &Action, page_token: Option<String>) -> Option<Look> {
+    fn only(answer: Answer) -> Looked {
+        Looked { answer, next_page: None }
+    }
+    let selector = |queue: &str| Selector::Name(queue.into());
+    Some(match action {
+        Action::ReadLock { lock, .. } => {
+            Look::new(None, GetLock { lock: lock_id(lock) }, |view| only(Answer::Lock(view.map(lock_view))))
+        }
+        Action::ReadCounter { counter, .. } => {
+            let counter = Id::derive(willow_model::Kind::Counter, None, key_values(counter).as_bytes());
+            Look::new(None, GetCounter { counter }, |view| {
+                only(Answer::Counter { amount: view.map_or(0, |view| view.amount) })
+            })
+        }
+        Action::ReadItem { queue, item, .. } => {
+            Look::new(Some(queue), GetItem { queue: selector(queue), item: item.parse().ok()? }, |view| {
                 only(Answer::Item(view.map(|view| ItemView {
                     state: names::state(view.state),
                     revision: view.revision.0,
                     data: super::item_data::name(view.data.as_deref().unwrap_or_default(), view.payload),
                 })))
-            }
-            Action::Page { shelf, .. } => shelf_page(space, shelf, page),
-            _ => only(Answer::Ended),
+            })
         }
-    });
-    Look { queue, read }
-}
-
-fn lock_view(space: &Space, lock: &str) -> Option<LockView> {
-    let view = space.read(&GetLock { lock: lock_id(lock) }).ok()?;
-    let owner = |owner: Option<Box<str>>| owner.map(String::from);
-    let holder = |holder: locker::HolderView| Holder { owner: owner(holder.owner), token: holder.token.0 };
-    Some(LockView {
-        holders: view.holders.into_iter().map(holder).collect(),
-        waiters: view.waiters.into_iter().filter_map(|waiter| owner(waiter.owner)).collect(),
+        Action::Page { shelf, .. } => {
+            let query = Query { limit: PAGE, page_token, ..Query::default() };
+            let read = QueryItems { queue: selector(shelf), query, states: vec![], with_data: false };
+            Look::new(Some(shelf), read, |listing| {
+                // If the page token is rejected, the walk ends early.
+                let Some(listing) = listing else { return only(Answer::Ended) };
+                let ids = listing.items.iter().map(|item| item.id.to_string()).collect();
+                let last = listing.next_page_token.is_none();
+                Looked { answer: Answer::Page { ids, last }, next_page: listing.next_page_token }
+            })
+        }
+        _ => return None,
     })
 }
 
-fn shelf_page(space: &Space, shelf: &str, page: Option<String>) -> Looked {
-    let query = Query { limit: PAGE, page_token: page, ..Query::default() };
-    let queue = Selector::Name(shelf.into());
-    match space.read(&QueryItems { queue, query, states: vec![], with_data: false }) {
-        Ok(listing) => {
-            let ids = listing.items.iter().map(|item| item.id.to_string()).collect();
-            let last = listing.next_page_token.is_none();
-            Looked { answer: Answer::Page { ids, last }, next_page: listing.next_page_token }
-        }
-        // If the page token is rejected, the walk ends early.
-        Err(_) => Looked { answer: Answer::Ended, next_page: None },
+fn lock_view(view: locker::View) -> LockView {
+    let owner = |owner: Option<Box<str>>| owner.map(String::from);
+    let holder = |holder: locker::HolderView| Holder { owner: owner(holder.owner), token: holder.token.0 };
+    LockView {
+        holders: view.holders.into_iter().map(holder).collect(),
+        waiters: view.waiters.into_iter().filter_map(|waiter| owner(waiter.owner)).collect(),
     }
 }
 

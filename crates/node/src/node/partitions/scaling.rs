@@ -18,6 +18,7 @@ use willow_core::{
 use willow_model::{
     Key,
     bugs::{self, Bug},
+    visits,
 };
 
 use super::{
@@ -28,7 +29,9 @@ use super::{
 use crate::{GroupId, ProposeError};
 
 /// The size of a transfer, in rows. Both partitions are paused while it moves. One value is never split.
-const TRANSFER_ROWS: u64 = if cfg!(test) { 300 } else { 10_000 };
+fn transfer_rows() -> u64 {
+    if cfg!(test) { 300 } else { visits::bound(300, 10_000) as u64 }
+}
 /// Up to this many nodes, every node would store every partition anyway, so they share one group.
 const SHARED_UP_TO_NODES: usize = 3;
 /// The pause before an aborted move is tried again. It doubles with each abort, because each attempt pauses the sender.
@@ -230,7 +233,7 @@ impl Router {
         // If it were unreachable, the transfer would pause the sender in vain.
         self.read((receiver, Expectation::Any), GetPartition).await?;
         let sender = if lost.is_some() { (HOME, self.home) } else { (from, map.partitions[&from].space) };
-        let size = self.read((sender.1, Expectation::Any), MeasureRange { range, max_rows: TRANSFER_ROWS }).await?;
+        let size = self.read((sender.1, Expectation::Any), MeasureRange { range, max_rows: transfer_rows() }).await?;
         range.last = size.cut.map_or(range.last, |cut| cut - 1);
         let has = |feature: Feature| self.node.inner.data.has_version(feature.since());
         Ok(Transfer {

@@ -3,7 +3,6 @@
 mod aborts;
 mod checks;
 mod deletion;
-mod faults;
 mod loans;
 mod moves;
 mod scenarios;

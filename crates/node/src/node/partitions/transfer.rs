@@ -15,7 +15,7 @@ use willow_core::{
         PartitionError, Partitioning, PauseStage, Transfer,
     },
 };
-use willow_model::Key;
+use willow_model::{Key, visits};
 
 use super::{
     outages::PROBE_MS,
@@ -24,7 +24,9 @@ use super::{
 use crate::PayloadError;
 
 /// Rows in one log entry.
-const SHIPMENT_ROWS: u32 = if cfg!(test) { 40 } else { 1_000 };
+fn shipment_rows() -> u32 {
+    if cfg!(test) { 40 } else { visits::bound(40, 1_000) as u32 }
+}
 /// A transfer is aborted if no shipment has arrived for this long. An election takes less.
 const STALLED_MS: u64 = 10_000;
 /// The pause between two attempts, and between two checks of the progress.
@@ -140,7 +142,7 @@ impl Router {
         self.complete(sender, PartitionCommand::Pause(transfer, key.clone())).await?;
         while let Some(from) = next {
             let shipment =
-                self.read((sender, Expectation::Any), ExportRows { transfer, from, max_rows: SHIPMENT_ROWS }).await?;
+                self.read((sender, Expectation::Any), ExportRows { transfer, from, max_rows: shipment_rows() }).await?;
             if !shipment.payloads.is_empty() && !self.node.inner.takes_payloads(receiver) {
                 wait_for(AbortReason::Receiver);
                 return Err(PartitionError::Paused.into());
