@@ -5,7 +5,7 @@ use xshell::{Shell, cmd};
 
 use crate::{clients, console, deploy, go, java, proxies, setup, simulate, site, skip};
 
-/// Takes two or three minutes on two cores, after the simulation was compiled.
+/// Each takes several seconds of CPU time.
 const SEEDS: &str = "50";
 
 /// Property tests use the same cases each time, so that a change fails only for what it did. `cargo test` draws new ones.

@@ -21,6 +21,8 @@ const TOKENS: &str = "tokens";
 const QUOTA: u64 = 10_000;
 /// The cost of a hold, until its usage is reported.
 const ESTIMATE: u64 = 50;
+/// A node needs at least this long to retry a command.
+const RETRY_US: Micros = 50_000;
 const THINK_US: Micros = 1_000_000;
 
 /// A global rate limit on [`check`].
@@ -79,8 +81,10 @@ pub(super) async fn costs(client: &Client, mut rng: StdRng, healed_us: Micros, c
     let (mut spent, mut in_doubt) = (0, 0);
     while time::now_us() < healed_us {
         let tenant = TENANTS[rng.random_range(0..TENANTS.len())];
+        let sent_us = time::now_us();
         let response = client.send(client.new_request(), hold(tenant, TOKENS, ESTIMATE, 0)).await?;
-        in_doubt += ESTIMATE * response.unknown;
+        // A hold whose response was lost is released, but not refunded. That may also happen between two nodes.
+        in_doubt += ESTIMATE * (response.unknown + u64::from(time::now_us() - sent_us > RETRY_US));
         time::sleep_us(rng.random_range(0..2 * THINK_US)).await;
         // While the lender is down, a partition gets no loan.
         let Some(hold) = response.reply.ok().and_then(|incremented| incremented.hold) else { continue };
