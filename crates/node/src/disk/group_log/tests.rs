@@ -233,10 +233,12 @@ fn what_a_snapshot_has_moved_the_log_past_is_not_retried_forever() {
         fixture.vfs.set_capacity(None);
         let purge = Record::Purge { group: 1, up_to: covered };
         fixture.until(|fixture| {
-            // Storage refuses this until it has reported the full disk.
-            fixture.log.write_if_possible(vec![purge.clone()], "a purge of the log");
-            fixture.log.bounds().purged == Some(covered)
+            // Storage refuses this, or takes it back with an earlier write, until it has reported the full disk.
+            let (sender, written) = std::sync::mpsc::channel();
+            let submitted = fixture.log.log.submit(vec![purge.clone()], move |result| _ = sender.send(result.is_ok()));
+            submitted.is_ok() && written.recv() == Ok(true)
         });
+        assert_eq!(fixture.log.bounds().purged, Some(covered));
         assert!(fixture.log.is_stuck());
         fixture.until(|fixture| {
             fixture.log.retry();
@@ -245,7 +247,10 @@ fn what_a_snapshot_has_moved_the_log_past_is_not_retried_forever() {
         assert_eq!(fixture.done(), (0..fixture.next).collect::<Vec<_>>());
         fixture.next = covered + 1;
         fixture.write();
-        fixture.until(|fixture| fixture.done().last() == Some(&(covered + 1)));
+        fixture.until(|fixture| {
+            fixture.log.retry();
+            fixture.done().last() == Some(&(covered + 1))
+        });
     }
 }
 

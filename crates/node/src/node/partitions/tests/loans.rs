@@ -120,7 +120,7 @@ async fn with_tenant_down(with_lender: bool) -> (Cluster, Shop) {
     let node = if with_lender { lender } else { lender % 3 + 1 };
     shop.run(global(Limit::At(6))).await;
     shop.run(rate("all", "via=gateway", 40)).await;
-    shop.run(limiter::Increment { amount: 2, ..hold(0, 0) }).await;
+    shop.run(Increment { amount: 2, ..hold(0, 0) }).await;
     // The move voids its loans, so from here on, only its usage counts.
     shop.change(PlanChange::Isolate { value: value(0), nodes: vec![node] }).await;
     assert!(passed(&shop.run(check(0)).await));
