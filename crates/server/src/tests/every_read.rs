@@ -175,6 +175,8 @@ async fn every_read_gives_the_same_answer_after_a_queue_is_isolated() {
     for ((read, mut before), mut after) in before.into_iter().zip(scene.read_all("linearizable").await.into_values()) {
         // The first two say where the queue is, and the last one how old a cached reply is.
         let mut fields = vec!["space", "isolated_queue", "age_ms"];
+        // Estimates count down with the age of their forecast.
+        fields.extend(["earliest_in_ms", "likely_in_ms", "latest_in_ms"]);
         // A rule counts only its own buckets, and not those of its copy.
         fields.extend(read.starts_with("/v1/limiter/rules").then_some("buckets"));
         without(&mut before, &fields);
