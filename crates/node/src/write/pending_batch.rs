@@ -35,7 +35,7 @@ struct Decoded {
 impl Proposal {
     /// A batch of commands that came to this node. `encoded` is the encoding of `batch`.
     pub(crate) fn new(batch: Batch, encoded: Vec<u8>, callers: Vec<Option<AnswerSender>>) -> Self {
-        debug_assert_eq!(batch.envelopes.len(), callers.len(), "one entry for each envelope");
+        assert_eq!(batch.envelopes.len(), callers.len(), "one entry for each envelope");
         Self(Arc::new(Inner { encoded, decoded: Mutex::new(Decoded { batch: Some(batch), callers }) }))
     }
 
