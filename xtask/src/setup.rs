@@ -150,7 +150,9 @@ fn apt(sh: &Shell, packages: &[&str]) -> anyhow::Result<()> {
     eprintln!("installing from Debian: {}", packages.join(" "));
     let sudo = apt_update(sh)?;
     let _env = sh.push_env("DEBIAN_FRONTEND", "noninteractive");
-    cmd!(sh, "env {sudo...} apt-get install -y --no-install-recommends {packages...}").quiet().ignore_stdout().run()?;
+    // Another lane may be installing.
+    let options = ["-y", "--no-install-recommends", "-o", "DPkg::Lock::Timeout=600"];
+    cmd!(sh, "env {sudo...} apt-get install {options...} {packages...}").quiet().ignore_stdout().run()?;
     Ok(())
 }
 

@@ -12,7 +12,7 @@ use std::{
 use anyhow::{Context, ensure};
 
 /// How long commands may take.
-const PATIENCE: Duration = Duration::from_secs(120);
+const PATIENCE: Duration = Duration::from_secs(600);
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// A command that fails does not end the shell, so that its background jobs keep running. `willow_dev` stands for `willow dev`,
