@@ -39,8 +39,9 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         let host = [format!("{built}/willow-chaos"), "host".into(), "--kill-leader-every".into(), every.clone()];
         around.extend(host);
     }
-    // The demo is built once and not debugged, so incremental caches and debug information would only delay it.
-    let settings = [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+    // The demo is built once and not debugged, so incremental caches, debug information and optimization would only delay it.
+    let settings =
+        [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_DEV_OPT_LEVEL", "0")];
     cmd!(sh, "cargo build --profile {profile} {packages...}").envs(settings).run()?;
     let mut ci: Vec<&OsStr> = vec![OsStr::new("--repo"), arguments.repo.as_os_str()];
     if arguments.kill_leader_every.is_some() {
