@@ -204,6 +204,12 @@ pub enum Bug {
     ZoneHoldsMajority,
     /// Zones: the replicas of a node that stays away are not rebuilt.
     LostReplicaNotRebuilt,
+    /// Sessions: a late move to a partition brings back a session that has ended.
+    EndedSessionReturns,
+    /// Requests: an attempt that its caller has abandoned is retried, and takes capacity for nobody.
+    AbandonedAttemptRetried,
+    /// Time: a replica without any entry reports its wall clock as the time of the log.
+    EmptyReplicaTellsTime,
 }
 
 impl Bug {

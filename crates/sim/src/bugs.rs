@@ -120,6 +120,9 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::ResultsIgnoreReserve
         | Bug::FreeingNeedsSpace
         | Bug::ReadyDuringRepair
+        | Bug::EndedSessionReturns
+        | Bug::AbandonedAttemptRetried
+        | Bug::EmptyReplicaTellsTime
         | Bug::LearnerPromotedEarly => &[],
     }
 }

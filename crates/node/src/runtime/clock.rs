@@ -329,7 +329,7 @@ impl LogClock {
     pub(crate) fn reading(&self, index: u64) -> Reading {
         let (monotonic_ms, wall_ms) = (self.clock.monotonic_ms(), self.clock.now_ms());
         let mut state = self.state.lock();
-        if !state.has_time {
+        if !state.has_time && !bugs::is_on(Bug::EmptyReplicaTellsTime) {
             return Reading { index, log_ms: 0, is_in_doubt: true };
         }
         state.recall(monotonic_ms);

@@ -21,7 +21,10 @@ use willow_core::{
         PartitionOutcome, PartitionView, Route, RoutedRead, RoutedReply, ValueHash,
     },
 };
-use willow_model::Id;
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
 use willow_query::Filter;
 
 use crate::{
@@ -114,7 +117,8 @@ impl Call {
 
     /// Fails if the caller retries by itself. It may have been refused since, so another attempt could take something for nobody.
     pub(super) fn check_may_retry(&self) -> Result<()> {
-        if self.is_left.load(Ordering::Relaxed) { Err(Refusal::WaitCancelled.into()) } else { Ok(()) }
+        let is_abandoned = self.is_left.load(Ordering::Relaxed) && !bugs::is_on(Bug::AbandonedAttemptRetried);
+        if is_abandoned { Err(Refusal::WaitCancelled.into()) } else { Ok(()) }
     }
 
     pub(super) fn part(&self, part: Part) -> Self {

@@ -16,7 +16,10 @@ use willow_core::{
         ValueHash,
     },
 };
-use willow_model::Id;
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
 
 use super::router::{Call, Executed, Result, Router, all, owner, unexpected, whole};
 use crate::ProposeError;
@@ -97,7 +100,8 @@ impl Router {
     }
 
     pub(super) async fn adopt(&self, map: &PartitionMap, session: SessionId, bound: BoundSession) -> Result<()> {
-        let call = Call::default().with_request(Some(adoption_of(session)?));
+        let once = Some(adoption_of(session)?).filter(|_| !bugs::is_on(Bug::EndedSessionReturns));
+        let call = Call::default().with_request(once);
         match self.send(owner(map, bound.hash), &call, PartitionCommand::AdoptSession(bound).into()).await {
             // Another request was first, or the session has ended. The partition says which.
             Ok(_) | Err(ProposeError::Refused(Refusal::RequestIdReused | Refusal::WaitCancelled)) => Ok(()),

@@ -251,12 +251,15 @@ async fn a_deadline_in_the_past_is_not_waited_for() {
 }
 
 /// The first snapshot of a space that has moved has the index 0, like a replica that has nothing yet.
+#[cfg(feature = "sim")]
 #[test]
 fn failure_145_an_empty_replica_does_not_pass_on_its_wall_clock() {
-    let [leader, empty] = [1_000, 300_000].map(|wall_ms| LogClock::new(Arc::new(ManualClock::new(wall_ms))));
-    leader.observe(0, 1_000);
-    leader.start_leading();
-    leader.learn(empty.reading(0));
-    leader.settle(true);
-    assert_eq!((leader.now_ms(), empty.offset(0).progress), (1_000, None));
+    crate::testing::catches(&[Bug::EmptyReplicaTellsTime], || async {
+        let [leader, empty] = [1_000, 300_000].map(|wall_ms| LogClock::new(Arc::new(ManualClock::new(wall_ms))));
+        leader.observe(0, 1_000);
+        leader.start_leading();
+        leader.learn(empty.reading(0));
+        leader.settle(true);
+        (leader.now_ms(), empty.offset(0).progress) == (1_000, None)
+    });
 }

@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use futures_util::future::{join, join_all};
-use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use willow_core::chain::GetItemChain;
 use willow_core::limiter::{self, Blocking, ExplainLimits, Increment, Limit};
 use willow_core::partition::PlanChange;
@@ -227,7 +225,7 @@ fn loans_change_hands_over_a_round_trip_of_300_ms() {
 /// The client polls, and its next attempt may already have been refused.
 #[test]
 fn failure_144_an_attempt_whose_caller_has_left_does_not_ask_again() {
-    SimRuntime::with_seed(1).block_on(Box::pin(async {
+    catches(&[Bug::AbandonedAttemptRetried], || async {
         let (cluster, shop) = partitioned(3, 2).await;
         shop.run(global(Limit::At(1))).await;
         let (increment, request) = (Increment { wait_ms: 1, ..hold(1, 0) }, RequestId::new("polls"));
@@ -235,6 +233,6 @@ fn failure_144_an_attempt_whose_caller_has_left_does_not_ask_again() {
         let Ok(Proposed::Waiting(waiting)) = proposed else { panic!("it waits for a loan") };
         assert!(waiting.within(Duration::ZERO).await.is_none());
         sleep_ms(1_000).await;
-        shop.run(hold(2, 0)).await;
-    }));
+        shop.try_run(hold(2, 0)).await.is_ok()
+    });
 }

@@ -1,20 +1,19 @@
 //! A session moves from the home to a partition, and the node that moves it is slow.
 
-use openraft::AsyncRuntime;
-use openraft_rt_sim::SimRuntime;
 use willow_core::locker::{self, Acquire, CreateSession, EndSession, HeartbeatSession};
 use willow_core::partition::{HomeCommand, PartitionOutcome, ValueHash};
 use willow_core::{Operation, Outcome, Refusal};
+use willow_model::bugs::Bug;
 
 use super::shop::*;
-use crate::testing::sleep_ms;
+use crate::testing::{catches, sleep_ms};
 
 const TTL_MS: u64 = 2_000;
 
 #[test]
 fn failure_143_a_late_adoption_does_not_bring_back_a_session_that_has_ended() {
     for expires in [true, false] {
-        SimRuntime::with_seed(1).block_on(Box::pin(async move {
+        catches(&[Bug::EndedSessionReturns], || async move {
             let (cluster, shop) = partitioned(3, 2).await;
             let map = shop.settled().await.state.map;
             let created = shop.run(CreateSession { ttl_ms: TTL_MS, owner: None }).await;
@@ -37,7 +36,7 @@ fn failure_143_a_late_adoption_does_not_bring_back_a_session_that_has_ended() {
             }
             assert!(is_over().await);
             router.adopt(&map, session, bound).await.unwrap();
-            assert!(is_over().await && shop.try_run(acquire).await.is_err(), "it has expired: {expires}");
-        }));
+            is_over().await && shop.try_run(acquire).await.is_err()
+        });
     }
 }
