@@ -210,6 +210,8 @@ pub enum Bug {
     AbandonedAttemptRetried,
     /// Time: a replica without any entry reports its wall clock as the time of the log.
     EmptyReplicaTellsTime,
+    /// Snapshots: the transfer of a snapshot that a node already has keeps it from writing its own.
+    OldTransferBlocksSnapshots,
 }
 
 impl Bug {

@@ -284,10 +284,11 @@ impl Snapshots {
         tasks: &dyn Tasks,
     ) -> Result<Written, SnapshotError> {
         let busy = self.lock().await;
-        if replica.blocking_read(|state| state.is_unloaded) {
+        let (is_unloaded, applied) = replica.blocking_read(|state| (state.is_unloaded, state.applied));
+        if is_unloaded {
             return Err(failed("the snapshot from the leader could not be installed; restart this node"));
         }
-        if self.is_newer_one_coming(now_ms) {
+        if self.is_newer_one_coming(applied, now_ms) {
             return Ok(Written::Done);
         }
         let mut writing = SnapshotJob::new(Arc::clone(self), Arc::clone(replica), busy);

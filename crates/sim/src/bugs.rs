@@ -123,6 +123,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::EndedSessionReturns
         | Bug::AbandonedAttemptRetried
         | Bug::EmptyReplicaTellsTime
+        | Bug::OldTransferBlocksSnapshots
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -5,8 +5,8 @@ use xshell::{Shell, cmd};
 
 use crate::{clients, console, deploy, go, java, proxies, setup, simulate, site, skip};
 
-/// Each takes several seconds of CPU time. Seed 6 shows an open fault, which docs/internals/reliability.md describes.
-const SEEDS: [&str; 4] = ["--from", "7", "--seeds", "30"];
+/// Each takes several seconds of CPU time.
+const SEEDS: [&str; 2] = ["--seeds", "30"];
 
 /// Property tests use the same cases each time, so that a change fails only for what it did. `cargo test` draws new ones.
 const CASES: &str = "17";

@@ -10,7 +10,7 @@ use willow_model::bugs::{self, Bug};
 use crate::group::background::SHRINK_CHECK_MS;
 use crate::testing::commands::take_lock;
 use crate::testing::queue::{create, dequeue, enqueue, propose, queue, waiting_items};
-use crate::testing::{Cluster, sleep_ms};
+use crate::testing::{Cluster, catches, sleep_ms};
 use crate::{Config, Node, PayloadError};
 
 const LOG_BYTES: u64 = 200_000;
@@ -44,6 +44,20 @@ fn a_wake_up_from_during_a_snapshot_causes_no_second_one() {
         node.inner.data.replica.snapshot_due.notify_one();
         sleep_ms(3 * SHRINK_CHECK_MS).await;
         assert_eq!(node.stats().snapshots, 1);
+    });
+}
+
+#[test]
+fn failure_146_a_transfer_of_an_old_snapshot_delays_no_new_one() {
+    catches(&[Bug::OldTransferBlocksSnapshots], || async {
+        let cluster = Cluster::with(1, small_thresholds).await;
+        let (node, data) = (cluster.node(1), &cluster.node(1).inner.data);
+        fill(node, 25).await;
+        let old = crate::record::encode(&data.snapshots.latest_head().unwrap()).unwrap();
+        data.snapshots.start_receiving(&old, data.clock.monotonic_ms()).unwrap();
+        propose(node, take_lock("newer")).await;
+        node.snapshot().await.unwrap();
+        node.stats().snapshots == 2
     });
 }
 

@@ -121,8 +121,7 @@ impl Snapshots {
         if next != chunks {
             return Err(failed(format!("got {next} of {chunks} chunks")));
         }
-        let index = |id: Option<EntryId>| id.map(|id| id.index);
-        if index(head.last) <= index(applied) {
+        if !is_newer(&head, applied) {
             return Ok(None);
         }
         payloads.flush()?;
@@ -162,13 +161,19 @@ impl Snapshots {
     }
 
     /// Whether a newer snapshot comes from the leader, or has to be installed.
-    pub(super) fn is_newer_one_coming(&self, now_ms: u64) -> bool {
+    pub(super) fn is_newer_one_coming(&self, applied: Option<EntryId>, now_ms: u64) -> bool {
         let mut current = self.incoming.current.lock();
         // A leader that failed does not continue this transfer.
         current.take_if(|incoming| now_ms.saturating_sub(incoming.at_ms) > IDLE_MS);
+        // A late or repeated message has begun this one, or the node has caught up by the log of another leader.
+        current.take_if(|incoming| !is_newer(&incoming.head, applied) && !bugs::is_on(Bug::OldTransferBlocksSnapshots));
         let has_received = Arc::strong_count(&self.incoming.received) > 1;
         current.is_some() || has_received && !bugs::is_on(Bug::NewestSnapshotInstalled)
     }
+}
+
+fn is_newer(head: &SnapshotHead, applied: Option<EntryId>) -> bool {
+    head.last.map(|id| id.index) > applied.map(|id| id.index)
 }
 
 fn replaced() -> SnapshotError {
