@@ -24,6 +24,14 @@ impl Placement {
         Some(self.best(&group.nodes)).filter(|nodes| *nodes != group.nodes)
     }
 
+    /// Whether the group has as many replicas, in as many zones, as one that the cluster has placed by itself.
+    pub(crate) fn is_fully_replicated(&self, group: &GroupRecord) -> bool {
+        let mut ranked: Vec<_> = self.nodes.iter().collect();
+        ranked.sort_by_key(|it| !group.nodes.contains(&it.node));
+        let wanted = zones::choose(&ranked, group.nodes.len().max(zones::REPLICAS));
+        group.nodes == wanted && group.members.nodes == wanted
+    }
+
     /// Whether the members of the group are changing, and nothing keeps that from ending.
     pub(crate) fn is_moving(&self, group: &GroupRecord) -> bool {
         let can_end = group.nodes.iter().all(|node| self.answering.contains(node)) && self.has_majority(group);

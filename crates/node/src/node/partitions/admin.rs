@@ -68,8 +68,10 @@ impl Node {
                         nodes: self.inner.group_record(group).map_or_else(everyone, |group| group.members.nodes),
                     },
                 );
-                let lacks_group =
-                    group == GroupId::DATA && *index != HOME && router.own_group(&state, *index).is_some();
+                let has_nodes = |nodes: &Vec<u64>| {
+                    self.inner.group_record(group).is_some_and(|group| nodes.is_empty() || group.nodes == *nodes)
+                };
+                let lacks_group = *index != HOME && router.own_group(&state, *index).is_some_and(|it| !has_nodes(&it));
                 let moving =
                     records.iter().find(|(other, _)| other == index).and_then(|(_, record)| self.percent_moved(record));
                 percents.push(if lacks_group { 0 } else { moving.unwrap_or(100) });
@@ -121,7 +123,10 @@ impl Node {
                 (Some(state), PlanChange::Isolate { value, .. } | PlanChange::Rejoin(value))
                     if state.percent_done().is_none() =>
                 {
-                    moves_neighbours = router.outweighs_neighbours(&state, ValueHash::of(value.as_ref())).await?;
+                    let hash = ValueHash::of(value.as_ref());
+                    moves_neighbours = (matches!(change, PlanChange::Isolate { .. })
+                        || router.is_fully_replicated(state.map.owner(hash).space))
+                        && router.outweighs_neighbours(&state, hash).await?;
                 }
                 _ => {}
             }
@@ -213,6 +218,12 @@ impl Router {
             .change_spaces(space_list::Command::MarkPartitioned { name: record.name.clone() }, None)
             .await
             .map(drop)
+    }
+
+    /// Values that are not isolated must never depend on the few nodes that an operator has chosen for another one.
+    fn is_fully_replicated(&self, partition: SpaceNumber) -> bool {
+        let inner = &self.node.inner;
+        inner.group_record(inner.group_of(partition)).is_none_or(|group| inner.placement().is_fully_replicated(&group))
     }
 
     /// Whether a value has more rows than all others of its hash partition. Those can move in small transfers, and it cannot.

@@ -130,7 +130,9 @@ impl Router {
             .filter(|node| node.state == NodeState::Active)
             .map(|node| node.node)
             .collect();
-        match state.isolated.iter().find(|isolated| isolated.index == index) {
+        // The partition of a large value moves to its nodes only when the neighbours have left it.
+        let has_other_values = || state.map.owners.widths().get(&index).is_some_and(|width| *width > 1);
+        match state.isolated.iter().find(|isolated| isolated.index == index && !has_other_values()) {
             Some(isolated) if isolated.nodes.iter().all(|node| active.contains(node)) => Some(isolated.nodes.clone()),
             isolated => (isolated.is_some() || state.is_spread || active.len() > SHARED_UP_TO_NODES).then(Vec::new),
         }

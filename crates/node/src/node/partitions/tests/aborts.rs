@@ -58,13 +58,14 @@ async fn counts(shop: &Shop) -> (u64, u64) {
     (counts.waiting, counts.in_flight)
 }
 
-/// The value is larger than its neighbours, so they move to node 3, in two transfers.
+/// The neighbours of the value move to node 3, in two transfers. Only an older node would plan this.
 async fn survives_the_receiver(is_committed: bool) -> bool {
     let (mut cluster, shop, [receiver, _]) = with_isolated_tenant().await;
     add_items(&shop, 0..550, |_| 0).await;
     add_items(&shop, 550..900, |number| 1 + number % 20).await;
     let moves_last = (1..=20).max_by_key(|tenant| ValueHash::of(value(*tenant).as_ref())).unwrap();
-    cluster.node(1).change_partitions(shop.space, PlanChange::Rejoin(value(0)), None).await.unwrap();
+    let plan = HomeCommand::Plan { home: shop.space, change: PlanChange::Rejoin(value(0)), moves_neighbours: true };
+    cluster.node(1).router(shop.space).order(shop.space, plan).await.unwrap();
     let is_time = |next: Option<RowPosition>| if is_committed { next.is_none() } else { has_some_rows(next) };
     until_frozen(cluster.node(3).router(shop.space), receiver, is_time).await;
     shop.crash(&mut cluster, 3).await;
@@ -186,6 +187,33 @@ fn an_isolation_can_be_taken_back_at_any_time() {
             aborts > 0
         });
     }
+}
+
+#[test]
+fn failure_147_the_neighbours_of_a_large_value_are_never_on_its_few_nodes() {
+    catches(&[], || async {
+        let (cluster, shop) = partitioned(3, 1).await;
+        add_items(&shop, 0..500, |_| 0).await;
+        add_items(&shop, 500..850, |number| 1 + number % 20).await;
+        let (node, mut is_safe) = (cluster.node(1), true);
+        for change in [PlanChange::Isolate { value: value(0), nodes: vec![3] }, PlanChange::Rejoin(value(0))] {
+            let (is_isolating, mut nodes) = (change != PlanChange::Rejoin(value(0)), Vec::new());
+            node.change_partitions(shop.space, change, None).await.unwrap();
+            for _ in 0..2_000 {
+                let now = node.partitions(shop.space, false).await.unwrap().unwrap();
+                let place = |tenant| &now.places[&now.state.map.owners.of(ValueHash::of(value(tenant).as_ref()))];
+                let wanted = |tenant| node.inner.group_record(place(tenant).group).map_or(3, |it| it.nodes.len());
+                is_safe &= (1..=20).all(|tenant| place(tenant).nodes.len() == 3 && wanted(tenant) == 3);
+                nodes.clone_from(&place(0).nodes);
+                if now.percent_done.is_none() {
+                    break;
+                }
+                sleep_ms(10).await;
+            }
+            assert_eq!(nodes, if is_isolating { vec![3] } else { vec![1, 2, 3] });
+        }
+        is_safe && counts(&shop).await == (850, 0)
+    });
 }
 
 #[test]
