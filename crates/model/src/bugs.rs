@@ -212,6 +212,8 @@ pub enum Bug {
     EmptyReplicaTellsTime,
     /// Snapshots: the transfer of a snapshot that a node already has keeps it from writing its own.
     OldTransferBlocksSnapshots,
+    /// Routing: a leader that is cut off from its group keeps the requests that other nodes forward to it.
+    CutOffLeaderKeepsRequests,
 }
 
 impl Bug {

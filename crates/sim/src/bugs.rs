@@ -124,6 +124,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::AbandonedAttemptRetried
         | Bug::EmptyReplicaTellsTime
         | Bug::OldTransferBlocksSnapshots
+        | Bug::CutOffLeaderKeepsRequests
         | Bug::LearnerPromotedEarly => &[],
     }
 }

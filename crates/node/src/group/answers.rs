@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use willow_core::read::Step;
 use willow_core::{Outcome, ReadReply, Reading, Refusal};
+use willow_model::bugs::{self, Bug};
 
 use super::Group;
 use crate::net::wire::{Answer, Appended, Call, Refused, SpaceRead};
@@ -36,6 +37,11 @@ impl Group {
                 consensus.snapshot_chunks(chunks).await
             }
             Call::SnapshotEnd(end) => consensus.snapshot_end(end).await,
+            // The other node may reach a majority that has another leader. Here, its request would only time out.
+            Call::Propose { .. } if self.turns_away(consensus.has_lost_majority()) => {
+                Ok(Answer::Proposed(Err(ProposeError::NotLeader { leader: None })))
+            }
+            Call::Read(_) if self.turns_away(self.has_no_leader()) => Ok(Answer::Read(Err(ReadError::NoLeader))),
             Call::Propose { envelope, connection } => {
                 Ok(self.answer_propose(envelope, Caller { node: from, connection }).await)
             }
@@ -78,6 +84,14 @@ impl Group {
             | Call::Stalled
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }
+    }
+
+    /// Whether a forwarded request is refused. It wakes the group all the same, so that its retry can succeed.
+    fn turns_away(&self, is_cut_off: bool) -> bool {
+        if is_cut_off {
+            self.consensus.wake();
+        }
+        is_cut_off && !bugs::is_on(Bug::CutOffLeaderKeepsRequests)
     }
 
     /// Reads a space. Commands can be applied between two steps of a long read, and other long reads have their turns.

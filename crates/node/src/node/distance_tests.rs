@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use willow_core::locker::ValidateLock;
 use willow_model::bugs::Bug;
 
-use crate::testing::commands::take_lock;
+use crate::testing::commands::{grant, take_lock};
 use crate::testing::{Cluster, catches, sleep_ms, within};
-use crate::{Config, GroupId, Lane, Node, Peer, Transport, TransportError};
+use crate::{Caller, Config, GroupId, Lane, Node, NodeId, Peer, Transport, TransportError};
 
 /// How long a call from one node to another and its answer take, in ms. `None` if the message is lost.
 type Delays = Box<dyn Fn(u64, u64, Lane) -> [Option<u64>; 2]>;
@@ -164,4 +165,28 @@ fn failure_101_a_leader_that_cannot_commit_is_replaced() {
             is_served && cluster.node(leader).stats().leader_stalls > 0
         });
     }
+}
+
+#[test]
+fn failure_148_a_leader_that_is_cut_off_from_its_group_keeps_no_forwarded_request() {
+    catches(&[Bug::CutOffLeaderKeepsRequests], async || {
+        set_links(|_, _, _| [Some(0); 2]);
+        let cluster = Cluster::with(5, delayed).await;
+        let group = cluster.node(1).create_group(&[3, 4, 5].map(NodeId)).await.expect("they are active");
+        let lock = async |node: u64, name: &str| {
+            let proposed = cluster.node(node).propose_in_group(group, take_lock(name), None, Caller::default());
+            proposed.await.ok()?.outcome().await.ok()
+        };
+        let (held, token) = grant(&lock(2, "held").await.expect("it has a leader"));
+        lock(1, "before").await.expect("now both know the leader");
+        let leader = cluster.leader(group).expect("there is one");
+        set_links(move |from, to, _| [(from.min(to) < 3 || (from != leader && to != leader)).then_some(0); 2]);
+        let afterwards = async {
+            sleep_ms(4_000).await;
+            let started_ms = now_ms(cluster.node(1));
+            let read = cluster.node(2).read_in_group(group, ValidateLock { lock: held, token }.into(), 0).await;
+            read.is_ok() && lock(1, "after").await.is_some() && now_ms(cluster.node(1)) < started_ms + 1_000
+        };
+        futures_util::future::join(lock(1, "in flight"), afterwards).await.1
+    });
 }

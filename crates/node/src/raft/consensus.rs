@@ -250,6 +250,9 @@ pub(crate) trait Consensus: Debug + Send + Sync {
     /// `activity`. Returns whether the member sleeps.
     fn sleep(&self, activity: u64) -> bool;
 
+    /// Whether this member leads, but no majority has answered it lately. This is also so just after a sleep.
+    fn has_lost_majority(&self) -> bool;
+
     /// Ends the sleep.
     fn wake(&self);
 

@@ -328,6 +328,10 @@ impl Consensus for LoneMember {
         true
     }
 
+    fn has_lost_majority(&self) -> bool {
+        false
+    }
+
     fn wake(&self) {}
 
     fn is_asleep(&self) -> bool {

@@ -440,6 +440,10 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
         self.timers.sleep.fall_asleep(activity)
     }
 
+    fn has_lost_majority(&self) -> bool {
+        self.timers.has_lost_majority()
+    }
+
     fn wake(&self) {
         self.timers.wake();
     }
