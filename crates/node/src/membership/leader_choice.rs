@@ -40,7 +40,10 @@ impl LeaderChoice {
     /// The round-trip time from a voter to a majority, if it is known. `u64::MAX` if it reaches none.
     fn commit_ms(&self, node: NodeId, voters: &[NodeId]) -> Option<u64> {
         let round_trips = self.candidates.get(&node)?.as_ref()?;
-        let mut times: Vec<u64> = round_trips.iter().filter(|(to, _)| voters.contains(to)).map(|(_, ms)| *ms).collect();
+        // A node that has just started reports no distance yet, but the other end of the link knows it.
+        let back_ms = |to: &NodeId| Some(self.candidates.get(to)?.as_ref()?.iter().find(|(it, _)| *it == node)?.1);
+        let to_voters = round_trips.iter().filter(|(to, _)| voters.contains(to));
+        let mut times: Vec<u64> = to_voters.map(|(to, ms)| back_ms(to).unwrap_or(0).max(*ms)).collect();
         times.push(0);
         times.sort_unstable();
         Some(times.get(voters.len() / 2).copied().unwrap_or(u64::MAX))
@@ -65,6 +68,14 @@ mod tests {
             preferred: preferred.iter().copied().map(NodeId).collect(),
         };
         choice.suitable(&[1, 2, 3].map(NodeId)).into_iter().map(|node| node.0).collect()
+    }
+
+    #[test]
+    fn a_node_that_has_just_started_does_not_look_near() {
+        let links = [(1, [(2, 300), (3, 300)]), (2, [(1, 300), (3, 300)]), (3, [(1, 0), (2, 0)])];
+        let candidates = links.map(|(node, to)| (NodeId(node), Some(to.map(|(to, ms)| (NodeId(to), ms)).into())));
+        let choice = LeaderChoice { candidates: candidates.into(), preferred: BTreeSet::new() };
+        assert_eq!(choice.suitable(&[1, 2, 3].map(NodeId)).len(), 3);
     }
 
     #[test]
