@@ -83,7 +83,9 @@ impl Inner {
                     is_pinned: group.is_pinned,
                 });
             let nodes = catalogue.nodes().filter(|node| node.state == NodeState::Active).cloned().collect();
-            ZoneRisks { nodes, groups: first.into_iter().chain(listed).collect() }
+            let is_down = |node: &u64| self.peers.links.silent_ms(NodeId(*node)).is_some();
+            let down = catalogue.nodes().map(|node| node.node).filter(is_down).collect();
+            ZoneRisks { nodes, down, groups: first.into_iter().chain(listed).collect() }
         })
     }
 

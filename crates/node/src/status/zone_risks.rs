@@ -20,6 +20,8 @@ pub(crate) struct PlacedGroup {
 #[derive(Debug)]
 pub(crate) struct ZoneRisks {
     pub(crate) nodes: Vec<NodeRecord>,
+    /// The nodes that do not answer.
+    pub(crate) down: BTreeSet<u64>,
     pub(crate) groups: Vec<PlacedGroup>,
 }
 
@@ -27,17 +29,20 @@ impl ZoneRisks {
     /// The number of groups that the loss of some zone would stop.
     pub(crate) fn groups_at_risk(&self) -> usize {
         let zones = self.zones();
-        self.groups.iter().filter(|group| zones.values().any(|nodes| depends_on(group, nodes))).count()
+        self.groups.iter().filter(|group| zones.values().any(|nodes| self.depends_on(group, nodes))).count()
     }
 
     /// Each has its cause and its cure. A cluster without zones has none, unless a node is away.
     pub(crate) fn warnings(&self) -> Vec<String> {
         let (zones, mut warnings) = (self.zones(), Vec::new());
         for (zone, nodes) in &zones {
-            let groups: Vec<_> = self.groups.iter().filter(|group| depends_on(group, nodes)).collect();
+            let groups: Vec<_> = self.groups.iter().filter(|group| self.depends_on(group, nodes)).collect();
             let cure = match groups.iter().all(|group| group.is_pinned) {
                 _ if groups.is_empty() => continue,
                 _ if zones.len() < 3 => "A cluster needs nodes in three zones to survive the loss of one",
+                _ if groups.iter().all(|group| has_majority_without(group, nodes)) => {
+                    "Some of their voters in other zones are unreachable: start these nodes, or remove them"
+                }
                 true => "Their nodes were chosen with --nodes: choose three nodes in three zones",
                 false => {
                     "Replicas move by themselves while the nodes of three zones are up, unless they were chosen with --nodes"
@@ -50,10 +55,23 @@ impl ZoneRisks {
                 "these nodes have no zone, so each counts as a zone of its own: {nodes}. Start them with --zone"
             ));
         }
+        for (first, second) in zones.keys().flat_map(|first| zones.keys().map(move |second| (first, second))) {
+            if first < second && first.to_lowercase() == second.to_lowercase() {
+                warnings.push(format!(
+                    "the zones {first} and {second} differ only in case, and count as two. If they are one, correct --zone"
+                ));
+            }
+        }
         let wanted: BTreeSet<&str> = self.nodes.iter().map(|node| &*node.facts.leader_zone).collect();
         match wanted.first().filter(|zone| !zone.is_empty()) {
             _ if wanted.len() > 1 => {
-                warnings.push("the nodes have different values of --leader-zone. Give all the same".to_owned())
+                let of = |zone: &&str| {
+                    let nodes = self.ids(|node| &*node.facts.leader_zone == *zone).unwrap_or_default();
+                    format!("{} on {nodes}", if zone.is_empty() { "unset" } else { zone })
+                };
+                let values = wanted.iter().map(of).collect::<Vec<_>>().join("; ");
+                warnings
+                    .push(format!("the nodes have different values of --leader-zone ({values}). Give all the same"));
             }
             Some(zone) if !zones.contains_key(zone) => {
                 warnings
@@ -64,10 +82,15 @@ impl ZoneRisks {
         if let Some(nodes) = self.ids(|node| node.is_away) {
             warnings.push(format!(
                 "these nodes have been unreachable for longer than --rebuild-after: {nodes}. Their replicas are rebuilt on other \
-                 nodes where the zones allow it. Start them, or remove them with `willow cluster remove`"
+                 nodes, unless that would give one zone a majority. Start them, or remove them with `willow cluster remove`"
             ));
         }
         warnings
+    }
+
+    /// Whether the group has a majority now, but none without these nodes.
+    fn depends_on(&self, group: &PlacedGroup, nodes: &BTreeSet<u64>) -> bool {
+        has_majority_without(group, &self.down) && !has_majority_without(group, &(nodes | &self.down))
     }
 
     fn zones(&self) -> BTreeMap<&str, BTreeSet<u64>> {
@@ -85,10 +108,8 @@ impl ZoneRisks {
     }
 }
 
-/// Whether the group has no majority without these nodes.
-fn depends_on(group: &PlacedGroup, nodes: &BTreeSet<u64>) -> bool {
-    let lost = group.voters.iter().filter(|node| nodes.contains(node)).count();
-    lost > 0 && 2 * lost >= group.voters.len()
+fn has_majority_without(group: &PlacedGroup, nodes: &BTreeSet<u64>) -> bool {
+    2 * group.voters.iter().filter(|node| !nodes.contains(node)).count() > group.voters.len()
 }
 
 fn names(groups: &[&PlacedGroup]) -> String {
@@ -107,8 +128,9 @@ mod tests {
     fn warnings(zones: &str, leader_zone: &str, voters: &[u64], is_pinned: bool) -> String {
         let mut nodes = Placement::of_zones(zones).nodes;
         nodes.iter_mut().for_each(|node| node.facts.leader_zone = leader_zone.into());
+        let down = nodes.iter().filter(|node| node.is_away).map(|node| node.node).collect();
         let groups = vec![PlacedGroup { name: "shop/1".to_owned(), voters: voters.to_vec(), is_pinned }];
-        ZoneRisks { nodes, groups }.warnings().join("\n")
+        ZoneRisks { nodes, down, groups }.warnings().join("\n")
     }
 
     #[test]
@@ -126,5 +148,24 @@ mod tests {
         assert!(warnings("ab-", "", &[1, 2, 3], false).contains("a zone of its own: 3. Start them with --zone"));
         assert!(warnings("abc", "d", &[1, 2, 3], false).contains("in zone d, but no node is"));
         assert!(warnings("abC", "", &[1, 2, 3], false).contains("longer than --rebuild-after: 3."));
+    }
+
+    #[test]
+    fn settings_that_differ_by_mistake_are_named() {
+        let mut nodes = Placement::of_zones("aba").nodes;
+        (nodes[2].facts.zone, nodes[1].facts.leader_zone) = ("A".into(), "b".into());
+        let warnings = ZoneRisks { nodes, down: BTreeSet::new(), groups: Vec::new() }.warnings();
+        assert!(warnings[0].starts_with("the zones A and a differ only in case"), "{warnings:?}");
+        assert!(warnings[1].contains("--leader-zone (unset on 1, 3; b on 2)"), "{warnings:?}");
+    }
+
+    #[test]
+    fn voters_that_are_down_count_as_lost() {
+        let all = [1, 2, 3, 4, 5];
+        assert_eq!(warnings("abcab", "", &all, false), "");
+        let one_down = warnings("Abcab", "", &all, false);
+        assert!(one_down.starts_with("the loss of zone b would stop these groups: shop/1. Some of their voters"));
+        assert_eq!(one_down.matches("the loss of zone").count(), 1);
+        assert!(!warnings("ABCab", "", &all, false).contains("the loss of zone"), "it has stopped already");
     }
 }
