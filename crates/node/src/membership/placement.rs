@@ -24,6 +24,18 @@ impl Placement {
         Some(self.best(&group.nodes)).filter(|nodes| *nodes != group.nodes)
     }
 
+    /// The nodes that a new group should get instead of those that the catalogue has chosen without knowing which ones answer.
+    pub(crate) fn for_new_group(&self, group: &GroupRecord) -> Option<Vec<u64>> {
+        if group.is_pinned || group.state != GroupState::Founding {
+            return None;
+        }
+        let is_member = |node: &NodeRecord| group.nodes.contains(&node.node);
+        let mut ranked: Vec<_> =
+            self.nodes.iter().filter(|it| is_member(it) || self.usable.contains(&it.node)).collect();
+        ranked.sort_by_key(|it| (!self.answering.contains(&it.node), !is_member(it)));
+        Some(zones::choose(&ranked, group.nodes.len())).filter(|nodes| *nodes != group.nodes)
+    }
+
     /// Whether the group has as many replicas, in as many zones, as one that the cluster has placed by itself.
     pub(crate) fn is_fully_replicated(&self, group: &GroupRecord) -> bool {
         let mut ranked: Vec<_> = self.nodes.iter().collect();
@@ -106,6 +118,18 @@ mod tests {
         assert_eq!(correction("---", &[2]), Some(vec![1, 2, 3]));
         let pinned = GroupRecord { is_pinned: true, ..group(&[1, 2, 4]) };
         assert_eq!(Placement::of_zones("aabbcc").correction(&pinned), None);
+    }
+
+    #[test]
+    fn a_new_group_avoids_silent_nodes_where_the_zones_allow_it() {
+        let new = GroupRecord { state: GroupState::Founding, ..group(&[1, 3, 5]) };
+        let mut placement = Placement::of_zones("aabbcc");
+        assert_eq!(placement.for_new_group(&new), None);
+        for (silent, expected) in [(5, Some(vec![1, 3, 6])), (6, None)] {
+            placement.answering.remove(&silent);
+            placement.usable.remove(&silent);
+            assert_eq!(placement.for_new_group(&new), expected);
+        }
     }
 
     #[test]

@@ -108,6 +108,9 @@ impl Inner {
         // The catalogue of a new cluster may not have its first node yet.
         self.announce().await;
         let record = self.change_spaces(isolate, request_id).await?;
+        if let Some(group) = record.moving_to {
+            self.avoid_silent_nodes(GroupId(group)).await;
+        }
         self.moves_wanted.notify_one();
         Ok(record)
     }

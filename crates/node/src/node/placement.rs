@@ -41,6 +41,16 @@ impl Inner {
         }
     }
 
+    /// Keeps a new group off nodes that have stopped, but are not away yet. If this fails, their replicas are rebuilt later.
+    pub(super) async fn avoid_silent_nodes(&self, group: GroupId) {
+        let Some(nodes) = self.group_record(group).and_then(|record| self.placement().for_new_group(&record)) else {
+            return;
+        };
+        if let Err(error) = self.change_group(GroupCommand::Place { group: group.0, nodes, pin: false }).await {
+            tracing::debug!(%group, %error, "the new group keeps a node that does not answer");
+        }
+    }
+
     /// Tells the catalogue which nodes have not answered for too long, and which are back.
     async fn note_away_nodes(&self) {
         if !self.catalogue.version().has(Feature::Zones) || bugs::is_on(Bug::LostReplicaNotRebuilt) {

@@ -111,6 +111,24 @@ fn failure_103_the_replicas_of_a_node_that_stays_away_are_rebuilt_in_its_zone() 
 }
 
 #[test]
+fn a_node_that_has_just_stopped_is_a_risk_and_gets_no_new_group() {
+    catches(&[], async || {
+        let (mut cluster, _) = six_nodes(in_zones).await;
+        cluster.crash(2);
+        sleep_ms(4_000).await;
+        let node = cluster.node(1);
+        for name in ["x", "y", "z"] {
+            node.create_space(name, None).await.expect("the name is free");
+            let group = node.isolate_space(name, &[], None).await.expect("it exists").moving_to.expect("a group");
+            sleep_ms(1_000).await;
+            let nodes = node.inner.group_record(GroupId(group)).expect("it is listed").nodes;
+            assert!(nodes.len() == 3 && !nodes.contains(&3), "{nodes:?}");
+        }
+        node.stats().groups_at_risk > 0
+    });
+}
+
+#[test]
 fn leaders_are_in_the_preferred_zone_whenever_it_is_there() {
     catches(&[], async || {
         let (mut cluster, spaces) = six_nodes(|config| {
