@@ -22,7 +22,10 @@ pub enum Unavailable {
     Stopped(String),
     /// This node knows no leader, or it is the leader but has no contact to a majority. Most members are not reachable,
     /// or there is an election.
-    #[error("there is no leader with a majority; check that a majority of the nodes is running and connected")]
+    #[error(
+        "a Raft group has no leader with a majority; `willow cluster status` names the unavailable groups, \
+         their spaces or partitions, and their nodes"
+    )]
     NoLeader,
     /// This node was removed from the cluster.
     #[error("this node was removed from the cluster; to let it join again, empty its data directory")]
@@ -72,7 +75,7 @@ pub enum ProposeError {
         retry_after: Duration,
     },
     /// The node refuses writes. Nothing was done.
-    #[error("the node refuses writes: {0}")]
+    #[error("{}{}", if *.0 == Unavailable::NoLeader { "" } else { "the node refuses writes: " }, .0)]
     Unavailable(Unavailable),
     /// The command was given to the log, but its outcome is unknown. It can safely be retried with the same request
     /// id. Without one, it may be executed twice.

@@ -185,7 +185,7 @@ fn explain(problem: &Problem) -> String {
         let has_leases = facts.denied_by.iter().flatten().any(|limit| !limit.has_window());
         text += &match problem.status {
             409 if facts.denied_by.is_some() && !has_leases => format!("\n  there is capacity again in {time}"),
-            409 => format!("\n  free in {time}, unless a lease is renewed"),
+            409 if problem.code != ErrorCode::SpaceDeleting => format!("\n  free in {time}, unless a lease is renewed"),
             _ => format!("\n  retry in: {time}"),
         };
     }

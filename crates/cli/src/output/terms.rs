@@ -6,6 +6,7 @@ use crate::output::human_ms;
 
 /// The commands for calls that an error advises.
 const COMMANDS: &[(&str, &str)] = &[
+    ("GET /v1/partitions", "willow space partitions"),
     ("GET /v1/queues/{queue}/taints", "willow queue taints"),
     ("GET /v1/spaces", "willow space list"),
     ("POST /v1/item-groups", "willow group create"),

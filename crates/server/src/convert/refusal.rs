@@ -186,6 +186,7 @@ fn space(error: &space_list::Error, detail: String) -> Problem {
     match error {
         E::AlreadyExists { .. } => Problem::new(ErrorCode::AlreadyExists, detail),
         E::Deleting { .. } => {
+            let detail = format!("{detail}. If nodes of the space are lost for good, delete it again with --force");
             Problem::new(ErrorCode::SpaceDeleting, detail).with(|facts| facts.retry_after_ms = Some(1000))
         }
         E::NoSuchSpace { name } => no_such_space(name),
@@ -401,8 +402,11 @@ fn group(error: &catalogue::GroupError) -> ErrorCode {
 /// What to do about a space that does not exist.
 pub(crate) fn no_such_space(name: &str) -> Problem {
     let name: String = name.chars().take(100).collect();
-    Problem::new(ErrorCode::SpaceNotFound, format!("there is no space {name}"))
-        .advise("create it with `POST /v1/spaces`, or list all with `GET /v1/spaces`")
+    let advice = match name.contains('/') {
+        true => "a name with a slash is that of a partition, which `GET /v1/partitions` lists",
+        false => "create it with `POST /v1/spaces`, or list all with `GET /v1/spaces`",
+    };
+    Problem::new(ErrorCode::SpaceNotFound, format!("there is no space {name}")).advise(advice)
 }
 
 fn partition(error: &PartitionError, detail: String) -> Problem {

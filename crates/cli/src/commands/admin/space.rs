@@ -222,7 +222,8 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             output.one(&client.delete_lost_space(&name).await?)?;
             if let Some((space, index)) = name.split_once('/') {
                 eprintln!(
-                    "partition {index} is given up; `willow space partitions {space}` shows its empty replacement"
+                    "partition {index} is given up. In a moment, `willow space partitions {space}` shows its empty \
+                     replacement, which has a new index"
                 );
             }
             Ok(())
