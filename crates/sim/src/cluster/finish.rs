@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use willow_core::limits::CALLER_AWAY_MS;
 use willow_core::space_list::QueueOfSpace;
 use willow_core::{LogVersion, Space};
 use willow_node::{GroupId, Node, Role};
@@ -11,6 +12,7 @@ use super::client::{Client, Verdict};
 use super::endpoint::World;
 use super::host::Host;
 use super::nemesis::role;
+use crate::check;
 use crate::history::{Action, Answer, Census, Digest, Micros, Mode, Outcome, Property};
 use crate::scripts::{Actor, Call};
 use crate::time;
@@ -75,6 +77,11 @@ pub(super) async fn settle(world: &World, recorder: &Recorder, load: LoadOptions
     }
     work_is_handed_out(&mut prober, recorder).await;
     take_census(world, &mut prober, recorder).await;
+    // A client that has hung up between two polls of its wait keeps what it is granted for some time, because it may still come back.
+    if [recorder].into_iter().chain(recorder.isolated()).any(|it| !check::nobody::check(&it.so_far()).is_empty()) {
+        time::sleep_us(CALLER_AWAY_MS * 1000).await;
+        take_census(world, &mut prober, recorder).await;
+    }
     level(world, recorder).await;
 }
 

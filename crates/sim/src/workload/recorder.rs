@@ -20,7 +20,7 @@ pub struct Recorder {
     isolated: Option<(&'static str, Box<Self>)>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct Inner {
     history: History,
     recent: VecDeque<(String, String)>,
@@ -131,10 +131,22 @@ impl Recorder {
         write(&mut self.inner.lock().history.facts);
     }
 
+    /// A copy of the history so far.
+    #[must_use]
+    pub fn so_far(&self) -> History {
+        self.inner.lock().clone().into_history()
+    }
+
     /// Returns the history.
     #[must_use]
     pub fn take(&self) -> History {
-        let Inner { mut history, written, .. } = std::mem::take(&mut *self.inner.lock());
+        std::mem::take(&mut *self.inner.lock()).into_history()
+    }
+}
+
+impl Inner {
+    fn into_history(self) -> History {
+        let Self { mut history, written, .. } = self;
         // What a node has written is a response, even if the client had disconnected.
         for (id, action, written) in written {
             let place = usize::try_from(id).unwrap_or(usize::MAX);
