@@ -99,7 +99,8 @@ async fn partition_and_lock(world: &World, mover: &mut Mover) -> Option<u64> {
 pub(super) async fn come_and_go(mut mover: Mover, recorder: &Recorder) -> usize {
     let (world, name) = (mover.world.clone(), mover.name);
     let (mut number, mut locked) = (0, 0);
-    while time::now_us() < mover.until_us {
+    // The faults may leave no time for two spaces. Then these follow when all is healed.
+    while time::now_us() < mover.until_us + if locked < 2 { PATIENCE_US } else { 0 } {
         number += 1;
         let Some(space) = create(&world, name).await else { continue };
         let here = world.in_space(space);
