@@ -2,11 +2,13 @@
 //! operator must be able to give up the partition, or to delete the whole space. Fencing tokens never repeat after that.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 
 use rand::RngExt;
 use rand::rngs::StdRng;
 use willow_core::queue::GetQueue;
 use willow_node::{GroupId, Node, Partitions};
+use willow_storage::vfs::{OpenMode, Vfs as _};
 
 use super::{SHOP, is_served, limit_checks, open_shop, partition_of};
 use crate::cluster::client::{self, Client, Verdict};
@@ -126,13 +128,20 @@ async fn recreate(shop: &Client, host: &Host) -> Verdict<Client> {
     let records = || shop.at_any_node("listing the spaces", |node: Node| async move { node.spaces().await });
     let own = records().await?.into_iter().filter(|record| record.name.starts_with(SHOP));
     let groups: BTreeSet<_> = own.map(|record| record.group).filter(|group| *group != GroupId::DATA.0).collect();
+    let folders: Vec<_> = groups.iter().map(|group| PathBuf::from(format!("data/snapshots/{group}"))).collect();
+    // A real disk has this file in each folder that was ever locked. The simulated one has no empty folders.
+    let has = |folder: &&PathBuf| host.disk().paths().iter().any(|path| path.starts_with(folder));
+    for folder in folders.iter().filter(has) {
+        let created = host.disk().open(&folder.join("LOCK"), OpenMode::CreateNew);
+        shop.ensure(created.is_ok(), || format!("{} takes no file", folder.display()))?;
+    }
     force_deletion(shop, SHOP.to_owned()).await?;
     let give_up_us = time::now_us() + END_US;
     loop {
         let mut left: Vec<_> = records().await?.into_iter().map(|record| record.name.into_string()).collect();
         left.retain(|name| name.starts_with(SHOP));
-        let paths = host.disk().paths().into_iter().map(|path| path.display().to_string());
-        left.extend(paths.filter(|path| groups.iter().any(|group| path.contains(&format!("snapshots/{group}/")))));
+        let paths = host.disk().paths().into_iter().filter(|path| folders.iter().any(|it| path.starts_with(it)));
+        left.extend(paths.map(|path| path.display().to_string()));
         if left.is_empty() {
             break;
         }
