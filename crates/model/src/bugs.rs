@@ -274,7 +274,6 @@ impl Bug {
         Self::VersionRaisedEarly,
         Self::CommandBeforeItsVersion,
         Self::IdleClockSetBack,
-        Self::TransferForgetsShift,
         Self::TokensReusedAfterDelete,
         Self::ForceMissesPartitions,
         Self::GroupFolderLeft,

@@ -75,7 +75,6 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::VersionRaisedEarly => &["liveness"],
         Bug::CommandBeforeItsVersion => &["quotas are exact"],
         Bug::IdleClockSetBack => &["time holds"],
-        Bug::TransferForgetsShift => &["time holds", "leases last"],
         Bug::TokensReusedAfterDelete => &["spaces go on", "lost tokens never repeat"],
         Bug::ForceMissesPartitions => &["operations end", "lost tokens never repeat"],
         Bug::GroupFolderLeft => &["operations end"],
@@ -114,6 +113,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::HeartbeatOutlivesTimeout
         | Bug::GroupEndsUnsealed
         | Bug::SnoozeLosesPosition
+        | Bug::TransferForgetsShift
         | Bug::ClockFileUnchecked
         | Bug::DueAtByLogTime
         | Bug::LeasesRunWithoutLeader

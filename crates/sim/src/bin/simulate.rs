@@ -185,7 +185,7 @@ impl Row {
 fn find_bug(bug: Bug, options: &Options, seeds: u64) -> Option<Row> {
     bugs::switch(Some(bug));
     let mut row: Option<Row> = None;
-    for seed in 0..seeds {
+    for seed in (0..seeds).filter(|seed| cluster::can_show(*seed, bug)) {
         let report = run(seed, options);
         if report.is_good() {
             continue;

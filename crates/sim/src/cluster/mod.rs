@@ -39,3 +39,4 @@ mod speed;
 
 pub use damage::Damages;
 pub use run::{Options, Report, run};
+pub use scenario::can_show;

@@ -2,6 +2,7 @@
 
 use rand::rngs::StdRng;
 use rand::{RngExt, SeedableRng};
+use willow_model::bugs::Bug;
 
 use crate::faults::ZONES;
 use crate::history::Micros;
@@ -33,6 +34,26 @@ pub(super) enum Finale {
     IdleDays,
     /// The only node of a partition is lost, during its transfer or afterwards.
     LostPartition,
+}
+
+/// Whether the run of this seed has the scenario that a bug needs. A search for the bug skips the others.
+#[must_use]
+pub fn can_show(seed: u64, bug: Bug) -> bool {
+    let Scenario { finale, has_zones, is_partitioned, .. } = Scenario::of(seed);
+    match bug {
+        Bug::FullDiskRefusesAll => finale == Finale::BadDisks,
+        Bug::IdleClockSetBack => finale == Finale::IdleDays,
+        Bug::FixedRaftTimeouts | Bug::StalledLeaderStays | Bug::HealthFromRole | Bug::LostReplicaNotRebuilt => {
+            finale == Finale::LastingFault
+        }
+        Bug::ZoneHoldsMajority => finale == Finale::LastingFault && has_zones,
+        Bug::TransferNeverAborted
+        | Bug::ForceMissesPartitions
+        | Bug::GroupFolderLeft
+        | Bug::LoanWaitsForAllPartitions => finale == Finale::LostPartition,
+        Bug::TwinDequeueTakesTwice | Bug::ReservationOutlivesDemand => is_partitioned,
+        _ => true,
+    }
 }
 
 impl Scenario {
