@@ -97,6 +97,15 @@ impl LeaderView<'_> {
         None
     }
 
+    /// The next step while the voters must stay as they are. A new node still becomes a learner, so that it can serve.
+    pub(crate) fn next_without_voters(&self) -> Option<Step> {
+        let Membership { voters, learners, is_joint, .. } = self.membership;
+        let is_member = |node: NodeId| voters.contains(&node) || learners.contains(&node);
+        let new = self.nodes.iter().find(|record| self.is_wanted(record) && !is_member(NodeId(record.node)))?;
+        // Any change would complete a joint configuration.
+        (!is_joint).then(|| Step::Change(MemberChange::AddLearner(NodeId(new.node), new.facts.peer_addr.to_string())))
+    }
+
     /// In a group that all nodes have, the zones decide who votes. Among equals, a voter stays, and a learner that is ready goes first.
     fn wanted_voters(&self, is_ready: impl Fn(NodeId) -> bool) -> Vec<u64> {
         let mut wanted: Vec<&NodeRecord> = self.nodes.iter().filter(|record| self.is_wanted(record)).collect();

@@ -200,9 +200,6 @@ impl Inner {
             // The catalogue must know each change before the next one. A node opens and leaves the group accordingly, and a
             // majority may soon need it.
             let Ok(placed_on) = self.report_members(group).await else { return };
-            if self.is_losing_a_space(group) {
-                return;
-            }
             let (membership, nodes) = (group.consensus.membership(), self.records());
             let last_index = group.consensus.progress().last_index;
             let (placed_on, is_asleep) = (placed_on.as_deref(), group.consensus.is_asleep());
@@ -226,7 +223,11 @@ impl Inner {
                 silent: &silent,
                 still_following: &still_following,
             };
-            match view.next(|node| group.consensus.matched_index(node)) {
+            let step = match self.is_losing_a_space(group) {
+                true => view.next_without_voters(),
+                false => view.next(|node| group.consensus.matched_index(node)),
+            };
+            match step {
                 // While a group sleeps, it is unknown which of its members work.
                 Some(_) if is_asleep => return group.consensus.wake(),
                 Some(Step::Change(change)) => {

@@ -167,7 +167,7 @@ impl Inner {
             .blocking_read(|state| state.machine.space_list().iter().filter(is_moving).cloned().collect())
     }
 
-    /// Whether the members of the group must stay, because a space is just leaving it: they are also the first members
+    /// Whether the voters of the group must stay, because a space is just leaving it: they are also the first members
     /// of the new group.
     pub(super) fn is_losing_a_space(&self, group: &Group) -> bool {
         let is_leaving = || group.replica.blocking_read(|state| !state.founding.is_empty());

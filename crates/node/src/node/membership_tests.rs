@@ -30,6 +30,29 @@ async fn isolated_space(cluster: &Cluster, on: u64) -> (SpaceNumber, GroupId) {
     (space, cluster.node(1).inner.group_of(space))
 }
 
+#[test]
+fn failure_149_a_node_joins_while_a_space_leaves_the_first_group() {
+    catches(&[], async || {
+        let mut cluster = Cluster::with(3, |config| config.prepared_move_rows = 0).await;
+        let leader = cluster.node(cluster.leader(GroupId::DATA).expect("there is one")).clone();
+        let space = leader.create_space("s", None).await.expect("the name is free").space;
+        // The preparation of the move needs this lock.
+        let busy = leader.inner.data.snapshots.lock().await;
+        leader.isolate_space("s", &[], None).await.expect("it exists");
+        cluster.add().await;
+        let is_ready = tokio::select! {
+            biased;
+            ready = cluster.node(4).ready() => ready.is_ok(),
+            () = sleep_ms(5_000) => false,
+        };
+        assert!(is_ready, "it waits for the move");
+        assert!(leader.inner.is_losing_a_space(&leader.inner.data) && voters(&leader, GroupId::DATA).len() == 3);
+        drop(busy);
+        until("the new node votes", || voters(&leader, GroupId::DATA).len() == 4).await;
+        call(cluster.node(4), space, take_lock("a")).await.is_ok()
+    });
+}
+
 /// The snapshot of node 1 is from its time as a single node.
 #[test]
 fn failure_72_a_member_never_runs_without_its_peers() {
