@@ -2,7 +2,7 @@
 
 use std::{path::Path, time::Duration};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{bail, ensure};
 use tokio::time::{Instant, sleep};
 use willow_client::Client;
 
@@ -17,6 +17,8 @@ use crate::{
 const WRITES: usize = 21;
 /// The nodes have measured a new round-trip time after this.
 const ADAPTING: Duration = Duration::from_secs(3);
+/// How often a settled leader is looked for.
+const LOOKS: usize = 5;
 /// Longest wait for anything.
 const PATIENCE: Duration = Duration::from_secs(60);
 
@@ -25,10 +27,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// # Errors
 /// If the cluster does not start, refuses a write, or does not recover.
 pub async fn distance(willow: &Path, round_trips_ms: &[u64], failovers: usize) -> anyhow::Result<String> {
-    let cluster = Cluster::start(willow, None).await?;
     let mut rows = table(["round trip, ms", "write at the leader", "at a follower", "failover, median", "longest"]);
     for round_trip_ms in round_trips_ms {
         eprintln!("round trip of {round_trip_ms} ms");
+        // After a series of restarts, some nodes know their distances and others do not, so a leader could hand over between two writes.
+        let cluster = Cluster::start(willow, None).await?;
         let link = if *round_trip_ms == 0 { Link::Open } else { Link::Slow(Duration::from_millis(*round_trip_ms) / 2) };
         (0..NODES).for_each(|from| (0..NODES).for_each(|to| cluster.net().set(from, to, link)));
         let leader = settled_leader(&cluster).await?;
@@ -46,9 +49,15 @@ pub async fn distance(willow: &Path, round_trips_ms: &[u64], failovers: usize) -
 }
 
 async fn settled_leader(cluster: &Cluster) -> anyhow::Result<usize> {
-    cluster.await_whole(PATIENCE).await?;
-    sleep(ADAPTING).await;
-    cluster.leader().await.context("the cluster has no leader")
+    // A leader may be handing over just now.
+    for _ in 0..LOOKS {
+        cluster.await_whole(PATIENCE).await?;
+        sleep(ADAPTING).await;
+        if let Some(leader) = cluster.leader().await {
+            return Ok(leader);
+        }
+    }
+    bail!("the cluster has no leader")
 }
 
 /// The median time for a lock, one at a time and without retries.
