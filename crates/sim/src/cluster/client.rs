@@ -98,6 +98,8 @@ impl Client {
                 Ok(reply) => return Ok(Response { reply: Ok(reply), unknown }),
                 // This node has not heard yet that the version of the log has risen.
                 Err(error @ CallError::Refused(Refusal::NodeTooOld { .. })) => error,
+                // The server answers these with `NO_LEADER`, which clients retry.
+                Err(error @ CallError::Refused(Refusal::SpaceMoved { .. } | Refusal::QueueMoved { .. })) => error,
                 Err(CallError::Refused(refusal)) => return Ok(Response { reply: Err(refusal), unknown }),
                 Err(error) => error,
             };
