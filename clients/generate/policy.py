@@ -37,7 +37,7 @@ def files(document: dict[str, Any], header: str) -> dict[str, str]:
     paths = [path for path, methods in document["paths"].items() if "x-willow-batched" in methods.get("post", {})]
     return {
         "python/src/willow_client/_policy.py": python(constants, paths, header),
-        "typescript/src/policy.ts": typescript(constants, paths, header),
+        "typescript/src/common/policy.ts": typescript(constants, paths, header),
         "go/policy.go": go(constants, paths),
         "../crates/client/src/policy.rs": rust(constants, paths, header),
     }

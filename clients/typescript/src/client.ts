@@ -1,18 +1,14 @@
 // The client.
 
-import * as api from "./api.js";
-import { type CallOptions, Core, type Options } from "./core.js";
-import type { Costs } from "./costs.js";
-import { RefusedError } from "./errors.js";
-import { ItemGroupHandle } from "./groups.js";
-import type { Item } from "./work/item.js";
-import { Hold, Lock, waitFor } from "./lease.js";
-import { Moment } from "./moment.js";
-import { processName } from "./names.js";
-import { readEnvironment } from "./node.js";
-import { FinishedItems, Queues, Rules, Schedules, Sessions } from "./parts.js";
-import { type Enqueued, type ResultOptions, waitForResult, withResult } from "./results.js";
-import { type Duration, milliseconds } from "./time.js";
+import * as api from "./calls/api.js";
+import { FinishedItems, Queues, Rules, Schedules, Sessions } from "./calls/extensions.js";
+import { ItemGroupHandle } from "./calls/groups.js";
+import { type Enqueued, type ResultOptions, waitForResult, withResult } from "./calls/results.js";
+import type { Costs } from "./common/costs.js";
+import { RefusedError } from "./common/errors.js";
+import { Moment } from "./common/instant.js";
+import { processName } from "./common/names.js";
+import { type Duration, milliseconds } from "./common/time.js";
 import type {
   AcquireReply,
   CheckReply,
@@ -24,8 +20,13 @@ import type {
   KeyValues,
   LockSpec,
   Value,
-} from "./types.js";
-import { type BatchOptions, Worker, type WorkerOptions } from "./work/worker.js";
+} from "./common/types.js";
+import { Hold, Lock, waitFor } from "./leases/held.js";
+import { Core } from "./transport/core.js";
+import { readEnvironment } from "./transport/node.js";
+import type { CallOptions, Options } from "./transport/options.js";
+import type { Item } from "./workers/item.js";
+import { type BatchOptions, Worker, type WorkerOptions } from "./workers/worker.js";
 
 /** Any value of a key. Only rules and overrides can have it. */
 export const any: Value = { any: true };

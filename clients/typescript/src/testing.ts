@@ -10,7 +10,7 @@ import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join, resolve as resolvePath } from "node:path";
 
-import type { ClusterInfo } from "./types.js";
+import type { ClusterInfo } from "./common/types.js";
 
 /** The longest wait until a server works, even on a busy machine, in ms. */
 const startTimeout = 120_000;

@@ -5,7 +5,7 @@ import { afterEach, mock, test } from "node:test";
 
 // As in a browser. The modules look for this when they are loaded.
 process.getBuiltinModule = undefined as never;
-const { Moment } = await import("../src/moment.js");
+const { Moment } = await import("../src/common/instant.js");
 const { Fake } = await import("./fake.js");
 
 const hour = 3_600_000;

@@ -7,7 +7,7 @@ import { after, before, test } from "node:test";
 import { fileURLToPath } from "node:url";
 
 import { type Held, LimitReachedError, type Lock, LockHeldError, RefusedError, Willow } from "../src/index.js";
-import { parse } from "../src/json.js";
+import { parse } from "../src/common/json.js";
 import { Cluster, Server, waitUntil } from "../src/testing.js";
 import { Proxy } from "./proxy.js";
 

@@ -5,7 +5,7 @@ import { after, before, test } from "node:test";
 
 import { any, type RefusedError, Willow } from "../src/index.js";
 import { Server } from "../src/testing.js";
-import type { CreateRuleRequest, Rule } from "../src/types.js";
+import type { CreateRuleRequest, Rule } from "../src/common/types.js";
 
 let server: Server;
 let willow: Willow;

@@ -1,7 +1,7 @@
 // An example of each type.
 // Made by clients/generate from api/openapi.json. Do not change it by hand.
 
-import type * as t from "../src/types.js";
+import type * as t from "../src/common/types.js";
 
 export const AccessList: t.AccessList = {"identities": [], "is_on": false, "issuers": []};
 export const AckBatchReply: t.AckBatchReply = {"results": [{"acked": true, "item": "0190163d-8694-739b-aea5-966c26f8ad97"}]};

@@ -7,7 +7,7 @@ import { mock, test } from "node:test";
 
 import { type Held, type Item, LeaseLostError, type Willow } from "../src/index.js";
 import { waitUntil } from "../src/testing.js";
-import { after } from "../src/time.js";
+import { after } from "../src/common/time.js";
 import { stopClock } from "./clock.js";
 import { Fake, hangs, hangsUp, refuses } from "./fake.js";
 

@@ -5,7 +5,7 @@ import { after, before, beforeEach, test } from "node:test";
 
 import { GiveUp, type Item, MaxRuntimeError, Retry, Snooze, UnfinishedError, Willow } from "../src/index.js";
 import { Server, waitUntil } from "../src/testing.js";
-import { sleep } from "../src/time.js";
+import { sleep } from "../src/common/time.js";
 import { problem, Relay, upTo } from "./relay.js";
 
 const hour = 3_600_000;

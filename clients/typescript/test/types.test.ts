@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 
 import { Willow } from "../src/index.js";
-import { parse, stringify } from "../src/json.js";
+import { parse, stringify } from "../src/common/json.js";
 import * as examples from "./examples.js";
 
 test("examples are sent and received without loss", async () => {

@@ -6,7 +6,7 @@ import { after, afterEach, before, beforeEach, test } from "node:test";
 
 import { any, type Item, Willow } from "../src/index.js";
 import { Server, waitUntil } from "../src/testing.js";
-import { sleep } from "../src/time.js";
+import { sleep } from "../src/common/time.js";
 import { stopClock } from "./clock.js";
 import { gate, problem, Relay, upTo } from "./relay.js";
 

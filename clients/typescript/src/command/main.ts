@@ -7,8 +7,8 @@ import { type ChildProcess, fork } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { Worker } from "node:worker_threads";
 
-import { WillowError } from "../errors.js";
-import { after, onAbort } from "../time.js";
+import { WillowError } from "../common/errors.js";
+import { after, onAbort } from "../common/time.js";
 import { type Arguments, readArguments, usage } from "./arguments.js";
 import { load } from "./load.js";
 import { reload } from "./reload.js";

@@ -5,7 +5,7 @@ import { once } from "node:events";
 import { readdir, stat } from "node:fs/promises";
 import { join } from "node:path";
 
-import { after, sleep } from "../time.js";
+import { after, sleep } from "../common/time.js";
 
 /** In ms. */
 const pollInterval = 300;

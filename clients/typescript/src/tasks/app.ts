@@ -4,15 +4,8 @@ import type { Willow } from "../client.js";
 import { apply } from "./apply.js";
 import type { Json, Schema } from "./codec.js";
 import { type Declaration, Definition } from "./definition.js";
-import type { Job } from "./job.js";
-import {
-  type AppOptions,
-  type Middleware,
-  type NewJob,
-  refuseUnknown,
-  type TaskSettings,
-  type WorkOptions,
-} from "./options.js";
+import type { Job, Middleware } from "./job.js";
+import { type AppOptions, type NewJob, refuseUnknown, type TaskSettings, type WorkOptions } from "./options.js";
 import { Registry } from "./registry.js";
 import { Runner, runnerKey } from "./runner.js";
 import { newTask, type Task } from "./task.js";

@@ -1,6 +1,6 @@
 // Brings the server in line with the code when a worker starts.
 
-import { RefusedError } from "../errors.js";
+import { RefusedError } from "../common/errors.js";
 import type { Definition } from "./definition.js";
 import { applyLimit, warnOfOldRules } from "./limits.js";
 import type { Registry } from "./registry.js";

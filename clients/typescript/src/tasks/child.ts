@@ -1,7 +1,7 @@
 // A child process of a worker. It runs one job at a time, and its parent talks to the server.
 
-import { mergeUsage } from "../costs.js";
-import { stringify } from "../json.js";
+import { mergeUsage } from "../common/costs.js";
+import { stringify } from "../common/json.js";
 import { execute } from "./execute.js";
 import type { Attempt } from "./job.js";
 import { packError, type ToChild, type ToParent, unpackError } from "./messages.js";

@@ -1,6 +1,6 @@
 // Converts inputs and results to plain JSON and back, and validates them.
 
-import { WillowError } from "../errors.js";
+import { WillowError } from "../common/errors.js";
 
 /** A validator that implements Standard Schema (https://standardschema.dev), such as those of Zod, Valibot and ArkType. */
 export interface Schema<Input = unknown, Output = Input> {

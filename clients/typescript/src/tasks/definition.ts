@@ -1,7 +1,7 @@
 // A declared task: its checked settings, and the item that an input becomes.
 
-import type { Costs } from "../costs.js";
-import type { KeyValues, NewItem } from "../types.js";
+import type { Costs } from "../common/costs.js";
+import type { KeyValues, NewItem } from "../common/types.js";
 import { Codec, type Schema } from "./codec.js";
 import type { Job } from "./job.js";
 import { declareLimit, type Limit } from "./limits.js";

@@ -1,7 +1,7 @@
 // Queries for which an empty result is normal.
 
-import type { Results } from "../calls.js";
-import type { Query } from "../types.js";
+import type { Results } from "../calls/base.js";
+import type { Query } from "../common/types.js";
 
 /** Returns all results. `Results.all` would warn that a key may be misspelt if there are none. */
 export async function findAll<T>(part: { find(query: Query): Results<T> }, query: Query): Promise<T[]> {

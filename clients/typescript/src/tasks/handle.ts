@@ -1,11 +1,11 @@
 // A job as producers see it.
 
+import { waitForResult } from "../calls/results.js";
 import type { Willow } from "../client.js";
-import { NotDoneError, RefusedError, UnfinishedError } from "../errors.js";
-import { untraced } from "../http/observers.js";
-import { hasCode } from "../parts.js";
-import { waitForResult } from "../results.js";
-import type { Id, ItemResult, KeyValues } from "../types.js";
+import { hasCode } from "../common/codes.js";
+import { NotDoneError, RefusedError, UnfinishedError } from "../common/errors.js";
+import type { Id, ItemResult, KeyValues } from "../common/types.js";
+import { untraced } from "../transport/observers.js";
 import type { Definition } from "./definition.js";
 import { optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import type { Registry } from "./registry.js";

@@ -2,7 +2,7 @@
 
 export { App } from "./app.js";
 export { InvalidDataError, type Json, type Schema, type TextType } from "./codec.js";
-export type { Job } from "./job.js";
+export type { Job, Middleware } from "./job.js";
 export type { MapHandle, MapOptions, Mapping, Merging } from "./map.js";
 export type {
   AppOptions,
@@ -10,7 +10,6 @@ export type {
   Duration,
   EnqueueOptions,
   Logger,
-  Middleware,
   NewJob,
   RateLimit,
   TaskSettings,
@@ -19,4 +18,4 @@ export type {
 } from "./options.js";
 export type { JobHandle } from "./handle.js";
 export type { Task } from "./task.js";
-export { GiveUp } from "../work/worker.js";
+export { GiveUp } from "../workers/worker.js";

@@ -1,10 +1,10 @@
 // What a task can know and do during one attempt.
 
-import { type Costs, mergeUsage } from "../costs.js";
-import type { Delivery, Id, KeyValues } from "../types.js";
-import { describe, type Item, Snooze, type SnoozeOptions } from "../work/item.js";
-import { Retry } from "../work/worker.js";
-import type { Definition } from "./definition.js";
+import { type Costs, mergeUsage } from "../common/costs.js";
+import type { Delivery, Id, KeyValues } from "../common/types.js";
+import { describe, type Item, Snooze, type SnoozeOptions } from "../workers/item.js";
+import { Retry } from "../workers/worker.js";
+import type { Limit } from "./limits.js";
 import { type Duration, type Logger, toMs } from "./options.js";
 
 /** What a job needs of its item. A child process and a unit test have stand-ins. */
@@ -12,10 +12,18 @@ export interface Attempt extends Pick<Item, "signal" | "report" | "reportUsage" 
   readonly delivery: Pick<Delivery, "item" | "key_values" | "attempt" | "checkpoint" | "traceparent">;
 }
 
+/** What a job needs of its task. */
+interface TaskInfo {
+  readonly name: string;
+  readonly queue: string;
+  readonly limits: Limit[];
+  readonly units: string[];
+}
+
 /** One attempt of a task. */
 export class Job {
   constructor(
-    private readonly core: { task: Definition; attempt: Attempt; logger: Logger },
+    private readonly core: { task: TaskInfo; attempt: Attempt; logger: Logger },
     /** The validated input. */
     readonly input: unknown,
   ) {}
@@ -90,6 +98,9 @@ export class Job {
     this.core.logger.info(logLine(this.queue, this.core.attempt, message));
   }
 }
+
+/** Wraps each attempt. It returns the result, usually that of `next`. */
+export type Middleware = (job: Job, next: () => Promise<unknown>) => Promise<unknown>;
 
 export function logLine(queue: string, { delivery }: Attempt, message: string): string {
   return `job ${delivery.item}: ${message} (${describe(queue, delivery)})`;

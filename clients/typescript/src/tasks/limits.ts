@@ -2,9 +2,9 @@
 // from a change by an operator. `clients/conformance/tasks` has the names on which all languages agree.
 
 import { any, type Willow } from "../client.js";
-import { stringify } from "../json.js";
-import { hasCode } from "../parts.js";
-import type { Delivery, KeyValues, Rule } from "../types.js";
+import { hasCode } from "../common/codes.js";
+import { stringify } from "../common/json.js";
+import type { Delivery, KeyValues, Rule } from "../common/types.js";
 import { findAll } from "./find.js";
 import { checkInteger, type ConcurrencyLimit, type Logger, type RateLimit, refuseUnknown, toMs } from "./options.js";
 

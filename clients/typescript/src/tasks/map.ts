@@ -1,11 +1,11 @@
 // Fan-out and fan-in, as an item group: create it, add the members, add the merge job, seal it.
 
-import type { CallOptions } from "../core.js";
-import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../errors.js";
-import type { ItemGroupHandle } from "../groups.js";
-import { stringify } from "../json.js";
-import { hasCode } from "../parts.js";
-import type { Id, ItemGroup, ItemInfo, KeyValues } from "../types.js";
+import type { ItemGroupHandle } from "../calls/groups.js";
+import { hasCode } from "../common/codes.js";
+import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../common/errors.js";
+import { stringify } from "../common/json.js";
+import type { Id, ItemGroup, ItemInfo, KeyValues } from "../common/types.js";
+import type { CallOptions } from "../transport/options.js";
 import type { Definition } from "./definition.js";
 import { findAll } from "./find.js";
 import { handleOf, hasEnded, type JobHandle, waitOptions } from "./handle.js";

@@ -1,11 +1,11 @@
 // What a worker and its child processes tell each other. The field `willow` sets it apart from the messages of other libraries.
 
-import type { Costs } from "../costs.js";
-import * as errors from "../errors.js";
-import { milliseconds } from "../time.js";
-import { maxTraceback, reasonOf, stackOf } from "../work/failures.js";
-import { Snooze } from "../work/item.js";
-import { GiveUp, Release, Retry } from "../work/worker.js";
+import type { Costs } from "../common/costs.js";
+import * as errors from "../common/errors.js";
+import { milliseconds } from "../common/time.js";
+import { maxTraceback, reasonOf, stackOf } from "../workers/failures.js";
+import { Snooze } from "../workers/item.js";
+import { GiveUp, Release, Retry } from "../workers/worker.js";
 import type { Attempt } from "./job.js";
 
 export type ToChild =

@@ -1,11 +1,10 @@
 // The settings of apps, tasks, jobs and workers.
 
 import type { Willow } from "../client.js";
-import type { CallOptions } from "../core.js";
-import { type Duration as AnyDuration, milliseconds } from "../time.js";
-import type { NewItem } from "../types.js";
+import { type Duration as AnyDuration, milliseconds } from "../common/time.js";
+import type { NewItem } from "../common/types.js";
+import type { CallOptions } from "../transport/options.js";
 import type { TextType } from "./codec.js";
-import type { Job } from "./job.js";
 
 /** A number with a unit, such as `"250ms"`, `"30s"`, `"5m"`, `"1.5h"` or `"7d"`. */
 export type Duration = Exclude<AnyDuration, number>;
@@ -128,9 +127,6 @@ export interface NewJob {
   /** The request, which a hook may change. */
   readonly item: NewItem;
 }
-
-/** Wraps each attempt. It returns the result, usually that of `next`. */
-export type Middleware = (job: Job, next: () => Promise<unknown>) => Promise<unknown>;
 
 export interface WorkOptions {
   /** Stops the worker. */

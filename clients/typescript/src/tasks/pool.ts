@@ -3,10 +3,10 @@
 
 import type { ChildProcess } from "node:child_process";
 
-import { parse } from "../json.js";
-import { after, onAbort } from "../time.js";
-import type { Item } from "../work/item.js";
-import { Release } from "../work/worker.js";
+import { parse } from "../common/json.js";
+import { after, onAbort } from "../common/time.js";
+import type { Item } from "../workers/item.js";
+import { Release } from "../workers/worker.js";
 import type { Definition } from "./definition.js";
 import { logLine } from "./job.js";
 import { packError, type ToChild, type ToParent, unpackError } from "./messages.js";

@@ -1,15 +1,16 @@
 // The state of an app, which its tasks, its workers and the test helpers share.
 
 import { Willow } from "../client.js";
-import { traceHeaders } from "../http/observers.js";
-import { stringify } from "../json.js";
-import { readEnvironment } from "../node.js";
-import { hasCode } from "../parts.js";
-import type { EnqueueReply, Id } from "../types.js";
-import { stackOf } from "../work/failures.js";
+import { hasCode } from "../common/codes.js";
+import { stringify } from "../common/json.js";
+import type { EnqueueReply, Id } from "../common/types.js";
+import { readEnvironment } from "../transport/node.js";
+import { traceHeaders } from "../transport/observers.js";
+import { stackOf } from "../workers/failures.js";
 import type { Definition } from "./definition.js";
+import type { Middleware } from "./job.js";
 import { scopeOf } from "./limits.js";
-import type { AppOptions, Logger, Middleware, NewJob } from "./options.js";
+import type { AppOptions, Logger, NewJob } from "./options.js";
 
 export class Registry {
   readonly tasks = new Map<string, Definition>();

@@ -1,11 +1,12 @@
 // Applies schedules in code. The key `schedule` has what was declared, so a worker can tell a change in the code from a change
 // by an operator.
 
-import { WillowError } from "../errors.js";
-import { stringify } from "../json.js";
-import { hasCode, type Schedules } from "../parts.js";
-import { sleep } from "../time.js";
-import type { NewItem, Schedule, SetScheduleRequest } from "../types.js";
+import type { Schedules } from "../calls/extensions.js";
+import { hasCode } from "../common/codes.js";
+import { WillowError } from "../common/errors.js";
+import { stringify } from "../common/json.js";
+import { sleep } from "../common/time.js";
+import type { NewItem, Schedule, SetScheduleRequest } from "../common/types.js";
 import type { Definition } from "./definition.js";
 import { findAll, ofTasks } from "./find.js";
 import type { Logger } from "./options.js";

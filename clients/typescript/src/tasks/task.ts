@@ -1,6 +1,6 @@
 // A task as producers see it.
 
-import type { Id, NewItem } from "../types.js";
+import type { Id, NewItem } from "../common/types.js";
 import type { Definition } from "./definition.js";
 import { execute } from "./execute.js";
 import { handleOf, type JobHandle } from "./handle.js";

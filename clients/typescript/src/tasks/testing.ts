@@ -1,11 +1,11 @@
 // Helpers for tests of tasks, with any test runner.
 
 import { type Queue, Willow } from "../client.js";
-import { UnfinishedError } from "../errors.js";
-import { stringify } from "../json.js";
+import { UnfinishedError } from "../common/errors.js";
+import { stringify } from "../common/json.js";
+import { after, sleep } from "../common/time.js";
+import type { ItemInfo, Query } from "../common/types.js";
 import { Server } from "../testing.js";
-import { after, sleep } from "../time.js";
-import type { ItemInfo, Query } from "../types.js";
 import type { App } from "./app.js";
 import { apply, byQueue } from "./apply.js";
 import { findAll, ofTasks } from "./find.js";

@@ -1,10 +1,10 @@
 // Runs the tasks of an app with workers of the client.
 
-import { NotDoneError, OutputError, WillowError } from "../errors.js";
-import { untraced } from "../http/observers.js";
-import { LinkedController, sleep } from "../time.js";
-import { type Item, Snooze } from "../work/item.js";
-import { GiveUp, Retry } from "../work/worker.js";
+import { NotDoneError, OutputError, WillowError } from "../common/errors.js";
+import { LinkedController, sleep } from "../common/time.js";
+import { untraced } from "../transport/observers.js";
+import { type Item, Snooze } from "../workers/item.js";
+import { GiveUp, Retry } from "../workers/worker.js";
 import { apply, byQueue } from "./apply.js";
 import type { Definition } from "./definition.js";
 import { execute } from "./execute.js";

@@ -4,9 +4,9 @@ import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { hashOfCall } from "../../src/http/servers.js";
+import { hashOfCall } from "../../src/transport/servers.js";
 import { Willow } from "../../src/index.js";
-import { parse } from "../../src/json.js";
+import { parse } from "../../src/common/json.js";
 import { App } from "../../src/tasks/index.js";
 import { Server, waitUntil } from "../../src/testing.js";
 

@@ -8,8 +8,8 @@ import { test, type TestContext } from "node:test";
 
 import { getGlobalDispatcher, MockAgent, ProxyAgent, setGlobalDispatcher, type Dispatcher } from "undici";
 
-import { defaultTransport } from "../../src/http/dispatcher.js";
-import { Cancellation } from "../../src/http/transport.js";
+import { defaultTransport } from "../../src/transport/dispatcher.js";
+import { Cancellation } from "../../src/transport/http.js";
 import { ServerError, Willow } from "../../src/index.js";
 
 async function serve(t: TestContext, listener?: RequestListener) {

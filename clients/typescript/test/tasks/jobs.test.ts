@@ -11,12 +11,12 @@ import { UndiciInstrumentation } from "@opentelemetry/instrumentation-undici";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 import { z } from "zod";
 
-import { ItemGroupHandle } from "../../src/groups.js";
+import { ItemGroupHandle } from "../../src/calls/groups.js";
 import { NotDoneError, Willow } from "../../src/index.js";
 import { GiveUp } from "../../src/tasks/index.js";
 import { drain } from "../../src/tasks/testing.js";
 import { Server, waitUntil } from "../../src/testing.js";
-import type { Grant } from "../../src/types.js";
+import type { Grant } from "../../src/common/types.js";
 import { newApp, server } from "./setup.js";
 
 const input = z.object({ tenant: z.string(), n: z.number() });

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { Schedules } from "../../src/parts.js";
+import { Schedules } from "../../src/calls/extensions.js";
 import type { TaskSettings } from "../../src/tasks/index.js";
 import { newApp, vectors } from "./setup.js";
 

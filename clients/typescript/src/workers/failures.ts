@@ -1,6 +1,6 @@
 // Describes what the function of a worker has thrown, or has returned by mistake.
 
-import { byteLength } from "../json.js";
+import { byteLength } from "../common/json.js";
 
 /** How many bytes of JSON a stack trace can have. It takes space from the results in the history of the queue. */
 const maxStack = 4096;

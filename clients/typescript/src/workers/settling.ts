@@ -1,13 +1,13 @@
 // Sends the settle request that the slots of a worker share. The same request fetches their next items.
 
-import { type Core, isAnswer } from "../core.js";
-import { RefusedError, ReplyError, WillowError } from "../errors.js";
+import { RefusedError, ReplyError, WillowError } from "../common/errors.js";
+import { Moment } from "../common/instant.js";
+import { byteLength, stringify } from "../common/json.js";
+import { settleItemBytes, settleMaxBytes, settleMaxItems } from "../common/policy.js";
+import { sleep } from "../common/time.js";
+import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "../common/types.js";
+import { type Core, isAnswer } from "../transport/core.js";
 import type { Item } from "./item.js";
-import { byteLength, stringify } from "../json.js";
-import { Moment } from "../moment.js";
-import { settleItemBytes, settleMaxBytes, settleMaxItems } from "../policy.js";
-import { sleep } from "../time.js";
-import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "../types.js";
 
 /** The pause between two tries to settle an item, in ms. */
 export const settlePause = 500;

@@ -1,12 +1,13 @@
 // Calls of the API that do more in this client: they name this process, or create only what is missing.
 
+import { hasCode } from "../common/codes.js";
+import type { RefusedError } from "../common/errors.js";
+import { parse, stringify } from "../common/json.js";
+import { processName } from "../common/names.js";
+import type * as t from "../common/types.js";
+import type { CallOptions } from "../transport/options.js";
 import * as api from "./api.js";
-import type { CallOptions } from "./core.js";
-import { RefusedError } from "./errors.js";
-import { parse, stringify } from "./json.js";
-import { processName } from "./names.js";
 import { type Enqueued, withResult } from "./results.js";
-import type * as t from "./types.js";
 
 /** How often `ensure` begins again if others create, change or delete the same thing at the same time. */
 const ensureTries = 100;
@@ -123,10 +124,6 @@ async function ensure<T>(create: () => Promise<T>, change: (taken: RefusedError)
       }
     }
   }
-}
-
-export function hasCode(error: unknown, ...codes: t.ErrorCode[]): error is RefusedError {
-  return error instanceof RefusedError && codes.includes(error.code);
 }
 
 /** Whether the server would store the same key values. */

@@ -1,9 +1,9 @@
 // The calls of the API.
 // Made by clients/generate from api/openapi.json. Do not change it by hand.
 
-import { Events, Part, Results } from "./calls.js";
-import type { CallOptions } from "./core.js";
-import type * as t from "./types.js";
+import type * as t from "../common/types.js";
+import type { CallOptions } from "../transport/options.js";
+import { Events, Part, Results } from "./base.js";
 
 /** The calls for locks. */
 export class Locks extends Part {

@@ -1,6 +1,6 @@
 // Says in errors who or which is in the way. The server does not echo what the call was about.
 
-import type { Blocking, Holder, KeyValues, Problem, Value } from "./types.js";
+import type { Blocking, Holder, KeyValues, Problem, Value } from "../common/types.js";
 
 /** How many holders or limits an error names. */
 const mostNames = 3;

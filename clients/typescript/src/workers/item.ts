@@ -1,13 +1,13 @@
 // An item on which a worker works.
 
-import type { Core } from "../core.js";
-import { type Costs, mergeUsage } from "../costs.js";
-import { refusal, RefusedError } from "../errors.js";
-import { stringify } from "../json.js";
-import { cancellation, Lease } from "../lease.js";
-import { type Duration, milliseconds } from "../time.js";
-import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "../types.js";
-import type { Possession } from "../within.js";
+import { type Costs, mergeUsage } from "../common/costs.js";
+import { refusal, RefusedError } from "../common/errors.js";
+import { stringify } from "../common/json.js";
+import { type Duration, milliseconds } from "../common/time.js";
+import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "../common/types.js";
+import { cancellation, Lease } from "../leases/lease.js";
+import type { Possession } from "../transport/context.js";
+import type { Core } from "../transport/core.js";
 
 /** How many bytes of an error or of a progress the server keeps. */
 const maxReason = 256;

@@ -1,19 +1,19 @@
 // Workers take items from a queue, and call a function for each.
 
-import { type Core, withOwnOptions } from "../core.js";
-import { RefusedError, StoppingError, WillowError } from "../errors.js";
+import { RefusedError, StoppingError, WillowError } from "../common/errors.js";
+import { Moment } from "../common/instant.js";
+import { byteLength, parse, stringify } from "../common/json.js";
+import { processName } from "../common/names.js";
+import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "../common/time.js";
+import type { Delivery, DequeueReply, DequeueRequest, Problem, Settlement } from "../common/types.js";
+import { Lease } from "../leases/lease.js";
+import { workingOn } from "../leases/within.js";
+import { type Core, withOwnOptions } from "../transport/core.js";
 import { isGeneratorFunction, maxTraceback, mistakeIn, reasonOf, stackOf } from "./failures.js";
 import { describe, Item, shortened, Snooze } from "./item.js";
-import { byteLength, parse, stringify } from "../json.js";
-import { Lease } from "../lease.js";
-import { Moment } from "../moment.js";
-import { processName } from "../names.js";
 import { Prefetcher, type Taken } from "./prefetch.js";
 import { outputError, settlePause } from "./settling.js";
-import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "../time.js";
-import type { Delivery, DequeueReply, DequeueRequest, Problem, Settlement } from "../types.js";
 import { Watch } from "./watch.js";
-import { workingOn } from "../within.js";
 
 /** How long a worker waits for an item in the same position in the wait queue, in ms. Servers of all versions allow this. */
 const waitForItem = 300_000;

@@ -1,19 +1,11 @@
-// Locks and holds that stay yours until you release them.
+// Renews the lease of a lock, a hold or an item in the background.
 
-import { type Core, queuedPause, withOwnOptions } from "./core.js";
-import { type Costs, mergeUsage } from "./costs.js";
-import { LeaseLostError, MaxRuntimeError, RefusedError, WillowError } from "./errors.js";
-import { Moment } from "./moment.js";
-import { after, sleep } from "./time.js";
-import type { AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant, RenewedReply, SessionId } from "./types.js";
-import { type Possession, within } from "./within.js";
-
-declare global {
-  interface SymbolConstructor {
-    /** Older compilers and libraries do not know it. */
-    readonly asyncDispose: unique symbol;
-  }
-}
+import { LeaseLostError, MaxRuntimeError, RefusedError, WillowError } from "../common/errors.js";
+import { Moment } from "../common/instant.js";
+import { after, sleep } from "../common/time.js";
+import type { RenewedReply } from "../common/types.js";
+import type { Possession } from "../transport/context.js";
+import { type Core, queuedPause } from "../transport/core.js";
 
 /**
  * A heartbeat may spend at most 1/6 of the lease on one of several servers. The first heartbeat is sent after a third
@@ -279,7 +271,7 @@ export abstract class Lease {
   private renewOthers(): void {
     if (!this.core.sendsTogether) return;
     const now = performance.now();
-    for (const lease of this.core.leases) {
+    for (const lease of this.core.leases as Set<Lease>) {
       if (lease.joinsFrom > now) continue;
       lease.roundBegan ??= now;
       Lease.renewNow(lease);
@@ -333,149 +325,4 @@ function mayRenewLater(error: unknown): boolean {
   // There may soon be a new token.
   if (error instanceof RefusedError && ["OUTCOME_UNKNOWN", "UNAUTHENTICATED"].includes(error.code)) return true;
   return error instanceof WillowError && error.isRetryable;
-}
-
-/**
- * Takes something, and waits for it for at most this time, in ms. `ended` is the error if it is taken, but its lease has
- * ended.
- *
- * This happens if the program stood still while it was first in the wait queue, for example because its machine slept. Then it
- * waits again for the rest of the time.
- */
-export async function waitFor<T>(wait: number, ended: ErrorCode, take: (wait: number) => Promise<T>): Promise<T> {
-  const began = new Moment();
-  for (let left = wait; ; left = Math.max(Math.ceil(wait - began.age), 0)) {
-    try {
-      return await withOwnOptions(take(left));
-    } catch (error) {
-      if (!left || !(error instanceof RefusedError && error.code === ended)) throw error;
-    }
-  }
-}
-
-/** Something that you hold until you release it. */
-export abstract class Held extends Lease {
-  private isReleased = false;
-
-  /** Gives it back. */
-  protected abstract end(): Promise<unknown>;
-
-  override async begin(sent: Moment, left: number): Promise<void> {
-    try {
-      await super.begin(sent, left);
-    } catch (error) {
-      this.core.inBackground(() => this.end());
-      throw error;
-    }
-  }
-
-  /** Gives it back. The error is a `RefusedError` if it was lost before. */
-  async release(): Promise<void> {
-    this.isReleased = true;
-    this.stop();
-    try {
-      await this.end();
-    } catch (error) {
-      if (!(error instanceof RefusedError)) this.core.inBackground(() => this.end());
-      throw error;
-    }
-  }
-
-  /** Does work, and releases this at the end. If it was lost by then, the error is a `LeaseLostError`. */
-  async during<H extends Held, T>(this: H, work: (held: H) => T | Promise<T>): Promise<T> {
-    try {
-      const result = await within(this, () => work(this));
-      this.check();
-      return result;
-    } finally {
-      await this.leave();
-    }
-  }
-
-  /** Releases this at the end of a block with `await using`. If it was lost by then, the error is a `LeaseLostError`. */
-  async [Symbol.asyncDispose](): Promise<void> {
-    try {
-      this.check();
-    } finally {
-      await this.leave();
-    }
-  }
-
-  private async leave(): Promise<void> {
-    // If this fails, the work was protected until its end all the same.
-    if (!this.isReleased) await this.release().catch(() => {});
-  }
-}
-
-/** One or several locks that you hold. The client renews their lease. */
-export class Lock extends Held {
-  /** The session that holds the locks. It is a secret. */
-  readonly session: SessionId;
-  /** The locks, in the order of the request. */
-  readonly grants: LockGrant[];
-
-  constructor(
-    core: Core,
-    reply: AcquireReply,
-    private readonly keyValues: KeyValues[] = [],
-  ) {
-    super(core);
-    this.session = reply.session;
-    this.grants = reply.locks;
-  }
-
-  /**
-   * The fencing token of the first lock. Show it to what the lock protects: it must refuse a token that is smaller than
-   * one it has seen before.
-   */
-  get token(): number {
-    return this.grants[0]!.token;
-  }
-
-  protected describe(): Omit<Possession, "core"> {
-    const holdings = this.grants.map(({ lock, token }) => `lock:${lock}:${token}:${this.session.slice(-8)}`);
-    return { holdings, locks: this.keyValues };
-  }
-
-  protected async renew(core: Core): Promise<number> {
-    // A lock can be taken away by force while its session lives on, so each needs a heartbeat.
-    const beats = this.grants.map(({ lock }): Promise<RenewedReply> =>
-      core.repeatable("POST /v1/locks/{lock}/heartbeat", [lock], { session: this.session }, {}),
-    );
-    return Math.min(...(await Promise.all(beats)).map((reply) => reply.expires_in_ms));
-  }
-
-  protected end(): Promise<unknown> {
-    return this.core.change("POST /v1/sessions/end", [], { session: this.session }, {});
-  }
-}
-
-/** A share of the limits that is yours. The client renews its lease. */
-export class Hold extends Held {
-  private used?: Costs;
-
-  constructor(
-    core: Core,
-    readonly grant: HoldGrant,
-    private readonly keyValues: KeyValues = {},
-  ) {
-    super(core);
-  }
-
-  /** Says what the work has really used, like `Item.reportUsage`. It is sent with the release. */
-  reportUsage(used: Costs): void {
-    this.used = mergeUsage(this.used, used);
-  }
-
-  protected describe(): Omit<Possession, "core"> {
-    return { holdings: [`hold:${this.grant.id}`], counter: this.keyValues };
-  }
-
-  protected async renew(core: Core): Promise<number> {
-    return this.noteRenewal(await core.repeatable("POST /v1/limiter/holds/heartbeat", [], { hold: this.grant.id }, {}));
-  }
-
-  protected end(): Promise<unknown> {
-    return this.core.change("POST /v1/limiter/holds/release", [], { hold: this.grant.id, used: this.used }, {});
-  }
 }

@@ -1,13 +1,14 @@
 // Item groups: fan-out and fan-in.
 
+import { refusal, UnfinishedError, WillowError } from "../common/errors.js";
+import { Moment } from "../common/instant.js";
+import { byteLength, stringify } from "../common/json.js";
+import { type Duration, milliseconds, sleep } from "../common/time.js";
+import type { GroupMember, ItemGroup, ItemGroupResultsRequest, KeyValues, NewItem, OnFailure } from "../common/types.js";
+import { type Core, queuedPause, waitPause } from "../transport/core.js";
+import type { CallOptions } from "../transport/options.js";
 import * as api from "./api.js";
-import { type CallOptions, type Core, queuedPause, waitPause } from "./core.js";
-import { refusal, UnfinishedError, WillowError } from "./errors.js";
-import { byteLength, stringify } from "./json.js";
-import { Moment } from "./moment.js";
 import type { ResultOptions } from "./results.js";
-import { type Duration, milliseconds, sleep } from "./time.js";
-import type { GroupMember, ItemGroup, ItemGroupResultsRequest, KeyValues, NewItem, OnFailure } from "./types.js";
 
 /** The bounds of one request that adds members. Every server accepts 64 KiB. */
 const chunkItems = 1000;

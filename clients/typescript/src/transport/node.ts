@@ -1,9 +1,9 @@
 // What only Node.js has: files, environment variables, and connections with certificates of their own. The modules of
 // Node.js are loaded only when they are needed, so that browsers can do without them.
 
-import type { Options } from "./core.js";
-import { traceHeaders } from "./http/observers.js";
-import type { Transport } from "./http/transport.js";
+import type { Transport } from "./http.js";
+import { traceHeaders } from "./observers.js";
+import type { Options } from "./options.js";
 
 /** The files for encrypted connections. */
 type Files = Pick<Options, "caFile" | "certFile" | "keyFile">;

@@ -1,6 +1,6 @@
 // The parts of the URL of a call.
 
-import { inSpace } from "../types.js";
+import { inSpace } from "../common/types.js";
 
 interface Route {
   method: string;

@@ -1,99 +1,21 @@
 // Sends calls: to several servers, again if that is safe, and with the same request id.
 
-import { blame, type Misfits, misfits } from "./blame.js";
-import { NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError, refusal } from "./errors.js";
-import { CallBatcher } from "./http/batching.js";
-import { defaultTransport } from "./http/dispatcher.js";
-import { areRequestsObserved, untraced } from "./http/observers.js";
-import { routeOf, searchOf } from "./http/routes.js";
-import { type FetchMap, refreshTimeout, Servers } from "./http/servers.js";
-import { type Answer, Cancellation, fetchTransport, type Outgoing, type Transport } from "./http/transport.js";
-import { parse, stringify } from "./json.js";
-import type { Lease } from "./lease.js";
-import { explain, ownOptions, withNames } from "./names.js";
+import { NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError, refusal } from "../common/errors.js";
+import { parse, stringify } from "../common/json.js";
+import { explain, ownOptions, withNames } from "../common/names.js";
+import { afterSteps, milliseconds, onAbort, sleep } from "../common/time.js";
+import type { ParseQueryReply, Problem, Query } from "../common/types.js";
+import { CallBatcher } from "./batching.js";
+import type { Call } from "./call.js";
+import { headerOf } from "./context.js";
+import { blame, type Misfits, misfits } from "./diagnostics.js";
+import { defaultTransport } from "./dispatcher.js";
+import { type Answer, Cancellation, fetchTransport, type Outgoing, type Transport } from "./http.js";
 import { tlsTransport } from "./node.js";
-import { afterSteps, type Duration, milliseconds, onAbort, sleep } from "./time.js";
-import type { ParseQueryReply, Problem, Query } from "./types.js";
-import { headerOf } from "./within.js";
-
-/**
- * Says when a call is retried: only if the error may be temporary, and never if the retry could do the work twice.
- * Before each retry, the client waits a random time up to a bound that doubles, or as long as the server asks for.
- * With several servers, it tries each once before it waits. Then the shortest time counts that one of them has asked for.
- */
-export interface RetryPolicy {
-  /** How often to send a call. With 1, the client never retries one. The default is 5. */
-  attempts: number;
-  /** Longest first delay. The default is 50 ms. */
-  firstDelay: Duration;
-  /** Longest delay. If all servers ask for a longer one, the call fails. The default is 2 s. */
-  maxDelay: Duration;
-  /**
-   * How long a call is retried while the cluster has no leader, or while one of several servers cannot be reached. The
-   * number of attempts does not matter then. The default is 15 s.
-   *
-   * A waiting call is retried until its wait ends.
-   */
-  patience: Duration;
-}
-
-/** The options of a client. */
-export interface Options {
-  /** Proves who you are. It needs https, except on this machine. A function is asked before each call. */
-  token?: string | (() => string | Promise<string>);
-  /**
-   * The CA of the servers, as a PEM file. The default is the CAs of Node.js. This needs Node.js. Browsers have their own
-   * settings.
-   */
-  caFile?: string;
-  /** A certificate that proves who you are, as a PEM file. This needs Node.js and `keyFile`. */
-  certFile?: string;
-  /** The private key of `certFile`, as a PEM file. */
-  keyFile?: string;
-  /** Only for clients that retry each other's requests: the server keeps the request ids of each name apart. */
-  name?: string;
-  /** How long a call may take in all, besides the time that it asks the server to wait. The default is 30 s. */
-  timeout?: Duration;
-  /** How long one of several servers may take, before the client asks the next one. The default is 10 s. */
-  attemptTimeout?: Duration;
-  /** When calls are retried. */
-  retry?: Partial<RetryPolicy>;
-  /** Replaces `fetch`, for example to record traces. Then each call is a request of its own. */
-  fetch?: typeof fetch;
-  /** Gets warnings, such as that of a worker that cannot reach the server. The default is `console.warn`. */
-  warn?: (message: string, error?: unknown) => void;
-}
-
-/** The options of one call. */
-export interface CallOptions {
-  /** Ends the call. If it waits for something, the server hears of it at once. */
-  signal?: AbortSignal;
-}
-
-/** A request that can be sent any number of times. */
-export interface Call {
-  /** Method and path, as in the OpenAPI document. */
-  operation: string;
-  /** They replace the parts of the path in braces. */
-  path: string[];
-  body?: any;
-  parameters?: Record<string, unknown>;
-  /** The request id that the client has made. */
-  key?: string;
-  /** The caller chose the request id, and may retry the call from elsewhere. */
-  hasOwnId?: boolean;
-  ifRevision?: number;
-  /** The call may be granted something, which must be given back if the response is lost. */
-  isGrant?: boolean;
-  /** A response was lost. A later refusal, such as that of a quota, does not say what became of the first attempt. */
-  hasLostAnswer?: boolean;
-  /** Whether the response has no end. */
-  isStream?: boolean;
-  lastEventId?: string;
-  /** Returns what the caller does not give back before the call has ended. */
-  within?: () => string;
-  signal?: AbortSignal;
-}
+import { areRequestsObserved, untraced } from "./observers.js";
+import type { CallOptions, Options } from "./options.js";
+import { routeOf, searchOf } from "./routes.js";
+import { type FetchMap, refreshTimeout, Servers } from "./servers.js";
 
 /** A failed attempt. */
 interface Failure {
@@ -187,8 +109,8 @@ export class Core {
    */
   waitPart = 25;
   readonly warn: (message: string, error?: unknown) => void;
-  /** The leases that are being renewed. */
-  readonly leases = new Set<Lease>();
+  /** The leases that are being renewed. Only `Lease` reads them. */
+  readonly leases = new Set<unknown>();
   /** When workers may watch their items again, after a server did not know this call. */
   readonly watches = { notBefore: 0 };
   private readonly warnings = { quietUntil: 0 };
@@ -223,9 +145,8 @@ export class Core {
     return Object.assign(Object.create(Core.prototype), this, fields);
   }
 
-  /** Returns whether both call the same space of the same servers. */
-  hasSpaceOf(other: Core): boolean {
-    return this.space === other.space && this.servers.urls.some((url) => other.servers.urls.includes(url));
+  get urls(): string[] {
+    return this.servers.urls;
   }
 
   /** Whether calls that are ready together leave in one request. */

@@ -6,11 +6,11 @@
 // Only calls about the same queue, or about none, share a request. A request is as slow as its slowest call, and a queue can
 // have nodes of its own. If these are down, they must not hold up the calls of other queues, or of locks.
 
-import { ReplyError } from "../errors.js";
-import { byteLength, parse } from "../json.js";
-import { batched, batchMaxBytes, batchMaxCallBytes, batchMaxCalls, batchPause } from "../policy.js";
-import { atEndOfTurn } from "../time.js";
-import { type Answer, Cancellation, type Outgoing, type Transport } from "./transport.js";
+import { ReplyError } from "../common/errors.js";
+import { byteLength, parse } from "../common/json.js";
+import { batched, batchMaxBytes, batchMaxCallBytes, batchMaxCalls, batchPause } from "../common/policy.js";
+import { atEndOfTurn } from "../common/time.js";
+import { type Answer, Cancellation, type Outgoing, type Transport } from "./http.js";
 
 /** With these, a server or a proxy refuses the whole request, and has done none of its calls. */
 const refusals = [400, 403, 404, 405, 413];

@@ -1,9 +1,11 @@
 // What the calls of the API need: pages of results, and streams of events.
 
-import type { Call, CallOptions, Core } from "./core.js";
-import { parse } from "./json.js";
-import { sleep } from "./time.js";
-import type { Count, Id, KeyValues, Plan, Query } from "./types.js";
+import { parse } from "../common/json.js";
+import { sleep } from "../common/time.js";
+import type { Count, Id, KeyValues, Plan, Query } from "../common/types.js";
+import type { Call } from "../transport/call.js";
+import type { Core } from "../transport/core.js";
+import type { CallOptions } from "../transport/options.js";
 
 /** The pause before a stream that has ended is opened again, in ms. */
 const streamPause = 200;

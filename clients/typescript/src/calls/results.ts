@@ -1,10 +1,11 @@
 // Waits for the end of the work on an item.
 
-import { type CallOptions, type Core, queuedPause, waitPause } from "./core.js";
-import { NotDoneError, OutputError, UnfinishedError, WillowError } from "./errors.js";
-import { Moment } from "./moment.js";
-import { type Duration, milliseconds, sleep } from "./time.js";
-import type { EnqueueReply, Id, ItemResult } from "./types.js";
+import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../common/errors.js";
+import { Moment } from "../common/instant.js";
+import { type Duration, milliseconds, sleep } from "../common/time.js";
+import type { EnqueueReply, Id, ItemResult } from "../common/types.js";
+import { type Core, queuedPause, waitPause } from "../transport/core.js";
+import type { CallOptions } from "../transport/options.js";
 
 /** How long to wait for a result. */
 export interface ResultOptions extends CallOptions {

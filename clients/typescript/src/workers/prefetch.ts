@@ -1,11 +1,11 @@
 // Gives the slots of a worker their next items, and holds the prefetched ones.
 
+import type { Moment } from "../common/instant.js";
+import { prefetchHold, prefetchMaxItems, prefetchWindow } from "../common/policy.js";
+import { atEndOfTurn, onAbort } from "../common/time.js";
+import type { Delivery, Problem, Settlement, SettleReply } from "../common/types.js";
 import type { Item } from "./item.js";
-import type { Moment } from "../moment.js";
-import { prefetchHold, prefetchMaxItems, prefetchWindow } from "../policy.js";
 import { type Ending, fallbacks, releaseUnstarted, settle, type Settling, split } from "./settling.js";
-import { atEndOfTurn, onAbort } from "../time.js";
-import type { Delivery, Problem, Settlement, SettleReply } from "../types.js";
 
 /** An item that no slot has started, and when its request was sent. */
 export type Taken = { delivery: Delivery; sent: Moment } | undefined;

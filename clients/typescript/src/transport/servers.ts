@@ -1,7 +1,7 @@
 // Chooses the server for a call, as clients/POLICY.md specifies. Every node routes, so a wrong guess costs only a hop.
 
-import type { Call } from "../core.js";
-import type { CheckEntry, PartitionMap } from "../types.js";
+import type { CheckEntry, PartitionMap } from "../common/types.js";
+import type { Call } from "./call.js";
 
 /** The delay of the first refresh, which spares short-lived programs the request, and of one after a failure, in ms. */
 const refreshSoon = 1000;

@@ -1,8 +1,8 @@
 // The default transport. In Node.js, it calls the undici dispatcher that `fetch` itself would call, without the web streams
 // around it. Connections, proxies (`setGlobalDispatcher`, `NODE_USE_ENV_PROXY`), CAs and tracing are therefore those of `fetch`.
 
+import { type Answer, type Cancellation, fetchTransport, type Transport } from "./http.js";
 import { dispatcherKey, isFetchReplaced } from "./observers.js";
-import { type Answer, type Cancellation, fetchTransport, type Transport } from "./transport.js";
 
 /** Version 1 of undici's `Dispatcher`. An incompatible version gets another global key. */
 interface Dispatcher {

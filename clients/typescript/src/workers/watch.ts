@@ -1,12 +1,12 @@
 // Hears at once if an item in flight is cancelled, instead of at its next heartbeat.
 
-import type { Core } from "../core.js";
-import { RefusedError, ReplyError } from "../errors.js";
+import { RefusedError, ReplyError } from "../common/errors.js";
+import { batchPause } from "../common/policy.js";
+import { after } from "../common/time.js";
+import type { Id } from "../common/types.js";
+import { Lease } from "../leases/lease.js";
+import type { Core } from "../transport/core.js";
 import type { Item } from "./item.js";
-import { Lease } from "../lease.js";
-import { batchPause } from "../policy.js";
-import { after } from "../time.js";
-import type { Id } from "../types.js";
 
 /** Work that ends within this time costs no call, in ms. */
 const quickWork = 30;
