@@ -171,7 +171,9 @@ func (c *Client) within(ctx context.Context, call *call) string {
 
 // hasSpaceOf reports whether both call the same space. The id of a hold is a secret, which no other server may get.
 func (c *Client) hasSpaceOf(other *Client) bool {
-	isShared := func(server server) bool { return slices.Contains(other.core.servers, server) }
+	isShared := func(own server) bool {
+		return slices.ContainsFunc(other.core.servers, func(server server) bool { return server.url == own.url })
+	}
 	return c.space == other.space && slices.ContainsFunc(c.core.servers, isShared)
 }
 

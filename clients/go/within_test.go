@@ -41,6 +41,22 @@ func TestEachRetryOfAWaitSaysWithinWhatAndNoOtherCall(t *testing.T) {
 	})
 }
 
+func TestAnotherClientOfTheSameServerSaysWithinWhat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var sent string
+		servers := newFakes(map[string]answer{"a": func(request *http.Request) (*http.Response, error) {
+			sent += request.Header.Get("Willow-Within")
+			return answers(200, acquired)(request)
+		}})
+		err := servers.client(t, "a").WithLock(t.Context(), KV{"a": 1}, func(ctx context.Context, _ *Lock) error {
+			return errorOf(servers.client(t, "a,b").Locks().Acquire(ctx, AcquireRequest{KeyValues: KV{"b": 1}, Wait: 5000}))
+		})
+		if err != nil || sent != "lock:"+lockID+":17:"+session[28:] {
+			t.Errorf("%v, %q", err, sent)
+		}
+	})
+}
+
 func TestAWaitForAResultSaysWithinWhat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var sent string
