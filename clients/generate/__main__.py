@@ -46,12 +46,14 @@ def main() -> None:
         "python/src/willow_client/types.py": records.python(
             records.read_all(schemas, python), repeats, in_space, HEADER
         ),
-        "python/src/willow_client/_api.py": calls.python(calls.read_parts(document, python), HEADER),
+        "python/src/willow_client/_calls/api.py": calls.python(calls.read_parts(document, python), HEADER),
         "python/tests/examples.py": f'"""An example of each type.\n\n{HEADER}\n"""\n\nfrom willow_client import types as t\n\n'
         + "".join(f"{name}: t.{name} = {example!r}\n" for name, example in examples.items()),
-        "typescript/src/types.ts": records.typescript(records.read_all(schemas, typescript), repeats, in_space, HEADER),
-        "typescript/src/api.ts": calls.typescript(calls.read_parts(document, typescript), HEADER),
-        "typescript/test/examples.ts": f'// An example of each type.\n// {HEADER}\n\nimport type * as t from "../src/types.js";\n\n'
+        "typescript/src/common/types.ts": records.typescript(
+            records.read_all(schemas, typescript), repeats, in_space, HEADER
+        ),
+        "typescript/src/calls/api.ts": calls.typescript(calls.read_parts(document, typescript), HEADER),
+        "typescript/test/examples.ts": f'// An example of each type.\n// {HEADER}\n\nimport type * as t from "../src/common/types.js";\n\n'
         + "".join(
             f"export const {name}: t.{name} = {json.dumps(example, ensure_ascii=False)};\n"
             for name, example in examples.items()

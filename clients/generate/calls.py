@@ -229,9 +229,9 @@ def python(parts: dict[str, list[Call]], header: str) -> str:
         return f"flag({option.name})" if option.type == "bool" else option.name
 
     text = f'"""The calls of the API.\n\n{header}\n"""\n\n# mypy: disable-error-code="no-any-return"\n\nfrom __future__ import annotations\n\n'
-    text += "from typing import Unpack\n\nfrom . import types as t\nfrom ._calls import Events, Part, R, Results, both, flag\n"
-    text += "from ._enqueued import adding\n"
-    text += f"from ._ensure import {', '.join(f'ensure_{thing}' for thing in ENSURED.values())}\n"
+    text += "from typing import Unpack\n\nfrom .. import types as t\nfrom .methods import Events, Part, R, Results, both, flag\n"
+    text += "from .enqueued import adding\n"
+    text += f"from .ensure import {', '.join(f'ensure_{thing}' for thing in ENSURED.values())}\n"
     for name, calls in parts.items():
         scope = ", *self._scope" if name in SCOPES else ""
         text += f'\n\nclass {name}(Part[R]):\n    """{about_part(name)}"""\n\n' + "\n".join(
@@ -266,11 +266,11 @@ def typescript(parts: dict[str, list[Call]], header: str) -> str:
         sent = f'this.core.{call.kind}("{call.operation}", [{given}], {"request" if call.request else "undefined"}, {options})'
         return f"{about}  {camel(call.name)}({', '.join(arguments)}): Promise<{result}> {{\n    return {sent};\n  }}\n"
 
-    text = f'// The calls of the API.\n// {header}\n\nimport {{ Events, Part, Results }} from "./calls.js";\nimport type {{ CallOptions }} from "./core.js";\nimport type * as t from "./types.js";\n'
+    text = f'// The calls of the API.\n// {header}\n\nimport type * as t from "../common/types.js";\nimport type {{ CallOptions }} from "../transport/options.js";\nimport {{ Events, Results, SubClient }} from "./base.js";\n'
     for name, calls in parts.items():
         scope = "...this.scope" if name in SCOPES else ""
         text += (
-            f"\n/** {about_part(name)} */\nexport class {name} extends Part {{\n"
+            f"\n/** {about_part(name)} */\nexport class {name} extends SubClient {{\n"
             + "\n".join(method(call, scope) for call in calls)
             + "}\n"
         )

@@ -11,7 +11,8 @@ from types import ModuleType
 from typing import Any
 
 import willow_client
-from willow_client import _api, _client, errors, tasks, testing, types
+from willow_client import _client, errors, tasks, testing, types
+from willow_client._calls import api
 from willow_client.tasks import _settings
 from willow_client.tasks import testing as task_testing
 
@@ -24,7 +25,7 @@ INTERNAL = {"core", "part", "app", "task", "map", "attempt"}
 def main() -> None:
     named = {name: getattr(willow_client, name) for name in willow_client.__all__}
     # The calls of the API are parts of a client, such as `client.locks`. Users never construct them.
-    named |= public(_api) | {"Queue": _client.Queue} | public(errors)
+    named |= public(api) | {"Queue": _client.Queue} | public(errors)
     named |= {f"types.{name}": value for name, value in public(types).items()}
     named |= {f"testing.{name}": value for name, value in public(testing).items()}
     named |= {f"tasks.{name}": getattr(tasks, name) for name in tasks.__all__}

@@ -12,7 +12,7 @@ import httpx
 import pytest
 
 from willow_client import Client, RetryPolicy
-from willow_client._clock import now
+from willow_client._transport.clock import now
 
 Answer = Callable[[httpx.Request], httpx.Response]
 QUICK = RetryPolicy(first_delay=0.001, max_delay=0.01)
@@ -76,7 +76,7 @@ class Clock:
         self.slept = 0.0
         self._real, self._stopped_at = time.clock_gettime, 0
         monkeypatch.setattr(time, "clock_gettime", lambda clock: (self._stopped_at or self._real(clock)) + self.slept)
-        monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 0.01)
+        monkeypatch.setattr("willow_client._leases.lease.POLL_PAUSE", 0.01)
 
     def stop(self) -> None:
         """From now on, only `slept` moves the clock."""

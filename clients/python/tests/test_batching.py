@@ -14,19 +14,11 @@ import pytest_asyncio
 from fakes import QUICK, Clock
 from relay import Forward, Relay, Seen, unknown_route
 
-from willow_client import (
-    AsyncClient,
-    Client,
-    LockHeldError,
-    NoAnswerError,
-    RefusedError,
-    ReplyError,
-    _batching,
-    testing,
-)
-from willow_client._clock import now
-from willow_client._heartbeats import Heartbeats
-from willow_client._work.item import Item
+from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RefusedError, ReplyError, testing
+from willow_client._calls import batching as _batching
+from willow_client._leases.heartbeats import Heartbeats
+from willow_client._transport.clock import now
+from willow_client._workers.item import Item
 
 
 @pytest_asyncio.fixture
@@ -224,7 +216,7 @@ def test_threads_share_a_request_while_others_are_in_flight(
 async def test_heartbeats_fall_into_step(
     client: AsyncClient, relay: Relay, direct: Client, clock: Clock, monkeypatch: pytest.MonkeyPatch, is_async: bool
 ) -> None:
-    monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 600)
+    monkeypatch.setattr("willow_client._leases.lease.POLL_PAUSE", 600)
     with Client(relay.url) as blocking:
         chosen: Any = client if is_async else blocking.space(direct._core.space)
         leases: list[Any] = []
@@ -295,7 +287,7 @@ async def test_a_queue_that_never_answers_holds_up_nothing_else(
 
     # So a call that waits for those of the queue does not get away with a delay.
     monkeypatch.setattr(_batching, "MAX_DELAY", 600)
-    monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 600)
+    monkeypatch.setattr("willow_client._leases.lease.POLL_PAUSE", 600)
     direct.queues.create(name="down")
     relay.rules = dict.fromkeys(["calls", "items", "extend"], hang)
     options: Any = {"timeout": 600, "attempt_timeout": 600}

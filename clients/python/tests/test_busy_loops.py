@@ -15,11 +15,11 @@ import pytest
 from fakes import Clock, LockServer
 
 from willow_client import AsyncClient, AsyncItem, Client, LeaseLostError, testing
-from willow_client._busy_loop import eagerly
-from willow_client._clock import now
-from willow_client._leases import Lease
-from willow_client._runtime import T, Work
-from willow_client._side_loop import SideLoop
+from willow_client._leases.lease import Lease
+from willow_client._transport.busy_loop import eagerly
+from willow_client._transport.clock import now
+from willow_client._transport.runtime import T, Work
+from willow_client._transport.side_loop import SideLoop
 
 LEASE = 180
 
@@ -107,7 +107,7 @@ def stepped(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> Iterator[SteppedSe
     """The timers of asyncio and httpx follow the clock of the test, too."""
     clock.stop()
     monkeypatch.setattr(time, "monotonic", now)
-    monkeypatch.setattr("willow_client._leases.POLL_PAUSE", 1.0)
+    monkeypatch.setattr("willow_client._leases.lease.POLL_PAUSE", 1.0)
     server = SteppedServer(clock)
     yield server
     for opened in [server.listener, *server.received]:

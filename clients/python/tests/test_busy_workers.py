@@ -14,21 +14,11 @@ import pytest
 from fakes import QUICK, Clock
 from relay import Forward, Relay, Seen, unknown_route
 
-from willow_client import (
-    ANY,
-    AsyncClient,
-    AsyncItem,
-    Client,
-    Item,
-    LeaseLostError,
-    OutputError,
-    RefusedError,
-    _prefetch,
-    _watch,
-    testing,
-)
-from willow_client._batcher import Batcher
-from willow_client._heartbeats import Heartbeats
+from willow_client import ANY, AsyncClient, AsyncItem, Client, Item, LeaseLostError, OutputError, RefusedError, testing
+from willow_client._calls.batcher import Batcher
+from willow_client._leases.heartbeats import Heartbeats
+from willow_client._workers import prefetch as _prefetch
+from willow_client._workers import watch as _watch
 
 
 @pytest.fixture
@@ -189,7 +179,7 @@ def test_another_worker_gets_what_a_slow_one_has_prefetched(
     client: Client, relay: Relay, direct: Client, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     # All work seems to take no time, even on a busy machine.
-    monkeypatch.setattr("willow_client._worker.now", lambda: 0.0)
+    monkeypatch.setattr("willow_client._workers.worker.now", lambda: 0.0)
     is_stuck, go_on = threading.Event(), threading.Event()
     attempts: dict[int, int] = {}
 

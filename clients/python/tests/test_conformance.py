@@ -14,16 +14,8 @@ from typing import Any
 import pytest
 from proxy import Proxy
 
-from willow_client import (
-    AsyncClient,
-    Client,
-    LimitReachedError,
-    LockHeldError,
-    RefusedError,
-    RetryPolicy,
-    _core,
-    testing,
-)
+from willow_client import AsyncClient, Client, LimitReachedError, LockHeldError, RefusedError, RetryPolicy, testing
+from willow_client._calls import core as _core
 
 SCENARIOS = sorted((Path(__file__).parent / "../../conformance/scenarios").glob("*.json"))
 Seen = dict[str, Any]

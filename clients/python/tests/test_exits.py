@@ -31,9 +31,10 @@ asyncio.run(main())""",
 }
 START = "import asyncio, os, sys; from willow_client import AsyncClient, Client; server = os.environ['WILLOW_SERVER']\n"
 PATIENT = """
-from willow_client import _leases, _tasks, _threads
-_leases.GIVE_BACK_TIMEOUT = _tasks.GIVE_BACK_TIMEOUT = _threads.GIVE_BACK_TIMEOUT = 60
-_tasks.CLOSE_TIMEOUT = _threads.CLOSE_TIMEOUT = 90
+from willow_client._leases import held
+from willow_client._transport import asyncio_runtime, thread_runtime
+held.GIVE_BACK_TIMEOUT = asyncio_runtime.GIVE_BACK_TIMEOUT = thread_runtime.GIVE_BACK_TIMEOUT = 60
+asyncio_runtime.CLOSE_TIMEOUT = thread_runtime.CLOSE_TIMEOUT = 90
 """
 """Makes a program wait for its releases at exit, even if the server stalls."""
 

@@ -95,7 +95,7 @@ def test_the_history_keeps_the_traceback(direct: Client, middle: str) -> None:
     direct.worker("jobs")(work).run(until_empty=True)
     [entry] = queue.history.find()
     assert entry["output"].startswith("Traceback") and entry["output"].endswith(" mail")
-    assert "KeyError: 'subject'" in entry["output"] and "_worker.py" not in entry["output"]
+    assert "KeyError: 'subject'" in entry["output"] and "willow_client" not in entry["output"]
     assert len(entry["output"].encode()) <= 4096 and ("characters omitted" in entry["output"]) == bool(middle)
     with pytest.raises(NotDoneError, match="ValueError: no"):
         added.result(timeout=60)

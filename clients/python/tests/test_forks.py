@@ -17,7 +17,7 @@ import pytest
 from fakes import ConnectionServer, Fake, LockServer
 
 from willow_client import AsyncClient, Client, Item, LeaseLostError, LockHeldError, testing
-from willow_client._connections import pools
+from willow_client._transport.connections import pools
 
 T = TypeVar("T")
 

@@ -162,8 +162,8 @@ def test_a_long_lease_is_renewed_every_minute(clock: Clock) -> None:
 
 
 def test_locks_that_are_released_quickly_share_one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("willow_client._new_leases.PERIOD", 600)
-    monkeypatch.setattr("willow_client._leases.PACE", 86_400)
+    monkeypatch.setattr("willow_client._leases.new_leases.PERIOD", 600)
+    monkeypatch.setattr("willow_client._leases.lease.PACE", 86_400)
     fake, before = Fake(LockServer(86_400_000)), set(threading.enumerate())
     with fake.client() as client:
         released, *held = [client.lock({"n": n}) for n in range(3)]
@@ -174,7 +174,7 @@ def test_locks_that_are_released_quickly_share_one_thread(monkeypatch: pytest.Mo
 
 
 def test_a_lock_is_renewed_after_the_shared_thread_has_ended(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("willow_client._new_leases.IDLE_PERIODS", 1)
+    monkeypatch.setattr("willow_client._leases.new_leases.IDLE_PERIODS", 1)
     fake = Fake(LockServer(600_000))
     with fake.client() as client:
         runtime: Any = client._core.runtime

@@ -8,7 +8,8 @@ import pytest
 from fakes import QUICK
 from relay import Forward, Relay, Seen
 
-from willow_client import Client, Item, Snooze, _prefetch
+from willow_client import Client, Item, Snooze
+from willow_client._workers import prefetch as _prefetch
 
 
 @pytest.fixture(params=[("INVALID_FIELD", 400, False), ("CHANGE_PENDING", 409, True)], ids=lambda refusal: refusal[0])

@@ -24,10 +24,10 @@ from willow_client import (
     RefusedError,
     UnfinishedError,
     WillowError,
-    _core,
     testing,
     types,
 )
+from willow_client._calls import core as _core
 
 SITE: types.KeyValues = {"site": "a"}
 DELIVERY = {"item": "i", "lease_token": "7-0", "key_values": {}, "attempt": 1, "expires_in_ms": 600_000}
@@ -252,7 +252,7 @@ def test_the_reply_is_still_a_dictionary(client: Client) -> None:
     client.queue("pages").schedules.set(item={"key_values": SITE}, cron=["0 0 1 1 *"])
     for added in (client.queue("pages").enqueue(key_values=SITE), client.queue("pages").schedules.run(key_values=SITE)):
         plain: dict[str, Any] = dict(added)
-        # `Reply` in `_enqueued.py` names the type of each field.
+        # `Reply` in `_calls/enqueued.py` names the type of each field.
         assert plain.keys() == {"channel", "item", "revision", "status"}
         optional = {"cost_exceeds_limit", "max_weight", "unknown_after", "waits_for"}
         assert types.EnqueueReply.__annotations__.keys() == plain.keys() | optional

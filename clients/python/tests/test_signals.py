@@ -16,7 +16,7 @@ import pytest
 from fakes import Fake
 
 from willow_client import AsyncClient, Client, Worker, testing
-from willow_client._signals import WORKERS
+from willow_client._workers.signals import WORKERS
 
 
 def answer(request: httpx.Request) -> httpx.Response:

@@ -11,8 +11,8 @@ import pytest
 from fakes import QUICK, Answer, Clock, Fake, answers, fails, refuses
 
 from willow_client import AsyncClient, Client, LockHeldError, NoAnswerError, RetryPolicy, ServerError, testing
-from willow_client._event import Event
-from willow_client._retries import Attempts, Failure
+from willow_client._calls.retries import Attempts, Failure
+from willow_client._transport.event import Event
 
 DAY = 24 * 60 * 60
 LOCKED = {"session": "s", "expires_in_ms": 600_000, "locks": [{"lock": "l", "token": 7}]}
@@ -145,7 +145,7 @@ def test_failure_41_a_suspended_waiter_waits_again(clock: Clock, what: str, is_a
 
 
 def test_a_server_may_restart_when_it_is_your_turn(clock: Clock, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("willow_client._leases.QUEUED_PAUSE", 0.01)
+    monkeypatch.setattr("willow_client._leases.lease.QUEUED_PAUSE", 0.01)
 
     def grant_late(_: httpx.Request) -> httpx.Response:
         clock.slept += 20

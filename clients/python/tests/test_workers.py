@@ -13,7 +13,7 @@ import pytest
 from fakes import Fake, fails
 
 from willow_client import AsyncClient, AsyncItem, Client, Item, RefusedError, RetryPolicy, ServerError, testing
-from willow_client._signals import WORKERS
+from willow_client._workers.signals import WORKERS
 from willow_client.types import EnqueueRequest
 
 

@@ -3,17 +3,19 @@
 from importlib import metadata
 from typing import TypeAlias
 
-from . import _leases, _worker, types
-from ._calls import Event, Events, Page, Results
+from . import types
+from ._calls import item_group as _item_group
+from ._calls.enqueued import AsyncEnqueued, Enqueued
+from ._calls.methods import Event, Events, Page, Results
+from ._calls.retries import RetryPolicy
 from ._client import ANY, AsyncClient, Client
-from ._enqueued import AsyncEnqueued, Enqueued
-from ._retries import RetryPolicy
-from ._tasks import Tasks
-from ._threads import Threads
-from ._within import outside, within, within_text
-from ._work import item as _item
-from ._work import item_group as _item_group
-from ._work.outcomes import Again, GiveUp, Release, Retry, Snooze
+from ._leases import held as _held
+from ._leases.within import outside, within, within_text
+from ._transport.asyncio_runtime import Tasks
+from ._transport.thread_runtime import Threads
+from ._workers import item as _item
+from ._workers import worker as _worker
+from ._workers.outcomes import Again, GiveUp, Release, Retry, Snooze
 from .errors import (
     AttemptTimeoutError,
     LeaseLostError,
@@ -37,14 +39,14 @@ except metadata.PackageNotFoundError:
     # These files were copied instead of installed.
     __version__ = "unknown"
 
-Lock: TypeAlias = _leases.Lock[Threads]
-Hold: TypeAlias = _leases.Hold[Threads]
+Lock: TypeAlias = _held.Lock[Threads]
+Hold: TypeAlias = _held.Hold[Threads]
 Item: TypeAlias = _item.Item[Threads]
 ItemGroup: TypeAlias = _item_group.ItemGroup[Threads]
 Worker: TypeAlias = _worker.Worker[Threads]
 Workers: TypeAlias = _worker.Workers[Threads]
-AsyncLock: TypeAlias = _leases.Lock[Tasks]
-AsyncHold: TypeAlias = _leases.Hold[Tasks]
+AsyncLock: TypeAlias = _held.Lock[Tasks]
+AsyncHold: TypeAlias = _held.Hold[Tasks]
 AsyncItem: TypeAlias = _item.Item[Tasks]
 AsyncItemGroup: TypeAlias = _item_group.ItemGroup[Tasks]
 AsyncWorker: TypeAlias = _worker.Worker[Tasks]

@@ -9,23 +9,23 @@ from typing import Any, Self, TypeVar, Unpack
 
 import httpx
 
-from . import _api as api
 from . import _environment
-from ._calls import Part, R, both, milliseconds, opening
-from ._certificates import Certificates
-from ._core import Call, Core, Options
-from ._enqueued import result
+from ._calls import api
+from ._calls.core import Call, Core, Options
+from ._calls.enqueued import result
+from ._calls.item_group import ItemGroup
+from ._calls.methods import Part, R, both, milliseconds, opening
+from ._calls.signatures import with_fields
 from ._environment import AllOptions
-from ._leases import Hold, Lock, wait_for
+from ._leases.held import Hold, Lock, wait_for
 from ._names import process
-from ._runtime import run
-from ._signatures import with_fields
-from ._tasks import Tasks
-from ._threads import Threads
-from ._work.batches import BatchWorker
-from ._work.item import Item
-from ._work.item_group import ItemGroup
-from ._worker import Worker, Workers
+from ._transport.asyncio_runtime import Tasks
+from ._transport.certificates import Certificates
+from ._transport.runtime import run
+from ._transport.thread_runtime import Threads
+from ._workers.batches import BatchWorker
+from ._workers.item import Item
+from ._workers.worker import Worker, Workers
 from .errors import RefusedError, ReplyError, with_own_arguments
 from .types import CheckReply, DequeueOrder, Id, KeyValues, LockSpec, Query, Toleration, Value
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import os
 from typing import Any
 
-from ._certificates import TlsOptions
-from ._core import Options
+from ._calls.core import Options
+from ._transport.certificates import TlsOptions
 
 VARIABLES = {"ca_file": "WILLOW_CA_FILE", "client_cert": "WILLOW_CLIENT_CERT", "client_key": "WILLOW_CLIENT_KEY"}
 TOKENS = {"token_file": "WILLOW_TOKEN_FILE", "token": "WILLOW_TOKEN"}

@@ -6,8 +6,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from willow_client import Client, Enqueued, GiveUp, Item, NotDoneError, RefusedError, Snooze, testing
-from willow_client._core import Call
-from willow_client._work.batches import BatchRun
+from willow_client._calls.core import Call
+from willow_client._workers.batches import BatchRun
 
 
 def fill(client: Client, tenants: str) -> list[Enqueued]:

@@ -6,7 +6,7 @@ from unittest.mock import Mock
 import pytest
 
 from willow_client import Client, NotDoneError, RefusedError, WillowError
-from willow_client._core import Core
+from willow_client._calls.core import Core
 from willow_client.tasks import App, _map, testing
 from willow_client.testing import server
 from willow_client.types import KeyValues

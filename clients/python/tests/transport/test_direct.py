@@ -15,7 +15,7 @@ import httpx
 import pytest
 
 from willow_client import AsyncClient, Client, NoAnswerError, ReplyError, RetryPolicy, ServerError, testing
-from willow_client._http.messages import ResponseReader
+from willow_client._transport.http.messages import ResponseReader
 
 OK = b"HTTP/1.1 200 OK\r\n"
 CHUNKED = OK + b"Transfer-Encoding: chunked\r\n\r\n1\r\n4\r\n1\r\n2\r\n"
@@ -147,7 +147,7 @@ def test_a_broken_response_fails_one_call(caller: Caller, scripted: Scripted, re
 
 
 def test_a_response_has_a_maximum_size(caller: Caller, scripted: Scripted, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("willow_client._runtime.MAX_REPLY", 200_000)
+    monkeypatch.setattr("willow_client._transport.runtime.MAX_REPLY", 200_000)
     scripted.responses = [RESPONSES["large"][0]]
     with pytest.raises(ReplyError, match="too large"):
         caller.get()
@@ -173,7 +173,7 @@ def test_a_stale_connection_costs_no_attempt(
         scripted.connections[0].setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         scripted.connections[0].sendall(b"HTTP/1.1 408 Timeout\r\nContent-Length: 0\r\n\r\n")
     else:
-        monkeypatch.setattr("willow_client._http.pool.KEEPALIVE", 0)
+        monkeypatch.setattr("willow_client._transport.http.pool.KEEPALIVE", 0)
     assert caller.get() == 2 and len(scripted.connections) == 2
 
 

@@ -8,8 +8,9 @@ from types import FrameType
 
 import pytest
 
-from willow_client import Client, _batcher, testing
-from willow_client._batching import CallBatcher
+from willow_client import Client, testing
+from willow_client._calls import batcher as _batcher
+from willow_client._calls.batching import CallBatcher
 
 
 @contextlib.contextmanager

@@ -11,7 +11,7 @@ import httpx
 import pytest
 
 from willow_client import Client, LockHeldError, RefusedError, testing
-from willow_client._http import partitions
+from willow_client._calls import partitions
 from willow_client.tasks import App, Concurrency, InvalidInputError
 
 

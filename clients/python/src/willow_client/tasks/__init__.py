@@ -8,7 +8,7 @@ if find_spec("pydantic") is None:
 if [int(part) for part in import_module("pydantic").VERSION.split(".")[:2] if part.isdecimal()] < [2, 13]:
     raise ImportError('tasks need Pydantic 2.13 or later; run: pip install --upgrade "pydantic<3"', name="pydantic")
 
-from .._work.outcomes import GiveUp
+from .._workers.outcomes import GiveUp
 from ._app import App
 from ._codec import InvalidInputError, InvalidResultError
 from ._durations import Duration

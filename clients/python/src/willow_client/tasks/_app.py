@@ -9,7 +9,7 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, Unpack, cast,
 
 from .._client import AsyncClient, Client
 from .._environment import AllOptions
-from .._returns import is_async
+from .._workers.returns import is_async
 from ._connection import Connection
 from ._durations import Duration, to_ms
 from ._execution import Wrapper

@@ -15,11 +15,11 @@ from datetime import timedelta
 from multiprocessing.connection import Connection
 from typing import NoReturn
 
-from .._clock import now
-from .._failures import is_duration, message, reason, traceback_of
-from .._runtime import run
-from .._within import Surroundings, read, surrounded_by
-from .._work.outcomes import GiveUp, Release, Retry, Snooze
+from .._calls.wait_context import Surroundings, read, surrounded_by
+from .._transport.clock import now
+from .._transport.runtime import run
+from .._workers.failures import is_duration, message, reason, traceback_of
+from .._workers.outcomes import GiveUp, Release, Retry, Snooze
 from ..errors import LeaseLostError
 from ._app import App
 from ._delivery import ProcessFailure

@@ -9,8 +9,8 @@ import os
 import sys
 from typing import Any, NoReturn
 
+from .._calls.core import log
 from .._client import GRACE
-from .._core import log
 from ..errors import WillowError
 from ._app import APPS, App
 from ._durations import to_seconds

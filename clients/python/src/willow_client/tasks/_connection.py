@@ -1,7 +1,7 @@
 """The clients of an app, which are made on first use.
 
 Like the client below it, this layer writes each operation once, as a coroutine. It takes either client, and wraps each
-call in `either`. With the blocking client it never suspends, so `_runtime.run` runs it without an event loop.
+call in `either`. With the blocking client it never suspends, so `runtime.run` runs it without an event loop.
 """
 
 from __future__ import annotations

@@ -9,15 +9,16 @@ from collections.abc import Mapping
 from datetime import timedelta
 from typing import Any
 
+from .._calls.core import log
 from .._client import AsyncClient
-from .._clock import now
-from .._core import log
-from .._drain import DrainTracker
-from .._failures import MAX_HISTORY_TRACEBACK, MAX_TRACEBACK, both_ends, shortened
-from .._tasks import Tasks
-from .._work.item import Item
-from .._work.outcomes import GiveUp, Snooze, raised, returned
-from .._worker import Run, Worker
+from .._transport.asyncio_runtime import Tasks
+from .._transport.clock import now
+from .._workers.drain import DrainTracker
+from .._workers.failures import MAX_HISTORY_TRACEBACK, MAX_TRACEBACK, both_ends, shortened
+from .._workers.item import Item
+from .._workers.outcomes import GiveUp, Snooze
+from .._workers.settlements import raised, returned
+from .._workers.worker import Run, Worker
 from ..errors import NotDoneError, OutputError
 from ..types import KeyValues, Settlement
 from ._connection import either

@@ -7,7 +7,7 @@ import inspect
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from .._work.outcomes import GiveUp
+from .._workers.outcomes import GiveUp
 from . import _tracing
 from ._codec import InvalidInputError, InvalidResultError
 from ._job import CURRENT, Job

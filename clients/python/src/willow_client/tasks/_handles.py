@@ -7,9 +7,9 @@ import shlex
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
 
+from .._calls.core import GET_RESULT
 from .._client import AsyncClient
-from .._core import GET_RESULT
-from .._runtime import run
+from .._transport.runtime import run
 from ..errors import NotDoneError, OutputError, RefusedError, UnfinishedError, WillowError
 from ..types import ItemState, KeyValues, WorkResult
 from ._connection import either

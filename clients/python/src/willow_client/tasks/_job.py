@@ -10,10 +10,10 @@ from datetime import timedelta
 from typing import Any, NoReturn
 
 from .._explain import pairs
-from .._outputs import as_output
-from .._work.item import MAX_CHECKPOINT
-from .._work.outcomes import Retry, Snooze
-from .._work.usage import with_usage
+from .._leases.usage import with_usage
+from .._workers.item import MAX_CHECKPOINT
+from .._workers.outcomes import Retry, Snooze
+from .._workers.outputs import as_output
 from ..types import KeyValues
 from ._durations import Duration, to_seconds
 

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from .._client import ANY
-from .._work.usage import UNIT
+from .._leases.usage import UNIT
 from ..types import CreateRuleRequest, Value
 from ._durations import Duration, to_ms
 

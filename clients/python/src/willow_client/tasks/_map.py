@@ -5,10 +5,10 @@ from __future__ import annotations
 import uuid
 from typing import TYPE_CHECKING, Any, Generic, Protocol, TypeVar, cast
 
+from .._calls.core import GET_RESULT
+from .._calls.item_group import chunks
 from .._client import AsyncClient
-from .._core import GET_RESULT
-from .._runtime import run
-from .._work.item_group import chunks
+from .._transport.runtime import run
 from ..errors import RefusedError, WillowError, refusal
 from ..types import ItemGroup, KeyValues
 from . import _tracing

@@ -15,12 +15,12 @@ import sys
 from collections.abc import Callable
 from typing import Any, Self
 
-from .._core import log
-from .._event import Event
-from .._threads import Threads
-from .._within import within_text
-from .._work.item import Item
-from .._work.outcomes import Release
+from .._calls.core import log
+from .._leases.within import within_text
+from .._transport.event import Event
+from .._transport.thread_runtime import Threads
+from .._workers.item import Item
+from .._workers.outcomes import Release
 from ..errors import WillowError
 from . import _child
 from ._app import App

@@ -8,8 +8,8 @@ from collections.abc import Callable, Coroutine, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from .._calls.core import log
 from .._client import AsyncClient
-from .._core import log
 from .._explain import pairs
 from ..errors import RefusedError
 from ..types import CreateQueueRequest, NewItem

@@ -12,9 +12,9 @@ import shlex
 from collections.abc import Awaitable, Callable
 from typing import TYPE_CHECKING, Any, TypeAlias
 
+from .._calls.core import log
+from .._calls.ensure import TRIES
 from .._client import AsyncClient
-from .._core import log
-from .._ensure import TRIES
 from ..errors import RefusedError
 from ..types import NewItem, Query, Rule, Schedule, SetScheduleRequest
 from ._codec import InvalidInputError

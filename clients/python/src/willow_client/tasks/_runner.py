@@ -13,14 +13,14 @@ from collections.abc import Callable, Coroutine, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING, Any, TypeVar
 
+from .._calls.core import log
 from .._client import GRACE, AsyncClient, dequeue_request
-from .._core import log
-from .._event import Event
-from .._runtime import run
-from .._signals import WORKERS
-from .._within import within
-from .._work.item import Item
-from .._worker import MAX_PAUSE, run_together
+from .._leases.within import within
+from .._transport.event import Event
+from .._transport.runtime import run
+from .._workers.item import Item
+from .._workers.signals import WORKERS
+from .._workers.worker import MAX_PAUSE, run_together
 from ..errors import WillowError
 from ..types import Query
 from ._delivery import ItemJob, JobWorker, attempt_of

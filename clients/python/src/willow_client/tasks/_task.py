@@ -9,7 +9,7 @@ import inspect
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack, cast
 
-from .._runtime import run
+from .._transport.runtime import run
 from ..types import NewItem, Value
 from ._codec import InvalidInputError
 from ._execution import Wrapper

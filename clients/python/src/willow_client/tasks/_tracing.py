@@ -6,7 +6,7 @@ import sys
 from collections.abc import Iterator
 from typing import TYPE_CHECKING
 
-from .._work.outcomes import Release, Snooze
+from .._workers.outcomes import Release, Snooze
 from ._job import Job
 
 if TYPE_CHECKING:

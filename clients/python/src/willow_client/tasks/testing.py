@@ -8,10 +8,10 @@ import uuid
 from collections.abc import Iterator
 from typing import Any, ParamSpec
 
+from .._calls.item_group import ItemGroup
 from .._client import AsyncClient, Client, Queue
 from .._explain import pairs
-from .._tasks import Tasks
-from .._work.item_group import ItemGroup
+from .._transport.asyncio_runtime import Tasks
 from ..errors import RefusedError
 from ..types import ItemInfo, KeyValues
 from ._app import App

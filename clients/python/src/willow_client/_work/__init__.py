@@ -1,1 +1,0 @@
-"""Jobs: running items, their outcomes and usage, batches, and item groups."""

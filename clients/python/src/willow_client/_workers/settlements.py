@@ -1,0 +1,79 @@
+"""Turns what the function of a worker has returned or raised into a settlement."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from .._calls.methods import milliseconds
+from ..types import Settlement
+from .failures import (
+    MAX_HISTORY_TRACEBACK,
+    MAX_TRACEBACK,
+    both_ends,
+    is_duration,
+    message,
+    reason,
+    shortened,
+    traceback_of,
+)
+from .item import Item
+from .outcomes import TIMED_OUT, Again, GiveUp, Release, Retry, Snooze
+from .outputs import as_output
+from .returns import mistake_in
+from .settling import Owner, output_error
+
+
+def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
+    """Returns the settlement of an item whose function has returned this."""
+    if item._snooze:
+        return raised(item, item._snooze)
+    if result is None:
+        return item._settlement("ack")
+    if isinstance(result, Retry | GiveUp | Release | Snooze):
+        return raised(item, result)
+    if result is Again:
+        return raised(item, TypeError("the function returned the class Again; write `return Again(…)`"))
+    if mistake := mistake_in(result):
+        return raised(item, mistake)
+    end = item._settlement("ack")
+    if isinstance(result, Again):
+        if not is_duration(result.seconds):
+            return raised(item, ValueError(f"Again({result.seconds!r}) is not valid; give a finite number of seconds"))
+        end["again_in_ms"] = milliseconds(result.seconds)
+    else:
+        try:
+            end["output"] = as_output(result)
+        except Exception as error:
+            owner.complain(item, error)
+            end["output"] = output_error(error)
+    return end
+
+
+def raised(item: Item[Any], error: BaseException) -> Settlement:
+    """Returns the settlement of an item whose function has raised this."""
+    end = item._settlement("nack")
+    # Read once, because the time can run out between two checks.
+    is_lost = item.is_lost
+    if item._has_timed_out:
+        # The worker notices a timeout just before the server does. A release would let the item hang again for free.
+        end["reason"] = TIMED_OUT
+    elif isinstance(error, Snooze):
+        if error.pause_key is not None and error.pause_key not in item.key_values:
+            keys = ", ".join(item.key_values)
+            return raised(item, ValueError(f"pause_key={error.pause_key!r} is no key of the item; use one of: {keys}"))
+        end["action"], end["delay_ms"] = "snooze", milliseconds(error.seconds)
+        if error.pause_key is not None:
+            end["pause_key"] = error.pause_key
+    elif isinstance(error, Release) or is_lost:
+        # Work that was interrupted has not failed.
+        end["action"] = "release"
+    elif isinstance(error, GiveUp):
+        end["reason"], end["give_up"] = shortened(message(error) or "GiveUp"), True
+    elif isinstance(error, Retry) and is_duration(error.seconds):
+        end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
+    else:
+        text = traceback_of(error)
+        end["reason"] = shortened(reason(error))
+        end["traceback"], end["output"] = both_ends(text, MAX_TRACEBACK), both_ends(text, MAX_HISTORY_TRACEBACK)
+        item._warn("the work on the item %s has failed (%s)", error=error)
+    return end
