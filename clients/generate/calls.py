@@ -229,12 +229,12 @@ def python(parts: dict[str, list[Call]], header: str) -> str:
         return f"flag({option.name})" if option.type == "bool" else option.name
 
     text = f'"""The calls of the API.\n\n{header}\n"""\n\n# mypy: disable-error-code="no-any-return"\n\nfrom __future__ import annotations\n\n'
-    text += "from typing import Unpack\n\nfrom .. import types as t\nfrom .methods import Events, Part, R, Results, both, flag\n"
+    text += "from typing import Unpack\n\nfrom .. import types as t\nfrom .methods import Events, R, Results, SubClient, both, flag\n"
     text += "from .enqueued import adding\n"
     text += f"from .ensure import {', '.join(f'ensure_{thing}' for thing in ENSURED.values())}\n"
     for name, calls in parts.items():
         scope = ", *self._scope" if name in SCOPES else ""
-        text += f'\n\nclass {name}(Part[R]):\n    """{about_part(name)}"""\n\n' + "\n".join(
+        text += f'\n\nclass {name}(SubClient[R]):\n    """{about_part(name)}"""\n\n' + "\n".join(
             method(call, scope) + (f"\n{ensure(name, call)}" if name in ENSURED and call.name == "create" else "") for call in calls
         )
     return text

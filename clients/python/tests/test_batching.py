@@ -255,7 +255,7 @@ def test_leases_outlive_a_round_that_fails(relay: Relay, direct: Client, clock: 
         before: dict[Any, float] = {lock: lock._until for lock in locks}
         clock.slept += 60
         if fault == "broken connection":
-            testing.wait_until(lambda: all(relay.url in lock._why for lock in locks), "the failure")
+            testing.wait_until(lambda: all(relay.url in lock._loss_reason for lock in locks), "the failure")
             relay.rules.clear()
             clock.slept += 20
         testing.wait_until(lambda: are_decided(before), "the heartbeats")
@@ -328,5 +328,5 @@ def kept_items(client: Any, direct: Client, queue: str) -> list[Item[Any]]:
     items: list[Item[Any]] = [Item(client._core, queue, delivery) for delivery in deliveries]
     for item in items:
         item._note_lease(now(), 600)
-        item._keep_in_background()
+        item._renew_in_background()
     return items

@@ -32,7 +32,7 @@ def patient(monkeypatch: pytest.MonkeyPatch) -> None:
     """Lets work count as quick, even on a busy machine."""
     monkeypatch.setattr(_prefetch, "PREFETCH_HOLD", 600)
     monkeypatch.setattr(_prefetch, "PREFETCH_WINDOW", 300)
-    monkeypatch.setattr(_watch, "QUICK", 600)
+    monkeypatch.setattr(_watch, "WATCH_DELAY", 600)
 
 
 def fill(direct: Client, count: int) -> list[str]:

@@ -33,7 +33,7 @@ START = "import asyncio, os, sys; from willow_client import AsyncClient, Client;
 PATIENT = """
 from willow_client._leases import held
 from willow_client._transport import asyncio_runtime, thread_runtime
-held.GIVE_BACK_TIMEOUT = asyncio_runtime.GIVE_BACK_TIMEOUT = thread_runtime.GIVE_BACK_TIMEOUT = 60
+held.RELEASE_TIMEOUT = asyncio_runtime.RELEASE_TIMEOUT = thread_runtime.RELEASE_TIMEOUT = 60
 asyncio_runtime.CLOSE_TIMEOUT = thread_runtime.CLOSE_TIMEOUT = 90
 """
 """Makes a program wait for its releases at exit, even if the server stalls."""

@@ -163,7 +163,7 @@ def test_a_long_lease_is_renewed_every_minute(clock: Clock) -> None:
 
 def test_locks_that_are_released_quickly_share_one_thread(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("willow_client._leases.new_leases.PERIOD", 600)
-    monkeypatch.setattr("willow_client._leases.lease.PACE", 86_400)
+    monkeypatch.setattr("willow_client._leases.lease.LONG_LEASE", 86_400)
     fake, before = Fake(LockServer(86_400_000)), set(threading.enumerate())
     with fake.client() as client:
         released, *held = [client.lock({"n": n}) for n in range(3)]

@@ -22,7 +22,7 @@ def granted(_: httpx.Request) -> httpx.Response:
     return httpx.Response(200, json=LOCKED)
 
 
-def still_waits(_: httpx.Request) -> httpx.Response:
+def still_waiting(_: httpx.Request) -> httpx.Response:
     return httpx.Response(202, json={"status": "waiting"})
 
 
@@ -40,7 +40,7 @@ def asynchronous(fake: Fake, **options: Any) -> None:
 
 @pytest.mark.parametrize("lock", [blocking, asynchronous])
 def test_a_call_that_waits_is_sent_again_and_stays_the_same(lock: Callable[[Fake], None]) -> None:
-    fake = Fake(still_waits, still_waits, still_waits, granted)
+    fake = Fake(still_waiting, still_waiting, still_waiting, granted)
     lock(fake)
     calls = [call for call in fake.seen if call.url.path == "/v1/locks"]
     assert len(calls) == 4
@@ -61,7 +61,7 @@ def test_a_call_that_does_not_wait_says_nothing_about_it() -> None:
     [fails(httpx.ReadError), fails(httpx.ConnectError), lambda _: httpx.Response(504), refuses("NO_LEADER", 503)],
 )
 def test_each_part_of_a_wait_may_meet_new_failures(failure: Answer) -> None:
-    part = [failure, failure, failure, still_waits]
+    part = [failure, failure, failure, still_waiting]
     blocking(Fake(*part * 5, granted))
 
 
@@ -69,7 +69,7 @@ def test_each_part_of_a_wait_may_meet_new_failures(failure: Answer) -> None:
 @pytest.mark.parametrize(
     "last",
     [
-        still_waits,
+        still_waiting,
         fails(httpx.ReadError),
         refuses("SHUTTING_DOWN", 503, retry_after_ms=1),
         refuses("DISK_FULL", 503, retry_after_ms=3_600_000),
@@ -157,7 +157,7 @@ def test_a_server_may_restart_when_it_is_your_turn(clock: Clock, monkeypatch: py
 
 
 def test_a_worker_stops_although_its_server_is_away() -> None:
-    fake = Fake(still_waits, fails(httpx.ConnectError))
+    fake = Fake(still_waiting, fails(httpx.ConnectError))
     with Client("http://a", http=httpx.Client(transport=httpx.MockTransport(fake))) as client:
         worker = client.worker("builds")(lambda _: None)
 
@@ -206,7 +206,7 @@ def test_all_calls_that_can_wait_do_it_in_parts() -> None:
     def answer(request: httpx.Request) -> httpx.Response:
         calls.append(request.url.path.rsplit("/", 1)[-1])
         if calls.count(calls[-1]) < 3:
-            return still_waits(request)
+            return still_waiting(request)
         worker.stop()
         return httpx.Response(200, json={"items": [], "hold": {"id": "h", "expires_in_ms": 600_000}, **LOCKED})
 

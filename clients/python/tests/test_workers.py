@@ -68,13 +68,13 @@ def test_the_log_says_once_why_a_query_finds_nothing(client: Client, caplog: pyt
     for query in ("pr = 123", 'run = "7"', 'rebo = "a"') * 2:
         client.worker("pages", query=query)(lambda _: None).run(until_empty=True)
         assert list(client.queue("pages").find(query)) == []
-    misfits = [
+    query_warnings = [
         'something has pr="123", which is not the same value as pr=123',
         'something has run=7, which is not the same value as run="7"',
         'nothing has the key "rebo"',
     ]
     starts = ("the worker for the queue pages gets no items", "a query finds nothing")
-    assert caplog.messages == [f"{start}: {misfit}" for misfit in misfits for start in starts]
+    assert caplog.messages == [f"{start}: {warning}" for warning in query_warnings for start in starts]
     assert client.queue("pages").find("pr = 123").page()["other_values"] == {"pr": "123"}
 
 

@@ -11,7 +11,7 @@ from ._calls.retries import RetryPolicy
 from ._client import ANY, AsyncClient, Client
 from ._leases import held as _held
 from ._leases.within import outside, within, within_text
-from ._transport.asyncio_runtime import Tasks
+from ._transport.asyncio_runtime import Asyncio
 from ._transport.thread_runtime import Threads
 from ._workers import item as _item
 from ._workers import worker as _worker
@@ -45,12 +45,12 @@ Item: TypeAlias = _item.Item[Threads]
 ItemGroup: TypeAlias = _item_group.ItemGroup[Threads]
 Worker: TypeAlias = _worker.Worker[Threads]
 Workers: TypeAlias = _worker.Workers[Threads]
-AsyncLock: TypeAlias = _held.Lock[Tasks]
-AsyncHold: TypeAlias = _held.Hold[Tasks]
-AsyncItem: TypeAlias = _item.Item[Tasks]
-AsyncItemGroup: TypeAlias = _item_group.ItemGroup[Tasks]
-AsyncWorker: TypeAlias = _worker.Worker[Tasks]
-AsyncWorkers: TypeAlias = _worker.Workers[Tasks]
+AsyncLock: TypeAlias = _held.Lock[Asyncio]
+AsyncHold: TypeAlias = _held.Hold[Asyncio]
+AsyncItem: TypeAlias = _item.Item[Asyncio]
+AsyncItemGroup: TypeAlias = _item_group.ItemGroup[Asyncio]
+AsyncWorker: TypeAlias = _worker.Worker[Asyncio]
+AsyncWorkers: TypeAlias = _worker.Workers[Asyncio]
 
 __all__ = [
     "ANY",

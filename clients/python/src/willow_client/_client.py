@@ -14,12 +14,12 @@ from ._calls import api
 from ._calls.core import Call, Core, Options
 from ._calls.enqueued import result
 from ._calls.item_group import ItemGroup
-from ._calls.methods import Part, R, both, milliseconds, opening
+from ._calls.methods import R, SubClient, both, milliseconds, opening
 from ._calls.signatures import with_fields
 from ._environment import AllOptions
 from ._leases.held import Hold, Lock, wait_for
 from ._names import process
-from ._transport.asyncio_runtime import Tasks
+from ._transport.asyncio_runtime import Asyncio
 from ._transport.certificates import Certificates
 from ._transport.runtime import run
 from ._transport.thread_runtime import Threads
@@ -43,7 +43,7 @@ GRACE = 20.0
 """How long work may go on after its worker was stopped, in seconds. Kubernetes kills a program after 30."""
 
 
-class Calls(Part[R]):
+class Calls(SubClient[R]):
     """What both clients can do."""
 
     def __init__(self, core: Core) -> None:
@@ -370,7 +370,7 @@ class Client(Calls[Threads]):
         run(self._core.runtime.close())
 
 
-class AsyncClient(Calls[Tasks]):
+class AsyncClient(Calls[Asyncio]):
     """Like `Client`, for asyncio. Event loops can share it: each opens connections of its own.
 
     If `http` is a client of yours, only one event loop can use it at a time.
@@ -388,7 +388,7 @@ class AsyncClient(Calls[Tasks]):
         **options: Unpack[Options],
     ) -> None:
         certificates = Certificates(ca_file, client_cert, client_key)
-        super().__init__(Core(servers, Tasks(http, certificates), **options))
+        super().__init__(Core(servers, Asyncio(http, certificates), **options))
 
     async def __aenter__(self) -> Self:
         return self

@@ -13,7 +13,7 @@ from typing import Any
 from ._names import METHODS, OTHERS
 from .types import Blocking, KeyValues, Problem
 
-MOST_NAMES = 3
+MAX_NAMES = 3
 """How many holders or limits a text names. The error has all of them."""
 
 WAITING_ITEMS = "_willow_queue_waiting"
@@ -22,7 +22,7 @@ WAITING_ITEMS = "_willow_queue_waiting"
 
 @dataclass(frozen=True)
 class Asked:
-    """What the text of an error can say about its call. It has no secrets."""
+    """What the text of an error can say about its call. It has no secrets. Pickled errors refer to it by name."""
 
     operation: str = ""
     """Method and path, as in the OpenAPI document."""
@@ -114,8 +114,8 @@ def bounds_of(name: str, bounds: str, *, is_own: bool) -> str:
 
 
 def listed(names: Sequence[str], others: str) -> str:
-    if len(names) > MOST_NAMES:
-        names = [*names[:MOST_NAMES], f"{len(names) - MOST_NAMES} {others}"]
+    if len(names) > MAX_NAMES:
+        names = [*names[:MAX_NAMES], f"{len(names) - MAX_NAMES} {others}"]
     return " and ".join([", ".join(names[:-1]), names[-1]] if len(names) > 1 else names)
 
 
@@ -130,7 +130,7 @@ def shown(text: str) -> str:
     return text if text.isprintable() and text else json.dumps(text)
 
 
-def misfits(reply: Mapping[str, Any]) -> list[str]:
+def query_warnings(reply: Mapping[str, Any]) -> list[str]:
     """Says what may be wrong with a query that finds nothing: a misspelt key, or a value of another type."""
     texts = [f"nothing has the key {json.dumps(key, ensure_ascii=False)}" for key in reply.get("unknown_keys", [])]
     for key, value in reply.get("other_values", {}).items():

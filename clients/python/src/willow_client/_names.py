@@ -40,12 +40,12 @@ OWNER_BYTES = 256
 
 def process() -> str:
     """Names this process for people, such as ann@build-7:4711. Unknown parts are "?"."""
-    name = f"{_place()}:{os.getpid()}"
+    name = f"{_user_at_host()}:{os.getpid()}"
     return name if len(name.encode()) <= OWNER_BYTES else f"?:{os.getpid()}"
 
 
 @functools.cache
-def _place() -> str:
+def _user_at_host() -> str:
     try:
         user = getpass.getuser()
     except (ImportError, KeyError, OSError):

@@ -32,7 +32,7 @@ def interrupted(step: int) -> Iterator[None]:
 @pytest.mark.parametrize("is_busy", [False, True])
 def test_a_client_works_after_an_interrupt(direct: Client, monkeypatch: pytest.MonkeyPatch, is_busy: bool) -> None:
     queue, runtime = direct.queue("jobs"), direct._core.runtime
-    monkeypatch.setattr(runtime, "are_others_ready", lambda: is_busy)
+    monkeypatch.setattr(runtime, "has_ready_tasks", lambda: is_busy)
     for step in itertools.count():
         queue.enqueue(key_values={"step": step})
         testing.wait_until(lambda: not runtime.local(CallBatcher)._batcher._in_flight, "the requests to end")

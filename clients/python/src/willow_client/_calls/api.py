@@ -10,12 +10,12 @@ from __future__ import annotations
 from typing import Unpack
 
 from .. import types as t
-from .methods import Events, Part, R, Results, both, flag
+from .methods import Events, R, Results, SubClient, both, flag
 from .enqueued import adding
 from .ensure import ensure_queue, ensure_rule
 
 
-class Locks(Part[R]):
+class Locks(SubClient[R]):
     """The calls for locks."""
 
     @both
@@ -131,7 +131,7 @@ class Locks(Part[R]):
         return await self._core.read("GET /v1/locks/{lock}/chain", lock)
 
 
-class LockHistory(Part[R]):
+class LockHistory(SubClient[R]):
     """The calls for lock history."""
 
     def find(self, query: str | t.Query = "") -> Results[R, t.PastHolder]:
@@ -143,7 +143,7 @@ class LockHistory(Part[R]):
         return Results(self, query, "POST /v1/locks/history/query")
 
 
-class Sessions(Part[R]):
+class Sessions(SubClient[R]):
     """The calls for sessions."""
 
     @both
@@ -184,7 +184,7 @@ class Sessions(Part[R]):
         return Results(self, query, "POST /v1/sessions/query")
 
 
-class Rules(Part[R]):
+class Rules(SubClient[R]):
     """The calls for rules."""
 
     @both
@@ -314,7 +314,7 @@ class Rules(Part[R]):
         return await self._core.read("POST /v1/limiter/rules/query/facets", body=request)
 
 
-class Overrides(Part[R]):
+class Overrides(SubClient[R]):
     """The calls for overrides."""
 
     @both
@@ -366,7 +366,7 @@ class Overrides(Part[R]):
         return Results(self, query, "POST /v1/limiter/rules/{rule}/overrides/query", *self._scope)
 
 
-class Counters(Part[R]):
+class Counters(SubClient[R]):
     """The calls for counters."""
 
     @both
@@ -436,7 +436,7 @@ class Counters(Part[R]):
         return await self._core.read("POST /v1/limiter/counters/query/facets", body=request)
 
 
-class Holds(Part[R]):
+class Holds(SubClient[R]):
     """The calls for holds."""
 
     @both
@@ -468,7 +468,7 @@ class Holds(Part[R]):
         return Results(self, query, "POST /v1/limiter/holds/query")
 
 
-class Buckets(Part[R]):
+class Buckets(SubClient[R]):
     """The calls for buckets."""
 
     def find(self, query: str | t.Query = "") -> Results[R, t.Bucket]:
@@ -480,7 +480,7 @@ class Buckets(Part[R]):
         return Results(self, query, "POST /v1/limiter/buckets/query")
 
 
-class Queues(Part[R]):
+class Queues(SubClient[R]):
     """The calls for queues."""
 
     @both
@@ -555,7 +555,7 @@ class Queues(Part[R]):
         return await self._core.read("POST /v1/what-if", body=request)
 
 
-class Queue(Part[R]):
+class Queue(SubClient[R]):
     """The calls for one queue."""
 
     @both
@@ -980,7 +980,7 @@ class Queue(Part[R]):
         return await self._core.read("GET /v1/queues/{queue}/items/{item}/chain", *self._scope, item)
 
 
-class Channels(Part[R]):
+class Channels(SubClient[R]):
     """The calls for channels."""
 
     @both
@@ -1048,7 +1048,7 @@ class Channels(Part[R]):
         return await self._core.read("POST /v1/queues/{queue}/channels/query/facets", *self._scope, body=request)
 
 
-class DeadLetters(Part[R]):
+class DeadLetters(SubClient[R]):
     """The calls for dead letters."""
 
     def find(self, query: str | t.Query = "", *, data: bool | None = None) -> Results[R, t.ItemInfo]:
@@ -1109,7 +1109,7 @@ class DeadLetters(Part[R]):
         return await self._core.read("POST /v1/queues/{queue}/dead-letters/query/facets", *self._scope, body=request)
 
 
-class FinishedItems(Part[R]):
+class FinishedItems(SubClient[R]):
     """The calls for finished items."""
 
     @both
@@ -1135,7 +1135,7 @@ class FinishedItems(Part[R]):
         return await self._core.change("POST /v1/queues/{queue}/finished-items/{item}/rerun", *self._scope, item)
 
 
-class ItemGroups(Part[R]):
+class ItemGroups(SubClient[R]):
     """The calls for item groups."""
 
     @both
@@ -1226,7 +1226,7 @@ class ItemGroups(Part[R]):
         return await self._core.change("POST /v1/item-groups/delete", body=request)
 
 
-class History(Part[R]):
+class History(SubClient[R]):
     """The calls for history."""
 
     def find(self, query: str | t.Query = "") -> Results[R, t.HistoryEntry]:
@@ -1247,7 +1247,7 @@ class History(Part[R]):
         return await self._core.read("POST /v1/queues/{queue}/history/count", *self._scope, body=request)
 
 
-class Schedules(Part[R]):
+class Schedules(SubClient[R]):
     """The calls for schedules."""
 
     @both
@@ -1313,7 +1313,7 @@ class Schedules(Part[R]):
         return Results(self, query, "POST /v1/queues/{queue}/schedules/query", *self._scope)
 
 
-class Overview(Part[R]):
+class Overview(SubClient[R]):
     """The calls for an overview."""
 
     @both
@@ -1348,7 +1348,7 @@ class Overview(Part[R]):
         return await self._core.read("GET /v1/deadlocks")
 
 
-class Access(Part[R]):
+class Access(SubClient[R]):
     """The calls for access."""
 
     @both
@@ -1489,7 +1489,7 @@ class Access(Part[R]):
         return await self._core.change("POST /v1/access/logout")
 
 
-class Cluster(Part[R]):
+class Cluster(SubClient[R]):
     """The calls for cluster."""
 
     @both
@@ -1516,7 +1516,7 @@ class Cluster(Part[R]):
         return await self._core.change("POST /v1/cluster/groups/{group}/transfer-leader", group, body=request)
 
 
-class Spaces(Part[R]):
+class Spaces(SubClient[R]):
     """The calls for spaces."""
 
     @both
@@ -1577,7 +1577,7 @@ class Spaces(Part[R]):
         return await self._core.change("DELETE /v1/spaces/{space}", space, force=flag(force))
 
 
-class Partitions(Part[R]):
+class Partitions(SubClient[R]):
     """The calls for partitions."""
 
     @both

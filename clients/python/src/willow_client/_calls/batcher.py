@@ -80,7 +80,7 @@ class Batcher(Generic[M]):
             if not self._is_interruptible:
                 return await self._deliver_soon(batch)
             try:
-                await self._runtime.let_others_run()
+                await self._runtime.yield_to_loop()
             except BaseException:
                 batch.members.remove(member)
                 raise

@@ -82,7 +82,7 @@ class CallBatcher:
 
     def __init__(self, runtime: Runtime, support: ServerSupport) -> None:
         self._runtime, self._support = runtime, support
-        bounds = Bounds(BATCH_MAX_CALLS, BATCH_MAX_BYTES, math.inf if runtime.has_turns else MAX_IN_FLIGHT, MAX_DELAY)
+        bounds = Bounds(BATCH_MAX_CALLS, BATCH_MAX_BYTES, math.inf if runtime.is_asyncio else MAX_IN_FLIGHT, MAX_DELAY)
         self._batcher: Batcher[Attempt] = Batcher(runtime, bounds, self._send)
 
     async def send(self, request: Request, path: str, limit: float) -> Reply:
@@ -90,7 +90,7 @@ class CallBatcher:
         space = request.target.removesuffix(path)
         key = request.server, space, queue_of(path), request.headers.get("Willow-Client")
         try:
-            if not self._runtime.are_others_ready() and self._batcher.begin_alone(key, id(request)):
+            if not self._runtime.has_ready_tasks() and self._batcher.begin_alone(key, id(request)):
                 reply = await self._runtime.send(request, limit)
                 self._batcher.end_request(key, id(request))
                 return reply

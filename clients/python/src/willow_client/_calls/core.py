@@ -20,7 +20,7 @@ from urllib.parse import quote, urlencode, urlsplit
 
 import httpx
 
-from .._explain import Asked, misfits
+from .._explain import Asked, query_warnings
 from .._names import process
 from .._policy import BATCH_MAX_CALL_BYTES, BATCHED
 from .._transport.clock import now
@@ -32,7 +32,7 @@ from ..types import IN_SPACE, Query
 from . import wait_context
 from .batching import BATCH, CallBatcher, ServerSupport
 from .partitions import REFRESH_TIMEOUT, LeaderMap, Routing, hash_of_call
-from .retries import Attempts, Failure, RetryPolicy, is_answer, is_servers_fault, refused
+from .retries import Attempts, Failure, RetryPolicy, is_definite_refusal, refused, should_fail_over
 
 log = logging.getLogger("willow")
 
@@ -42,7 +42,7 @@ MAX_TEXTS = 256
 MAX_ROUTINGS = 1024
 """For how many spaces a client remembers the partitions."""
 
-READ_TOKEN_AGAIN = 1.0
+TOKEN_RELOAD_INTERVAL = 1.0
 """How long a token from a file is used before the file is read again, in seconds."""
 
 WAIT_PART = 25
@@ -53,7 +53,7 @@ Many proxies end a call that has no response after 30 s or 60 s.
 GET_RESULT = "GET /v1/queues/{queue}/items/{item}/result"
 """The operation that waits for the result of an item."""
 
-STILL_WAITS = 202
+STILL_WAITING = 202
 """The status of this response."""
 
 
@@ -108,7 +108,7 @@ class Call:
     if_revision: int | None = None
     is_grant: bool = False
     """The call may be granted something, which must be given back if the response is lost."""
-    has_lost_answer: bool = False
+    has_unknown_outcome: bool = False
     """The outcome of an attempt is unknown. A later refusal does not tell, for example that of a quota."""
     is_stream: bool = False
     last_event_id: str = ""
@@ -165,7 +165,7 @@ class Token:
         return self._file is not None
 
     def header(self) -> str:
-        if self._file and now() - self._made >= READ_TOKEN_AGAIN:
+        if self._file and now() - self._made >= TOKEN_RELOAD_INTERVAL:
             self._made = now()
             # If this fails, another process may be replacing the file.
             with contextlib.suppress(OSError, ValueError):
@@ -317,11 +317,11 @@ class Core:
                     f"unexpected answer: {error}; check that this is a Willow server of the same version"
                 ) from error
         except BaseException as error:
-            if call.is_grant and not call.has_own_id and (call.has_lost_answer or not is_answer(error)):
-                self.give_back(call.key)
+            if call.is_grant and not call.has_own_id and (call.has_unknown_outcome or not is_definite_refusal(error)):
+                self.cancel_grant(call.key)
             raise
 
-    def give_back(self, key: str, *, has_own_id: bool = False) -> None:
+    def cancel_grant(self, key: str, *, has_own_id: bool = False) -> None:
         """Ends a call that will not be retried, and gives back what it was granted."""
         self.in_background(self.send(Call("POST /v1/requests/cancel", body={"request_id": key}, has_own_id=has_own_id)))
 
@@ -354,10 +354,10 @@ class Core:
             self.texts[text] = reply["query"]
         return self.texts[text]
 
-    def note_misfits(self, what: str, reply: Mapping[str, Any]) -> None:
+    def log_query_warnings(self, what: str, reply: Mapping[str, Any]) -> None:
         """Logs once what may be wrong with a query that finds nothing."""
-        for misfit in misfits(reply):
-            text = f"{what}: {misfit}"
+        for warning in query_warnings(reply):
+            text = f"{what}: {warning}"
             if text not in self.noted and len(self.noted) < MAX_TEXTS:
                 self.noted.add(text)
                 log.warning("%s", text)
@@ -381,17 +381,17 @@ class Core:
             url = self.leader_for(call) or self.servers.current
             try:
                 reply = await self.attempt(url, call, body, max(limit, 0.001))
-                if not call.wait or reply.status != STILL_WAITS:
+                if not call.wait or reply.status != STILL_WAITING:
                     return reply
-                call.has_lost_answer = False
+                call.has_unknown_outcome = False
                 attempts = attempts or Attempts(self.retry, len(self.servers.urls), call.wait, began)
-                if pause := attempts.still_waits(now() - call.sent):
+                if pause := attempts.still_waiting(now() - call.sent):
                     await self.runtime.sleep(pause)
             except Failure as failure:
-                goes_elsewhere = is_servers_fault(failure) and self.leave(url)
+                fails_over = should_fail_over(failure) and self.leave(url)
                 attempts = attempts or Attempts(self.retry, len(self.servers.urls), call.wait, began)
-                next = attempts.failed(failure, now() - call.sent, goes_elsewhere)
-                call.has_lost_answer |= not (failure.is_unsent or is_answer(failure.error))
+                next = attempts.failed(failure, now() - call.sent, fails_over)
+                call.has_unknown_outcome |= not (failure.is_unsent or is_definite_refusal(failure.error))
                 stopping = call.stopping or Event()
                 if next is None or now() - began + next >= total or await self.runtime.wait(stopping, next):
                     raise (received if received and failure.is_unsent else failure.error) from None
@@ -433,7 +433,7 @@ class Core:
                 return
             routing.map = LeaderMap(reply, self.servers.urls)
         except Exception as error:
-            if isinstance(error, Failure) and is_servers_fault(error):
+            if isinstance(error, Failure) and should_fail_over(error):
                 self.leave(url)
             else:
                 routing.clear()

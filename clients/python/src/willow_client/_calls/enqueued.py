@@ -7,7 +7,7 @@ import math
 from collections.abc import Callable, Coroutine
 from typing import TYPE_CHECKING, Any, Concatenate, Generic, Literal, ParamSpec, cast, overload
 
-from .._transport.asyncio_runtime import Tasks
+from .._transport.asyncio_runtime import Asyncio
 from .._transport.clock import now
 from .._transport.runtime import run
 from .._transport.thread_runtime import Threads
@@ -15,7 +15,7 @@ from ..errors import NotDoneError, OutputError, UnfinishedError, WillowError
 from ..types import EnqueueReply, EnqueueStatus, Id, ItemResult
 from . import core as core_module
 from .core import Call, Core, log
-from .methods import Part, both, milliseconds
+from .methods import SubClient, both, milliseconds
 from .retries import QUEUED_PAUSE, WAIT_PAUSE
 
 P = ParamSpec("P")
@@ -85,8 +85,8 @@ class adding(Generic[P]):
 
     def __init__(self, method: Callable[Concatenate[Any, P], Coroutine[Any, Any, EnqueueReply]]) -> None:
         @functools.wraps(method)
-        async def add(part: Part[Any], *arguments: P.args, **named: P.kwargs) -> Reply:
-            kind = AsyncEnqueued if part._core.runtime.has_turns else Enqueued
+        async def add(part: SubClient[Any], *arguments: P.args, **named: P.kwargs) -> Reply:
+            kind = AsyncEnqueued if part._core.runtime.is_asyncio else Enqueued
             return kind(part._core, part._scope[0], await method(part, *arguments, **named))
 
         self._method: both[P, Reply] = both(cast(Any, add))
@@ -95,11 +95,11 @@ class adding(Generic[P]):
     @overload
     def __get__(self, part: None, owner: Any) -> adding[P]: ...
     @overload
-    def __get__(self, part: Part[Threads], owner: Any) -> Callable[P, Enqueued]: ...
+    def __get__(self, part: SubClient[Threads], owner: Any) -> Callable[P, Enqueued]: ...
     @overload
-    def __get__(self, part: Part[Tasks], owner: Any) -> Callable[P, Coroutine[Any, Any, AsyncEnqueued]]: ...
+    def __get__(self, part: SubClient[Asyncio], owner: Any) -> Callable[P, Coroutine[Any, Any, AsyncEnqueued]]: ...
 
-    def __get__(self, part: Part[Any] | None, owner: Any) -> Any:
+    def __get__(self, part: SubClient[Any] | None, owner: Any) -> Any:
         return self if part is None else self._method.__get__(part, owner)
 
 
@@ -107,28 +107,28 @@ async def result(core: Core, queue: str, item: Id, timeout: float | None, *, is_
     """Waits in parts, because proxies end calls that take too long. If `is_added`, a server has just added the item."""
     end = math.inf if timeout is None else now() + timeout
     known: ItemResult | None = None
-    is_in_trouble = False
+    is_failing = False
     while True:
         sent = now()
         part = min(max(end - sent, 0), core_module.WAIT_PART)
-        patient = core.untraced().changed(timeout=core.timeout + part, attempt_timeout=core.attempt_timeout + part)
+        long_poll = core.untraced().changed(timeout=core.timeout + part, attempt_timeout=core.attempt_timeout + part)
         wait: dict[str, str | None] = {"wait_ms": str(milliseconds(part))}
-        trouble = None
+        failure = None
         try:
-            known = await patient.call(Call(core_module.GET_RESULT, (queue, item), None, wait))
+            known = await long_poll.call(Call(core_module.GET_RESULT, (queue, item), None, wait))
             if known["ended"]:
                 return output(item, known)
         except WillowError as error:
             # If a server has answered before, it may just restart.
             if isinstance(error, NotDoneError) or not ((known or is_added) and error.is_retryable):
                 raise
-            trouble = error
-            if not is_in_trouble:
+            failure = error
+            if not is_failing:
                 log.warning("the wait for the item %s keeps failing; retrying: %s", item, error)
-        is_in_trouble = trouble is not None
+        is_failing = failure is not None
         if now() >= end:
-            raise UnfinishedError(so_far(item, known)) from trouble
-        await core.runtime.sleep(min(QUEUED_PAUSE if trouble else WAIT_PAUSE - (now() - sent), end - now()))
+            raise UnfinishedError(progress_text(item, known)) from failure
+        await core.runtime.sleep(min(QUEUED_PAUSE if failure else WAIT_PAUSE - (now() - sent), end - now()))
 
 
 def output(item: Id, ended: ItemResult) -> Any:
@@ -140,7 +140,7 @@ def output(item: Id, ended: ItemResult) -> Any:
     return ended.get("output")
 
 
-def so_far(item: Id, known: ItemResult | None) -> str:
+def progress_text(item: Id, known: ItemResult | None) -> str:
     """Says how far the work is, for people."""
     if known is None:
         return f"no server reported whether the item {item} is done"

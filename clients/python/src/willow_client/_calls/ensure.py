@@ -12,7 +12,7 @@ from .core import Core, log
 TRIES = 10
 """How often to begin again if others delete or change it at the same time."""
 
-OTHERS_WERE_FASTER: tuple[ErrorCode, ...] = ("QUEUE_NOT_FOUND", "RULE_NOT_FOUND", "REVISION_MISMATCH")
+RACE_ERRORS: tuple[ErrorCode, ...] = ("QUEUE_NOT_FOUND", "RULE_NOT_FOUND", "REVISION_MISMATCH")
 
 TYPES = {bool: "bool", int: "i64", float: "f64", str: "string"}
 """The types of key values that do not name theirs. A bool is also an int, so it comes first."""
@@ -86,7 +86,7 @@ async def ensure(create: Callable[[], Awaitable[Any]], change: Callable[[Refused
         try:
             return await change(exists)
         except RefusedError as error:
-            if error.code not in OTHERS_WERE_FASTER or tries == TRIES:
+            if error.code not in RACE_ERRORS or tries == TRIES:
                 raise
 
 
@@ -100,14 +100,14 @@ def changes(
     return {
         name: value
         for name, value in request.items()
-        if name not in fixed and value is not None and not is_so(present.get(name), value)
+        if name not in fixed and value is not None and not matches(present.get(name), value)
     }
 
 
-def is_so(present: Any, wanted: Any) -> bool:
+def matches(present: Any, wanted: Any) -> bool:
     """Returns whether a setting has this value. Parts that are not given can have any."""
     if isinstance(wanted, Mapping):
-        return isinstance(present, Mapping) and all(is_so(present.get(name), part) for name, part in wanted.items())
+        return isinstance(present, Mapping) and all(matches(present.get(name), part) for name, part in wanted.items())
     return bool(present == wanted) or (present is None and wanted == "unlimited")
 
 

@@ -13,7 +13,7 @@ from .._transport.clock import now
 from ..errors import UnfinishedError, WillowError, refusal
 from .batcher import chunked
 from .core import Core, log, with_base64
-from .methods import Part, R, Results, both, milliseconds
+from .methods import R, Results, SubClient, both, milliseconds
 from .retries import QUEUED_PAUSE, WAIT_PAUSE
 
 CHUNK_ITEMS = 1000
@@ -26,7 +26,7 @@ WAIT = 20.0
 """How long one request waits for the end of a group, in seconds."""
 
 
-class ItemGroup(Part[R]):
+class ItemGroup(SubClient[R]):
     """The calls for one item group. `create`, `add` and `seal` can be repeated, for example by a retried job."""
 
     def __init__(self, core: Core, key_values: t.KeyValues) -> None:
@@ -85,7 +85,7 @@ class ItemGroup(Part[R]):
         trouble: WillowError | None = None
         while group["state"] not in ("done", "failed", "cancelled"):
             if now() >= end:
-                raise UnfinishedError(so_far(group)) from trouble
+                raise UnfinishedError(progress_text(group)) from trouble
             await self._core.runtime.sleep(min(pause, end - now()))
             try:
                 group, pause, trouble = await self._get(min(end - now(), WAIT)), WAIT_PAUSE, None
@@ -136,7 +136,7 @@ def chunks(items: Iterable[dict[str, Any]]) -> Iterator[list[dict[str, Any]]]:
     return chunked(map(with_base64, items), lambda item: len(json.dumps(item)), CHUNK_ITEMS, CHUNK_BYTES)
 
 
-def so_far(group: t.ItemGroup) -> str:
+def progress_text(group: t.ItemGroup) -> str:
     counts = f"{group['done']:,} of {group['total']:,} done, {group['failed']:,} failed"
     advice = "" if group["sealed"] else "; it cannot end before you call seal()"
     return f"the item group {pairs(group['key_values'])} has not ended: {counts}{advice}"

@@ -11,7 +11,7 @@ from typing import Any, Concatenate, Generic, Literal, NotRequired, ParamSpec, T
 
 import httpx
 
-from .._transport.asyncio_runtime import Tasks
+from .._transport.asyncio_runtime import Asyncio
 from .._transport.runtime import Runtime, iterate
 from .._transport.thread_runtime import Threads
 from ..types import Count, Id, KeyValues, Plan, Query
@@ -36,8 +36,8 @@ def flag(is_on: bool | None) -> str | None:
     return "true" if is_on else None
 
 
-class Part(Generic[R]):
-    """A part of a client."""
+class SubClient(Generic[R]):
+    """An object that makes calls through a client, such as `client.locks`."""
 
     def __init__(self, core: Core, *scope: str) -> None:
         self._core = core
@@ -57,17 +57,17 @@ class both(Generic[P, T]):
     @overload
     def __get__(self, part: None, owner: Any) -> both[P, T]: ...
     @overload
-    def __get__(self, part: Part[Threads], owner: Any) -> Callable[P, T]: ...
+    def __get__(self, part: SubClient[Threads], owner: Any) -> Callable[P, T]: ...
     @overload
-    def __get__(self, part: Part[Tasks], owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
+    def __get__(self, part: SubClient[Asyncio], owner: Any) -> Callable[P, Coroutine[Any, Any, T]]: ...
 
-    def __get__(self, part: Part[Any] | None, owner: Any) -> Any:
+    def __get__(self, part: SubClient[Any] | None, owner: Any) -> Any:
         return self if part is None else MethodType(self._function, part)
 
     @functools.cached_property
     def _function(self) -> Callable[..., Any]:
         @functools.wraps(self._method)
-        def function(part: Part[Any], /, *arguments: P.args, **named: P.kwargs) -> Any:
+        def function(part: SubClient[Any], /, *arguments: P.args, **named: P.kwargs) -> Any:
             return part._core.runtime.finish(self._method(part, *arguments, **named))
 
         cast(Any, function).__signature__ = signature(self._method)
@@ -93,7 +93,7 @@ class Page(TypedDict, Generic[T]):
     """Whether you may see only some of the resources."""
 
 
-class Results(Part[R], Generic[R, T]):
+class Results(SubClient[R], Generic[R, T]):
     """The results of a query. A loop over them reads one page after the other. `page` reads only the first.
 
     The `limit` of the query is only the page size. For the first N results, set it to N, and use
@@ -101,7 +101,7 @@ class Results(Part[R], Generic[R, T]):
     """
 
     def __init__(
-        self, part: Part[R], query: str | Query, operation: str, *arguments: str, **parameters: str | None
+        self, part: SubClient[R], query: str | Query, operation: str, *arguments: str, **parameters: str | None
     ) -> None:
         super().__init__(part._core)
         self._query, self._operation, self._arguments, self._parameters = query, operation, arguments, parameters
@@ -125,7 +125,7 @@ class Results(Part[R], Generic[R, T]):
         while True:
             page = await self._page(query)
             if not page["items"] and not (query and query.get("page_token")):
-                self._core.note_misfits("a query finds nothing", page)
+                self._core.log_query_warnings("a query finds nothing", page)
             for item in page["items"]:
                 yield item
             if not page.get("next_page_token"):
@@ -135,7 +135,7 @@ class Results(Part[R], Generic[R, T]):
     def __iter__(self: Results[Threads, T]) -> Iterator[T]:
         return iterate(self._all())
 
-    def __aiter__(self: Results[Tasks, T]) -> AsyncIterator[T]:
+    def __aiter__(self: Results[Asyncio, T]) -> AsyncIterator[T]:
         return self._all()
 
 
@@ -152,10 +152,10 @@ class Event(TypedDict, Generic[T]):
     """With `removed`: its key values."""
 
 
-class Events(Part[R], Generic[R, T]):
+class Events(SubClient[R], Generic[R, T]):
     """What happens, for as long as you read it. If a server fails, it goes on with the next one."""
 
-    def __init__(self, part: Part[R], query: str, operation: str, *arguments: str) -> None:
+    def __init__(self, part: SubClient[R], query: str, operation: str, *arguments: str) -> None:
         super().__init__(part._core)
         self._call = Call(operation, arguments, parameters={"query": query or None}, is_stream=True)
 
@@ -184,7 +184,7 @@ class Events(Part[R], Generic[R, T]):
     def __iter__(self: Events[Threads, T]) -> Iterator[Event[T]]:
         return iterate(self._all())
 
-    def __aiter__(self: Events[Tasks, T]) -> AsyncIterator[Event[T]]:
+    def __aiter__(self: Events[Asyncio, T]) -> AsyncIterator[Event[T]]:
         return self._all()
 
 
@@ -225,14 +225,14 @@ class opening(Generic[P, T]):
     @overload
     def __get__(self, part: None, owner: Any) -> opening[P, T]: ...
     @overload
-    def __get__(self, part: Part[Threads], owner: Any) -> Callable[P, T]: ...
+    def __get__(self, part: SubClient[Threads], owner: Any) -> Callable[P, T]: ...
     @overload
-    def __get__(self, part: Part[Tasks], owner: Any) -> Callable[P, Opening[T]]: ...
+    def __get__(self, part: SubClient[Asyncio], owner: Any) -> Callable[P, Opening[T]]: ...
 
-    def __get__(self, part: Part[Any] | None, owner: Any) -> Any:
+    def __get__(self, part: SubClient[Any] | None, owner: Any) -> Any:
         if part is None:
             return self
-        return MethodType(self._open if part._core.runtime.has_turns else self._method._function, part)
+        return MethodType(self._open if part._core.runtime.is_asyncio else self._method._function, part)
 
     @functools.cached_property
     def _open(self) -> Callable[..., Opening[T]]:

@@ -26,7 +26,7 @@ QUEUED_PAUSE = 2.0
 others go first in the meantime.
 """
 
-LONG_TROUBLE = 15.0
+WARN_AFTER = 15.0
 """This is longer than a server needs to restart, in seconds."""
 
 
@@ -83,32 +83,32 @@ class Attempts:
         self._may_wait, self._is_queued = wait > 0, False
         self._count = 0
         """The attempts since the call was last waiting without errors."""
-        self._trouble_since = now() if began is None else began
+        self._failing_since = now() if began is None else began
         self._is_reported = False
         """Whether the client has warned that the failures continue."""
         self._shortest = 0.0
         """The shortest time that a server of this round has asked for."""
 
-    def still_waits(self, took: float) -> float:
+    def still_waiting(self, took: float) -> float:
         """Returns the pause before a waiting call is sent again. `took` is the time until this response."""
         self._is_queued = True
-        self._end_trouble()
+        self._reset_failures()
         return max(WAIT_PAUSE - took, 0)
 
-    def _end_trouble(self) -> None:
-        self._count, self._trouble_since, self._is_reported = 0, now(), False
+    def _reset_failures(self) -> None:
+        self._count, self._failing_since, self._is_reported = 0, now(), False
 
-    def failed(self, failure: Failure, took: float, goes_elsewhere: bool) -> float | None:
+    def failed(self, failure: Failure, took: float, fails_over: bool) -> float | None:
         """Returns the pause before the next attempt, or None if there should be none."""
         self._is_queued = self._is_queued or (self._may_wait and not failure.is_unsent)
         if self._is_queued and took >= QUIET_TIME:
-            self._end_trouble()
+            self._reset_failures()
         self._count += 1
-        is_useless = failure.repeats in ("Never", "ByCaller") or (failure.repeats == "Elsewhere" and not goes_elsewhere)
-        if is_useless or not self._may_retry(failure, goes_elsewhere):
+        is_useless = failure.repeats in ("Never", "ByCaller") or (failure.repeats == "Elsewhere" and not fails_over)
+        if is_useless or not self._may_retry(failure, fails_over):
             return None
         asked, longest = failure.retry_after, self._policy.max_delay
-        if goes_elsewhere:
+        if fails_over:
             # What this server asks for does not matter to the next one.
             self._shortest = asked = asked if self._count % self._servers == 1 else min(asked, self._shortest)
             if self._count % self._servers:
@@ -126,33 +126,33 @@ class Attempts:
         """How often each server was tried."""
         return -(-self._count // self._servers)
 
-    def _may_retry(self, failure: Failure, goes_elsewhere: bool) -> bool:
+    def _may_retry(self, failure: Failure, fails_over: bool) -> bool:
         policy, is_silent = self._policy, isinstance(failure.error, NoAnswerError)
         if self._is_queued:
             # Older servers say nothing until the wait ends, which is not a failure.
             return policy.attempts > 1 or is_silent
-        if is_silent and not goes_elsewhere:
+        if is_silent and not fails_over:
             # The caller's own time limit has passed.
             return False
-        if failure.repeats == "Election" or (goes_elsewhere and failure.repeats in ("Restart", "Elsewhere", "Broken")):
+        if failure.repeats == "Election" or (fails_over and failure.repeats in ("Restart", "Elsewhere", "Broken")):
             # A server may hold a call for a while during a fail-over, so counting attempts would take several times as
             # long.
-            return policy.attempts > 1 and now() - self._trouble_since < policy.patience
+            return policy.attempts > 1 and now() - self._failing_since < policy.patience
         return self._rounds < policy.attempts
 
     def should_warn(self) -> bool:
         """Returns whether to say that a call waits although it keeps failing."""
-        should_warn = self._is_queued and not self._is_reported and now() - self._trouble_since > LONG_TROUBLE
+        should_warn = self._is_queued and not self._is_reported and now() - self._failing_since > WARN_AFTER
         self._is_reported = self._is_reported or should_warn
         return should_warn
 
 
-def is_servers_fault(failure: Failure) -> bool:
+def should_fail_over(failure: Failure) -> bool:
     """Returns whether another server of the cluster may succeed."""
     return failure.repeats in ("ElsewhereOrLater", "Elsewhere", "Restart", "Election", "Broken")
 
 
-def is_answer(error: BaseException) -> bool:
+def is_definite_refusal(error: BaseException) -> bool:
     """Returns whether it is certain that a failed call was granted nothing."""
     return isinstance(error, RefusedError) and (error.problem.get("status", 500) < 500 or error.code == "OVERLOADED")
 

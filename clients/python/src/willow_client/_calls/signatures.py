@@ -14,20 +14,20 @@ from typing import Any, TypeVar, cast
 from .. import types
 
 
-class Words(str):
+class BareAnnotation(str):
     """A type as people write it, without quotes around it."""
 
     __repr__ = str.__str__
 
 
-class LeftOut:
+class Omitted:
     """Stands for the value of an argument that the caller omits."""
 
     def __repr__(self) -> str:
         return "..."
 
 
-LEFT_OUT = LeftOut()
+OMITTED = Omitted()
 
 
 F = TypeVar("F", bound=Callable[..., Any])
@@ -43,14 +43,14 @@ def signature(method: Callable[..., Any]) -> inspect.Signature:
     found = inspect.signature(method)
     names = cast(Any, method).__globals__
     parameters = [part for parameter in found.parameters.values() for part in fields(parameter, names)]
-    return found.replace(parameters=parameters, return_annotation=words(found.return_annotation))
+    return found.replace(parameters=parameters, return_annotation=bare_annotation(found.return_annotation))
 
 
 def fields(parameter: inspect.Parameter, names: Mapping[str, Any]) -> Iterator[inspect.Parameter]:
     """Returns the fields in `**request: Unpack[t.EnqueueRequest]`, or else the parameter itself."""
     name = re.fullmatch(r"Unpack\[(t\.)?(\w+)\]", str(parameter.annotation))
     if not name or parameter.kind != inspect.Parameter.VAR_KEYWORD:
-        yield parameter.replace(annotation=words(parameter.annotation))
+        yield parameter.replace(annotation=bare_annotation(parameter.annotation))
         return
     record = getattr(types, name[2]) if name[1] else names[name[2]]
     optional = []
@@ -61,8 +61,8 @@ def fields(parameter: inspect.Parameter, names: Mapping[str, Any]) -> Iterator[i
         made = inspect.Parameter(
             field,
             inspect.Parameter.KEYWORD_ONLY,
-            default=LEFT_OUT if is_optional else inspect.Parameter.empty,
-            annotation=Words(inner[1] if inner else kind),
+            default=OMITTED if is_optional else inspect.Parameter.empty,
+            annotation=BareAnnotation(inner[1] if inner else kind),
         )
         if is_optional:
             optional.append(made)
@@ -71,5 +71,5 @@ def fields(parameter: inspect.Parameter, names: Mapping[str, Any]) -> Iterator[i
     yield from optional
 
 
-def words(annotation: Any) -> Any:
-    return Words(re.sub(r"\bt\.", "", annotation)) if isinstance(annotation, str) else annotation
+def bare_annotation(annotation: Any) -> Any:
+    return BareAnnotation(re.sub(r"\bt\.", "", annotation)) if isinstance(annotation, str) else annotation

@@ -18,7 +18,7 @@ from typing import NamedTuple, Protocol
 from .._transport.event import Event
 from ..types import KeyValues, Value
 
-MOST = 16
+MAX_HOLDINGS = 16
 """How many holdings the server reads. Of a longer list, the innermost count."""
 
 ID = "[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}"
@@ -57,26 +57,26 @@ class Scope:
             return self.is_live
         # Perhaps nothing awaits this task. If it needs the capacity of the item, it is meant to run after the item.
         inherited = self.lease._inherited_key_values()
-        return inherited is not None and self.is_live and not have_a_pair_in_common(inherited, wanted)
+        return inherited is not None and self.is_live and not have_common_pair(inherited, wanted)
 
 
-class Surroundings(NamedTuple):
+class WaitContext(NamedTuple):
     """What code runs within, the outermost first."""
 
-    of_program: tuple[str, ...] = ()
+    inherited: tuple[str, ...] = ()
     scopes: tuple[Scope, ...] = ()
 
     def live_scopes(self) -> tuple[Scope, ...]:
         return tuple([scope for scope in self.scopes if scope.is_live])
 
 
-def read(text: str) -> tuple[str, ...]:
+def parse_holdings(text: str) -> tuple[str, ...]:
     """Returns the parts of a list with commas. If one of them is no holding, the server would refuse each call."""
     parts = tuple(part.strip() for part in text.split(",") if part.strip())
     return parts if all(HOLDING.fullmatch(part) for part in parts) else ()
 
 
-AT_START = Surroundings(read(os.environ.get("WILLOW_WITHIN", "")))
+AT_START = WaitContext(parse_holdings(os.environ.get("WILLOW_WITHIN", "")))
 CURRENT = ContextVar("willow_within", default=AT_START)
 
 
@@ -85,7 +85,7 @@ def runner() -> object:
     return (loop and asyncio.current_task(loop)) or threading.current_thread()
 
 
-def have_a_pair_in_common(some: KeyValues, others: KeyValues) -> bool:
+def have_common_pair(some: KeyValues, others: KeyValues) -> bool:
     """Whether both may count under the same limit. The types of values do not matter here."""
 
     def plain(value: Value) -> object:
@@ -98,20 +98,20 @@ def enter(lease: HeldResource) -> Scope:
     """Lets the running code be within a lease, until this is released or the scope is closed."""
     scope = Scope(lease, runner())
     current = CURRENT.get()
-    CURRENT.set(Surroundings(current.of_program, (*current.live_scopes(), scope)))
+    CURRENT.set(WaitContext(current.inherited, (*current.live_scopes(), scope)))
     return scope
 
 
 def forget_ended() -> None:
     """Blocks can end in any order, and in another context than they began in. So `ContextVar.reset` would not do."""
     current = CURRENT.get()
-    CURRENT.set(Surroundings(current.of_program, current.live_scopes()))
+    CURRENT.set(WaitContext(current.inherited, current.live_scopes()))
 
 
 @contextlib.contextmanager
-def surrounded_by(surroundings: Surroundings) -> Iterator[None]:
+def using_context(context: WaitContext) -> Iterator[None]:
     before = CURRENT.get()
-    CURRENT.set(surroundings)
+    CURRENT.set(context)
     try:
         yield
     finally:
@@ -126,5 +126,5 @@ def header(space: str, servers: Sequence[str], wanted: KeyValues) -> str:
 
 
 def text_of(scopes: list[Scope]) -> str:
-    holdings = [*CURRENT.get().of_program, *(holding for scope in scopes for holding in scope.lease._holdings())]
-    return ",".join(list(dict.fromkeys(holdings))[-MOST:])
+    holdings = [*CURRENT.get().inherited, *(holding for scope in scopes for holding in scope.lease._holdings())]
+    return ",".join(list(dict.fromkeys(holdings))[-MAX_HOLDINGS:])

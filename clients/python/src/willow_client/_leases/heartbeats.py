@@ -77,7 +77,7 @@ async def send(due: Lease[Any], round: Round, sent: float) -> None:
         found = iter(answers(reply.body, len(calls)))
     except Exception as error:
         # `Core.transmit` has applied the batching policy to the response.
-        is_temporary = may_renew_later(error)
+        is_temporary = is_transient(error)
         for lease in round:
             if is_temporary:
                 lease._note_failure(error, sent)
@@ -94,7 +94,7 @@ async def send(due: Lease[Any], round: Round, sent: float) -> None:
             lease._renew_now()
 
 
-def may_renew_later(error: Exception) -> bool:
+def is_transient(error: Exception) -> bool:
     """Returns whether to retry a heartbeat. This does no harm, so it is retried if it is unknown whether this one
     worked.
     """

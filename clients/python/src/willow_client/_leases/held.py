@@ -11,9 +11,9 @@ from typing import Any, TypeVar
 from .._calls.core import Call, Core
 from .._calls.methods import R, both
 from .._calls.wait_context import enter, forget_ended
-from .._transport.asyncio_runtime import Tasks
+from .._transport.asyncio_runtime import Asyncio
 from .._transport.clock import now
-from .._transport.runtime import GIVE_BACK_TIMEOUT, run
+from .._transport.runtime import RELEASE_TIMEOUT, run
 from .._transport.thread_runtime import Threads
 from ..errors import RefusedError, WillowError
 from ..types import AcquireReply, ErrorCode, HoldGrant, LockGrant
@@ -22,7 +22,7 @@ from .new_leases import NewLeases
 from .usage import with_usage
 
 Blocking = TypeVar("Blocking", bound="Held[Threads]")
-Awaited = TypeVar("Awaited", bound="Held[Tasks]")
+Awaited = TypeVar("Awaited", bound="Held[Asyncio]")
 H = TypeVar("H", bound="Held[Any]")
 
 
@@ -44,33 +44,33 @@ class Held(Lease[R]):
         try:
             await self._begin(sent, left)
             runtime = self._core.runtime
-            if runtime.has_turns:
-                self._keep_in_background()
+            if runtime.is_asyncio:
+                self._renew_in_background()
             else:
                 runtime.local(NewLeases, runtime).add(self)
         except BaseException:
             self._core.in_background(self._end(self._core))
             raise
 
-    async def _keep(self) -> None:
+    async def _run_renewal(self) -> None:
         try:
-            await super()._keep()
+            await super()._run_renewal()
         except asyncio.CancelledError:
-            await self._give_back()
+            await self._release_on_close()
             raise
 
     def _note_closed(self) -> None:
         if not self._stopped.is_set():
             self._interrupt(lost(CLOSED))
 
-    async def _give_back(self) -> None:
+    async def _release_on_close(self) -> None:
         """The client, the event loop or the program ends. Others need not wait until the lease does, too."""
-        if not self._stopped.is_set() and not self._is_of_parent:
+        if not self._stopped.is_set() and not self._belongs_to_parent:
             with contextlib.suppress(Exception):
-                await self._end(self._core.changed(timeout=GIVE_BACK_TIMEOUT))
+                await self._end(self._core.changed(timeout=RELEASE_TIMEOUT))
 
     async def _release(self) -> None:
-        if self._is_of_parent:
+        if self._belongs_to_parent:
             self.check()
         self._cause = self._loss()
         self._stopped.set()
@@ -114,7 +114,7 @@ class Held(Lease[R]):
         return self
 
     async def __aexit__(
-        self: Held[Tasks], kind: type[BaseException] | None, error: BaseException | None, _: object
+        self: Held[Asyncio], kind: type[BaseException] | None, error: BaseException | None, _: object
     ) -> None:
         self._interrupts.clear()
         is_interrupted, is_cancelled = self._lost.is_set(), False

@@ -9,20 +9,20 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from .._calls.core import Call, Core
-from .._calls.methods import Part, R, both
+from .._calls.methods import R, SubClient, both
 from .._calls.retries import QUEUED_PAUSE
 from .._transport.clock import now
 from .._transport.event import Event
 from ..errors import LeaseLostError, NoAnswerError, RefusedError, WillowError
 from ..types import KeyValues
-from .heartbeats import Heartbeats, may_renew_later
+from .heartbeats import Heartbeats, is_transient
 
 TRIES = 6
 """A heartbeat may spend at most 1/6 of the lease on one of several servers. The first heartbeat is sent after a third
 of the lease. So if two servers hang, there is still time to ask a third one.
 """
 
-PACE = 180.0
+LONG_LEASE = 180.0
 """A longer lease is renewed as often as one of this many seconds. So you hear within a minute if it was taken away."""
 
 POLL_PAUSE = 1.0
@@ -31,12 +31,12 @@ POLL_PAUSE = 1.0
 LAGS_PER_CALL = 10
 """A timer takes two iterations of the event loop, and a request up to 20. So a request is late by so many lags."""
 
-STOOD_STILL = "this program did not renew it in time, because it was suspended. The machine may have slept"
-LOOP_STOOD_STILL = (
+SUSPENDED = "this program did not renew it in time, because it was suspended. The machine may have slept"
+LOOP_BLOCKED = (
     "this program did not renew it in time, because its event loop was blocked, or the machine slept. Move blocking "
     "work into asyncio.to_thread"
 )
-SLOW_TURN = 0.1
+SLOW_ITERATION = 0.1
 """An iteration of the event loop that takes longer, in seconds, is named as a cause of a failed heartbeat."""
 SLOW_SHARE = 0.05
 """So is a lag since the last renewal, if it is also longer than this share of the time between two heartbeats."""
@@ -44,7 +44,7 @@ CLOSED = "the client was closed"
 CANCELLED = "it was cancelled, so stop"
 
 
-class Lease(Part[R]):
+class Lease(SubClient[R]):
     """Is renewed in the background until it is stopped or lost.
 
         acquire ──► valid until sent + lease, by the clock of this computer
@@ -70,20 +70,20 @@ class Lease(Part[R]):
         """The time between two heartbeats, in seconds."""
         self._lag = 0.0
         """The longest time by which a timer of the event loop was late since the last renewal, in seconds."""
-        self._stood_still = LOOP_STOOD_STILL if core.runtime.has_turns else STOOD_STILL
-        self._why = self._stood_still
+        self._stall_reason = LOOP_BLOCKED if core.runtime.is_asyncio else SUSPENDED
+        self._loss_reason = self._stall_reason
         """Why it is lost, if its time ends now."""
         self._is_urgent = False
         """Whether it has to send a heartbeat of its own at once."""
         self._woken = Event()
-        self._keeper = threading.Lock()
+        self._renewal_claim = threading.Lock()
         """Taken for good when something begins to renew the lease."""
         self._stopped = Event()
         self._lost = Event()
         self._cause: WillowError | None = None
         self._interrupts: list[Callable[[], object]] = []
-        self._has_news = False
-        """Whether the next heartbeat has something to say. Then it is sent within `POLL_PAUSE`."""
+        self._has_new_progress = False
+        """Whether the next heartbeat has progress to report. Then it is sent within `POLL_PAUSE`."""
         self._is_wanted_back = False
         self._is_cancelled = False
         """Whether the work was cancelled."""
@@ -98,7 +98,7 @@ class Lease(Part[R]):
 
     def _can_join_round(self) -> bool:
         """Returns whether it can be renewed together with other leases."""
-        return not (self._is_urgent or self._has_news or self._has_no_heartbeats())
+        return not (self._is_urgent or self._has_new_progress or self._has_no_heartbeats())
 
     def _has_no_heartbeats(self) -> bool:
         return self._is_cancelled or self._stopped.is_set()
@@ -128,16 +128,16 @@ class Lease(Part[R]):
         self._note_lease(sent, left)
 
     def _note_lease(self, sent: float, left: float) -> None:
-        self._until, self._interval, self._why = sent + left, min(left, PACE) / 3, self._stood_still
+        self._until, self._interval, self._loss_reason = sent + left, min(left, LONG_LEASE) / 3, self._stall_reason
         self._due, self._lag = sent + self._interval, 0
 
-    def _keep_in_background(self) -> None:
+    def _renew_in_background(self) -> None:
         """Renews it from now on. Only the first call counts."""
-        if self._keeper.acquire(blocking=False):
+        if self._renewal_claim.acquire(blocking=False):
             try:
-                self._core.runtime.start(self._keep(), must_end=False)
+                self._core.runtime.start(self._run_renewal(), must_end=False)
             except RuntimeError:
-                self._keeper.release()
+                self._renewal_claim.release()
                 raise
 
     async def _renew_first(self, left: float) -> tuple[float, float]:
@@ -150,11 +150,11 @@ class Lease(Part[R]):
                 return sent, await self._renew(core.untraced())
             except WillowError as error:
                 # The server may just restart.
-                may_try_again = may_renew_later(error) and now() < until
+                may_try_again = is_transient(error) and now() < until
                 if not may_try_again or await self._core.runtime.wait(self._lost, min(left / 10, QUEUED_PAUSE)):
                     raise
 
-    async def _keep(self) -> None:
+    async def _run_renewal(self) -> None:
         if self._stopped.is_set():
             return
         why, heartbeats = CLOSED, self._core.runtime.local(Heartbeats)
@@ -177,13 +177,13 @@ class Lease(Part[R]):
                 return ""
             sent = now()
             if sent >= self._until:
-                return await self._with_blocked_loop(self._why)
-            if not (sent >= self._due or self._has_news or self._is_urgent):
+                return await self._with_blocked_loop(self._loss_reason)
+            if not (sent >= self._due or self._has_new_progress or self._is_urgent):
                 continue
             with self._core.runtime.measuring_lag(self._note_lag):
                 if await heartbeats.renew(self):
                     continue
-            self._has_news = self._is_urgent = False
+            self._has_new_progress = self._is_urgent = False
             self._due = sent + self._interval
             try:
                 with self._core.runtime.measuring_lag(self._note_lag):
@@ -192,7 +192,7 @@ class Lease(Part[R]):
             except Exception as error:
                 if isinstance(error, RefusedError) and error.code == "ITEM_CANCELLED":
                     self._note_cancelled()
-                if not may_renew_later(error):
+                if not is_transient(error):
                     return await self._with_blocked_loop(str(error))
                 self._note_failure(error, sent)
 
@@ -200,7 +200,7 @@ class Lease(Part[R]):
         began = now()
         pause = max(min(min(self._due, self._until) - began, POLL_PAUSE), 0)
         await self._core.runtime.wait(woken, pause)
-        if self._core.runtime.has_turns:
+        if self._core.runtime.is_asyncio:
             lag = now() - began - pause
             self._note_lag(lag)
             if self._stays_on_loop and LAGS_PER_CALL * lag > self._interval / 2:
@@ -213,19 +213,19 @@ class Lease(Part[R]):
     @property
     def _stays_on_loop(self) -> bool:
         """Whether its heartbeats need the event loop, however busy that is."""
-        return self._core.runtime.has_turns and not self._core.runtime.has_side_loop
+        return self._core.runtime.is_asyncio and not self._core.runtime.has_side_loop
 
     async def _with_blocked_loop(self, why: str) -> str:
         """Adds that the event loop is or was blocked, if so. The server is then probably not at fault."""
-        if not self._core.runtime.has_turns or why == self._stood_still or now() < self._until:
+        if not self._core.runtime.is_asyncio or why == self._stall_reason or now() < self._until:
             return why
         began = now()
-        await self._core.runtime.let_others_run()
+        await self._core.runtime.yield_to_loop()
         took = now() - began
-        if took > SLOW_TURN:
+        if took > SLOW_ITERATION:
             return f"{why}; the event loop was blocked for {took:.1f} s at a time"
         # The program may have stopped its blocking work because it saw `is_lost`.
-        if self._lag > max(SLOW_TURN, SLOW_SHARE * self._interval):
+        if self._lag > max(SLOW_ITERATION, SLOW_SHARE * self._interval):
             return f"{why}; the event loop was blocked, so its timers were up to {self._lag:.1f} s late"
         return why
 
@@ -246,13 +246,13 @@ class Lease(Part[R]):
             self._note_lease(sent, left)
         else:
             # The response was late, so `is_lost` was true for a moment.
-            self._why = self._stood_still
+            self._loss_reason = self._stall_reason
 
     def _note_failure(self, error: Exception, sent: float) -> None:
         # A timeout was pause enough, and its cause may be a blocked event loop.
         since = sent if isinstance(error, NoAnswerError) else now()
         # This allows several tries in the rest of the lease, but does not overload a server in trouble.
-        self._why, self._due = str(error), since + max(0.3 * self._interval, 0.01)
+        self._loss_reason, self._due = str(error), since + max(0.3 * self._interval, 0.01)
         self._wake()
 
     def _note_cancelled(self) -> None:
@@ -277,7 +277,7 @@ class Lease(Part[R]):
             interrupt()
 
     @property
-    def _is_of_parent(self) -> bool:
+    def _belongs_to_parent(self) -> bool:
         """Whether this process was forked from the one that has the lease, and renews it."""
         return os.getpid() != self._process
 
@@ -285,11 +285,11 @@ class Lease(Part[R]):
         """Returns why you must stop, if you must. This looks at the clock, because what renews the lease may have stood
         still together with you.
         """
-        if self._is_of_parent:
+        if self._belongs_to_parent:
             return lost("it belongs to the process from which this one was forked. Take it again in this process")
         if self._cause or self._stopped.is_set() or now() < self._until:
             return self._cause
-        return self._loss_error(self._stood_still)
+        return self._loss_error(self._stall_reason)
 
     def _loss_error(self, why: str) -> LeaseLostError:
         return lost(why)

@@ -32,7 +32,7 @@ class NewLeases:
 
     def add(self, lease: Held[Any]) -> None:
         if lease._due < now() + 10 * PERIOD:
-            lease._keep_in_background()
+            lease._renew_in_background()
             return
         with self._lock:
             if not self._is_running:
@@ -58,7 +58,7 @@ class NewLeases:
             for lease in leases:
                 lease._note_closed()
             for lease in leases:
-                await lease._give_back()
+                await lease._release_on_close()
             raise
 
 
@@ -66,6 +66,6 @@ def hand_over(lease: Held[Any]) -> bool:
     """Returns false if the lease needs a thread and cannot get one now, for example because the program is ending."""
     with contextlib.suppress(RuntimeError):
         if not lease._stopped.is_set():
-            lease._keep_in_background()
+            lease._renew_in_background()
         return True
     return False

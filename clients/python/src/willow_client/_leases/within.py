@@ -8,14 +8,14 @@ from typing import Any
 
 from .._calls.wait_context import (
     CURRENT,
-    MOST,
+    MAX_HOLDINGS,
     Scope,
-    Surroundings,
+    WaitContext,
     enter,
     forget_ended,
     runner,
-    surrounded_by,
     text_of,
+    using_context,
 )
 from .lease import Lease
 
@@ -23,8 +23,8 @@ from .lease import Lease
 @contextlib.contextmanager
 def working_on(items: Sequence[Lease[Any]]) -> Iterator[None]:
     """A worker often outlives the block that has started it, so this block does not count."""
-    before, scopes = CURRENT.get(), tuple([Scope(item, runner()) for item in items[:MOST]])
-    CURRENT.set(Surroundings(before.of_program, scopes))
+    before, scopes = CURRENT.get(), tuple([Scope(item, runner()) for item in items[:MAX_HOLDINGS]])
+    CURRENT.set(WaitContext(before.inherited, scopes))
     try:
         yield
     finally:
@@ -52,7 +52,7 @@ def within(held: Lease[Any]) -> Iterator[None]:
 @contextlib.contextmanager
 def outside() -> Iterator[None]:
     """Lets a block, and the tasks that it starts, be within nothing. Use it for work that goes on in the background."""
-    with surrounded_by(Surroundings()):
+    with using_context(WaitContext()):
         yield
 
 

@@ -1,4 +1,4 @@
-"""Works with asyncio."""
+"""The runtime of `AsyncClient`."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from .event import Event
 from .http.asynchronous import AsyncPool
 from .http.routing import Router
 from .http.tracing import instrumentation_for
-from .runtime import CLOSE_TIMEOUT, GIVE_BACK_TIMEOUT, LIMITS, Reply, Request, Runtime, T, Work, check_size
+from .runtime import CLOSE_TIMEOUT, LIMITS, RELEASE_TIMEOUT, Reply, Request, Runtime, T, Work, check_size
 from .side_loop import SideLoop
 
 LAG_PERIOD = 0.25
@@ -38,12 +38,12 @@ class LoopState:
     ending: set[asyncio.Task[None]] = field(default_factory=set)
     endless: set[asyncio.Task[None]] = field(default_factory=set)
     locals: dict[type, object] = field(default_factory=dict)
-    is_of_parent: bool = False
+    belongs_to_parent: bool = False
     """The loop runs in the process from which this one was forked."""
 
 
-class Tasks(Runtime):
-    has_turns = True
+class Asyncio(Runtime):
+    is_asyncio = True
 
     def __init__(self, http: httpx.AsyncClient | None, certificates: Certificates) -> None:
         super().__init__(certificates, is_given=http is not None)
@@ -51,15 +51,15 @@ class Tasks(Runtime):
         self._is_given_usable = True
         self._context = None if http else certificates.context()
         self._loops: dict[asyncio.AbstractEventLoop, LoopState] = {}
-        self._of_parent: list[LoopState] = []
+        self._parent_loops: list[LoopState] = []
         """Must stay as they are. To close their connections would change the selector that both processes share."""
 
-    def begin_child(self) -> None:
+    def after_fork(self) -> None:
         for state in self._loops.values():
             if state.router:
                 state.router.pool.disown()
-        self._of_parent += self._loops.values()
-        self._loops = {loop: LoopState(is_of_parent=True) for loop in self._loops if loop.is_running()}
+        self._parent_loops += self._loops.values()
+        self._loops = {loop: LoopState(belongs_to_parent=True) for loop in self._loops if loop.is_running()}
         self._context = None
         self._is_given_usable = self._given is None or forget(self._given)
 
@@ -71,7 +71,7 @@ class Tasks(Runtime):
 
     async def _open(self, here: LoopState) -> httpx.AsyncClient:
         """Returns the connections of the running event loop."""
-        if here.is_of_parent:
+        if here.belongs_to_parent:
             raise RuntimeError("this event loop runs in the parent process; start a new one after the fork")
         if here.http is None or here.closing is None:
             ended = [loop for loop in list(self._loops) if loop.is_closed()]
@@ -119,7 +119,7 @@ class Tasks(Runtime):
         if self._given:
             return False
         here = self._here()
-        if here.http is None and not here.is_of_parent:
+        if here.http is None and not here.belongs_to_parent:
             here.http = self._new(here)
         return here.router is not None and not here.router.patches.packages()
 
@@ -129,10 +129,10 @@ class Tasks(Runtime):
             found[kind] = kind(*arguments)
         return cast(T, found[kind])
 
-    async def let_others_run(self) -> None:
+    async def yield_to_loop(self) -> None:
         await asyncio.sleep(0)
 
-    def are_others_ready(self) -> bool:
+    def has_ready_tasks(self) -> bool:
         # asyncio has no public API for this, and uvloop none at all.
         return bool(getattr(asyncio.get_running_loop(), "_ready", True))
 
@@ -214,9 +214,9 @@ class Tasks(Runtime):
         for task in here.endless:
             task.cancel()
         if here.endless:
-            await asyncio.wait(here.endless, timeout=GIVE_BACK_TIMEOUT)
+            await asyncio.wait(here.endless, timeout=RELEASE_TIMEOUT)
         if here.ending:
-            await asyncio.wait(here.ending, timeout=CLOSE_TIMEOUT - GIVE_BACK_TIMEOUT)
+            await asyncio.wait(here.ending, timeout=CLOSE_TIMEOUT - RELEASE_TIMEOUT)
         if here.closing:
             await here.closing.aclose()
         if http := here.http or self._given:

@@ -1,4 +1,4 @@
-"""Which servers to trust, and how to prove by a certificate who is calling."""
+"""TLS settings: the trusted CAs, and the client certificate."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """What differs between threads and asyncio.
 
-The rules of the client are written once, as coroutines. `Tasks` runs them as asyncio does. `Threads` has only functions
-that block, so a coroutine that uses it never stops to wait for an event loop, and `run` can run it like a normal
-function.
+The rules of the client are written once, as coroutines. `Asyncio` runs them as asyncio does. `Threads` has only
+functions that block, so a coroutine that uses it never stops to wait for an event loop, and `run` can run it like a
+normal function.
 """
 
 from __future__ import annotations
@@ -33,8 +33,8 @@ CONNECT_TIMEOUT = 5.0
 CLOSE_TIMEOUT = 15.0
 """How long to wait for work in the background, in seconds."""
 
-GIVE_BACK_TIMEOUT = 2.0
-"""How long to wait at the end until everything that is still held has been given back, in seconds."""
+RELEASE_TIMEOUT = 2.0
+"""How long to wait on close until everything that is still held has been released, in seconds."""
 
 MAX_IDLE = 64
 """How many idle connections are kept."""
@@ -86,10 +86,10 @@ class Reply:
 
 
 class Runtime(ABC):
-    """Threads or tasks."""
+    """Threads or asyncio."""
 
-    has_turns: ClassVar[bool]
-    """Whether `let_others_run` finds everything that is ready at the same moment."""
+    is_asyncio: ClassVar[bool]
+    """Whether it has an event loop, so that `yield_to_loop` runs everything that is ready at the same moment."""
 
     def __init__(self, certificates: Certificates, *, is_given: bool) -> None:
         """`is_given` says whether the caller has made the connections."""
@@ -99,7 +99,7 @@ class Runtime(ABC):
         RUNTIMES.add(self)
 
     @abstractmethod
-    def begin_child(self) -> None:
+    def after_fork(self) -> None:
         """Begins anew in a forked process, which has copies of our connections, but not our threads. This must neither
         fail nor wait.
         """
@@ -121,11 +121,11 @@ class Runtime(ABC):
         """Returns the only object of this kind in this process or event loop. The first call makes it."""
 
     @abstractmethod
-    async def let_others_run(self) -> None:
-        """Waits for one turn of the event loop, if there is one."""
+    async def yield_to_loop(self) -> None:
+        """Waits for one iteration of the event loop, if there is one."""
 
-    def are_others_ready(self) -> bool:
-        """Returns whether `let_others_run` may run anything."""
+    def has_ready_tasks(self) -> bool:
+        """Returns whether `yield_to_loop` may run anything."""
         return False
 
     def measuring_lag(self, note: Callable[[float], None]) -> contextlib.AbstractContextManager[None]:
@@ -178,13 +178,13 @@ RUNTIMES: weakref.WeakSet[Runtime] = weakref.WeakSet()
 """Those of all clients of this process."""
 
 
-def begin_child() -> None:
+def after_fork() -> None:
     for runtime in list(RUNTIMES):
-        runtime.begin_child()
+        runtime.after_fork()
 
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=begin_child)
+    os.register_at_fork(after_in_child=after_fork)
 
 
 def check_size(size: int) -> None:

@@ -1,4 +1,4 @@
-"""Blocks, and works in the background with threads."""
+"""The runtime of `Client`. It blocks, and uses threads for background work."""
 
 from __future__ import annotations
 
@@ -21,8 +21,8 @@ from .http.routing import Router
 from .http.tracing import instrumentation_for
 from .runtime import (
     CLOSE_TIMEOUT,
-    GIVE_BACK_TIMEOUT,
     LIMITS,
+    RELEASE_TIMEOUT,
     RUNTIMES,
     Reply,
     Request,
@@ -54,7 +54,7 @@ class Background(threading.Thread):
 
 
 class Threads(Runtime):
-    has_turns = False
+    is_asyncio = False
 
     def __init__(self, http: httpx.Client | None, certificates: Certificates) -> None:
         super().__init__(certificates, is_given=http is not None)
@@ -67,7 +67,7 @@ class Threads(Runtime):
         self._locals: dict[type, object] = {}
         self._is_cancelled = False
 
-    def begin_child(self) -> None:
+    def after_fork(self) -> None:
         self._opening, self._ending, self._endless = threading.Lock(), set(), set()
         self._locals, self._is_cancelled = {}, False
         if self._router:
@@ -120,7 +120,7 @@ class Threads(Runtime):
     def local(self, kind: type[T], *arguments: Any) -> T:
         return cast(T, self._locals.get(kind) or self._locals.setdefault(kind, kind(*arguments)))
 
-    async def let_others_run(self) -> None:
+    async def yield_to_loop(self) -> None:
         pass
 
     async def lines(self, stream: httpx.Response) -> AsyncIterator[str]:
@@ -195,8 +195,8 @@ class Threads(Runtime):
 
     async def close(self) -> None:
         self.cancel()
-        await self.wait_for(self._endless, time.monotonic() + GIVE_BACK_TIMEOUT)
-        await self.wait_for(self._ending, time.monotonic() + CLOSE_TIMEOUT - GIVE_BACK_TIMEOUT)
+        await self.wait_for(self._endless, time.monotonic() + RELEASE_TIMEOUT)
+        await self.wait_for(self._ending, time.monotonic() + CLOSE_TIMEOUT - RELEASE_TIMEOUT)
         if self._http:
             self._http.close()
         if self._router:
@@ -215,12 +215,12 @@ class Threads(Runtime):
                 await self.wait(thread.ended, latest - time.monotonic())
 
 
-def give_back() -> None:
+def release_at_exit() -> None:
     """Gives back what this process still holds when its program ends. No new thread can begin then."""
     runtimes = [runtime for runtime in list(RUNTIMES) if isinstance(runtime, Threads)]
     for runtime in runtimes:
         runtime.cancel()
-    latest = time.monotonic() + GIVE_BACK_TIMEOUT
+    latest = time.monotonic() + RELEASE_TIMEOUT
     for runtime in runtimes:
         run(runtime.wait_for(runtime._endless, latest))
         run(runtime.wait_for(runtime._ending, latest))
@@ -228,4 +228,4 @@ def give_back() -> None:
         runtime._is_cancelled = False
 
 
-atexit.register(give_back)
+atexit.register(release_at_exit)

@@ -13,9 +13,9 @@ from ..types import Settlement
 from .drain import DrainTracker
 from .item import Item
 from .outcomes import Again, GiveUp, Release, Retry, Snooze
-from .returns import mistake_in
+from .returns import result_error
 from .settlements import raised, returned
-from .settling import Ending, Settler, Taken, size
+from .settling import Dequeued, PendingSettlement, Settler, size
 from .worker import Run, Worker
 
 
@@ -27,20 +27,20 @@ class BatchWorker(Worker[R]):
 class BatchRun(Run[R]):
     """Each slot dequeues a batch, works on it and settles it. The server collects the batch."""
 
-    async def _process(self, taken: list[Taken]) -> None:
-        items = [self._track(delivery) for delivery, _ in taken]
+    async def _process(self, dequeued: list[Dequeued]) -> None:
+        items = [self._track(delivery) for delivery, _ in dequeued]
         try:
-            if held := await self._start_leases(items, sent=taken[0][1]):
+            if held := await self._start_leases(items, sent=dequeued[0][1]):
                 settlements = await self._work_on_batch(held)
                 for item in held:
                     self._end_work(item)
-                for part in parts([Ending(*pair) for pair in zip(settlements, held, strict=True)]):
+                for part in parts([PendingSettlement(*pair) for pair in zip(settlements, held, strict=True)]):
                     await self._settle(part)
         except WillowError as error:
             items[0]._warn("the batch of the item %s is lost, so it will be redelivered (%s): %s", error)
         finally:
             # In a forked process, threads that no longer exist may have the locks.
-            if not items[0]._is_of_parent:
+            if not items[0]._belongs_to_parent:
                 for item in items:
                     self.forget(item)
 
@@ -80,26 +80,26 @@ class BatchRun(Run[R]):
             for item, result in zip(items, results, strict=True)
         ]
 
-    async def _settle(self, endings: list[Ending]) -> None:
+    async def _settle(self, batch: list[PendingSettlement]) -> None:
         try:
-            await Settler(self._core, self._queue, self._request, self).settle(endings, 0)
+            await Settler(self._core, self._queue, self._request, self).settle(batch, 0)
         except WillowError as error:
             if error.is_retryable:
                 raise
-            if len(endings) == 1:
-                if item := endings[0].item:
+            if len(batch) == 1:
+                if item := batch[0].item:
                     item._warn_lost(error)
                 return
             # The cause may be one of the settlements, which must not fail the others.
-            for ending in endings:
-                await self._settle([ending])
+            for pending in batch:
+                await self._settle([pending])
 
 
 def one_for_each(result: object, count: int) -> list[object]:
     """Returns the result of each item of a batch."""
     if result is None or isinstance(result, Again | Retry | GiveUp | Release | Snooze):
         return [result] * count
-    if mistake := mistake_in(result):
+    if mistake := result_error(result):
         raise mistake
     if not isinstance(result, list | tuple):
         raise TypeError(f"the function returned {type(result).__name__}; return None, or a list of one result per item")
@@ -108,6 +108,6 @@ def one_for_each(result: object, count: int) -> list[object]:
     return list(result)
 
 
-def parts(endings: list[Ending]) -> Iterator[list[Ending]]:
+def parts(batch: list[PendingSettlement]) -> Iterator[list[PendingSettlement]]:
     """Splits settlements into requests that every server accepts."""
-    return chunked(endings, lambda ending: size(ending.settlement), SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES)
+    return chunked(batch, lambda pending: size(pending.settlement), SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES)

@@ -34,7 +34,7 @@ class DrainTracker:
         """What wakes those that are idle, for each worker."""
         self._was_empty: dict[object, int] = {}
         """How much work had ended when its queue was certainly empty, for each worker."""
-        self._are_over = False
+        self._is_drained = False
 
     @property
     def ended(self) -> int:
@@ -66,7 +66,7 @@ class DrainTracker:
             self._count -= 1
             self._decide()
 
-    async def are_over(self, worker: object, ended: int, runtime: Runtime, stopping: Event) -> bool:
+    async def wait_until_drained(self, worker: object, ended: int, runtime: Runtime, stopping: Event) -> bool:
         """Waits after a look that has found nothing. Returns whether this is the end. Otherwise, look again."""
         woken = Event()
         with self._lock:
@@ -79,7 +79,7 @@ class DrainTracker:
         try:
             while not (stopping.is_set() or await runtime.wait(woken, pause) or self._working):
                 pass
-            return self._are_over
+            return self._is_drained
         finally:
             with self._lock:
                 if woken in idle:
@@ -90,7 +90,7 @@ class DrainTracker:
         if sum(len(self._idle[worker]) for worker in idle) < self._count:
             return
         unknown = [worker for worker in idle if self._was_empty[worker] < self._ended]
-        self._are_over = not unknown
+        self._is_drained = not unknown
         for worker in unknown or idle:
             self._wake(worker, 1 if unknown else self._count)
 

@@ -20,7 +20,7 @@ ROOT_PACKAGE = __name__.rsplit(".", 2)[0]
 """The package of the whole client, also if an application has vendored it under another name."""
 
 
-class ExitOfWork(Exception):
+class WrappedSystemExit(Exception):
     """Carries a `SystemExit` out of the task of an item. asyncio would stop the event loop for it."""
 
     def __init__(self, exit: SystemExit) -> None:
@@ -44,13 +44,13 @@ def reason(error: BaseException) -> str:
         return text
     frame, line = frames[-1]
     place = f" ({os.path.basename(frame.f_code.co_filename)}:{line} in {frame.f_code.co_name})"
-    return shortened(text, max(MAX_REASON - len(place.encode(errors="replace")), MAX_REASON // 2)) + place
+    return truncated(text, max(MAX_REASON - len(place.encode(errors="replace")), MAX_REASON // 2)) + place
 
 
 def traceback_of(error: BaseException) -> str:
     """Returns the traceback of an error and its causes, from the function of the worker on."""
     frames = error.__traceback__
-    while frames and frames.tb_next and is_of_client(frames.tb_frame):
+    while frames and frames.tb_next and is_client_frame(frames.tb_frame):
         frames = frames.tb_next
     try:
         text = "".join(traceback.format_exception(type(error), error, frames))
@@ -59,11 +59,11 @@ def traceback_of(error: BaseException) -> str:
     return text.rstrip().encode(errors="replace").decode()
 
 
-def is_of_client(frame: FrameType) -> bool:
+def is_client_frame(frame: FrameType) -> bool:
     return f"{frame.f_globals.get('__package__')}.".startswith(f"{ROOT_PACKAGE}.")
 
 
-def both_ends(text: str, max_bytes: int) -> str:
+def truncate_middle(text: str, max_bytes: int) -> str:
     """Leaves out the middle of a long traceback. The first cause is at its start, and the last error at its end."""
     short, kept = text, min(len(text), max_bytes) // 2
     while len(json.dumps(short, ensure_ascii=False).encode()) > max_bytes:
@@ -72,7 +72,7 @@ def both_ends(text: str, max_bytes: int) -> str:
     return short
 
 
-def shortened(text: str, max_bytes: int = MAX_REASON) -> str:
+def truncated(text: str, max_bytes: int = MAX_REASON) -> str:
     """Returns as much of a text as the server accepts."""
     encoded = text.encode(errors="replace")
     return encoded.decode() if len(encoded) <= max_bytes else encoded[: max_bytes - 3].decode(errors="ignore") + "…"

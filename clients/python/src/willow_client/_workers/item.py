@@ -8,12 +8,12 @@ from typing import Any
 
 from .._calls.core import Call, Core, log
 from .._calls.methods import R, both
-from .._leases.lease import CANCELLED, PACE, Lease
+from .._leases.lease import CANCELLED, LONG_LEASE, Lease
 from .._leases.usage import with_usage
 from .._transport.clock import now
 from ..errors import AttemptTimeoutError, LeaseLostError, RefusedError, refusal
 from ..types import Delivery, Id, KeyValues, SettleAction, Settlement
-from .failures import shortened
+from .failures import truncated
 from .outcomes import TIMED_OUT, Snooze
 from .outputs import as_output
 
@@ -151,8 +151,8 @@ class Item(Lease[R]):
 
         Call this as often as you like: it never waits, and only the newest text is sent, about once a second.
         """
-        self._progress = shortened(str(progress))
-        self._has_news = True
+        self._progress = truncated(str(progress))
+        self._has_new_progress = True
 
     def _settlement(self, action: SettleAction) -> Settlement:
         """Returns a settlement with everything that the function has reported."""
@@ -182,7 +182,7 @@ class Item(Lease[R]):
         super()._note_lease(sent, left)
         if self._is_capped:
             # Otherwise, heartbeats would become ever more frequent as the deadline approaches.
-            self._interval = min(self.delivery["expires_in_ms"] / 1000, PACE) / 3
+            self._interval = min(self.delivery["expires_in_ms"] / 1000, LONG_LEASE) / 3
             self._due = sent + self._interval
 
     def _context(self) -> str:

@@ -44,7 +44,7 @@ async def awaited(result: object) -> object:
         result = await result
 
 
-def mistake_in(result: object) -> TypeError | None:
+def result_error(result: object) -> TypeError | None:
     """Returns the error for a result which shows that the work has failed or has not run."""
     if isinstance(result, BaseException):
         error = TypeError(f"the function returned an exception; raise it instead: {reason(result)}")

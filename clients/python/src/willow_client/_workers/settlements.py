@@ -9,21 +9,21 @@ from ..types import Settlement
 from .failures import (
     MAX_HISTORY_TRACEBACK,
     MAX_TRACEBACK,
-    both_ends,
     is_duration,
     message,
     reason,
-    shortened,
     traceback_of,
+    truncate_middle,
+    truncated,
 )
 from .item import Item
 from .outcomes import TIMED_OUT, Again, GiveUp, Release, Retry, Snooze
 from .outputs import as_output
-from .returns import mistake_in
-from .settling import Owner, output_error
+from .returns import result_error
+from .settling import SettleContext, output_error
 
 
-def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
+def returned(item: Item[Any], result: object, owner: SettleContext) -> Settlement:
     """Returns the settlement of an item whose function has returned this."""
     if item._snooze:
         return raised(item, item._snooze)
@@ -33,7 +33,7 @@ def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
         return raised(item, result)
     if result is Again:
         return raised(item, TypeError("the function returned the class Again; write `return Again(…)`"))
-    if mistake := mistake_in(result):
+    if mistake := result_error(result):
         return raised(item, mistake)
     end = item._settlement("ack")
     if isinstance(result, Again):
@@ -44,7 +44,7 @@ def returned(item: Item[Any], result: object, owner: Owner) -> Settlement:
         try:
             end["output"] = as_output(result)
         except Exception as error:
-            owner.complain(item, error)
+            owner.warn_of_output(item, error)
             end["output"] = output_error(error)
     return end
 
@@ -68,12 +68,13 @@ def raised(item: Item[Any], error: BaseException) -> Settlement:
         # Work that was interrupted has not failed.
         end["action"] = "release"
     elif isinstance(error, GiveUp):
-        end["reason"], end["give_up"] = shortened(message(error) or "GiveUp"), True
+        end["reason"], end["give_up"] = truncated(message(error) or "GiveUp"), True
     elif isinstance(error, Retry) and is_duration(error.seconds):
-        end["reason"], end["delay_ms"] = shortened(message(error)), milliseconds(error.seconds)
+        end["reason"], end["delay_ms"] = truncated(message(error)), milliseconds(error.seconds)
     else:
         text = traceback_of(error)
-        end["reason"] = shortened(reason(error))
-        end["traceback"], end["output"] = both_ends(text, MAX_TRACEBACK), both_ends(text, MAX_HISTORY_TRACEBACK)
+        end["reason"] = truncated(reason(error))
+        end["traceback"] = truncate_middle(text, MAX_TRACEBACK)
+        end["output"] = truncate_middle(text, MAX_HISTORY_TRACEBACK)
         item._warn("the work on the item %s has failed (%s)", error=error)
     return end

@@ -8,16 +8,16 @@ from dataclasses import dataclass, field
 from typing import Any, Protocol, cast
 
 from .._calls.core import Core, log, random_id
-from .._calls.retries import is_answer
+from .._calls.retries import is_definite_refusal
 from .._policy import SETTLE_ITEM_BYTES
 from .._transport.clock import now
 from .._transport.event import Event
 from ..errors import RefusedError, ReplyError, WillowError, refusal
 from ..types import Delivery, Settlement
-from .failures import shortened
+from .failures import truncated
 from .item import Item
 
-Taken = tuple[Delivery, float]
+Dequeued = tuple[Delivery, float]
 """An item that no slot has started, and when its request was sent."""
 
 SETTLE_PAUSE = 0.5
@@ -36,35 +36,35 @@ OUTPUT_ERROR = "_willow_result_error"
 """The only field of an output that stands for one that cannot be stored."""
 
 
-class Owner(Protocol):
+class SettleContext(Protocol):
     """The run of a worker."""
 
     def forget(self, item: Item[Any]) -> None: ...
-    def complain(self, item: Item[Any], error: Exception) -> None: ...
+    def warn_of_output(self, item: Item[Any], error: Exception) -> None: ...
     def fail(self, error: Exception) -> None: ...
 
 
 @dataclass(eq=False)
-class Ending:
+class PendingSettlement:
     """A settlement that has no response yet."""
 
     settlement: Settlement
     item: Item[Any] | None
     """There is none if the work has never started."""
-    next: Taken | None = None
+    next: Dequeued | None = None
     answered: Event = field(default_factory=Event)
 
 
 class Settler:
     """Settles the items of one worker. `request` says how to dequeue the next ones."""
 
-    def __init__(self, core: Core, queue: str, request: dict[str, Any], owner: Owner) -> None:
+    def __init__(self, core: Core, queue: str, request: dict[str, Any], owner: SettleContext) -> None:
         self._core, self._queue, self._request, self._owner = core, queue, request, owner
 
-    async def settle(self, endings: list[Ending], wanted: int) -> list[Taken]:
+    async def settle(self, batch: list[PendingSettlement], wanted: int) -> list[Dequeued]:
         """Sends settlements until a server answers, or until they no longer count. Returns the next items."""
         # With a request id of our own, a retry gets the recorded response, however late it comes.
-        body: dict[str, Any] = {"items": [ending.settlement for ending in endings], "request_id": random_id()}
+        body: dict[str, Any] = {"items": [pending.settlement for pending in batch], "request_id": random_id()}
         if wanted:
             body["next"] = self._request | ({"max_items": wanted} if wanted > 1 else {})
         while True:
@@ -76,38 +76,36 @@ class Settler:
                     body |= {"items": older, "request_id": random_id()}
                 elif supported := without_hints(body, error):
                     body = supported
-                elif len(endings) == 1 and (
-                    plain := without_newer(body["items"][0], error, endings[0].item, self._owner)
-                ):
+                elif len(batch) == 1 and (plain := without_newer(body["items"][0], error, batch[0].item, self._owner)):
                     body |= {"items": [plain], "request_id": random_id()}
-                elif not error.is_retryable or not await self._pause(endings):
-                    if wanted and not is_answer(error):
-                        self._core.give_back(body["request_id"], has_own_id=True)
+                elif not error.is_retryable or not await self._pause(batch):
+                    if wanted and not is_definite_refusal(error):
+                        self._core.cancel_grant(body["request_id"], has_own_id=True)
                     raise
-        for ending, result in zip(endings, reply["results"], strict=False):
+        for pending, result in zip(batch, reply["results"], strict=False):
             if "error" in result:
-                await self._note_refusal(ending, refusal(result["error"]))
+                await self._note_refusal(pending, refusal(result["error"]))
         return [(delivery, sent) for delivery in reply.get("next", [])]
 
-    async def _note_refusal(self, ending: Ending, error: RefusedError) -> None:
+    async def _note_refusal(self, pending: PendingSettlement, error: RefusedError) -> None:
         """Handles the refusal of a single settlement in a request that has succeeded."""
-        item = ending.item
+        item = pending.item
         # For these items, the end of the delivery is no news.
         if not item or item._is_cancelled or item._has_timed_out:
             return
         if error.code != "OUT_OF_BOUNDS":
             item._warn("the result of the item %s came too late (%s): %s", error)
-        elif field_of(error) == "output" and (plain := without_newer(ending.settlement, error, item, self._owner)):
+        elif field_of(error) == "output" and (plain := without_newer(pending.settlement, error, item, self._owner)):
             # During an upgrade, a cluster still has the smaller bound. A failure here must not lose the next items.
             with contextlib.suppress(WillowError):
-                await self.settle([Ending(plain, item)], 0)
+                await self.settle([PendingSettlement(plain, item)], 0)
         else:
             item._warn("the item %s cannot be settled, so it will be redelivered (%s): %s", error)
 
-    async def _pause(self, endings: list[Ending]) -> bool:
+    async def _pause(self, batch: list[PendingSettlement]) -> bool:
         """Waits before the next try. Returns whether there is one: a result counts as long as its lease lasts."""
         end = now() + SETTLE_PAUSE
-        for item in (ending.item for ending in endings):
+        for item in (pending.item for pending in batch):
             if item and not (item.is_lost or await self._core.runtime.wait(item._lost, end - now()) or item.is_lost):
                 return True
         return False
@@ -126,7 +124,7 @@ def size(settlement: Settlement) -> int:
 
 def output_error(error: Exception) -> dict[str, str]:
     """Returns the output that tells the producer why the real one is missing."""
-    return {OUTPUT_ERROR: shortened(str(error))}
+    return {OUTPUT_ERROR: truncated(str(error))}
 
 
 def for_older_server(settlements: list[dict[str, Any]], error: WillowError) -> list[dict[str, Any]] | None:
@@ -167,7 +165,7 @@ def without(fields: dict[str, Any], *omitted: str) -> dict[str, Any]:
 
 
 def without_newer(
-    settlement: Settlement, error: WillowError, item: Item[Any] | None, owner: Owner
+    settlement: Settlement, error: WillowError, item: Item[Any] | None, owner: SettleContext
 ) -> Settlement | None:
     """Returns what to send after a refusal, if the server does not know a part, or the output is nested too deeply. The
     work still counts.
@@ -178,6 +176,6 @@ def without_newer(
         return None
     output = settlement.get("output")
     if item and "output" in settlement and not (isinstance(output, dict) and OUTPUT_ERROR in output):
-        owner.complain(item, error)
+        owner.warn_of_output(item, error)
         return {**settlement, "output": output_error(error)}
     return cast(Settlement, {name: value for name, value in settlement.items() if name not in NEWER})

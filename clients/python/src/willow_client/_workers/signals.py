@@ -32,7 +32,7 @@ class Handler:
         self._before: Any = signal.getsignal(number)
         signal.signal(number, self)
 
-    def put_back(self) -> None:
+    def restore(self) -> None:
         # If other code has replaced it in the meantime, that handler stays.
         present: object = signal.getsignal(self._number)
         if present is self:
@@ -45,7 +45,7 @@ class Handler:
         if is_of_asyncio or self._before in (signal.SIG_DFL, signal.default_int_handler):
             if is_first:
                 return
-            self.put_back()
+            self.restore()
             if self._before == signal.SIG_DFL:
                 signal.raise_signal(number)
             raise KeyboardInterrupt
@@ -102,7 +102,7 @@ class Workers:
             self._are_stopping = self._are_stopping and bool(self._running)
             is_last = worker.is_in_main_thread and not any(other.is_in_main_thread for other in list(self._running))
             if is_last:
-                self._put_back()
+                self._restore()
         if is_last and self.error:
             error, self.error = self.error, None
             raise error
@@ -123,13 +123,13 @@ class Workers:
             if handler not in (signal.SIG_IGN, None) and not isinstance(handler, Handler):
                 self._handlers.append(Handler(self, number))
 
-    def _put_back(self) -> None:
+    def _restore(self) -> None:
         while self._handlers:
-            self._handlers.pop().put_back()
+            self._handlers.pop().restore()
 
-    def begin_child(self) -> None:
+    def after_fork(self) -> None:
         """Forgets all workers in a forked process, because they run only in its parent."""
-        self._put_back()
+        self._restore()
         self._running.clear()
         self._are_stopping, self.error = False, None
 
@@ -137,4 +137,4 @@ class Workers:
 WORKERS = Workers()
 
 if hasattr(os, "register_at_fork"):
-    os.register_at_fork(after_in_child=WORKERS.begin_child)
+    os.register_at_fork(after_in_child=WORKERS.after_fork)

@@ -1,4 +1,4 @@
-"""Looks after the items of a worker that take longer: it has them renewed, and hears at once if one is cancelled."""
+"""Watches the long-running items of a worker: starts their renewal, and detects a cancellation at once."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from .item import Item
 
 WATCH = "POST /v1/queues/{queue}/deliveries/watch"
 
-QUICK = 0.03
+WATCH_DELAY = 0.03
 """Work that ends within this time costs no call, and no thread or task for its lease. In seconds."""
 
 PAUSE = 0.05
@@ -45,12 +45,12 @@ class Watch:
     def __init__(self, core: Core, queue: str) -> None:
         self._core, self._queue = core, queue
         self._lock = threading.Lock()
-        self._young: dict[Item[Any], float] = {}
+        self._unrenewed: dict[Item[Any], float] = {}
         """Items that nothing renews yet, with the time when this has to begin. The oldest is first."""
         self._running: set[Item[Any]] = set()
         """Items whose function runs, and of which no server has said that they have ended."""
         self._unwatched: set[Item[Any]] = set()
-        """Those of them that are not young, and are in no call."""
+        """Those of them that are being renewed, and are in no call."""
         self._cancels: list[Callable[[], object]] = []
         self._next_call = self._calls_end = 0.0
         self._changed = Event()
@@ -59,11 +59,11 @@ class Watch:
     def add(self, item: Item[Any]) -> None:
         """The work on an item begins."""
         with self._lock:
-            is_first, has_ended = not self._young, self._has_ended
-            self._young[item] = now() + QUICK
+            is_first, has_ended = not self._unrenewed, self._has_ended
+            self._unrenewed[item] = now() + WATCH_DELAY
             self._running.add(item)
-        if has_ended or item._due < now() + 10 * QUICK:
-            item._keep_in_background()
+        if has_ended or item._due < now() + 10 * WATCH_DELAY:
+            item._renew_in_background()
         if is_first:
             self._changed.set()
 
@@ -77,7 +77,7 @@ class Watch:
         """The item is settled or lost."""
         self.end_work(item)
         with self._lock:
-            self._young.pop(item, None)
+            self._unrenewed.pop(item, None)
 
     async def run(self, done: Event) -> None:
         try:
@@ -94,32 +94,32 @@ class Watch:
         finally:
             # The work may outlive a run that was interrupted.
             for item in self._end():
-                item._keep_in_background()
+                item._renew_in_background()
 
     def _end(self) -> list[Item[Any]]:
         """Returns the items that nothing renews."""
         self._cancel_calls()
         with self._lock:
             self._has_ended = True
-            young, self._young = self._young, {}
-        return list(young)
+            unrenewed, self._unrenewed = self._unrenewed, {}
+        return list(unrenewed)
 
     def _step(self) -> float | None:
         """Does what is due. Returns the time until the next step, in seconds."""
         with self._lock:
             time = now()
-            grown = [item for item, due in self._young.items() if due <= time]
-            for item in grown:
-                del self._young[item]
-            self._unwatched |= self._running.intersection(grown)
-        for item in grown:
-            item._keep_in_background()
+            overdue = [item for item, due in self._unrenewed.items() if due <= time]
+            for item in overdue:
+                del self._unrenewed[item]
+            self._unwatched |= self._running.intersection(overdue)
+        for item in overdue:
+            item._renew_in_background()
         if self._unwatched and time >= self._next_call:
             self._begin_calls()
         with self._lock:
             times = [self._next_call] if self._unwatched else []
-            if self._young:
-                times.append(next(iter(self._young.values())))
+            if self._unrenewed:
+                times.append(next(iter(self._unrenewed.values())))
         return max(min(times) - now(), 0) if times else None
 
     def _begin_calls(self) -> None:
@@ -132,7 +132,7 @@ class Watch:
         if replaces or self._calls_end < time + 1:
             self._calls_end = time + WAIT
         with self._lock:
-            items = list(self._running - self._young.keys() if replaces else self._unwatched)
+            items = list(self._running - self._unrenewed.keys() if replaces else self._unwatched)
             self._unwatched.clear()
         for start in range(0, len(items), MAX_ITEMS):
             call = self._watch(url, items[start : start + MAX_ITEMS], self._calls_end - time)

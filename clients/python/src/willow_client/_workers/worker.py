@@ -10,20 +10,20 @@ from collections.abc import Callable, Sequence
 from typing import Any
 
 from .._calls.core import Core, log, random_id
-from .._calls.methods import Part, R, both
+from .._calls.methods import R, SubClient, both
 from .._leases.within import working_on
-from .._transport.asyncio_runtime import Tasks
+from .._transport.asyncio_runtime import Asyncio
 from .._transport.clock import now
 from .._transport.event import Event
 from ..errors import RefusedError, StoppingError, WillowError, with_own_arguments
 from ..types import Delivery, Settlement
 from .drain import NOT_YET, DrainTracker
-from .failures import ExitOfWork, ends_event_loop
+from .failures import WrappedSystemExit, ends_event_loop
 from .item import Item
 from .prefetch import Prefetcher
 from .returns import awaited, check_function, is_pending
 from .settlements import raised, returned
-from .settling import SETTLE_PAUSE, Taken
+from .settling import SETTLE_PAUSE, Dequeued
 from .signals import WORKERS, is_from_signal_handler
 from .watch import Watch
 
@@ -37,7 +37,7 @@ MAX_PAUSE = 5.0
 """The longest pause between two tries to reach a server, in seconds."""
 
 
-class Worker(Part[R]):
+class Worker(SubClient[R]):
     """Takes items from a queue, and calls your function for each. `run` starts it."""
 
     def __init__(
@@ -51,7 +51,7 @@ class Worker(Part[R]):
         request: dict[str, Any],
     ) -> None:
         super().__init__(core)
-        check_function(function, has_event_loop=isinstance(core.runtime, Tasks))
+        check_function(function, has_event_loop=isinstance(core.runtime, Asyncio))
         if not isinstance(prefetch, int) or prefetch < 0:
             raise ValueError(f"prefetch={prefetch!r} is not valid; give a number of items, or 0 to disable prefetch")
         self._queue, self._function, self._concurrency, self._grace = queue, function, concurrency, grace
@@ -87,7 +87,7 @@ class Worker(Part[R]):
         await Run(self, request, drain).work()
 
 
-class Workers(Part[R]):
+class Workers(SubClient[R]):
     """Several workers that run together. `run` starts them."""
 
     def __init__(self, core: Core, workers: Sequence[Worker[R]]) -> None:
@@ -145,7 +145,7 @@ async def run_together(
         raise failures[0]
 
 
-class Run(Part[R]):
+class Run(SubClient[R]):
     """One run of a worker. If it is interrupted, its threads may outlive it, but they take nothing new."""
 
     def __init__(self, worker: Worker[R], request: dict[str, Any], drain: DrainTracker | None) -> None:
@@ -168,7 +168,7 @@ class Run(Part[R]):
         self._items: set[Item[R]] = set()
         """The items in work."""
         self._failure: Exception | None = None
-        self._has_complained = False
+        self._has_warned_of_output = False
         """Whether the log says already that the function returns something that cannot be stored."""
 
     async def work(self) -> None:
@@ -192,7 +192,7 @@ class Run(Part[R]):
         if self._drain:
             self._drain.stop(self)
         while self._waiting:
-            self._give_back(self._waiting.pop())
+            self._cancel_dequeue(self._waiting.pop())
         if not await runtime.wait(self._done, self._grace):
             for item in list(self._items):
                 item._interrupt(StoppingError("the worker is stopping"))
@@ -202,28 +202,28 @@ class Run(Part[R]):
         try:
             # There may be little to do. So one looks, and a slot that finds an item wakes another one.
             drain = None if is_first else self._drain
-            if drain and await drain.are_over(self, NOT_YET, self._core.runtime, self._stopping):
+            if drain and await drain.wait_until_drained(self, NOT_YET, self._core.runtime, self._stopping):
                 return
-            while taken := await self._take():
-                await self._process(taken)
+            while dequeued := await self._take():
+                await self._process(dequeued)
         except Exception as error:
             self.fail(error)
         finally:
             if self._drain:
                 self._drain.leave()
 
-    async def _process(self, taken: list[Taken]) -> None:
+    async def _process(self, dequeued: list[Dequeued]) -> None:
         """Works on what a dequeue has brought, and on the items that the settlements bring."""
-        next: Taken | None = taken[0]
+        next: Dequeued | None = dequeued[0]
         while next:
-            next = await self._handle(*next) or await self._prefetcher.rest()
+            next = await self._handle(*next) or await self._prefetcher.next_prefetched()
 
     def fail(self, error: Exception) -> None:
         """Stops the worker, whose `run` then raises this error."""
         self._failure = self._failure or error
         self._stopping.set()
 
-    async def _take(self) -> list[Taken]:
+    async def _take(self) -> list[Dequeued]:
         """Waits for an item or a batch. There is none if the worker was stopped."""
         while not self._stopping.is_set():
             key, ended = random_id(), self._drain.ended if self._drain else 0
@@ -233,7 +233,7 @@ class Run(Part[R]):
             except BaseException as error:
                 # Otherwise, `_end` has done it.
                 if key in self._waiting:
-                    self._give_back(key)
+                    self._cancel_dequeue(key)
                 if isinstance(error, WillowError) and self._stopping.is_set():
                     return []
                 raise
@@ -245,7 +245,7 @@ class Run(Part[R]):
                 if self._drain:
                     self._drain.find(self)
                 return await self._begin(items, sent)
-            if self._drain and await self._drain.are_over(self, ended, self._core.runtime, self._stopping):
+            if self._drain and await self._drain.wait_until_drained(self, ended, self._core.runtime, self._stopping):
                 return []
         return []
 
@@ -264,7 +264,7 @@ class Run(Part[R]):
                     )
                 self._is_connected = True
                 if not reply["items"]:
-                    self._core.note_misfits(f"the worker for the queue {self._queue} gets no items", reply)
+                    self._core.log_query_warnings(f"the worker for the queue {self._queue} gets no items", reply)
                 return reply["items"], sent
             except WillowError as error:
                 # Without a server from the beginning, something is wrong with a job that has to end.
@@ -276,9 +276,9 @@ class Run(Part[R]):
                     raise
             pause = min(2 * pause, MAX_PAUSE)
 
-    def _give_back(self, key: str) -> None:
+    def _cancel_dequeue(self, key: str) -> None:
         """Returns an item that a lost response may have brought."""
-        self._core.give_back(key, has_own_id=True)
+        self._core.cancel_grant(key, has_own_id=True)
 
     def _may_try_again(self, error: WillowError) -> bool:
         token = self._core.token
@@ -288,7 +288,7 @@ class Run(Part[R]):
         )
         return error.is_retryable or is_old_token
 
-    async def _begin(self, items: list[Delivery], sent: float) -> list[Taken]:
+    async def _begin(self, items: list[Delivery], sent: float) -> list[Dequeued]:
         """Returns the next items. If the worker was stopped in the meantime, they go back."""
         if self._stopping.is_set():
             with contextlib.suppress(WillowError):
@@ -300,7 +300,7 @@ class Run(Part[R]):
         operation, body = "POST /v1/queues/{queue}/items/{item}/release", {"lease_token": delivery["lease_token"]}
         await self._core.change(operation, self._queue, delivery["item"], body=body)
 
-    async def _handle(self, delivery: Delivery, sent: float) -> Taken | None:
+    async def _handle(self, delivery: Delivery, sent: float) -> Dequeued | None:
         """Works on an item. Returns the next one, if there is one already."""
         item = self._track(delivery)
         try:
@@ -312,7 +312,7 @@ class Run(Part[R]):
             return await self._prefetcher.finish(item, end, now() - began)
         except BaseException as error:
             # In a forked process, threads that no longer exist may have the locks.
-            if not item._is_of_parent:
+            if not item._belongs_to_parent:
                 self.forget(item)
                 if item._is_cancelled:
                     # It counts under the limits until the server hears that its work has ended.
@@ -331,7 +331,7 @@ class Run(Part[R]):
         return item
 
     def _end_work(self, item: Item[R]) -> None:
-        if item._is_of_parent:
+        if item._belongs_to_parent:
             # The function has forked, and this is the child. Only its parent knows how the work ends.
             raise SystemExit
         self._watch.end_work(item)
@@ -360,13 +360,13 @@ class Run(Part[R]):
 
     def _failure_of_work(self, error: BaseException, is_interrupted: bool) -> BaseException:
         """Returns what the function has raised, or raises it if it is meant for the whole worker."""
-        if self._core.runtime.has_turns and ends_event_loop(error, is_interrupted):
+        if self._core.runtime.is_asyncio and ends_event_loop(error, is_interrupted):
             raise error
-        return error.exit if isinstance(error, ExitOfWork) else error
+        return error.exit if isinstance(error, WrappedSystemExit) else error
 
     async def _call(self, argument: object, items: list[Item[R]], interrupts: list[Callable[[], object]]) -> object:
         """Calls the function, which works on these items."""
-        call = self._await_function if self._core.runtime.has_turns else self._call_function
+        call = self._await_function if self._core.runtime.is_asyncio else self._call_function
         return await self._core.runtime.call(functools.partial(call, items), argument, interrupts)
 
     def _call_function(self, items: list[Item[R]], argument: object) -> object:
@@ -385,12 +385,12 @@ class Run(Part[R]):
             try:
                 return await awaited(self._function(argument))
             except SystemExit as error:
-                if items[0]._is_of_parent or is_from_signal_handler(error):
+                if items[0]._belongs_to_parent or is_from_signal_handler(error):
                     raise
-                raise ExitOfWork(error) from None
+                raise WrappedSystemExit(error) from None
 
-    def complain(self, item: Item[Any], error: Exception) -> None:
+    def warn_of_output(self, item: Item[Any], error: Exception) -> None:
         """Logs once why what the function returns is lost."""
-        if not self._has_complained:
+        if not self._has_warned_of_output:
             item._warn("cannot store the output of the worker for the item %s (%s): %s", error)
-        self._has_complained = True
+        self._has_warned_of_output = True

@@ -15,7 +15,7 @@ from datetime import timedelta
 from multiprocessing.connection import Connection
 from typing import NoReturn
 
-from .._calls.wait_context import Surroundings, read, surrounded_by
+from .._calls.wait_context import WaitContext, parse_holdings, using_context
 from .._transport.clock import now
 from .._transport.runtime import run
 from .._workers.failures import is_duration, message, reason, traceback_of
@@ -75,7 +75,7 @@ def serve(load: Callable[[], App], pipe: Connection) -> None:
             job = PipeJob(attempt, time_left, pipe)
             try:
                 task = app.tasks[job.task]
-                with surrounded_by(Surroundings(read(within))):
+                with using_context(WaitContext(parse_holdings(within))):
                     work = execute(task, job)
                     outcome = loop.run(work, context=contextvars.copy_context()) if task._is_async else run(work)
             except BaseException as error:

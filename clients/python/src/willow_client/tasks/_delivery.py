@@ -11,10 +11,10 @@ from typing import Any
 
 from .._calls.core import log
 from .._client import AsyncClient
-from .._transport.asyncio_runtime import Tasks
+from .._transport.asyncio_runtime import Asyncio
 from .._transport.clock import now
 from .._workers.drain import DrainTracker
-from .._workers.failures import MAX_HISTORY_TRACEBACK, MAX_TRACEBACK, both_ends, shortened
+from .._workers.failures import MAX_HISTORY_TRACEBACK, MAX_TRACEBACK, truncate_middle, truncated
 from .._workers.item import Item
 from .._workers.outcomes import GiveUp, Snooze
 from .._workers.settlements import raised, returned
@@ -104,28 +104,29 @@ class ItemJob(Job):
             await asyncio.to_thread(self._save, checkpoint)
 
 
-class JobWorker(Worker[Tasks]):
+class JobWorker(Worker[Asyncio]):
     """A worker of either client that logs each outcome, and understands `ProcessFailure`."""
 
     async def _work(self, drain: DrainTracker | None) -> None:
         await JobRun(self, self._request, drain).work()
 
 
-class JobRun(Run[Tasks]):
-    def _warn_of_loss(self, item: Item[Tasks]) -> None:
+class JobRun(Run[Asyncio]):
+    def _warn_of_loss(self, item: Item[Asyncio]) -> None:
         # `log_outcome` has reported a timeout.
         if not item._has_timed_out:
             super()._warn_of_loss(item)
 
-    async def _work_on(self, item: Item[Tasks]) -> Settlement:
+    async def _work_on(self, item: Item[Asyncio]) -> Settlement:
         began = now()
         try:
             end = returned(item, await self._call(item, [item], item._interrupts), self)
         except ProcessFailure as failure:
             reason, text = failure.args
             end = item._settlement("nack")
-            end["reason"] = shortened(reason)
-            end["traceback"], end["output"] = both_ends(text, MAX_TRACEBACK), both_ends(text, MAX_HISTORY_TRACEBACK)
+            end["reason"] = truncated(reason)
+            end["traceback"] = truncate_middle(text, MAX_TRACEBACK)
+            end["output"] = truncate_middle(text, MAX_HISTORY_TRACEBACK)
         except BaseException as error:
             end = raised(item, self._failure_of_work(error, item.is_lost))
             if "traceback" in end:

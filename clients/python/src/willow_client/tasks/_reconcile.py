@@ -63,10 +63,10 @@ async def apply_queue(client: AsyncClient, tasks: Tasks) -> None:
     name, declared = tasks[0].queue, tasks[0].app._keep_results_ms
     present = (await in_queue(client, tasks[0], client.queue(name).get)).get("keep_results_ms", 0)
     if declared not in (None, present):
-        cure = f"willow queue update {shlex.quote(name)} --keep-results {declared}ms"
+        remedy = f"willow queue update {shlex.quote(name)} --keep-results {declared}ms"
         log.warning(
             "the queue %s keeps results for %d ms, but the code declares %d ms; to apply that, run: %s",
-            *(name, present, declared, cure),
+            *(name, present, declared, remedy),
         )
 
 
@@ -84,17 +84,19 @@ async def apply_rules(client: AsyncClient, tasks: Tasks) -> None:
             note_unknown(tasks, owner, "rule", f"willow rule delete {shlex.quote(name)}")
         is_own = name.startswith(shared) if owner is None else owner in own
         if DEFAULT in name and is_own and not any(declared.matches(name) for declared in all_declared):
-            cure = f"willow rule delete {shlex.quote(name)}"
+            remedy = f"willow rule delete {shlex.quote(name)}"
             log.warning(
-                "the code no longer declares the rule %s, which still applies; to remove it, run: %s", name, cure
+                "the code no longer declares the rule %s, which still applies; to remove it, run: %s", name, remedy
             )
 
 
-def note_unknown(tasks: Tasks, owner: str, kind: str, cure: str) -> None:
+def note_unknown(tasks: Tasks, owner: str, kind: str, remedy: str) -> None:
     """This is no warning, because several apps can share a queue."""
     task = tasks[0].app.tasks.get(owner)
     if task is None or task.queue != tasks[0].queue:
-        log.info("the task %s has a %s, but is unknown here; if it was renamed or removed, run: %s", owner, kind, cure)
+        log.info(
+            "the task %s has a %s, but is unknown here; if it was renamed or removed, run: %s", owner, kind, remedy
+        )
 
 
 async def create_rule(client: AsyncClient, declared: DeclaredRule) -> Rule:

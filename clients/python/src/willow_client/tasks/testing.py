@@ -11,7 +11,7 @@ from typing import Any, ParamSpec
 from .._calls.item_group import ItemGroup
 from .._client import AsyncClient, Client, Queue
 from .._explain import pairs
-from .._transport.asyncio_runtime import Tasks
+from .._transport.asyncio_runtime import Asyncio
 from ..errors import RefusedError
 from ..types import ItemInfo, KeyValues
 from ._app import App
@@ -146,7 +146,7 @@ class _Drain:
         return has_jobs
 
 
-async def _skip_waits(queue: Queue[Tasks], items: list[ItemInfo]) -> bool:
+async def _skip_waits(queue: Queue[Asyncio], items: list[ItemInfo]) -> bool:
     for pause in (await either(queue.get()))["pauses"]:
         # A snooze can pause a key for a time.
         if pause["kind"] == "dequeue" and "ends_at" in pause and "query" in pause:
@@ -159,10 +159,10 @@ async def _skip_waits(queue: Queue[Tasks], items: list[ItemInfo]) -> bool:
     return bool(delayed)
 
 
-async def _has_dependencies(queue: Queue[Tasks], item: ItemInfo) -> bool:
+async def _has_dependencies(queue: Queue[Asyncio], item: ItemInfo) -> bool:
     """Rescheduling such an item would start it before them."""
     for group in item.get("after_groups", ()):
-        if (await either(ItemGroup[Tasks](queue._core, group).get()))["state"] != "done":
+        if (await either(ItemGroup[Asyncio](queue._core, group).get()))["state"] != "done":
             return True
     return bool(item.get("after"))
 
