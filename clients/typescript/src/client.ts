@@ -6,7 +6,7 @@ import { ItemGroupHandle } from "./calls/groups.js";
 import { type Enqueued, type ResultOptions, waitForResult, withResult } from "./calls/results.js";
 import type { Costs } from "./common/costs.js";
 import { RefusedError } from "./common/errors.js";
-import { Moment } from "./common/instant.js";
+import { Instant } from "./common/instant.js";
 import { processName } from "./common/names.js";
 import { type Duration, milliseconds } from "./common/time.js";
 import type {
@@ -177,7 +177,7 @@ export class Willow {
     const spec = { mode, permits: permits?.take, max_permits: permits?.of } as const;
     const locks: LockSpec[] = [keyValues].flat().map((pairs) => ({ key_values: pairs, ...spec }));
     return waitFor(milliseconds(wait), "SESSION_EXPIRED", async (wait_ms) => {
-      const sent = new Moment();
+      const sent = new Instant();
       const body = { locks, owner, ttl_ms: milliseconds(lease), wait_ms };
       const reply: AcquireReply = await this.core.grant("POST /v1/locks", [], body, { signal });
       const copies = locks.map((lock) => ({ ...lock.key_values }));
@@ -203,14 +203,14 @@ export class Willow {
   async hold(keyValues: KeyValues, options: HoldOptions = {}): Promise<Hold> {
     const { wait = 0, lease = "30s", amount = 1, costs, owner = processName(), signal } = options;
     return waitFor(milliseconds(wait), "HOLD_NOT_FOUND", async (wait_ms) => {
-      let sent = new Moment();
+      let sent = new Instant();
       const body = { key_values: keyValues, amount, costs, wait_ms, hold: { ttl_ms: milliseconds(lease) } };
       const take = (body: IncrementRequest): Promise<IncrementReply> =>
         this.core.grant("POST /v1/limiter/counters/increment", [], body, { signal });
       const reply = await take({ ...body, owner }).catch((error: unknown) => {
         if (!(error instanceof RefusedError && error.problem.field === "owner")) throw error;
         // An older server does not know who has a hold.
-        sent = new Moment();
+        sent = new Instant();
         return take(body);
       });
       const hold = new Hold(this.core, reply.hold!, { ...keyValues });

@@ -5,7 +5,7 @@ import { afterEach, mock, test } from "node:test";
 
 // As in a browser. The modules look for this when they are loaded.
 process.getBuiltinModule = undefined as never;
-const { Moment } = await import("../src/common/instant.js");
+const { Instant } = await import("../src/common/instant.js");
 const { Fake } = await import("./fake.js");
 
 const hour = 3_600_000;
@@ -13,13 +13,13 @@ const now = Date.now;
 const setClock = (ms: number) => mock.method(Date, "now", () => now() + ms);
 afterEach(() => mock.restoreAll());
 
-test("a moment knows of a sleep after somebody has set the clock back", () => {
-  const moment = new Moment();
+test("an instant knows of a sleep after somebody has set the clock back", () => {
+  const instant = new Instant();
   setClock(-24 * hour);
-  assert(moment.age < hour);
+  assert(instant.age < hour);
   setClock(-23 * hour);
-  assert(moment.age >= hour);
-  assert(!moment.isCertainly(hour), "or somebody has set the clock forward again");
+  assert(instant.age >= hour);
+  assert(!instant.isCertainly(hour), "or somebody has set the clock forward again");
 });
 
 test("a clock that was set forward does not end a lease, and a sleep does", async () => {

@@ -3,10 +3,10 @@
 
 import type * as t from "../common/types.js";
 import type { CallOptions } from "../transport/options.js";
-import { Events, Part, Results } from "./base.js";
+import { Events, Results, SubClient } from "./base.js";
 
 /** The calls for locks. */
-export class Locks extends Part {
+export class Locks extends SubClient {
   /**
    * Acquires one or several locks for a session. You get either all of them or none. Without `session`, Willow starts
    * a new session. With `wait_ms`, the request joins the wait queue. Each lock comes with a fencing token, which is
@@ -95,7 +95,7 @@ export class Locks extends Part {
 }
 
 /** The calls for lock history. */
-export class LockHistory extends Part {
+export class LockHistory extends SubClient {
   /**
    * Finds recent and current lock holders. Without `order_by`, the latest grants come first. The keys of the query
    * are those of the locks. It can also use `_willow_lock`, `_willow_owner`, `_willow_token`, `_willow_began_ago_ms`,
@@ -108,7 +108,7 @@ export class LockHistory extends Part {
 }
 
 /** The calls for sessions. */
-export class Sessions extends Part {
+export class Sessions extends SubClient {
   /**
    * Starts a session, with which you can acquire locks. Its id is secret.
    */
@@ -140,7 +140,7 @@ export class Sessions extends Part {
 }
 
 /** The calls for rules. */
-export class Rules extends Part {
+export class Rules extends SubClient {
   /**
    * Creates a concurrency limit or a rate limit. The rule applies to all counters that have its keys with the same
    * values. `any` stands for every value. Each combination of values has a bucket of its own, with a count of its
@@ -212,7 +212,7 @@ export class Rules extends Part {
 }
 
 /** The calls for overrides. */
-export class Overrides extends Part {
+export class Overrides extends SubClient {
   /**
    * Gives some counters of the rule another limit. Where an override applies, it replaces the limit of the rule. If
    * several overrides apply, all of them are enforced.
@@ -254,7 +254,7 @@ export class Overrides extends Part {
 }
 
 /** The calls for counters. */
-export class Counters extends Part {
+export class Counters extends SubClient {
   /**
    * Adds an amount to a counter, but only if all limits allow it. With `hold`, the amount has a lease, and is
    * released when the lease expires. With `wait_ms`, the request waits until there is capacity. If it is refused, the
@@ -303,7 +303,7 @@ export class Counters extends Part {
 }
 
 /** The calls for holds. */
-export class Holds extends Part {
+export class Holds extends SubClient {
   /**
    * Renews the lease of a hold.
    */
@@ -328,7 +328,7 @@ export class Holds extends Part {
 }
 
 /** The calls for buckets. */
-export class Buckets extends Part {
+export class Buckets extends SubClient {
   /**
    * Finds what is used of each limit, for each combination of values. Without `order_by`, the fullest buckets come
    * first. A query can also use `_willow_rule` (the name), `_willow_mode`, `_willow_used`, `_willow_limit`,
@@ -341,7 +341,7 @@ export class Buckets extends Part {
 }
 
 /** The calls for queues. */
-export class Queues extends Part {
+export class Queues extends SubClient {
   /**
 
    */
@@ -373,7 +373,7 @@ export class Queues extends Part {
 }
 
 /** The calls for one queue. */
-export class Queue extends Part {
+export class Queue extends SubClient {
   /**
 
    */
@@ -657,7 +657,7 @@ export class Queue extends Part {
 }
 
 /** The calls for channels. */
-export class Channels extends Part {
+export class Channels extends SubClient {
   /**
    * Changes the metadata and taints of a channel by its key values. If the channel does not exist yet, it is created.
    * So you can taint a channel before its first item is there, and no item is delivered without the taint.
@@ -714,7 +714,7 @@ export class Channels extends Part {
 }
 
 /** The calls for dead letters. */
-export class DeadLetters extends Part {
+export class DeadLetters extends SubClient {
   /**
    * Lists the dead-letter queue: items that had their last attempt, or expired.
    */
@@ -755,7 +755,7 @@ export class DeadLetters extends Part {
 }
 
 /** The calls for finished items. */
-export class FinishedItems extends Part {
+export class FinishedItems extends SubClient {
   /**
    * Returns its data, its result, its failed attempts and its last traceback. The queue keeps it for its
    * `keep_results_ms`.
@@ -782,7 +782,7 @@ export class FinishedItems extends Part {
 }
 
 /** The calls for item groups. */
-export class ItemGroups extends Part {
+export class ItemGroups extends SubClient {
   /**
    * Fan-out and fan-in: items of any queue of the space join the group with `group`, and others wait for all of them
    * with `after`. If the group exists with the same settings, this returns it.
@@ -848,7 +848,7 @@ export class ItemGroups extends Part {
 }
 
 /** The calls for history. */
-export class History extends Part {
+export class History extends SubClient {
   /**
    * Finds work that has finished recently, the newest first. A query can also use `_willow_result`, `_willow_reason`,
    * `_willow_consumer`, `_willow_attempt`, `_willow_waited_ms` and `_willow_worked_ms`. Its `ids` are those of items.
@@ -867,7 +867,7 @@ export class History extends Part {
 }
 
 /** The calls for schedules. */
-export class Schedules extends Part {
+export class Schedules extends SubClient {
   /**
    * Adds an item on a cron schedule, once for each due time. Replaces the schedule for the same key values, if there
    * is one. Items that were added already stay. If another request deletes the schedule meanwhile, the response has
@@ -914,7 +914,7 @@ export class Schedules extends Part {
 }
 
 /** The calls for an overview. */
-export class Overview extends Part {
+export class Overview extends SubClient {
   /**
    * Reports what blocks waiting work, and what is in flight or fails in the space. Callers with the same visibility
    * share a cached response for a few seconds, so polling is cheap. What you may not see is left out.
@@ -943,7 +943,7 @@ export class Overview extends Part {
 }
 
 /** The calls for access. */
-export class Access extends Part {
+export class Access extends SubClient {
   /**
    * Shows all identities with their grants, and when their tokens were used, but never the tokens.
    */
@@ -1051,7 +1051,7 @@ export class Access extends Part {
 }
 
 /** The calls for cluster. */
-export class Cluster extends Part {
+export class Cluster extends SubClient {
   /**
    * Shows all nodes and groups, as the node that answers sees them. It asks the other nodes. Those that do not answer
    * are `unreachable`.
@@ -1077,7 +1077,7 @@ export class Cluster extends Part {
 }
 
 /** The calls for spaces. */
-export class Spaces extends Part {
+export class Spaces extends SubClient {
   /**
    * Adds a separate set of locks, sessions, rules, counters and queues. Its endpoints have the same paths as those
    * under `/v1`, but start with `/v1/spaces/{space}`. Nothing that happens in one space affects another.
@@ -1131,7 +1131,7 @@ export class Spaces extends Part {
 }
 
 /** The calls for partitions. */
-export class Partitions extends Part {
+export class Partitions extends SubClient {
   /**
    * Shows which partition has which hashes, and which node leads it. Clients can use this to send a request straight
    * to that node. An outdated map costs only a detour.

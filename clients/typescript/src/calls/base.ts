@@ -13,8 +13,8 @@ const streamPause = 200;
 /** The server sends something at least every few seconds. After this time, it has failed. In ms. */
 const streamSilence = 20_000;
 
-/** A part of a client. */
-export class Part {
+/** The calls for one kind of resource, such as `willow.locks`. */
+export class SubClient {
   /** What all calls are about, such as the name of a queue. */
   protected readonly scope: string[];
 
@@ -75,7 +75,7 @@ export class Results<T> implements AsyncIterable<T> {
     let query: Query | undefined = await this.core.withQueries(this.query);
     for (;;) {
       const page = await this.get(query);
-      if (!page.items.length && !query?.page_token) this.core.warnOfMisfits("a query finds nothing", page);
+      if (!page.items.length && !query?.page_token) this.core.warnOfEmptyQuery("a query finds nothing", page);
       yield* page.items;
       if (!page.next_page_token) return;
       query = { ...query, page_token: page.next_page_token };

@@ -51,9 +51,9 @@ export class Queues extends api.Queues {
     const queue = new api.Queue(this.core.with({ isStale: false }), name);
     return ensure(
       () => this.create(request, options),
-      async (taken) => {
+      async (conflict) => {
         const found = await queue.get(options);
-        if (key_values && !areSame(key_values, found.key_values ?? {})) throw taken;
+        if (key_values && !areSame(key_values, found.key_values ?? {})) throw conflict;
         const isGiven = Object.values(settings).some((value) => value !== undefined);
         return isGiven ? queue.patch(settings, options) : found;
       },
@@ -79,11 +79,11 @@ export class Rules extends api.Rules {
     const rules = new api.Rules(this.core.with({ isStale: false }));
     return ensure(
       () => this.create(request, options),
-      async (taken) => {
-        const found = await rules.get(taken.problem.existing ?? request.name, options);
+      async (conflict) => {
+        const found = await rules.get(conflict.problem.existing ?? request.name, options);
         const { id, mode, revision } = found;
         const hasOtherAnchor = request.anchor_date && request.anchor_date !== found.anchor_date;
-        if ((request.unit ?? undefined) !== found.unit || hasOtherAnchor) throw taken;
+        if ((request.unit ?? undefined) !== found.unit || hasOtherAnchor) throw conflict;
         try {
           // An update needs a mode. If it is the old one, no other client may have changed it in the meantime.
           const ifRevision = request.mode ? undefined : revision;
@@ -91,7 +91,7 @@ export class Rules extends api.Rules {
           if (rule.name !== found.name) this.core.warn(renameWarning(found, rule, request));
           return rule;
         } catch (error) {
-          throw hasCode(error, "KEY_VALUES_IMMUTABLE") ? taken : error;
+          throw hasCode(error, "KEY_VALUES_IMMUTABLE") ? conflict : error;
         }
       },
     );
@@ -109,14 +109,14 @@ function renameWarning(old: t.Rule, rule: t.Rule, request: t.CreateRuleRequest):
 }
 
 /** Creates something, or changes it if it exists. `change` gets the error that says so. */
-async function ensure<T>(create: () => Promise<T>, change: (taken: RefusedError) => Promise<T>): Promise<T> {
+async function ensure<T>(create: () => Promise<T>, change: (conflict: RefusedError) => Promise<T>): Promise<T> {
   for (let tries = 1; ; tries++) {
     try {
       return await create();
-    } catch (taken) {
-      if (!hasCode(taken, "ALREADY_EXISTS")) throw taken;
+    } catch (conflict) {
+      if (!hasCode(conflict, "ALREADY_EXISTS")) throw conflict;
       try {
-        return await change(taken);
+        return await change(conflict);
       } catch (error) {
         // Another client has just deleted or changed it.
         const isRace = hasCode(error, "QUEUE_NOT_FOUND", "RULE_NOT_FOUND", "REVISION_MISMATCH");

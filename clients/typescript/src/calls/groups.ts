@@ -1,7 +1,7 @@
 // Item groups: fan-out and fan-in.
 
 import { refusal, UnfinishedError, WillowError } from "../common/errors.js";
-import { Moment } from "../common/instant.js";
+import { Instant } from "../common/instant.js";
 import { byteLength, stringify } from "../common/json.js";
 import { type Duration, milliseconds, sleep } from "../common/time.js";
 import type { GroupMember, ItemGroup, ItemGroupResultsRequest, KeyValues, NewItem, OnFailure } from "../common/types.js";
@@ -83,14 +83,14 @@ export class ItemGroupHandle {
 
   /** Waits until the group has ended. Its `state` says how. After `timeout`, the error is an `UnfinishedError`. */
   async wait({ timeout, signal }: ResultOptions = {}): Promise<ItemGroup> {
-    const [began, wait] = [new Moment(), timeout === undefined ? Infinity : milliseconds(timeout)];
+    const [began, wait] = [new Instant(), timeout === undefined ? Infinity : milliseconds(timeout)];
     const name = `the item group ${stringify(this.keyValues)}`;
     let group = await this.get({ signal });
     while (["open", "running", "cancelling"].includes(group.state)) {
       const left = Math.ceil(wait - began.age);
       if (left <= 0)
         throw new UnfinishedError(`${name} is ${group.state}: ${group.done} of ${group.total} done, ${group.failed} failed`);
-      const [sent, { state }, wait_ms] = [new Moment(), group, Math.min(left, this.core.waitPart * 1000)];
+      const [sent, { state }, wait_ms] = [new Instant(), group, Math.min(left, this.core.waitPart * 1000)];
       try {
         group = await this.groups.get({ key_values: this.keyValues, wait_ms }, { signal });
         // A server that is about to stop may answer at once.
@@ -98,7 +98,7 @@ export class ItemGroupHandle {
       } catch (error) {
         // A server has answered before, so it may just restart.
         if (signal?.aborted || !(error instanceof WillowError && error.isRetryable)) throw error;
-        this.core.warnAtTimes(`the wait for ${name} keeps failing; retrying: ${error.message}`);
+        this.core.warnThrottled(`the wait for ${name} keeps failing; retrying: ${error.message}`);
         await sleep(Math.min(queuedPause, left), signal);
       }
     }

@@ -1,7 +1,7 @@
 // Waits for the end of the work on an item.
 
 import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../common/errors.js";
-import { Moment } from "../common/instant.js";
+import { Instant } from "../common/instant.js";
 import { type Duration, milliseconds, sleep } from "../common/time.js";
 import type { EnqueueReply, Id, ItemResult } from "../common/types.js";
 import { type Core, queuedPause, waitPause } from "../transport/core.js";
@@ -34,27 +34,27 @@ export async function waitForResult(
   isAdded = false,
 ): Promise<any> {
   const { timeout, signal } = options;
-  const [began, wait] = [new Moment(), timeout === undefined ? Infinity : milliseconds(timeout)];
+  const [began, wait] = [new Instant(), timeout === undefined ? Infinity : milliseconds(timeout)];
   let known: ItemResult | undefined;
   for (;;) {
-    const sent = new Moment();
+    const sent = new Instant();
     const part = Math.min(Math.max(Math.ceil(wait - began.age), 0), core.waitPart * 1000);
-    const patient = core.with({ timeout: core.timeout + part, attemptTimeout: core.attemptTimeout + part, isUntraced: true });
-    let trouble: unknown;
+    const longPolling = core.with({ timeout: core.timeout + part, attemptTimeout: core.attemptTimeout + part, isUntraced: true });
+    let lastError: unknown;
     try {
       const call = { operation: "GET /v1/queues/{queue}/items/{item}/result", path: [queue, item], signal };
-      known = (await patient.call({ ...call, parameters: { wait_ms: part } })) as ItemResult;
+      known = (await longPolling.call({ ...call, parameters: { wait_ms: part } })) as ItemResult;
     } catch (error) {
       // If a server has answered before, it may just restart.
-      const mayGoOn = (known || isAdded) && !signal?.aborted && error instanceof WillowError && error.isRetryable;
-      if (!mayGoOn) throw error;
-      trouble = error;
-      core.warnAtTimes(`the wait for the item ${item} keeps failing; retrying: ${error.message}`);
+      const mayRetry = (known || isAdded) && !signal?.aborted && error instanceof WillowError && error.isRetryable;
+      if (!mayRetry) throw error;
+      lastError = error;
+      core.warnThrottled(`the wait for the item ${item} keeps failing; retrying: ${error.message}`);
     }
-    if (!trouble && known!.ended) return outputOf(item, known!);
+    if (!lastError && known!.ended) return outputOf(item, known!);
     const left = wait - began.age;
-    if (left <= 0) throw new UnfinishedError(soFar(item, known), { cause: trouble });
-    await sleep(Math.min(trouble ? queuedPause : waitPause - sent.age, left), signal);
+    if (left <= 0) throw new UnfinishedError(progressText(item, known), { cause: lastError });
+    await sleep(Math.min(lastError ? queuedPause : waitPause - sent.age, left), signal);
     signal?.throwIfAborted();
   }
 }
@@ -66,7 +66,7 @@ function outputOf(item: Id, { result = "done", output, output_error, reason }: I
 }
 
 /** Says how far the work is, for people. */
-function soFar(item: Id, known?: ItemResult): string {
+function progressText(item: Id, known?: ItemResult): string {
   if (!known) return `no server reported whether the item ${item} is done`;
   const { state, progress } = known;
   const states: Record<string, string> = {

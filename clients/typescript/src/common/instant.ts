@@ -1,4 +1,4 @@
-// Moments whose age also counts the time in which the machine slept.
+// Instants whose age also counts the time in which the machine slept.
 
 /**
  * Returns the time in ms, also while the machine sleeps. On Linux and in many browsers, `performance.now()` stands still
@@ -18,8 +18,8 @@ function findClock(): [realTime: () => number, canBeSet: boolean] {
   }
 }
 
-/** A moment in the past. */
-export class Moment {
+/** An instant in the past. */
+export class Instant {
   /** When it was, by a clock that may stand still. */
   readonly steady = performance.now();
   private real = realTime();

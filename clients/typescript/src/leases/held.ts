@@ -2,9 +2,9 @@
 
 import { type Costs, mergeUsage } from "../common/costs.js";
 import { RefusedError } from "../common/errors.js";
-import { Moment } from "../common/instant.js";
+import { Instant } from "../common/instant.js";
 import type { AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant, RenewedReply, SessionId } from "../common/types.js";
-import type { Possession } from "../transport/context.js";
+import type { HeldResource } from "../transport/context.js";
 import { type Core, withOwnOptions } from "../transport/core.js";
 import { Lease } from "./lease.js";
 import { within } from "./within.js";
@@ -24,7 +24,7 @@ declare global {
  * waits again for the rest of the time.
  */
 export async function waitFor<T>(wait: number, ended: ErrorCode, take: (wait: number) => Promise<T>): Promise<T> {
-  const began = new Moment();
+  const began = new Instant();
   for (let left = wait; ; left = Math.max(Math.ceil(wait - began.age), 0)) {
     try {
       return await withOwnOptions(take(left));
@@ -41,7 +41,7 @@ export abstract class Held extends Lease {
   /** Gives it back. */
   protected abstract end(): Promise<unknown>;
 
-  override async begin(sent: Moment, left: number): Promise<void> {
+  override async begin(sent: Instant, left: number): Promise<void> {
     try {
       await super.begin(sent, left);
     } catch (error) {
@@ -113,7 +113,7 @@ export class Lock extends Held {
     return this.grants[0]!.token;
   }
 
-  protected describe(): Omit<Possession, "core"> {
+  protected describe(): Omit<HeldResource, "core"> {
     const holdings = this.grants.map(({ lock, token }) => `lock:${lock}:${token}:${this.session.slice(-8)}`);
     return { holdings, locks: this.keyValues };
   }
@@ -148,7 +148,7 @@ export class Hold extends Held {
     this.used = mergeUsage(this.used, used);
   }
 
-  protected describe(): Omit<Possession, "core"> {
+  protected describe(): Omit<HeldResource, "core"> {
     return { holdings: [`hold:${this.grant.id}`], counter: this.keyValues };
   }
 

@@ -1,10 +1,10 @@
 // Renews the lease of a lock, a hold or an item in the background.
 
 import { LeaseLostError, MaxRuntimeError, RefusedError, WillowError } from "../common/errors.js";
-import { Moment } from "../common/instant.js";
+import { Instant } from "../common/instant.js";
 import { after, sleep } from "../common/time.js";
 import type { RenewedReply } from "../common/types.js";
-import type { Possession } from "../transport/context.js";
+import type { HeldResource } from "../transport/context.js";
 import { type Core, queuedPause } from "../transport/core.js";
 
 /**
@@ -20,10 +20,10 @@ const timeoutSteps = 12;
 const busyLag = 1 / 20;
 
 /** How often a lease compares the clock by itself, in ms: a timer stands still while the machine sleeps. */
-const lookEvery = 1000;
+const clockCheckInterval = 1000;
 
 /** How long a heartbeat may take that finds out whether the lease has ended, or the clock was set. In ms. */
-const doubtTimeout = 1000;
+const probeTimeout = 1000;
 
 /** The server ends a lease at the maximum runtime. A lease that is lost at most so long before it has timed out, in ms. */
 const timeoutMargin = 1000;
@@ -31,8 +31,8 @@ const timeoutMargin = 1000;
 /** Within that margin, a heartbeat that can gain less than this is not sent, in ms. */
 const minGain = 50;
 
-/** Stands in until a lease begins. Each new moment reads a file on Linux. */
-const notBegun = new Moment();
+/** Stands in until a lease begins. Each new instant reads a file on Linux. */
+const notStarted = new Instant();
 
 /**
  * Is renewed in the background until it is stopped or lost.
@@ -74,12 +74,12 @@ export abstract class Lease {
   /** Why the work must stop. */
   private reason?: WillowError;
   /** When the last successful request was sent, and how long the lease lasts from then on, in ms. */
-  private sent = notBegun;
+  private sent = notStarted;
   private left = Infinity;
   /** The age of `sent` at which the next heartbeat is due. */
   private next = Infinity;
   /** Whether the next heartbeat has something to say. Then it is sent within a second. */
-  protected hasNews = false;
+  protected hasUpdate = false;
   /** From when on it is renewed together with another lease, by `performance.now()`. */
   private joinsFrom = Infinity;
   /** When the round began that has asked for its next heartbeat, by `performance.now()`. */
@@ -91,7 +91,7 @@ export abstract class Lease {
   private wake?: () => void;
   private cancelWatch?: () => void;
   /** Why the last heartbeat has failed. */
-  private trouble?: unknown;
+  private lastError?: unknown;
   /** When the maximum runtime ends at the latest, by `performance.now()`. */
   protected timeoutAt = Infinity;
 
@@ -125,17 +125,17 @@ export abstract class Lease {
   }
 
   /** Only for the client: returns what this is, unless it was given back or lost. */
-  possession(): Possession | undefined {
+  possession(): HeldResource | undefined {
     return this.isStopped || this.isLost ? undefined : { core: this.core, ...this.describe() };
   }
 
-  protected abstract describe(): Omit<Possession, "core">;
+  protected abstract describe(): Omit<HeldResource, "core">;
 
   /** Sends one heartbeat. Returns how long the lease lasts from then on, in ms. */
   protected abstract renew(core: Core): Promise<number>;
 
   /** Keeps a lease that a response has given for this time. `sent` is when its request was sent. */
-  async begin(sent: Moment, left: number): Promise<void> {
+  async begin(sent: Instant, left: number): Promise<void> {
     if (Lease.beginIfFresh(this, sent, left)) return;
     // After a long wait, it is unknown when the lease began. A heartbeat gives it a known start.
     [sent, left] = await this.renewFirst(left);
@@ -143,14 +143,14 @@ export abstract class Lease {
   }
 
   /** Only for the client: does what `begin` does if that needs no heartbeat, and returns whether it has. */
-  static beginIfFresh(lease: Lease, sent: Moment, left: number): boolean {
+  static beginIfFresh(lease: Lease, sent: Instant, left: number): boolean {
     const age = sent.recentAge;
     if (age > left / 3) return false;
     lease.start(sent, left, age);
     return true;
   }
 
-  private start(sent: Moment, left: number, age: number): void {
+  private start(sent: Instant, left: number, age: number): void {
     this.extend(sent, left);
     if (this.isStopped) return;
     this.core.leases.add(this);
@@ -159,10 +159,10 @@ export abstract class Lease {
   }
 
   /** Returns when the heartbeat was sent, and how long the lease lasts from then on, in ms. */
-  private async renewFirst(left: number): Promise<[Moment, number]> {
-    const answered = new Moment();
+  private async renewFirst(left: number): Promise<[Instant, number]> {
+    const answered = new Instant();
     for (;;) {
-      const sent = new Moment();
+      const sent = new Instant();
       try {
         return [sent, await this.renew(this.core)];
       } catch (error) {
@@ -190,7 +190,7 @@ export abstract class Lease {
 
   /** Only for the client: tells cancelled work to stop. No heartbeat follows, because it would let the next item begin. */
   static noteCancelled(lease: Lease): void {
-    lease.trouble = cancellation();
+    lease.lastError = cancellation();
     lease.lose();
   }
 
@@ -200,8 +200,8 @@ export abstract class Lease {
   }
 
   /** Only for the client: returns whether the work was cancelled. */
-  static isCancelled({ trouble }: Lease): boolean {
-    return trouble instanceof RefusedError && trouble.code === "ITEM_CANCELLED";
+  static isCancelled({ lastError }: Lease): boolean {
+    return lastError instanceof RefusedError && lastError.code === "ITEM_CANCELLED";
   }
 
   /** Only for the client: returns the error of work that has exceeded its maximum runtime. */
@@ -227,23 +227,23 @@ export abstract class Lease {
   }
 
   private lossError(): LeaseLostError {
-    const { trouble } = this;
+    const { lastError } = this;
     if (!Lease.isCancelled(this) && performance.now() >= this.timeoutAt - timeoutMargin)
       return new MaxRuntimeError("timed out: the attempt exceeded its maximum runtime");
     const message = Lease.isCancelled(this)
       ? "it was cancelled, so stop"
       : "another client may have taken over, so stop immediately";
-    const stoodStill = "the event loop was blocked, or this process or its machine was suspended for too long";
-    const why = trouble instanceof Error ? trouble.message : stoodStill;
-    return new LeaseLostError(`${message}: ${why}`, { cause: trouble });
+    const stalled = "the event loop was blocked, or this process or its machine was suspended for too long";
+    const why = lastError instanceof Error ? lastError.message : stalled;
+    return new LeaseLostError(`${message}: ${why}`, { cause: lastError });
   }
 
   /**
    * All leases of a round count from its beginning. It takes time to make many heartbeats, so by their own times, the next round
    * could take along only the first of them. These two groups would then stay half an interval apart.
    */
-  private extend(sent: Moment, left: number, roundBegan = sent.steady): void {
-    [this.sent, this.left, this.next, this.trouble] = [sent, left, left / 3, undefined];
+  private extend(sent: Instant, left: number, roundBegan = sent.steady): void {
+    [this.sent, this.left, this.next, this.lastError] = [sent, left, left / 3, undefined];
     if (left <= timeoutMargin && this.timeoutAt - (sent.steady + left) < minGain) this.next = left;
     this.joinsFrom = roundBegan + this.next / 2;
   }
@@ -257,9 +257,9 @@ export abstract class Lease {
     this.wake = () => {
       clearTimeout(timer);
       this.wake = undefined;
-      if (!this.isStopped) void Promise.resolve().then(() => this.resume(this.hasNews || this.isUrgent));
+      if (!this.isStopped) void Promise.resolve().then(() => this.resume(this.hasUpdate || this.isUrgent));
     };
-    const timer = setTimeout(this.wake, Math.min(due, lookEvery));
+    const timer = setTimeout(this.wake, Math.min(due, clockCheckInterval));
   }
 
   private async resume(isDue: boolean): Promise<void> {
@@ -269,7 +269,7 @@ export abstract class Lease {
 
   /** An early heartbeat is always safe, but it only saves something if it shares a request. */
   private renewOthers(): void {
-    if (!this.core.sendsTogether) return;
+    if (!this.core.isBatching) return;
     const now = performance.now();
     for (const lease of this.core.leases as Set<Lease>) {
       if (lease.joinsFrom > now) continue;
@@ -280,17 +280,17 @@ export abstract class Lease {
 
   private async heartbeat(): Promise<void> {
     const { roundBegan } = this;
-    [this.hasNews, this.isUrgent, this.joinsFrom, this.roundBegan] = [false, false, Infinity, undefined];
-    const [sent, left] = [new Moment(), this.left - this.sent.age];
+    [this.hasUpdate, this.isUrgent, this.joinsFrom, this.roundBegan] = [false, false, Infinity, undefined];
+    const [sent, left] = [new Instant(), this.left - this.sent.age];
     // A connection can hang for ever, so there must be time for another one.
-    const timeout = left > 0 ? Math.min(this.left / 3, left) : doubtTimeout;
+    const timeout = left > 0 ? Math.min(this.left / 3, left) : probeTimeout;
     const attemptTimeout = Math.min(this.left / triesPerLease, this.core.attemptTimeout);
     try {
       const renewed = await this.renew(this.core.with({ timeout, attemptTimeout, timeoutSteps, isUntraced: true }));
       if (!Lease.isCancelled(this)) this.extend(sent, renewed, roundBegan);
     } catch (error) {
       if (Lease.isCancelled(this)) return;
-      this.trouble = error;
+      this.lastError = error;
       // This allows several tries in the rest of the lease, but does not overload a server in trouble.
       this.next = this.sent.age + Math.max(this.left / 10, 10);
       const isLost = !mayRenewLater(error) || this.sent.age >= this.left;
@@ -302,7 +302,8 @@ export abstract class Lease {
   private watch(age: number): void {
     const left = this.left - age;
     if (left <= 0 && this.sent.isCertainly(this.left)) return this.lose();
-    const [steady, wall, pause] = [performance.now(), Date.now(), left > 0 ? Math.min(left, lookEvery) : lookEvery];
+    const [steady, wall] = [performance.now(), Date.now()];
+    const pause = left > 0 ? Math.min(left, clockCheckInterval) : clockCheckInterval;
     this.cancelWatch = after(pause, () => {
       // A blocked event loop shows on both clocks, unlike a jump of one of them.
       const lag = Math.min(performance.now() - steady, Date.now() - wall) - pause;

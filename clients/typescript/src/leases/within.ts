@@ -1,6 +1,6 @@
 // Declares which leases the running code holds. The transport reports them with each call that waits.
 
-import { current, possessionOf, run, textOf } from "../transport/context.js";
+import { currentContext, headerText, heldResourceOf, runInContext } from "../transport/context.js";
 import type { Lease } from "./lease.js";
 
 /**
@@ -10,9 +10,9 @@ import type { Lease } from "./lease.js";
  * The functions of a worker, of `withLock` and of `withHold` are within theirs already.
  */
 export async function within<T>(held: Lease, work: () => T | Promise<T>): Promise<T> {
-  const [{ ofProgram, scopes }, scope] = [current(), { lease: held, isOpen: true }];
+  const [{ inherited, scopes }, scope] = [currentContext(), { lease: held, isOpen: true }];
   try {
-    return await run({ ofProgram, scopes: [...scopes.filter(possessionOf), scope] }, work);
+    return await runInContext({ inherited, scopes: [...scopes.filter(heldResourceOf), scope] }, work);
   } finally {
     scope.isOpen = false;
   }
@@ -22,7 +22,7 @@ export async function within<T>(held: Lease, work: () => T | Promise<T>): Promis
 export async function workingOn<T>(items: Lease[], work: () => T | Promise<T>): Promise<T> {
   const scopes = items.map((lease) => ({ lease, isOpen: true }));
   try {
-    return await run({ ofProgram: current().ofProgram, scopes }, work);
+    return await runInContext({ inherited: currentContext().inherited, scopes }, work);
   } finally {
     for (const scope of scopes) scope.isOpen = false;
   }
@@ -30,10 +30,10 @@ export async function workingOn<T>(items: Lease[], work: () => T | Promise<T>): 
 
 /** Lets work be within nothing. Use it for work that goes on in the background. */
 export function outside<T>(work: () => T): T {
-  return run({ ofProgram: [], scopes: [] }, work);
+  return runInContext({ inherited: [], scopes: [] }, work);
 }
 
 /** Returns what the running code is within. If you wait for a child process, give it this in `WILLOW_WITHIN`. */
 export function withinText(): string {
-  return textOf(current(), () => true);
+  return headerText(currentContext(), () => true);
 }

@@ -17,25 +17,25 @@ export async function serve(registry: Registry): Promise<void> {
     const own = (running = new AbortController());
     let used = {};
     // A timer that a job has left behind must not report for the next job.
-    const tell = (message: ToParent) => void (running === own && send(message));
+    const notify = (message: ToParent) => void (running === own && send(message));
     const attempt: Attempt = {
       delivery,
       signal: own.signal,
-      report: (text) => tell({ willow: "progress", text: String(text) }),
-      reportUsage: (costs) => tell({ willow: "used", costs: (used = mergeUsage(used, costs)) }),
+      report: (text) => notify({ willow: "progress", text: String(text) }),
+      reportUsage: (costs) => notify({ willow: "used", costs: (used = mergeUsage(used, costs)) }),
       saveCheckpoint: (state) =>
         new Promise((resolve, reject) => {
           if (running !== own) throw new Error("the job has ended; await saveCheckpoint before the task returns");
-          tell({ willow: "checkpoint", id: ++lastId, json: stringify({ checkpoint: state }) });
+          notify({ willow: "checkpoint", id: ++lastId, json: stringify({ checkpoint: state }) });
           saving.set(lastId, (error) => (error ? reject(error) : resolve()));
         }),
     };
     try {
       const definition = registry.tasks.get(task);
       if (!definition) throw new Error(`the module no longer declares the task ${task}; restart the worker`);
-      tell({ willow: "done", output: await execute(registry, definition, attempt, data) });
+      notify({ willow: "done", output: await execute(registry, definition, attempt, data) });
     } catch (error) {
-      tell({ willow: "failed", error: packError(error) });
+      notify({ willow: "failed", error: packError(error) });
     }
     running = undefined;
   }

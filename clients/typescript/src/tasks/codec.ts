@@ -6,12 +6,12 @@ import { WillowError } from "../common/errors.js";
 export interface Schema<Input = unknown, Output = Input> {
   readonly "~standard": {
     readonly version: 1;
-    readonly validate: (value: unknown) => Verdict | Promise<Verdict>;
+    readonly validate: (value: unknown) => ValidationResult | Promise<ValidationResult>;
     readonly types?: { readonly input: Input; readonly output: Output } | undefined;
   };
 }
 
-interface Verdict {
+interface ValidationResult {
   readonly value?: unknown;
   readonly issues?: readonly Issue[] | undefined;
 }

@@ -1,6 +1,6 @@
 // Runs one attempt in this process: input, middleware, function, result.
 
-import { mistakeIn } from "../workers/failures.js";
+import { resultError } from "../workers/failures.js";
 import { GiveUp } from "../workers/worker.js";
 import { InvalidDataError } from "./codec.js";
 import type { Definition } from "./definition.js";
@@ -22,8 +22,8 @@ export function execute(
       at < middleware.length ? middleware[at]!(job, async () => step(at + 1)) : task.run!(input, job);
     const result = await step(0);
     if (result === undefined && !task.output.schema) return undefined;
-    const mistake = mistakeIn(result);
-    if (mistake) throw mistake;
+    const invalid = resultError(result);
+    if (invalid) throw invalid;
     try {
       const output = task.output.encode(result);
       await task.output.decode(output);

@@ -65,7 +65,7 @@ export async function work(registry: Registry, options: WorkOptions, executor?: 
   };
   // An empty queue is normal here, and does not mean that the key `task` is misspelt.
   const client = registry.client["with"]({
-    warnOfMisfits() {},
+    warnOfEmptyQuery() {},
     ...(registry.options.logger && { warn: registry.warn }),
   });
   const workers = subscriptions.map(({ queue, fair, tasks }) => {

@@ -10,22 +10,22 @@ import { ReplyError } from "../common/errors.js";
 import { byteLength, parse } from "../common/json.js";
 import { batched, batchMaxBytes, batchMaxCallBytes, batchMaxCalls, batchPause } from "../common/policy.js";
 import { atEndOfTurn } from "../common/time.js";
-import { type Answer, Cancellation, type Outgoing, type Transport } from "./http.js";
+import { Cancellation, type HttpRequest, type HttpResponse, type Transport } from "./http.js";
 
 /** With these, a server or a proxy refuses the whole request, and has done none of its calls. */
 const refusals = [400, 403, 404, 405, 413];
 
 /** A call that waits for its part of the response. */
 interface Member {
-  request: Outgoing;
+  request: HttpRequest;
   attempt: Cancellation;
-  resolve: (answer?: Answer) => void;
+  resolve: (response?: HttpResponse) => void;
   reject: (error: unknown) => void;
 }
 
 /** Calls for the same space of the same server, from the same caller, and about the same queue or none. */
 interface Batch {
-  first: Outgoing;
+  first: HttpRequest;
   members: Member[];
   /** The JSON of each member. */
   calls: string[];
@@ -37,7 +37,7 @@ export class CallBatcher {
   /** The calls of this turn. */
   private ready: Member[] = [];
   /** Until when calls go alone, for each server that does not know `POST /v1/calls`. */
-  private readonly aloneUntil = new Map<string, number>();
+  private readonly disabledUntil = new Map<string, number>();
   /** The size limit of batches, for each server that has rejected one with 413. */
   private readonly maxBytes = new Map<string, number>();
 
@@ -48,25 +48,25 @@ export class CallBatcher {
   ) {}
 
   /** Returns whether calls to this server can go together. */
-  areOn(server: string): boolean {
-    return performance.now() >= (this.aloneUntil.get(server) ?? 0) && !this.isObserved();
+  isEnabled(server: string): boolean {
+    return performance.now() >= (this.disabledUntil.get(server) ?? 0) && !this.isObserved();
   }
 
   /** Returns whether a call may go with others. */
-  accepts(operation: string, { server, path, headers, body }: Outgoing): boolean {
+  accepts(operation: string, { server, path, headers, body }: HttpRequest): boolean {
     const isPlain = !headers.Prefer && !headers["If-Match"] && !path.includes("?");
     const isSmall = body !== undefined && body.length <= batchMaxCallBytes && byteLength(body) <= batchMaxCallBytes;
-    return batched.has(operation) && isPlain && isSmall && this.areOn(server);
+    return batched.has(operation) && isPlain && isSmall && this.isEnabled(server);
   }
 
   /** Sends a call with the others of this turn. If there is no response, nothing was done, and the call has to go alone. */
-  send(request: Outgoing, attempt: Cancellation): Promise<Answer | undefined> {
+  send(request: HttpRequest, attempt: Cancellation): Promise<HttpResponse | undefined> {
     return new Promise((resolve, reject) => {
-      if (this.ready.push({ request, attempt, resolve, reject }) === 1) atEndOfTurn(() => this.divide());
+      if (this.ready.push({ request, attempt, resolve, reject }) === 1) atEndOfTurn(() => this.flushReady());
     });
   }
 
-  private divide(): void {
+  private flushReady(): void {
     const { ready } = this;
     this.ready = [];
     if (ready.length === 1) return ready[0]!.resolve();
@@ -109,7 +109,7 @@ export class CallBatcher {
       });
     }
     try {
-      const answers = await this.ask(batch, whole);
+      const answers = await this.sendBatch(batch, whole);
       members.forEach((member, index) => member.resolve(answers[index]));
     } catch (error) {
       for (const member of members) member.reject(error);
@@ -117,7 +117,7 @@ export class CallBatcher {
   }
 
   /** Returns the response for each call, or nothing for those that have to go alone. */
-  private async ask({ first, members, calls, bytes }: Batch, attempt: Cancellation): Promise<(Answer | undefined)[]> {
+  private async sendBatch({ first, members, calls, bytes }: Batch, attempt: Cancellation): Promise<(HttpResponse | undefined)[]> {
     const { "Idempotency-Key": _, ...headers } = first.headers;
     const body = `{"calls":[${calls.join(",")}]}`;
     const whole = await this.exchange({ ...first, path: "/v1/calls", headers, body }, attempt);
@@ -128,24 +128,24 @@ export class CallBatcher {
       const half = Math.max(bytes / 2, batchMaxCallBytes);
       this.maxBytes.set(first.server, Math.min(this.maxBytes.get(first.server) ?? half, half));
     } else if (isUnknownCall(whole)) {
-      this.aloneUntil.set(first.server, performance.now() + batchPause);
+      this.disabledUntil.set(first.server, performance.now() + batchPause);
     }
     return [];
   }
 }
 
-function partsOf(text: string, count: number, server: string): (Answer | undefined)[] {
+function partsOf(text: string, count: number, server: string): (HttpResponse | undefined)[] {
   const answers = parseIfJson(text)?.answers;
   const isPart = (part: any) => typeof part?.status === "number";
   if (!Array.isArray(answers) || answers.length !== count || !answers.every(isPart)) throw unexpected(server);
   return answers.map(({ status, body }) => {
-    const mustGoAlone = status === 400 && body?.code === "INVALID_FIELD" && body.field === "calls";
-    return mustGoAlone ? undefined : { status, text: "", value: body };
+    const isNotBatchable = status === 400 && body?.code === "INVALID_FIELD" && body.field === "calls";
+    return isNotBatchable ? undefined : { status, text: "", value: body };
   });
 }
 
 /** Returns whether the next request would be refused, too: the server is older, or a proxy does not let it through. */
-function isUnknownCall({ status, text }: Answer): boolean {
+function isUnknownCall({ status, text }: HttpResponse): boolean {
   const code = parseIfJson(text)?.code;
   return !code || code === "ROUTE_NOT_FOUND" || status === 405 || status === 413;
 }
@@ -159,5 +159,5 @@ function parseIfJson(text: string): any {
 }
 
 function unexpected(server: string): ReplyError {
-  return new ReplyError(`${server}: unexpected answer; check that this is a Willow server of the same version`);
+  return new ReplyError(`${server}: unexpected response; check that this is a Willow server of the same version`);
 }

@@ -16,7 +16,7 @@ export interface Call {
   /** The call may be granted something, which must be given back if the response is lost. */
   isGrant?: boolean;
   /** A response was lost. A later refusal, such as that of a quota, does not say what became of the first attempt. */
-  hasLostAnswer?: boolean;
+  hasLostResponse?: boolean;
   /** Whether the response has no end. */
   isStream?: boolean;
   lastEventId?: string;

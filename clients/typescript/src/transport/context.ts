@@ -6,7 +6,7 @@ import type { Call } from "./call.js";
 import { plain } from "./diagnostics.js";
 
 /** How many holdings the server reads. Of a longer list, the innermost count. */
-const most = 16;
+const maxHoldings = 16;
 
 const id = "[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}";
 const holding = new RegExp(`^((item|hold):${id}|lock:${id}:[0-9]{1,19}:[0-9a-f]{8})$`);
@@ -18,7 +18,7 @@ interface Target {
 }
 
 /** An item, a lock or a hold that has not been given back. */
-export interface Possession {
+export interface HeldResource {
   /** The client that has taken it. */
   core: Target;
   /** Its names in the header. */
@@ -31,29 +31,30 @@ export interface Possession {
 
 /** Work that ends before its item, lock or hold is given back. */
 interface Scope {
-  lease: { possession(): Possession | undefined };
+  lease: { possession(): HeldResource | undefined };
   isOpen: boolean;
 }
 
-/** What code runs within, the outermost first. */
-interface Surroundings {
-  ofProgram: string[];
+/** What the running code holds, the outermost first. */
+interface WaitContext {
+  /** The holdings of the parent process, from `WILLOW_WITHIN`. */
+  inherited: string[];
   scopes: Scope[];
 }
 
 /** A part of `AsyncLocalStorage`. */
 interface Storage {
-  getStore(): Surroundings | undefined;
-  run<T>(surroundings: Surroundings, work: () => T): T;
+  getStore(): WaitContext | undefined;
+  run<T>(context: WaitContext, work: () => T): T;
 }
 
 /** Browsers have none, and Node.js before 20.16 does not offer it in this way. Then scopes do not count. */
 const storage = findStorage();
-let atStart: Surroundings | undefined;
+let rootContext: WaitContext | undefined;
 
 function findStorage(): Storage | undefined {
   try {
-    return new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)<Surroundings>();
+    return new (process.getBuiltinModule("node:async_hooks").AsyncLocalStorage)<WaitContext>();
   } catch {
     return undefined;
   }
@@ -70,15 +71,15 @@ function readVariable(): string[] {
   }
 }
 
-export function current(): Surroundings {
-  return storage?.getStore() ?? (atStart ??= { ofProgram: readVariable(), scopes: [] });
+export function currentContext(): WaitContext {
+  return storage?.getStore() ?? (rootContext ??= { inherited: readVariable(), scopes: [] });
 }
 
-export function run<T>(surroundings: Surroundings, work: () => T): T {
-  return storage ? storage.run(surroundings, work) : work();
+export function runInContext<T>(context: WaitContext, work: () => T): T {
+  return storage ? storage.run(context, work) : work();
 }
 
-export function possessionOf({ lease, isOpen }: Scope): Possession | undefined {
+export function heldResourceOf({ lease, isOpen }: Scope): HeldResource | undefined {
   return isOpen ? lease.possession() : undefined;
 }
 
@@ -90,16 +91,16 @@ export function headerOf(core: Target, { operation, body }: Call): (() => string
   const specs: Partial<LockSpec>[] = isResult ? [] : [body.locks ?? body].flat();
   const wanted: KeyValues[] = specs.map((spec) => spec.key_values ?? {});
   // It is unknown whether the work awaits this call. If the call needs what the work has, it may be meant to run after it.
-  const needs = ({ locks = [], counter = {} }: Possession) =>
+  const needs = ({ locks = [], counter = {} }: HeldResource) =>
     wanted.some((pairs) => (isAcquire ? locks.some((lock) => areSame(lock, pairs)) : pairsInCommon(counter, pairs)));
-  const surroundings = current();
+  const context = currentContext();
   // The id of a hold is a secret, which no other server may get.
-  return () => textOf(surroundings, (possession) => isSameTarget(possession.core, core) && !needs(possession));
+  return () => headerText(context, (resource) => isSameTarget(resource.core, core) && !needs(resource));
 }
 
-export function textOf({ ofProgram, scopes }: Surroundings, counts: (possession: Possession) => boolean): string {
-  const possessions = scopes.flatMap((scope) => possessionOf(scope) ?? []).filter(counts);
-  return [...new Set([...ofProgram, ...possessions.flatMap(({ holdings }) => holdings)])].slice(-most).join(",");
+export function headerText({ inherited, scopes }: WaitContext, counts: (resource: HeldResource) => boolean): string {
+  const resources = scopes.flatMap((scope) => heldResourceOf(scope) ?? []).filter(counts);
+  return [...new Set([...inherited, ...resources.flatMap(({ holdings }) => holdings)])].slice(-maxHoldings).join(",");
 }
 
 function isSameTarget(one: Target, other: Target): boolean {

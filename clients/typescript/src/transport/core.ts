@@ -1,6 +1,6 @@
 // Sends calls: to several servers, again if that is safe, and with the same request id.
 
-import { NoAnswerError, QueryError, RefusedError, ReplyError, ServerError, WillowError, refusal } from "../common/errors.js";
+import { NoAnswerError, QueryError, refusal, RefusedError, ReplyError, ServerError, WillowError } from "../common/errors.js";
 import { parse, stringify } from "../common/json.js";
 import { explain, ownOptions, withNames } from "../common/names.js";
 import { afterSteps, milliseconds, onAbort, sleep } from "../common/time.js";
@@ -8,9 +8,9 @@ import type { ParseQueryReply, Problem, Query } from "../common/types.js";
 import { CallBatcher } from "./batching.js";
 import type { Call } from "./call.js";
 import { headerOf } from "./context.js";
-import { blame, type Misfits, misfits } from "./diagnostics.js";
+import { type QueryHints, queryWarnings, withCallContext } from "./diagnostics.js";
 import { defaultTransport } from "./dispatcher.js";
-import { type Answer, Cancellation, fetchTransport, type Outgoing, type Transport } from "./http.js";
+import { Cancellation, fetchTransport, type HttpRequest, type HttpResponse, type Transport } from "./http.js";
 import { tlsTransport } from "./node.js";
 import { areRequestsObserved, untraced } from "./observers.js";
 import type { CallOptions, Options } from "./options.js";
@@ -29,7 +29,7 @@ interface Failure {
 }
 
 /** A response to a call that waits: its time has not come yet. The call must be sent again, and keeps its position in the wait queue. */
-const stillWaits = "still waits";
+const stillWaiting = "still waits";
 
 /**
  * If a call that waits breaks after this time, it was not in trouble before: a proxy ends long calls. Servers
@@ -73,7 +73,7 @@ interface RetryState {
 }
 
 /** How many texts of queries a client remembers. Programs have few, unless they write values into them. */
-const maxTexts = 256;
+const maxQueries = 256;
 
 /** How long to wait for work in the background at the end, in ms. */
 const closeTimeout = 15_000;
@@ -93,7 +93,7 @@ export async function withOwnOptions<T>(call: Promise<T>): Promise<T> {
   }
 }
 
-/** Everything that a client shares with its parts. */
+/** Everything that a client shares with its sub-clients. */
 export class Core {
   space = "";
   isStale = false;
@@ -119,8 +119,8 @@ export class Core {
   private readonly batcher: CallBatcher;
   private readonly retry: { attempts: number; firstDelay: number; maxDelay: number; patience: number };
   private readonly randomName = crypto.randomUUID();
-  private readonly texts = new Map<string, Query>();
-  private readonly noted = new Set<string>();
+  private readonly queryCache = new Map<string, Query>();
+  private readonly warnedQueries = new Set<string>();
   private readonly background = new Set<Promise<void>>();
 
   constructor(
@@ -150,23 +150,23 @@ export class Core {
   }
 
   /** Whether calls that are ready together leave in one request. */
-  get sendsTogether(): boolean {
-    return this.batcher.areOn(this.servers.current);
+  get isBatching(): boolean {
+    return this.batcher.isEnabled(this.servers.current);
   }
 
   /** Warns of an outage, but not again and again. */
-  warnAtTimes(message: string): void {
+  warnThrottled(message: string): void {
     if (performance.now() < this.warnings.quietUntil) return;
     this.warnings.quietUntil = performance.now() + warnEvery;
     this.warn(message);
   }
 
   /** Says once what may be wrong with a query that finds nothing. */
-  warnOfMisfits(what: string, reply: Misfits): void {
-    for (const misfit of misfits(reply)) {
-      const text = `${what}: ${misfit}`;
-      if (this.noted.has(text) || this.noted.size >= maxTexts) continue;
-      this.noted.add(text);
+  warnOfEmptyQuery(what: string, reply: QueryHints): void {
+    for (const warning of queryWarnings(reply)) {
+      const text = `${what}: ${warning}`;
+      if (this.warnedQueries.has(text) || this.warnedQueries.size >= maxQueries) continue;
+      this.warnedQueries.add(text);
       this.warn(text);
     }
   }
@@ -213,10 +213,10 @@ export class Core {
     try {
       return valueOf(await this.send(call));
     } catch (error) {
-      if (call.isGrant && !call.hasOwnId && (call.hasLostAnswer || !isAnswer(error))) this.giveBack(call.key!);
+      if (call.isGrant && !call.hasOwnId && (call.hasLostResponse || !isDefiniteRefusal(error))) this.cancelRequest(call.key!);
       if (!(error instanceof SyntaxError)) throw error;
       throw new ReplyError(
-        `unexpected answer: ${error.message}; check that this is a Willow server of the same version`,
+        `unexpected response: ${error.message}; check that this is a Willow server of the same version`,
       );
     }
   }
@@ -225,14 +225,14 @@ export class Core {
   async once(call: Call): Promise<any> {
     const url = this.serverFor(call);
     const result = await this.attempt(url, call, stringify(call.body), this.attemptTimeout + waitOf(call));
-    if (result === stillWaits) return undefined;
+    if (result === stillWaiting) return undefined;
     if ("text" in result) return valueOf(result);
     if (isServersFault(result)) this.servers.leave(url, this.space);
     throw result.error;
   }
 
   /** Ends a call that will not be retried, and gives back what it was granted. */
-  giveBack(key: string, hasOwnId = false): void {
+  cancelRequest(key: string, hasOwnId = false): void {
     const body = { request_id: key };
     this.inBackground(() => this.send({ operation: "POST /v1/requests/cancel", path: [], body, hasOwnId }));
   }
@@ -262,53 +262,53 @@ export class Core {
   }
 
   private async parse(text: string): Promise<Query> {
-    const known = this.texts.get(text);
+    const known = this.queryCache.get(text);
     if (known) return known;
     const reply: ParseQueryReply = await this.repeatable("POST /v1/query/parse", [], { text }, {});
     if (!reply.query) {
       const { line, column, reason } = reply.mistake!;
       throw new QueryError(`the query ${JSON.stringify(text)}: line ${line}, column ${column}: ${reason}`);
     }
-    if (this.texts.size >= maxTexts) this.texts.clear();
-    this.texts.set(text, reply.query);
+    if (this.queryCache.size >= maxQueries) this.queryCache.clear();
+    this.queryCache.set(text, reply.query);
     return reply.query;
   }
 
   /** Sends a call until it succeeds, fails with an error that a retry cannot fix, or has used all attempts. */
-  async send(call: Call): Promise<Answer> {
+  async send(call: Call): Promise<HttpResponse> {
     const wait = waitOf(call);
     const [count, began, total] = [this.servers.urls.length, performance.now(), this.timeout + wait];
     // The server does not divide the wait for an item group into parts.
     const part = call.operation === "POST /v1/item-groups/get" ? wait : Math.min(wait, this.waitPart * 1000);
-    const mayTake = count > 1 || wait ? this.attemptTimeout + part : Infinity;
+    const attemptLimit = count > 1 || wait ? this.attemptTimeout + part : Infinity;
     const body = call.body === undefined ? undefined : stringify(call.body);
-    const trouble: RetryState = { attempts: 0, since: began, isQueued: false, shortest: 0 };
+    const state: RetryState = { attempts: 0, since: began, isQueued: false, shortest: 0 };
     // The last error of a server that received the call. It says more than that another server is down.
     let received: WillowError | undefined;
     for (;;) {
       // The cluster remembers a waiting call, so the call can go on at another server. Its body must stay the same,
       // because the server recognizes the retry by it. Only our own time limit becomes shorter.
       const [sent, url] = [performance.now(), this.serverFor(call)];
-      const result = await this.attempt(url, call, body, Math.min(total - (sent - began), mayTake));
+      const result = await this.attempt(url, call, body, Math.min(total - (sent - began), attemptLimit));
       const took = performance.now() - sent;
-      if (result !== stillWaits && "text" in result) return result;
-      trouble.isQueued ||= wait > 0 && (result === stillWaits || !result.mayBeLost);
-      if (trouble.isQueued && (result === stillWaits || took > quietTime))
-        Object.assign(trouble, { attempts: 0, since: performance.now() });
-      if (result === stillWaits) {
-        call.hasLostAnswer = false;
+      if (result !== stillWaiting && "text" in result) return result;
+      state.isQueued ||= wait > 0 && (result === stillWaiting || !result.mayBeLost);
+      if (state.isQueued && (result === stillWaiting || took > quietTime))
+        Object.assign(state, { attempts: 0, since: performance.now() });
+      if (result === stillWaiting) {
+        call.hasLostResponse = false;
         if (took < waitPause) await sleep(waitPause - took, call.signal);
         continue;
       }
-      trouble.attempts++;
-      call.hasLostAnswer ||= !result.isUnsent && !isAnswer(result.error);
-      const goesElsewhere = isServersFault(result) && this.servers.leave(url, this.space);
-      const delay = this.delay(result, trouble, goesElsewhere);
+      state.attempts++;
+      call.hasLostResponse ||= !result.isUnsent && !isDefiniteRefusal(result.error);
+      const hasNextServer = isServersFault(result) && this.servers.leave(url, this.space);
+      const delay = this.delay(result, state, hasNextServer);
       if (delay === undefined || performance.now() - began + delay >= total)
         throw (result.isUnsent && received) || result.error;
       if (!result.isUnsent) received = result.error;
-      if (trouble.isQueued && performance.now() - trouble.since > longOutage)
-        this.warnAtTimes(`a waiting request keeps failing; retrying: ${result.error.message}`);
+      if (state.isQueued && performance.now() - state.since > longOutage)
+        this.warnThrottled(`a waiting request keeps failing; retrying: ${result.error.message}`);
       if (delay) await sleep(delay, call.signal);
     }
   }
@@ -319,40 +319,40 @@ export class Core {
 
   private async fetchMap(url: string): ReturnType<FetchMap> {
     const call = { operation: "GET /v1/partitions", path: [], parameters: { consistency: "stale" } };
-    const result = (await this.attempt(url, call, undefined, refreshTimeout)) as Answer | Failure;
+    const result = (await this.attempt(url, call, undefined, refreshTimeout)) as HttpResponse | Failure;
     if ("text" in result) return valueOf(result);
     return isServersFault(result) ? "failed" : undefined;
   }
 
   /** Returns how long to wait before the next attempt, or nothing if there should be none. */
-  private delay(failure: Failure, trouble: RetryState, goesElsewhere: boolean): number | undefined {
+  private delay(failure: Failure, state: RetryState, hasNextServer: boolean): number | undefined {
     const { attempts, firstDelay, maxDelay, patience } = this.retry;
-    const { isQueued } = trouble;
-    const rounds = Math.ceil(trouble.attempts / this.servers.urls.length);
+    const { isQueued } = state;
+    const rounds = Math.ceil(state.attempts / this.servers.urls.length);
     const kind = repeatsOf(failure);
     const isSilent = failure.error instanceof NoAnswerError;
-    const isFailOver = kind === "Election" || (goesElsewhere && ["Restart", "Elsewhere", "Broken"].includes(kind));
+    const isFailOver = kind === "Election" || (hasNextServer && ["Restart", "Elsewhere", "Broken"].includes(kind));
     let mayRetry = rounds < attempts;
     // Older servers say nothing until the wait ends, which is not a failure.
     if (isQueued) mayRetry = attempts > 1 || isSilent;
     // A server may hold a call for a while during a fail-over, so counting attempts would take several times as long.
-    else if (isFailOver) mayRetry = attempts > 1 && performance.now() - trouble.since < patience;
+    else if (isFailOver) mayRetry = attempts > 1 && performance.now() - state.since < patience;
     const isUseless =
       ["Never", "ByCaller"].includes(kind) ||
-      (kind === "Elsewhere" && !goesElsewhere) ||
+      (kind === "Elsewhere" && !hasNextServer) ||
       // The caller's own time limit has passed.
-      (isSilent && !goesElsewhere && !isQueued);
+      (isSilent && !hasNextServer && !isQueued);
     if (!mayRetry || isUseless) return undefined;
-    let { retryAfter: asked = 0 } = failure;
-    if (goesElsewhere) {
+    let { retryAfter = 0 } = failure;
+    if (hasNextServer) {
       // What this server asks for does not matter to the next one.
-      const place = trouble.attempts % this.servers.urls.length;
-      trouble.shortest = asked = place === 1 ? asked : Math.min(asked, trouble.shortest);
-      if (place) return 0;
+      const position = state.attempts % this.servers.urls.length;
+      state.shortest = retryAfter = position === 1 ? retryAfter : Math.min(retryAfter, state.shortest);
+      if (position) return 0;
     }
-    if (asked > maxDelay && !isQueued) return undefined;
+    if (retryAfter > maxDelay && !isQueued) return undefined;
     const longest = isQueued ? Math.min(maxDelay, queuedPause) : maxDelay;
-    return Math.min(Math.max(asked, Math.random() * firstDelay * 2 ** (rounds - 1)), longest);
+    return Math.min(Math.max(retryAfter, Math.random() * firstDelay * 2 ** (rounds - 1)), longest);
   }
 
   /** Sends a call once. If the caller ends it, this throws the reason. */
@@ -361,7 +361,7 @@ export class Core {
     call: Call,
     body: string | undefined,
     limit: number,
-  ): Promise<Answer | Failure | typeof stillWaits> {
+  ): Promise<HttpResponse | Failure | typeof stillWaiting> {
     const { signal } = call;
     if (signal?.aborted) throw signal.reason;
     const sent = performance.now();
@@ -373,11 +373,11 @@ export class Core {
     try {
       const token = typeof this.options.token === "function" ? await this.options.token() : this.options.token;
       const request = this.request(url, call, body, token);
-      const mayShare = this.batcher.accepts(call.operation, request);
-      const answer = (mayShare && (await this.batcher.send(request, attempt))) || (await this.exchange(request, attempt));
-      if (answer.status === 202 && waitOf(call)) return stillWaits;
-      const isOk = answer.status >= 200 && answer.status < 300;
-      return isOk ? answer : refused(url, answer, (problem) => blame(problem, call, this.space));
+      const isBatchable = this.batcher.accepts(call.operation, request);
+      const response = (isBatchable && (await this.batcher.send(request, attempt))) || (await this.exchange(request, attempt));
+      if (response.status === 202 && waitOf(call)) return stillWaiting;
+      const isOk = response.status >= 200 && response.status < 300;
+      return isOk ? response : refused(url, response, (problem) => withCallContext(problem, call, this.space));
     } catch (error: any) {
       if (call.signal?.aborted) throw call.signal.reason;
       // If the body is late, the error is not the reason.
@@ -396,12 +396,12 @@ export class Core {
     }
   }
 
-  private exchange(request: Outgoing, attempt: Cancellation): Promise<Answer> {
+  private exchange(request: HttpRequest, attempt: Cancellation): Promise<HttpResponse> {
     if (attempt.isCancelled) throw attempt.reason;
     return this.isUntraced ? untraced(() => this.transport(request, attempt)) : this.transport(request, attempt);
   }
 
-  private request(server: string, call: Call, body?: string, token?: string): Outgoing {
+  private request(server: string, call: Call, body?: string, token?: string): HttpRequest {
     const { method, segments, isInSpace } = routeOf(call.operation);
     let path = segments[0]!;
     for (let at = 1; at < segments.length; at++) path += encodeURIComponent(call.path[at - 1]!) + segments[at];
@@ -457,7 +457,7 @@ function waitOf({ body }: Call): number {
   return Number(body?.wait_ms ?? 0) + Number(body?.batch_wait_ms ?? 0);
 }
 
-function valueOf({ text, value }: Answer): any {
+function valueOf({ text, value }: HttpResponse): any {
   return value ?? parse(text);
 }
 
@@ -472,22 +472,22 @@ function isServersFault(failure: Failure): boolean {
 }
 
 /** Returns whether it is certain that a failed call was granted nothing. */
-export function isAnswer(error: unknown): boolean {
+export function isDefiniteRefusal(error: unknown): boolean {
   return error instanceof RefusedError && (error.problem.status < 500 || error.code === "OVERLOADED");
 }
 
-/** Describes a response that is not a success. `named` adds what the call was about. */
-function refused(url: string, answer: Answer, named: (problem: Problem) => Problem): Failure {
+/** Describes a response that is not a success. `addContext` adds what the call was about. */
+function refused(url: string, response: HttpResponse, addContext: (problem: Problem) => Problem): Failure {
   try {
-    const problem: Problem = valueOf(answer);
-    if (problem.code) return { error: refusal(named(problem)), retryAfter: problem.retry_after_ms };
+    const problem: Problem = valueOf(response);
+    if (problem.code) return { error: refusal(addContext(problem)), retryAfter: problem.retry_after_ms };
   } catch {
     // Something between the client and the server has answered.
   }
-  const about = `${url}: status ${answer.status} without a Willow error code`;
+  const about = `${url}: status ${response.status} without a Willow error code`;
   // A proxy answers like this while the server behind it is away. With HTTP/2, Apache answers 500.
-  if ([429, 500, 502, 503, 504].includes(answer.status)) {
-    return { error: new ServerError(about), retryAfter: (Number(answer.retryAfter) || 0) * 1000 };
+  if ([429, 500, 502, 503, 504].includes(response.status)) {
+    return { error: new ServerError(about), retryAfter: (Number(response.retryAfter) || 0) * 1000 };
   }
   return { error: new ReplyError(`${about}; check that this is a Willow server of the same version`) };
 }

@@ -1,25 +1,25 @@
-// Says in errors who or which is in the way. The server does not echo what the call was about.
+// Names the conflicting holders and limits in errors. The server does not echo what the call was about.
 
 import type { Blocking, Holder, KeyValues, Problem, Value } from "../common/types.js";
 
 /** How many holders or limits an error names. */
-const mostNames = 3;
+const maxNames = 3;
 
 /** The call that has failed. */
-interface Refused {
+interface FailedCall {
   path: string[];
   body?: any;
   hasOwnId?: boolean;
 }
 
 /** What the server says about a query that finds nothing. */
-export interface Misfits {
+export interface QueryHints {
   unknown_keys?: string[];
   other_values?: KeyValues;
 }
 
 /** Returns the problem with a `reason` and an `advice` that fit this call. `space` is empty for the default one. */
-export function blame(problem: Problem, { path, body, hasOwnId }: Refused, space: string): Problem {
+export function withCallContext(problem: Problem, { path, body, hasOwnId }: FailedCall, space: string): Problem {
   // To wait longer would not help, and the server names every party to the deadlock.
   if (problem.circle) return problem;
   const { code, detail, advice } = problem;
@@ -83,7 +83,7 @@ function usedLimit({ rule_name, override_name, used, limit, requested, bucket, p
 }
 
 /** Says what may be wrong with a query that finds nothing: a misspelt key, or a value of another type. */
-export function misfits({ unknown_keys = [], other_values = {} }: Misfits): string[] {
+export function queryWarnings({ unknown_keys = [], other_values = {} }: QueryHints): string[] {
   const pairs = Object.entries(other_values).map(([key, value]) => {
     const text = String(plain(value));
     const forms = [`${key}=${JSON.stringify(text)}`, `${key}=${text}`];
@@ -95,8 +95,8 @@ export function misfits({ unknown_keys = [], other_values = {} }: Misfits): stri
 
 /** Joins the first ones, and counts the others. */
 function some(names: string[], kind: string): string {
-  const left = names.length - mostNames;
-  return names.slice(0, mostNames).join(", ") + (left > 0 ? ` and ${left} other ${kind}` : "");
+  const left = names.length - maxNames;
+  return names.slice(0, maxNames).join(", ") + (left > 0 ? ` and ${left} other ${kind}` : "");
 }
 
 /** `deploy=web env=test`, as on the command line. */

@@ -1,7 +1,7 @@
 // The default transport. In Node.js, it calls the undici dispatcher that `fetch` itself would call, without the web streams
 // around it. Connections, proxies (`setGlobalDispatcher`, `NODE_USE_ENV_PROXY`), CAs and tracing are therefore those of `fetch`.
 
-import { type Answer, type Cancellation, fetchTransport, type Transport } from "./http.js";
+import { type Cancellation, fetchTransport, type HttpResponse, type Transport } from "./http.js";
 import { dispatcherKey, isFetchReplaced } from "./observers.js";
 
 /** Version 1 of undici's `Dispatcher`. An incompatible version gets another global key. */
@@ -69,7 +69,7 @@ class ResponseReader {
 
   constructor(
     private readonly cancellation: Cancellation,
-    private readonly resolve: (answer: Answer) => void,
+    private readonly resolve: (response: HttpResponse) => void,
     private readonly reject: (error: unknown) => void,
   ) {
     // undici cannot abort a request before it has a connection.

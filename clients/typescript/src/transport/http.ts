@@ -1,7 +1,7 @@
 // What the transports have in common, and the one that works everywhere: `fetch`.
 
 /** One attempt of a call. */
-export interface Outgoing {
+export interface HttpRequest {
   method: string;
   server: string;
   /** `/v1/spaces/…`, or nothing for the default space. */
@@ -15,7 +15,7 @@ export interface Outgoing {
 }
 
 /** What has come back: the `text` of a whole response, the `value` that was a part of one, or a `stream`. */
-export interface Answer {
+export interface HttpResponse {
   status: number;
   text: string;
   value?: any;
@@ -25,7 +25,7 @@ export interface Answer {
 }
 
 /** Sends one request. It follows no redirects, and rejects as soon as it is cancelled. */
-export type Transport = (request: Outgoing, cancellation: Cancellation) => Promise<Answer>;
+export type Transport = (request: HttpRequest, cancellation: Cancellation) => Promise<HttpResponse>;
 
 /** Ends one attempt. In Node.js, an `AbortController` costs a large part of the CPU time of a request. */
 export class Cancellation {

@@ -63,10 +63,10 @@ export function tlsTransport({ caFile, certFile, keyFile }: Files, plain: Transp
   }
   // With the files instead of a context, the agent would build the name of its pool from them for each request.
   const agent = new https.Agent({ secureContext, keepAlive: true });
-  return (outgoing, cancellation) => {
-    const { method, server, space, path, body, isStream } = outgoing;
-    if (!server.startsWith("https:")) return plain(outgoing, cancellation);
-    const headers = { ...traceHeaders(), ...outgoing.headers };
+  return (httpRequest, cancellation) => {
+    const { method, server, space, path, body, isStream } = httpRequest;
+    if (!server.startsWith("https:")) return plain(httpRequest, cancellation);
+    const headers = { ...traceHeaders(), ...httpRequest.headers };
     return new Promise((resolve, reject) => {
       const request = https.request(server + space + path, { agent, method, headers }, (message) => {
         const { statusCode: status = 0, headers } = message;

@@ -25,7 +25,7 @@ export function reasonOf(thrown: unknown, hasType = true): string {
 }
 
 /** Returns the error for a result which shows that the work has failed or has not run. */
-export function mistakeIn(result: unknown): TypeError | undefined {
+export function resultError(result: unknown): TypeError | undefined {
   if (result === undefined) return undefined;
   // Unlike `instanceof`, the tag also works for values of another realm, as under Jest.
   const tag = tagOf(result);
@@ -57,7 +57,7 @@ export function stackOf(thrown: unknown, maxBytes = maxStack): string | undefine
       for (const cause of [(error as Error).cause, ...inner])
         if (cause != null && !errors.includes(cause) && errors.length < maxErrors) errors.push(cause);
     }
-    return bothEnds(errors.map(traceOf).join("\nCaused by: "), maxBytes);
+    return truncateMiddle(errors.map(traceOf).join("\nCaused by: "), maxBytes);
   } catch {
     return undefined;
   }
@@ -70,7 +70,7 @@ function traceOf(error: unknown): string {
 }
 
 /** Leaves out the middle of a long text. */
-function bothEnds(text: string, maxBytes: number): string {
+function truncateMiddle(text: string, maxBytes: number): string {
   let [short, kept] = [text, Math.min(text.length, maxBytes) / 2];
   while (byteLength(JSON.stringify(short)) > maxBytes) {
     kept = Math.floor(kept * 0.9);

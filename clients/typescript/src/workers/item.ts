@@ -6,7 +6,7 @@ import { stringify } from "../common/json.js";
 import { type Duration, milliseconds } from "../common/time.js";
 import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "../common/types.js";
 import { cancellation, Lease } from "../leases/lease.js";
-import type { Possession } from "../transport/context.js";
+import type { HeldResource } from "../transport/context.js";
 import type { Core } from "../transport/core.js";
 
 /** How many bytes of an error or of a progress the server keeps. */
@@ -147,11 +147,11 @@ export class Item<T = any> extends Lease {
    * text is sent, about once a second.
    */
   report(progress: string): void {
-    this.progress = shortened(String(progress));
-    this.hasNews = true;
+    this.progress = truncated(String(progress));
+    this.hasUpdate = true;
   }
 
-  protected describe(): Omit<Possession, "core"> {
+  protected describe(): Omit<HeldResource, "core"> {
     return { holdings: [`item:${this.id}`], counter: this.keyValues };
   }
 
@@ -172,9 +172,9 @@ export class Item<T = any> extends Lease {
   }
 
   /** Renews the lease, and says how far the work is. Older servers refuse this, and then there is no result. */
-  private async renewWith(core: Core, news: Settlement): Promise<SettleResult | undefined> {
+  private async renewWith(core: Core, update: Settlement): Promise<SettleResult | undefined> {
     try {
-      const body = { items: [news] };
+      const body = { items: [update] };
       const reply: SettleReply = await core.repeatable("POST /v1/queues/{queue}/settle", [this.queue], body, {});
       return reply.results[0];
     } catch (error) {
@@ -190,7 +190,7 @@ export function describe(queue: string, { key_values, attempt }: Pick<Delivery, 
 }
 
 /** Returns as much of a text as the server accepts. */
-export function shortened(text: string): string {
+export function truncated(text: string): string {
   const bytes = new TextEncoder().encode(text);
   // Half of a surrogate pair would be refused.
   if (bytes.length <= maxReason) return text.replace(/\p{Surrogate}/gu, "?");

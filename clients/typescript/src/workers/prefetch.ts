@@ -1,17 +1,17 @@
 // Gives the slots of a worker their next items, and holds the prefetched ones.
 
-import type { Moment } from "../common/instant.js";
+import type { Instant } from "../common/instant.js";
 import { prefetchHold, prefetchMaxItems, prefetchWindow } from "../common/policy.js";
 import { atEndOfTurn, onAbort } from "../common/time.js";
 import type { Delivery, Problem, Settlement, SettleReply } from "../common/types.js";
 import type { Item } from "./item.js";
-import { type Ending, fallbacks, releaseUnstarted, settle, type Settling, split } from "./settling.js";
+import { type Completion, fallbacks, releaseUnstarted, settle, type SettleContext, split } from "./settling.js";
 
 /** An item that no slot has started, and when its request was sent. */
-export type Taken = { delivery: Delivery; sent: Moment } | undefined;
+export type Dequeued = { delivery: Delivery; sent: Instant } | undefined;
 
 /** What a prefetcher needs to know of its worker. The functions never throw. */
-export interface Setup extends Settling {
+export interface PrefetcherOptions extends SettleContext {
   concurrency: number;
   /** Whether the worker takes batches, which a settle request cannot collect. */
   isBatch: boolean;
@@ -24,10 +24,10 @@ export interface Setup extends Settling {
 }
 
 /** A slot that waits for its next item. */
-type Slot = (next: Taken) => void;
+type Slot = (next: Dequeued) => void;
 
 /** Work that has ended. `slot` waits for the response, unless it has got another item. */
-interface Ended extends Ending {
+interface PendingCompletion extends Completion {
   slot: Slot;
 }
 
@@ -44,23 +44,23 @@ export class Prefetcher {
   /** The slots that wait for an item, the oldest first. The value says whether their own item is still being settled. */
   private readonly waiting = new Map<Slot, boolean>();
   /** What has ended in this turn. */
-  private ended: Ended[] = [];
+  private ended: PendingCompletion[] = [];
   /** How many calls are in flight, and how many items they ask for. */
   private calls = 0;
-  private asked = 0;
+  private requested = 0;
   /** Items that were prefetched, the oldest first. */
-  private readonly prefetched: { taken: NonNullable<Taken>; until: number }[] = [];
+  private readonly prefetched: { dequeued: NonNullable<Dequeued>; until: number }[] = [];
   private releaseTimer?: ReturnType<typeof setTimeout>;
   /** How long work has taken lately, in ms. It rises at once, and falls slowly. */
   private workTime = 0;
 
-  constructor(private readonly setup: Setup) {
-    onAbort(setup.taking, () => this.releasePrefetched(Infinity));
+  constructor(private readonly options: PrefetcherOptions) {
+    onAbort(options.taking, () => this.releasePrefetched(Infinity));
   }
 
   /** A slot has got an item by a call of its own. If the worker was stopped in the meantime, the item goes back. */
-  async enter(delivery: Delivery, sent: Moment): Promise<Taken> {
-    if (this.setup.taking.aborted) return void (await this.release(delivery));
+  async enter(delivery: Delivery, sent: Instant): Promise<Dequeued> {
+    if (this.options.taking.aborted) return void (await this.release(delivery));
     this.working++;
     return { delivery, sent };
   }
@@ -69,7 +69,7 @@ export class Prefetcher {
    * A slot has worked on an item for this time, in ms. Returns its next item, if there is one without a wait. An item that
    * was lost has no `end`.
    */
-  finish(item: Item, end: Settlement | undefined, took: number): Promise<Taken> {
+  finish(item: Item, end: Settlement | undefined, took: number): Promise<Dequeued> {
     this.working--;
     const time = Math.min(took, 2 * prefetchHold);
     this.workTime = Math.max(time, 0.8 * this.workTime + 0.2 * time);
@@ -79,7 +79,7 @@ export class Prefetcher {
       // Work that blocks the event loop also keeps the timer from running.
       this.releasePrefetched(performance.now());
       const prefetched = this.prefetched.shift();
-      if (prefetched) this.give(slot, prefetched.taken);
+      if (prefetched) this.give(slot, prefetched.dequeued);
       else if (!end) this.dismiss();
     });
   }
@@ -89,10 +89,10 @@ export class Prefetcher {
     clearTimeout(this.releaseTimer);
   }
 
-  private give(slot: Slot, taken: Taken): void {
+  private give(slot: Slot, dequeued: Dequeued): void {
     this.waiting.delete(slot);
-    if (taken) this.working++;
-    slot(taken);
+    if (dequeued) this.working++;
+    slot(dequeued);
   }
 
   /** Lets slots that have got no item look for one themselves. */
@@ -110,35 +110,35 @@ export class Prefetcher {
   }
 
   /** Returns for how many items to ask. Only one call of a turn prefetches. */
-  private wanted(part: Ended[], prefetches: boolean): number {
-    const { concurrency, prefetch, taking, isBatch } = this.setup;
+  private wanted(part: PendingCompletion[], prefetches: boolean): number {
+    const { concurrency, prefetch, taking, isBatch } = this.options;
     if (taking.aborted || isBatch) return 0;
     const free = part.filter(({ slot }) => this.waiting.has(slot)).length;
     if (!prefetches || !prefetch || this.workTime >= prefetchWindow) return free;
     const credit = Math.min(prefetch, Math.floor((concurrency * prefetchWindow) / Math.max(this.workTime, 0.001)));
-    const ahead = this.prefetched.length + this.asked + free - this.waiting.size;
+    const ahead = this.prefetched.length + this.requested + free - this.waiting.size;
     return Math.min(free + Math.max(credit - ahead, 0), prefetchMaxItems);
   }
 
-  private async send(part: Ended[], prefetches: boolean): Promise<void> {
+  private async send(part: PendingCompletion[], prefetches: boolean): Promise<void> {
     const wanted = this.wanted(part, prefetches);
     this.calls++;
-    this.asked += wanted;
-    const outcome = await settle(this.setup, part, wanted).catch((error: unknown) => ({ error }));
-    this.asked -= wanted;
-    const again = "error" in outcome ? fallbacks(this.setup, part, outcome.error) : [];
+    this.requested += wanted;
+    const outcome = await settle(this.options, part, wanted).catch((error: unknown) => ({ error }));
+    this.requested -= wanted;
+    const again = "error" in outcome ? fallbacks(this.options, part, outcome.error) : [];
     for (const one of again) void this.send([one], false);
     if (!again.length) {
       for (const { slot } of part) if (this.waiting.has(slot)) this.waiting.set(slot, false);
-      if ("error" in outcome) for (const { item } of part) this.setup.onEnd(item, outcome.error);
+      if ("error" in outcome) for (const { item } of part) this.options.onEnd(item, outcome.error);
       else this.accept(part, outcome.reply, outcome.sent);
     }
     this.calls--;
     this.dismiss();
   }
 
-  private accept(part: Ended[], { results, next = [] }: SettleReply, sent: Moment): void {
-    const { taking, onLate, onEnd } = this.setup;
+  private accept(part: PendingCompletion[], { results, next = [] }: SettleReply, sent: Instant): void {
+    const { taking, onLate, onEnd } = this.options;
     for (const [index, { item }] of part.entries()) {
       const error = results[index]?.error;
       // If the work was told to stop, its result is not expected.
@@ -153,7 +153,7 @@ export class Prefetcher {
       const slot = slots[index];
       if (taking.aborted) void this.release(delivery);
       else if (slot) this.give(slot, { delivery, sent });
-      else this.prefetched.push({ taken: { delivery, sent }, until: performance.now() + prefetchHold });
+      else this.prefetched.push({ dequeued: { delivery, sent }, until: performance.now() + prefetchHold });
     }
     this.planRelease();
   }
@@ -173,14 +173,14 @@ export class Prefetcher {
   private releasePrefetched(now: number): void {
     while (this.prefetched.length && this.prefetched[0]!.until <= now) {
       this.workTime = Math.max(this.workTime, prefetchHold);
-      void this.release(this.prefetched.shift()!.taken.delivery);
+      void this.release(this.prefetched.shift()!.dequeued.delivery);
     }
   }
 
   private async release(delivery: Delivery): Promise<void> {
     this.calls++;
     // If this fails, its lease ends by itself.
-    await releaseUnstarted(this.setup, delivery).catch(() => {});
+    await releaseUnstarted(this.options, delivery).catch(() => {});
     this.calls--;
     this.dismiss();
   }

@@ -1,19 +1,19 @@
 // Sends the settle request that the slots of a worker share. The same request fetches their next items.
 
 import { RefusedError, ReplyError, WillowError } from "../common/errors.js";
-import { Moment } from "../common/instant.js";
+import { Instant } from "../common/instant.js";
 import { byteLength, stringify } from "../common/json.js";
 import { settleItemBytes, settleMaxBytes, settleMaxItems } from "../common/policy.js";
 import { sleep } from "../common/time.js";
 import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "../common/types.js";
-import { type Core, isAnswer } from "../transport/core.js";
+import { type Core, isDefiniteRefusal } from "../transport/core.js";
 import type { Item } from "./item.js";
 
 /** The pause between two tries to settle an item, in ms. */
 export const settlePause = 500;
 
 /** What a settle request needs to know of its worker. */
-export interface Settling {
+export interface SettleContext {
   core: Core;
   queue: string;
   /** How to dequeue the next items. */
@@ -21,34 +21,34 @@ export interface Settling {
   /** How many items the worker may hold beyond its slots. */
   prefetch: number;
   /** Is called if the server has refused the output of an item. It never throws. */
-  complain: (error: unknown) => void;
+  warnOfOutput: (error: unknown) => void;
   /** Reports a warning. It never throws. */
   warn: (message: string, error: unknown) => void;
 }
 
 /** How the work on an item has ended. */
-export interface Ending {
+export interface Completion {
   item: Item;
   end: Settlement;
 }
 
 /** Sends a call until a server answers, and also returns when it was sent last. */
 export async function settle(
-  { core, queue, request, prefetch }: Settling,
-  part: Ending[],
+  { core, queue, request, prefetch }: SettleContext,
+  part: Completion[],
   wanted: number,
-): Promise<{ reply: SettleReply; sent: Moment }> {
+): Promise<{ reply: SettleReply; sent: Instant }> {
   const max_items = wanted > 1 ? wanted : undefined;
   const next = wanted ? { ...request, max_items, prefetch: prefetch > 0 || undefined } : undefined;
   // With a request id of our own, a retry gets the recorded response, however late it comes.
   let body = { items: part.map(({ end }) => end), request_id: crypto.randomUUID(), next };
-  const stillOurs = () => part.find(({ item }) => !item.signal.aborted)?.item;
+  const firstLeased = () => part.find(({ item }) => !item.signal.aborted)?.item;
   for (;;) {
-    const sent = new Moment();
+    const sent = new Instant();
     try {
       const reply: SettleReply = await core.grant("POST /v1/queues/{queue}/settle", [queue], body, {});
       if (Array.isArray(reply?.results)) return { reply, sent };
-      throw new ReplyError("unexpected answer; check that this is a Willow server of the same version");
+      throw new ReplyError("unexpected response; check that this is a Willow server of the same version");
     } catch (error) {
       const plain = withoutDiagnostics(body, error) ?? withoutHints(body, error);
       if (plain) {
@@ -56,17 +56,17 @@ export async function settle(
         continue;
       }
       // As long as a lease lasts, its result still counts when the server is back.
-      const item = error instanceof WillowError && error.isRetryable && stillOurs();
+      const item = error instanceof WillowError && error.isRetryable && firstLeased();
       if (item) await sleep(settlePause, item.signal);
-      if (item && stillOurs()) continue;
-      if (next && !isAnswer(error)) core.giveBack(body.request_id, true);
+      if (item && firstLeased()) continue;
+      if (next && !isDefiniteRefusal(error)) core.cancelRequest(body.request_id, true);
       throw error;
     }
   }
 }
 
 /** Returns an item whose work has not started. It costs neither an attempt nor quota. */
-export async function releaseUnstarted({ core, queue }: Settling, { item, lease_token }: Delivery): Promise<void> {
+export async function releaseUnstarted({ core, queue }: SettleContext, { item, lease_token }: Delivery): Promise<void> {
   const send = (body: SettleRequest) => core.change("POST /v1/queues/{queue}/settle", [queue], body, {});
   const body: SettleRequest = { items: [{ item, lease_token, action: "release", unstarted: true }] };
   try {
@@ -101,7 +101,7 @@ function withoutHints<B extends SettleRequest>(body: B, error: unknown): B | und
 }
 
 /** Returns what to send after a call has failed, each in a call of its own. */
-export function fallbacks<E extends Ending>({ complain, warn }: Settling, part: E[], error: unknown): E[] {
+export function fallbacks<E extends Completion>({ warnOfOutput, warn }: SettleContext, part: E[], error: unknown): E[] {
   const isRefused = error instanceof RefusedError && !error.isRetryable;
   // One of them may be the cause, or their size, which a proxy refuses in its own words.
   if (part.length > 1) return isRefused || error instanceof ReplyError ? part : [];
@@ -114,7 +114,7 @@ export function fallbacks<E extends Ending>({ complain, warn }: Settling, part: 
   if (!(isRefused || isTooLarge) || (output === undefined && !give_up)) return [];
   // The server does not know this, or the output is nested too deeply. The work still counts.
   if (output === undefined || outputErrorField in Object(output)) return [{ ...part[0]!, end }];
-  complain(error);
+  warnOfOutput(error);
   return [{ ...part[0]!, end: { ...part[0]!.end, output: outputError(error) } }];
 }
 
@@ -128,7 +128,7 @@ export function outputError(error: unknown): Record<string, string> {
 }
 
 /** Divides settlements into calls. */
-export function split<E extends Ending>(ended: E[]): E[][] {
+export function split<E extends Completion>(ended: E[]): E[][] {
   const parts: E[][] = [];
   let bytes = Infinity;
   for (const one of ended) {

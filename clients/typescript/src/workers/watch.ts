@@ -91,10 +91,10 @@ export class Watch {
     this.round?.end.abort();
     const round = (this.round = { items: new Set(items), end: new AbortController() });
     this.notBefore = now + restartPause;
-    for (let at = 0; at < items.length; at += maxDeliveries) void this.ask(items.slice(at, at + maxDeliveries), round);
+    for (let at = 0; at < items.length; at += maxDeliveries) void this.poll(items.slice(at, at + maxDeliveries), round);
   }
 
-  private async ask(items: Item[], round: Round): Promise<void> {
+  private async poll(items: Item[], round: Round): Promise<void> {
     const { signal } = round.end;
     const deliveries = items.map(({ id, delivery }) => ({ item: id, lease_token: delivery.lease_token }));
     try {

@@ -1,7 +1,7 @@
 // Workers take items from a queue, and call a function for each.
 
 import { RefusedError, StoppingError, WillowError } from "../common/errors.js";
-import { Moment } from "../common/instant.js";
+import { Instant } from "../common/instant.js";
 import { byteLength, parse, stringify } from "../common/json.js";
 import { processName } from "../common/names.js";
 import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "../common/time.js";
@@ -9,9 +9,9 @@ import type { Delivery, DequeueReply, DequeueRequest, Problem, Settlement } from
 import { Lease } from "../leases/lease.js";
 import { workingOn } from "../leases/within.js";
 import { type Core, withOwnOptions } from "../transport/core.js";
-import { isGeneratorFunction, maxTraceback, mistakeIn, reasonOf, stackOf } from "./failures.js";
-import { describe, Item, shortened, Snooze } from "./item.js";
-import { Prefetcher, type Taken } from "./prefetch.js";
+import { isGeneratorFunction, maxTraceback, reasonOf, resultError, stackOf } from "./failures.js";
+import { describe, Item, Snooze, truncated } from "./item.js";
+import { type Dequeued, Prefetcher } from "./prefetch.js";
 import { outputError, settlePause } from "./settling.js";
 import { Watch } from "./watch.js";
 
@@ -100,34 +100,34 @@ interface Run {
 }
 
 /** The items that a slot has got by a call of its own, and when this call was sent. */
-type Asked = [Delivery[], Moment] | undefined;
+type DequeueResult = [Delivery[], Instant] | undefined;
 
 /** Says when a worker that runs until its queue is empty has nothing more to do. */
 class DrainTracker {
   /** Is aborted while no slot is busy. */
-  quiet = new AbortController();
+  idle = new AbortController();
   /** Whether a server has answered. */
   isConnected = false;
   /** Whether the queue has nothing more. */
-  isOver = false;
+  isDrained = false;
   private last: Promise<unknown> = Promise.resolve();
 
   /** `active` is how many slots have an item, or have not found out yet that there is none. */
   constructor(private active: number) {}
 
   /** One slot has found nothing. */
-  rest(): void {
-    if (!--this.active) this.quiet.abort();
+  markIdle(): void {
+    if (!--this.active) this.idle.abort();
   }
 
   /** This slot has an item again. */
   resume(): void {
-    if (!this.active++) this.quiet = new AbortController();
+    if (!this.active++) this.idle = new AbortController();
   }
 
   /** Lets one slot after the other do this. */
-  oneByOne<R>(look: () => Promise<R>): Promise<R> {
-    const result = this.last.then(look);
+  serialize<R>(poll: () => Promise<R>): Promise<R> {
+    const result = this.last.then(poll);
     this.last = result.catch(() => {});
     return result;
   }
@@ -140,7 +140,7 @@ export class Worker<T> {
   private readonly grace: number;
   private request: DequeueRequest;
   /** Whether the worker has already warned that the function returns something that cannot be stored. */
-  private hasComplained = false;
+  private hasWarnedOfOutput = false;
 
   constructor(
     private readonly core: Core,
@@ -201,8 +201,8 @@ export class Worker<T> {
       try {
         const { handler } = this;
         const take = () => (drain ? this.takeIfAny(drain, taking.signal) : this.take(taking.signal));
-        for (let asked = await take(); asked; asked = await take()) {
-          const [deliveries, sent] = asked;
+        for (let dequeued = await take(); dequeued; dequeued = await take()) {
+          const [deliveries, sent] = dequeued;
           if (handler.batch) {
             await this.handleBatch(deliveries, sent, handler.work, run);
           } else {
@@ -226,9 +226,9 @@ export class Worker<T> {
     const { core, queue, request, concurrency, prefetch } = this;
     const items = new Set<Item>();
     // The caller's `warn` may throw. That ends the worker, also if it happens in the background.
-    const tell = (say: () => void) => {
+    const guarded = (report: () => void) => {
       try {
-        say();
+        report();
       } catch (error) {
         fail(error);
       }
@@ -237,23 +237,23 @@ export class Worker<T> {
       items.delete(item);
       item.stop();
       if (!error || Lease.isCancelled(item)) return;
-      tell(() => core.warn(`the item ${item.id} is lost, so it will be redelivered (${describe(queue, item.delivery)})`, error));
+      guarded(() => core.warn(`the item ${item.id} is lost, so it will be redelivered (${describe(queue, item.delivery)})`, error));
     };
-    const warn = (message: string, error: unknown) => tell(() => core.warn(message, error));
+    const warn = (message: string, error: unknown) => guarded(() => core.warn(message, error));
     const onLate = (item: Item, problem: Problem) => {
       const what = problem.code === "OUT_OF_BOUNDS" ? "was refused" : "came too late";
       warn(`the result of the item ${item.id} ${what} (${describe(queue, item.delivery)})`, problem);
     };
-    const complain = (error: unknown) => tell(() => this.complain(error));
-    const settling = { core, queue, request, prefetch, complain, warn };
+    const warnOfOutput = (error: unknown) => guarded(() => this.warnOfOutput(error));
+    const settling = { core, queue, request, prefetch, warnOfOutput, warn };
     const prefetcher = new Prefetcher({ ...settling, concurrency, isBatch: !!this.handler.batch, taking, onLate, onEnd });
     return { items, onEnd, prefetcher, watch: new Watch(core, queue) };
   }
 
   /** Waits for an item. There is none if the worker was stopped. */
-  private async take(taking: AbortSignal): Promise<Asked> {
-    let next: Asked;
-    for (let wait = firstWait; !next && !taking.aborted; wait = waitForItem) next = await this.ask(wait, taking);
+  private async take(taking: AbortSignal): Promise<DequeueResult> {
+    let next: DequeueResult;
+    for (let wait = firstWait; !next && !taking.aborted; wait = waitForItem) next = await this.dequeue(wait, taking);
     return next;
   }
 
@@ -261,21 +261,21 @@ export class Worker<T> {
    * Takes an item if there is one now. If not, this waits as long as other work of this worker goes on, because that may
    * add items, or free capacity under a limit. One slot waits for all, so that the end is as quick with many.
    */
-  private async takeIfAny(drain: DrainTracker, taking: AbortSignal): Promise<Asked> {
-    const next = await this.ask(0, taking, drain.isConnected);
+  private async takeIfAny(drain: DrainTracker, taking: AbortSignal): Promise<DequeueResult> {
+    const next = await this.dequeue(0, taking, drain.isConnected);
     drain.isConnected = true;
     if (next || taking.aborted) return next;
-    drain.rest();
-    return drain.oneByOne(async () => {
-      while (!drain.isOver && !taking.aborted) {
-        const { signal: quiet } = drain.quiet;
-        const isLast = quiet.aborted;
-        const next = await (isLast ? this.ask(0, taking) : this.askUntil(quiet, taking));
+    drain.markIdle();
+    return drain.serialize(async () => {
+      while (!drain.isDrained && !taking.aborted) {
+        const { signal: idle } = drain.idle;
+        const isLast = idle.aborted;
+        const next = await (isLast ? this.dequeue(0, taking) : this.dequeueUntil(idle, taking));
         if (next) {
           drain.resume();
           return next;
         }
-        drain.isOver = isLast;
+        drain.isDrained = isLast;
         // An item may have been on its way when the wait ended. Once it is back, look again.
         if (!isLast) await this.core.close();
       }
@@ -284,11 +284,11 @@ export class Worker<T> {
   }
 
   /** Waits for an item until a signal is aborted. */
-  private async askUntil(quiet: AbortSignal, taking: AbortSignal): Promise<Asked> {
+  private async dequeueUntil(idle: AbortSignal, taking: AbortSignal): Promise<DequeueResult> {
     const waiting = new LinkedController(taking);
-    const forget = onAbort(quiet, () => waiting.abort());
+    const forget = onAbort(idle, () => waiting.abort());
     try {
-      return await this.ask(waitForItem, waiting.signal);
+      return await this.dequeue(waitForItem, waiting.signal);
     } finally {
       forget();
       waiting.unlink();
@@ -296,38 +296,38 @@ export class Worker<T> {
   }
 
   /** Asks for an item, and waits for it for at most this time, in ms. */
-  private async ask(wait: number, taking: AbortSignal, isPatient = true): Promise<Asked> {
+  private async dequeue(wait: number, taking: AbortSignal, shouldRetry = true): Promise<DequeueResult> {
     const id = crypto.randomUUID();
     try {
-      const [items, sent] = await this.dequeueWithRetries({ ...this.request, wait_ms: wait, request_id: id }, taking, isPatient);
+      const [items, sent] = await this.dequeueWithRetries({ ...this.request, wait_ms: wait, request_id: id }, taking, shouldRetry);
       return items[0] && [items, sent];
     } catch (error) {
       // A lost response may have brought an item.
-      this.core.giveBack(id, true);
+      this.core.cancelRequest(id, true);
       if (!taking.aborted) throw error;
       return undefined;
     }
   }
 
   /**
-   * Asks for an item until a server answers, and also returns when it asked last. The request id stays the same. So if an
-   * answer got lost, the next one brings the same item. If it is not patient, it asks only once.
+   * Asks for an item until a server answers, and also returns when it asked last. The request id stays the same. So if a
+   * response was lost, the next one brings the same item. Without `shouldRetry`, it asks only once.
    */
-  private async dequeueWithRetries(body: DequeueRequest, taking: AbortSignal, isPatient: boolean): Promise<[Delivery[], Moment]> {
+  private async dequeueWithRetries(body: DequeueRequest, taking: AbortSignal, shouldRetry: boolean): Promise<[Delivery[], Instant]> {
     for (let pause = settlePause; ; pause = Math.min(2 * pause, maxPause)) {
-      const sent = new Moment();
+      const sent = new Instant();
       try {
         const options = { signal: taking };
         const reply: DequeueReply = await withOwnOptions(
           this.core.grant("POST /v1/queues/{queue}/dequeue", [this.queue], body, options),
         );
         const { items } = reply;
-        if (!items.length) this.core.warnOfMisfits(`the worker for the queue ${this.queue} gets no items`, reply);
+        if (!items.length) this.core.warnOfEmptyQuery(`the worker for the queue ${this.queue} gets no items`, reply);
         return [items, sent];
       } catch (error) {
         const mayTryAgain = error instanceof WillowError && (error.isRetryable || isOldToken(error));
-        if (taking.aborted || !mayTryAgain || !isPatient) throw error;
-        this.core.warnAtTimes(`a worker of the queue ${this.queue} cannot dequeue; retrying: ${error.message}`);
+        if (taking.aborted || !mayTryAgain || !shouldRetry) throw error;
+        this.core.warnThrottled(`a worker of the queue ${this.queue} cannot dequeue; retrying: ${error.message}`);
         await sleep(pause, taking);
         taking.throwIfAborted();
       }
@@ -335,7 +335,7 @@ export class Worker<T> {
   }
 
   /** Works on an item. Returns the next one, if there is one already. */
-  private async handle({ delivery, sent }: NonNullable<Taken>, work: (item: Item<T>) => unknown, run: Run): Promise<Taken> {
+  private async handle({ delivery, sent }: NonNullable<Dequeued>, work: (item: Item<T>) => unknown, run: Run): Promise<Dequeued> {
     const { items, onEnd, prefetcher, watch } = run;
     const [item, began] = [new Item<T>(this.core, this.queue, delivery), performance.now()];
     let end: Settlement | undefined;
@@ -352,7 +352,7 @@ export class Worker<T> {
   }
 
   /** Works on a batch, and settles its items. */
-  private async handleBatch(deliveries: Delivery[], sent: Moment, work: (items: Item<T>[]) => unknown, run: Run): Promise<void> {
+  private async handleBatch(deliveries: Delivery[], sent: Instant, work: (items: Item<T>[]) => unknown, run: Run): Promise<void> {
     const { items, onEnd, prefetcher, watch } = run;
     const begin = async (delivery: Delivery) => {
       if (!(await prefetcher.enter(delivery, sent))) return [];
@@ -396,8 +396,8 @@ export class Worker<T> {
       const override = Lease.timeoutOf(item) ?? snoozed;
       if (override || isThrown || requests.some((type) => outcome instanceof type)) throw override ?? outcome;
       if (outcome === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
-      const mistake = mistakeIn(outcome);
-      if (mistake) throw mistake;
+      const invalid = resultError(outcome);
+      if (invalid) throw invalid;
       const end: Settlement = { item: item.id, lease_token: item.delivery.lease_token, action: "ack", used };
       if (outcome instanceof Again) end.again_in_ms = milliseconds(outcome.delay);
       else end.output = this.outputOf(outcome);
@@ -430,7 +430,7 @@ export class Worker<T> {
     return {
       ...end,
       action: "nack",
-      reason: shortened(reasonOf(error, isUnexpected)),
+      reason: truncated(reasonOf(error, isUnexpected)),
       output: isUnexpected ? stackOf(error) : undefined,
       traceback: isUnexpected ? stackOf(error, maxTraceback) : undefined,
       delay_ms: delay,
@@ -449,15 +449,15 @@ export class Worker<T> {
       // The function may have kept it, and change it later.
       return parse(`{"output":${text}}`).output[0];
     } catch (error) {
-      this.complain(error);
+      this.warnOfOutput(error);
       return outputError(error);
     }
   }
 
-  private complain(error: unknown): void {
+  private warnOfOutput(error: unknown): void {
     const message = `cannot store the output of the worker of the queue ${this.queue}`;
-    if (!this.hasComplained) this.core.warn(message, error);
-    this.hasComplained = true;
+    if (!this.hasWarnedOfOutput) this.core.warn(message, error);
+    this.hasWarnedOfOutput = true;
   }
 }
 
