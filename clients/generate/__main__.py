@@ -39,7 +39,8 @@ def main() -> None:
     go["types.go"] = golang.types(schemas, go)
     texts = {
         **policy.files(document, HEADER),
-        "go/calls.go": golang.calls(document),
+        "go/internal/policy/grants.go": golang.calls(document),
+        "go/internal/policy/retries.go": golang.retries(repeats),
         "go/codes.go": golang.codes(codes),
         "go/schemas_test.go": golang.examples(schemas, go),
         "go/types.go": go["types.go"],

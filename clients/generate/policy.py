@@ -2,7 +2,7 @@
 
 from typing import Any
 
-from golang import GENERATED
+from golang import GENERATED_POLICY
 
 ABOUT = "The batching and prefetch policy, as clients/POLICY.md defines it."
 
@@ -38,7 +38,7 @@ def files(document: dict[str, Any], header: str) -> dict[str, str]:
     return {
         "python/src/willow_client/_policy.py": python(constants, paths, header),
         "typescript/src/common/policy.ts": typescript(constants, paths, header),
-        "go/policy.go": go(constants, paths),
+        "go/internal/policy/policy.go": go(constants, paths),
         "../crates/client/src/policy.rs": rust(constants, paths, header),
     }
 
@@ -68,12 +68,13 @@ def typescript(constants: Constants, paths: list[str], header: str) -> str:
 
 
 def go(constants: Constants, paths: list[str]) -> str:
-    text = f'{GENERATED}\nimport "time"\n\n// {ABOUT}\nconst (\n'
+    text = f'{GENERATED_POLICY}\nimport "time"\n\n// {ABOUT}\nconst (\n'
     for name, value, is_time, about in constants:
-        text += f"\t// {about}\n\t{camel(name)} = {value}{' * time.Millisecond' if is_time else ''}\n"
+        exported = name.title().replace("_", "")
+        text += f"\t// {about}\n\t{exported} = {value}{' * time.Millisecond' if is_time else ''}\n"
     keys = [f'"POST {path}":' for path in paths]
     routes = "".join(f"\t{key:{max(map(len, keys))}} true,\n" for key in keys)
-    return f"{text})\n\n// {ROUTES}\nvar batched = map[string]bool{{\n{routes}}}\n"
+    return f"{text})\n\n// {ROUTES}\nvar Batched = map[string]bool{{\n{routes}}}\n"
 
 
 def rust(constants: Constants, paths: list[str], header: str) -> str:

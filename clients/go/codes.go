@@ -205,32 +205,3 @@ const (
 	// ErrInternal: internal error.
 	ErrInternal Code = "INTERNAL"
 )
-
-// retryKinds has every code that is not retryNever.
-var retryKinds = map[Code]retryKind{
-	ErrRequestTimeout:     retryByCaller,
-	ErrStillWaiting:       retrySoon,
-	ErrWaitCancelled:      retryByCaller,
-	ErrLockHeld:           retryByCaller,
-	ErrLockModeMismatch:   retryByCaller,
-	ErrLimitReached:       retryByCaller,
-	ErrQueueDeleting:      retryByCaller,
-	ErrQueueFull:          retrySoon,
-	ErrBacklogFull:        retrySoon,
-	ErrEarlierItemRefused: retryByCaller,
-	ErrSpaceDeleting:      retryByCaller,
-	ErrChangePending:      retryByCaller,
-	ErrNodeRemoved:        retryElsewhere,
-	ErrRightsChanged:      retrySoon,
-	ErrQuotaReached:       retrySoon,
-	ErrTooManyWaiters:     retrySoon,
-	ErrOverloaded:         retrySoon,
-	ErrShuttingDown:       retryRestart,
-	ErrDiskFull:           retryElsewhereOrLater,
-	ErrMemoryFull:         retryByCaller,
-	ErrStorageFailed:      retryElsewhereOrLater,
-	ErrNotLeader:          retryElection,
-	ErrNoQuorum:           retryElection,
-	ErrNoLeader:           retryElection,
-	ErrOutcomeUnknown:     retryElection,
-}

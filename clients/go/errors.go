@@ -5,6 +5,16 @@ import (
 	"fmt"
 )
 
+// Code is a stable error code of Willow. It is an error itself, so that you can ask for it:
+//
+//	if errors.Is(err, willow.ErrQueueNotFound) {
+//
+// The page of each code says what to do. It is at /docs/errors on every server.
+type Code string
+
+// Error returns the code.
+func (c Code) Error() string { return string(c) }
+
 // An Error is a refusal by the server (RFC 9457), with a stable code and the facts that belong to it.
 //
 // Some refusals have types of their own, which wrap an Error: [LockHeldError] and [LimitReachedError]. A call can also
@@ -144,9 +154,6 @@ func (e *ConnectionError) Error() string { return fmt.Sprintf("%s: %v", e.Server
 
 // Unwrap returns what went wrong.
 func (e *ConnectionError) Unwrap() error { return e.Err }
-
-// ErrNoAnswer means that a server took longer than [WithTimeout] allows.
-var ErrNoAnswer = errors.New("the server did not answer in time; the call may have taken effect")
 
 // A ReplyError says that the client does not understand a response. Check that the URL belongs to a Willow server of the
 // same version.

@@ -87,16 +87,18 @@ func TestEveryOperationHasAMethod(t *testing.T) {
 	}
 }
 
-// sources returns the files of this package that are written by hand, without its tests.
+// sources returns the files of this package and of the transport that make calls.
 func sources(t *testing.T) []string {
 	t.Helper()
 	files, err := filepath.Glob("*.go")
 	if err != nil || len(files) == 0 {
 		t.Fatal(files, err)
 	}
+	// The transport sends batches by itself.
+	files = append(files, "internal/transport/batching.go")
 	var texts []string
 	for _, file := range files {
-		if !strings.HasSuffix(file, "_test.go") && file != "calls.go" {
+		if !strings.HasSuffix(file, "_test.go") {
 			text, err := os.ReadFile(file)
 			if err != nil {
 				t.Fatal(err)

@@ -1,8 +1,6 @@
 package willow
 
-import (
-	"encoding/json"
-)
+import "encoding/json"
 
 // A DequeueOrder says which matching channel goes first. Use one of OrderOldest, OrderPriority, OrderRandom and
 // OrderLongestIdle, or set one field.

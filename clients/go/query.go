@@ -2,10 +2,8 @@ package willow
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
-	"fmt"
 )
 
 // A Search says what to find, in which order, and how much of it. All fields are optional. A result must meet all
@@ -60,47 +58,6 @@ func (s Search) MarshalJSON() ([]byte, error) {
 	}
 	type fields Search
 	return json.Marshal(fields(s))
-}
-
-// maxTexts is how many texts of queries a client remembers. Programs have few, unless they write values into them.
-const maxTexts = 256
-
-// ParseQuery lets a server read the text of a query. The other calls do this themselves.
-func (c *Client) ParseQuery(ctx context.Context, text string) (*Search, error) {
-	if known := c.core.texts.get(text); known != nil {
-		return known, nil
-	}
-	body, err := c.ask(ctx, newCall("POST /v1/query/parse").json(ParseQueryRequest{Text: text}))
-	if err != nil {
-		return nil, err
-	}
-	// A field that this client does not know could be a condition. Without it, the query would match too much.
-	var reply ParseQueryReply
-	decoder := json.NewDecoder(bytes.NewReader(body))
-	decoder.DisallowUnknownFields()
-	if err := decoder.Decode(&reply); err != nil {
-		return nil, fmt.Errorf("the server knows queries that this client does not: %w", err)
-	}
-	if mistake := reply.Mistake; mistake != nil {
-		return nil, fmt.Errorf("the query %q: line %d, column %d: %s", text, mistake.Line, mistake.Column, mistake.Reason)
-	}
-	if reply.Query == nil {
-		return nil, errors.New("the server did not answer with a query")
-	}
-	c.core.texts.put(text, reply.Query)
-	return reply.Query, nil
-}
-
-// resolve replaces a query that is only text by one with fields.
-func (c *Client) resolve(ctx context.Context, search **Search) error {
-	if *search == nil || (*search).text == "" {
-		return nil
-	}
-	parsed, err := c.ParseQuery(ctx, (*search).text)
-	if err == nil {
-		*search = parsed
-	}
-	return err
 }
 
 // Tests are tests for the value of one key. All of them must be true. Values have the types of [KV].

@@ -1,18 +1,16 @@
 package willow
 
 import (
-	"bytes"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"maps"
 	"math"
-	"reflect"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 	"unicode/utf8"
+
+	"github.com/willow-project/willow/clients/go/internal/values"
 )
 
 // KV has key values, by which everything in Willow is addressed, such as KV{"repo": "shop", "branch": "main"}.
@@ -38,12 +36,6 @@ const Any = wildcard("any")
 
 type wildcard string
 
-// timeLayout has a fixed length, so that texts of times have the order of the times.
-const timeLayout = "2006-01-02T15:04:05.000Z"
-
-// errNoText: JSON would replace the wrong bytes, so that different texts would become the same.
-var errNoText = errors.New("a string must be valid UTF-8; encode other bytes, for example in base64")
-
 // MarshalJSON writes the types of the values, too.
 func (kv KV) MarshalJSON() ([]byte, error) {
 	if kv == nil {
@@ -55,7 +47,7 @@ func (kv KV) MarshalJSON() ([]byte, error) {
 	for i, key := range keys {
 		encoded, err := encodeValue(kv[key])
 		if err == nil && !utf8.ValidString(key) {
-			err = errNoText
+			err = values.ErrInvalidUTF8
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the value of the key %q: %w", key, err)
@@ -63,18 +55,9 @@ func (kv KV) MarshalJSON() ([]byte, error) {
 		if i > 0 {
 			object = append(object, ',')
 		}
-		object = append(append(appendString(object, key), ':'), encoded...)
+		object = append(append(values.AppendString(object, key), ':'), encoded...)
 	}
 	return append(object, '}'), nil
-}
-
-// appendString appends what [json.Marshal] returns, but without reflection if nothing has to be escaped.
-func appendString(to []byte, text string) []byte {
-	if strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) || strings.ContainsAny(text, `"\<>&`) {
-		escaped, _ := json.Marshal(text)
-		return append(to, escaped...)
-	}
-	return append(append(append(slices.Grow(to, len(text)+2), '"'), text...), '"')
 }
 
 // UnmarshalJSON reads typed values.
@@ -99,103 +82,18 @@ func (kv *KV) UnmarshalJSON(data []byte) error {
 }
 
 func encodeValue(value any) ([]byte, error) {
-	switch value := value.(type) {
-	case nil:
-		// Removes a key from metadata.
-		return []byte("null"), nil
-	case wildcard:
-		return []byte(`{"any":true}`), nil
-	case time.Time:
-		return json.Marshal(value.UTC().Format(timeLayout))
+	if _, isWildcard := value.(wildcard); isWildcard {
+		value = values.Wildcard{}
 	}
-	typed := reflect.ValueOf(value)
-	switch kind := typed.Kind(); kind {
-	case reflect.String:
-		if !utf8.ValidString(typed.String()) {
-			return nil, errNoText
-		}
-		return appendString(nil, typed.String()), nil
-	case reflect.Bool:
-		return strconv.AppendBool(nil, typed.Bool()), nil
-	case reflect.Int, reflect.Int64:
-		return strconv.AppendInt(nil, typed.Int(), 10), nil
-	case reflect.Int8, reflect.Int16, reflect.Int32:
-		return fmt.Appendf(nil, `{"i%d":%d}`, typed.Type().Bits(), typed.Int()), nil
-	case reflect.Uint, reflect.Uint8, reflect.Uint16, reflect.Uint32, reflect.Uint64:
-		return fmt.Appendf(nil, `{"u%d":%d}`, typed.Type().Bits(), typed.Uint()), nil
-	case reflect.Float32, reflect.Float64:
-		return encodeFloat(typed.Float(), typed.Type().Bits())
-	default:
-		return nil, fmt.Errorf("%T has no type in Willow; use a string, a bool, a number, a time or willow.Any", value)
-	}
+	return values.Encode(value)
 }
 
-// encodeFloat names the type of a whole number. Otherwise, it would be an integer for Willow.
-func encodeFloat(value float64, bits int) ([]byte, error) {
-	if math.IsNaN(value) || math.IsInf(value, 0) {
-		return nil, errors.New("a number must be finite")
-	}
-	if bits == 32 {
-		return fmt.Appendf(nil, `{"f32":%s}`, strconv.FormatFloat(value, 'g', -1, 64)), nil
-	}
-	text := strconv.FormatFloat(value, 'g', -1, 64)
-	if value == math.Trunc(value) {
-		return fmt.Appendf(nil, `{"f64":%s}`, text), nil
-	}
-	return []byte(text), nil
-}
-
-// decodeValue returns the Go value of a typed value.
 func decodeValue(data []byte) (any, error) {
-	data = bytes.TrimSpace(data)
-	if len(data) == 0 {
-		return nil, errors.New("there is none")
+	value, err := values.Decode(data)
+	if _, isWildcard := value.(values.Wildcard); isWildcard {
+		value = Any
 	}
-	switch data[0] {
-	case '"':
-		var text string
-		err := json.Unmarshal(data, &text)
-		return text, err
-	case 'n':
-		return nil, nil
-	case 't', 'f':
-		return strconv.ParseBool(string(data))
-	case '{':
-		return decodeTyped(data)
-	}
-	if bytes.ContainsAny(data, ".eE") {
-		return strconv.ParseFloat(string(data), 64)
-	}
-	return strconv.ParseInt(string(data), 10, 64)
-}
-
-// decodeTyped reads a value that names its type, such as {"u8": 4}.
-func decodeTyped(data []byte) (any, error) {
-	var named map[string]json.RawMessage
-	if err := json.Unmarshal(data, &named); err != nil {
-		return nil, err
-	}
-	if len(named) != 1 {
-		return nil, fmt.Errorf("%s does not name one type", data)
-	}
-	for name, value := range named {
-		into, known := map[string]any{
-			"bool": new(bool), "string": new(string), "u8": new(uint8), "u16": new(uint16), "u32": new(uint32),
-			"u64": new(uint64), "i8": new(int8), "i16": new(int16), "i32": new(int32), "i64": new(int64),
-			"f32": new(float32), "f64": new(float64), "any": new(bool),
-		}[name]
-		if !known {
-			return nil, fmt.Errorf("this client does not know the type %q", name)
-		}
-		if err := json.Unmarshal(value, into); err != nil {
-			return nil, err
-		}
-		if name == "any" {
-			return Any, nil
-		}
-		return reflect.ValueOf(into).Elem().Interface(), nil
-	}
-	return nil, nil
+	return value, err
 }
 
 // An ID identifies a resource. It is written as a UUID.
@@ -263,3 +161,6 @@ func (l Limit) String() string {
 	}
 	return strconv.FormatUint(uint64(l), 10)
 }
+
+// Costs are amounts by unit, such as Costs{"tokens": 1500}. Rules with that unit count them. They are also a [HoldOption].
+type Costs map[string]uint64

@@ -95,6 +95,7 @@ func TestMillisecondsAndLimits(t *testing.T) {
 }
 
 func TestSecretsDoNotPrintThemselves(t *testing.T) {
+	const session = "5f0c1c53-6f5e-4f0a-9d2e-3b1f5a0a7c11"
 	reply := AcquireReply{Session: session}
 	if text := strings.Join([]string{fmt.Sprintf("%v", reply), fmt.Sprintf("%+v", reply), fmt.Sprintf("%#v", reply)}, " "); strings.Contains(text, session) {
 		t.Error(text)

@@ -1,0 +1,181 @@
+package willow
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/willow-project/willow/clients/go/internal/clock"
+	"github.com/willow-project/willow/clients/go/internal/policy"
+	"github.com/willow-project/willow/clients/go/internal/transport"
+	"github.com/willow-project/willow/clients/go/internal/workers"
+)
+
+// A completion is how the work on an item has ended.
+type completion struct {
+	item       *Item
+	settlement Settlement
+}
+
+// completionOf adds to a settlement what the work has reported.
+func completionOf(item *Item, settlement Settlement) *completion {
+	settlement.Item, settlement.LeaseToken, settlement.Used = item.Item, item.LeaseToken, item.usage.total()
+	if settlement.Action != SettleActionAck {
+		settlement.Progress = item.newestProgress()
+	}
+	return &completion{item, settlement}
+}
+
+func (e *completion) Size() int {
+	output, _ := e.settlement.Output.(json.RawMessage)
+	missing, _ := e.settlement.Output.(outputError)
+	texts := len(e.settlement.Reason) + len(missing.Reason) + len(e.settlement.Progress) + len(e.settlement.PauseKey)
+	for unit := range e.settlement.Used {
+		// This leaves 24 bytes for its amount.
+		texts += len(unit) + 4
+	}
+	// JSON may need six bytes for one.
+	return len(output) + 6*texts + min(6*len(e.settlement.Traceback), workers.MaxTraceback) + policy.SettleItemBytes
+}
+
+// A prefetcher settles the items of a running worker, and brings the next ones.
+type prefetcher = workers.Prefetcher[*completion, taken]
+
+func (w *Worker) newPrefetcher(run workerRun) *prefetcher {
+	return workers.NewPrefetcher(workers.PrefetchConfig[*completion, taken]{
+		Concurrency: w.concurrency, Prefetch: w.prefetch, Taking: run.taking,
+		Settle: func(batch []*completion, wanted int) []taken {
+			next := w.settle(run, batch, wanted)
+			for _, end := range batch {
+				end.item.lease.Stop()
+			}
+			return next
+		},
+		Release: func(item taken) { w.release(run, item.delivery) },
+	})
+}
+
+// settle ends the work on items, and takes up to so many next ones with the same call.
+func (w *Worker) settle(run workerRun, batch []*completion, wanted int) []taken {
+	request := SettleRequest{RequestID: transport.NewUUID()}
+	for _, end := range batch {
+		request.Items = append(request.Items, end.settlement)
+	}
+	if wanted > 0 && run.taking.Err() == nil {
+		request.Next = new(run.request)
+		request.Next.MaxItems, request.Next.Prefetch = uint32(wanted), w.prefetch > 0
+	}
+	for {
+		sent := clock.Now()
+		reply, err := w.sendSettle(run, &request)
+		if err == nil {
+			return w.settled(batch, reply, sent)
+		}
+		isRefused := asRefusal(err) != nil && !Retryable(err)
+		// A proxy may refuse a large call, and its reply has no error code of Willow.
+		_, isFromProxy := errors.AsType[*ReplyError](err)
+		only := &request.Items[0]
+		if isRefused && len(batch) == 1 && only.Used != nil && (only.Output == nil || strings.Contains(asRefusal(err).Field, "used")) {
+			w.log.Warn("willow: an item is settled without its usage", "item", only.Item, "error", err)
+			only.Used, request.RequestID = nil, transport.NewUUID()
+			continue
+		}
+		isTooLarge := isFromProxy && batch[0].Size() > policy.SettleMaxBytes
+		if (isRefused || isTooLarge) && len(batch) == 1 && (only.Output != nil || only.GiveUp) {
+			// An older server does not know this, or the output is nested too deeply. The work still counts.
+			if _, isError := only.Output.(outputError); only.Output == nil || isError {
+				only.Output, only.GiveUp = nil, false
+			} else {
+				only.Output = w.reportOutput(batch[0].item, err)
+			}
+			request.RequestID = transport.NewUUID()
+			continue
+		}
+		// As long as a lease lasts, its result still counts when the server is back.
+		isValid := func(end *completion) bool { return !end.item.ValidUntil().IsZero() }
+		if Retryable(err) && slices.ContainsFunc(batch, isValid) && clock.Sleep(run.settling, workers.MinBackoff) == nil {
+			continue
+		}
+		if request.Next != nil && !hadNoEffect(err) {
+			w.cancelRequest(request.RequestID)
+		}
+		if (isRefused || isFromProxy) && len(batch) > 1 {
+			w.settleEach(run, batch)
+			return nil
+		}
+		for _, end := range batch {
+			if !end.item.lease.IsCancelled() {
+				w.log.Warn("willow: the result of an item is lost, so it will be redelivered", "item", end.settlement.Item, "error", err)
+			}
+		}
+		return nil
+	}
+}
+
+// sendSettle sends a request. If an older server, or a cluster during an upgrade, may have rejected it for fields that the
+// worker has added by itself, it removes them and sends it again. The request id stays, because an earlier attempt may have
+// succeeded.
+func (w *Worker) sendSettle(run workerRun, request *SettleRequest) (*SettleReply, error) {
+	reply, err := w.queue.Settle(run.settling, *request)
+	for (errors.Is(err, ErrInvalidField) || errors.Is(err, ErrChangePending)) && (removeDiagnostics(request) || removeHints(request)) {
+		reply, err = w.queue.Settle(run.settling, *request)
+	}
+	return reply, err
+}
+
+// removeDiagnostics clears Traceback and Progress, and reports whether any was set.
+func removeDiagnostics(request *SettleRequest) (hadAny bool) {
+	for i, end := range request.Items {
+		hadAny = hadAny || end.Traceback != "" || end.Progress != ""
+		request.Items[i].Traceback, request.Items[i].Progress = "", ""
+	}
+	return hadAny
+}
+
+// removeHints clears Unstarted and Prefetch, and reports whether any was set.
+func removeHints(request *SettleRequest) (hadHints bool) {
+	if next := request.Next; next != nil {
+		hadHints, next.Prefetch = next.Prefetch, false
+	}
+	for i, end := range request.Items {
+		hadHints, request.Items[i].Unstarted = hadHints || end.Unstarted, false
+	}
+	return hadHints
+}
+
+// settleEach gives each result a call of its own, because one of them may be why the server has refused all.
+func (w *Worker) settleEach(run workerRun, batch []*completion) {
+	var calls sync.WaitGroup
+	for _, end := range batch {
+		calls.Go(func() { w.settle(run, []*completion{end}, 0) })
+	}
+	calls.Wait()
+}
+
+// settled reports the results that did not count, and returns the next items.
+func (w *Worker) settled(batch []*completion, reply *SettleReply, sent clock.Moment) []taken {
+	for i, result := range reply.Results {
+		// No producer waits for the result of a cancelled or timed-out attempt, and its delivery may have ended already.
+		isStopped := i < len(batch) && (batch[i].item.lease.IsCancelled() || batch[i].item.lease.HasTimedOut())
+		if result.Error != nil && result.Error.Code == ErrOutOfBounds {
+			w.log.Warn("willow: the result of an item was refused", "item", result.Item, "error", result.Error)
+		} else if result.Error != nil && !isStopped {
+			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
+		}
+	}
+	next := make([]taken, len(reply.Next))
+	for i, delivery := range reply.Next {
+		next[i] = taken{delivery: delivery, sent: sent}
+	}
+	return next
+}
+
+// release returns an item whose work has not started. It costs neither an attempt nor quota.
+func (w *Worker) release(run workerRun, delivery Delivery) {
+	unstarted := Settlement{Item: delivery.Item, LeaseToken: delivery.LeaseToken, Action: SettleActionRelease, Unstarted: true}
+	if _, err := w.sendSettle(run, &SettleRequest{Items: []Settlement{unstarted}}); err != nil {
+		w.log.Debug("willow: could not release an item; its lease will expire", "error", err)
+	}
+}
