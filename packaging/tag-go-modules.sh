@@ -4,6 +4,6 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
-git ls-files 'clients/go/*go.mod' ':!clients/go/controller/e2e' | while read -r file; do
+git ls-files 'clients/go/*go.mod' ':!clients/go/controller/e2e' ':!clients/go/internal' | while read -r file; do
     git tag "$(dirname "$file")/$1"
 done
