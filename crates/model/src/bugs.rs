@@ -214,6 +214,8 @@ pub enum Bug {
     OldTransferBlocksSnapshots,
     /// Routing: a leader that is cut off from its group keeps the requests that other nodes forward to it.
     CutOffLeaderKeepsRequests,
+    /// Digests: the leader of a group that has stopped keeps waiting for its digest.
+    StoppedGroupAwaitsDigest,
 }
 
 impl Bug {

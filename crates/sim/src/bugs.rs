@@ -125,6 +125,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::EmptyReplicaTellsTime
         | Bug::OldTransferBlocksSnapshots
         | Bug::CutOffLeaderKeepsRequests
+        | Bug::StoppedGroupAwaitsDigest
         | Bug::LearnerPromotedEarly => &[],
     }
 }

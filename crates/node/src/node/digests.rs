@@ -103,6 +103,8 @@ impl Inner {
             match group.snapshots.last_digest().filter(|own| own.index > before) {
                 Some(own) if own.result != DigestResult::Pending => break own.index,
                 _ if !group.leader.is_this_node() => return None,
+                // A group that has stopped keeps its last leader, and finishes no digest.
+                _ if group.is_stopping() && !bugs::is_on(Bug::StoppedGroupAwaitsDigest) => return None,
                 _ => clock.sleep(OWN_POLL_MS).await,
             }
         };
@@ -185,7 +187,7 @@ mod tests {
 
     use super::*;
     use crate::testing::commands::take_lock;
-    use crate::testing::{Cluster, catches, until, within};
+    use crate::testing::{Cluster, catches, sleep_ms, until, within};
     use crate::{Node, Unavailable};
 
     /// Changes the state of one replica, as a fault of its memory or a bug would.
@@ -225,6 +227,28 @@ mod tests {
                 other.propose(take_lock("ghost"), None).await.is_ok()
             });
         }
+    }
+
+    #[test]
+    fn failure_150_a_check_ends_when_its_group_stops() {
+        catches(&[Bug::StoppedGroupAwaitsDigest], async || {
+            let cluster = Cluster::of(3).await;
+            let node = &cluster.node(cluster.leader(GroupId::DATA).expect("all nodes run")).inner;
+            // This is the first step of leaving, and aborts the digest.
+            node.data.snapshots.stop();
+            let leaves = async {
+                until("the digest has begun", || node.data.snapshots.last_digest().is_some()).await;
+                sleep_ms(100).await;
+                node.data.leave().await;
+                sleep_ms(20_000).await;
+            };
+            let mut last = LastCheck::default();
+            tokio::select! {
+                biased;
+                took_ms = node.check_group(&node.data, &mut last) => took_ms.is_none(),
+                () = leaves => false,
+            }
+        });
     }
 
     #[test]
