@@ -27,6 +27,8 @@ const CALL_US: Micros = 2_500_000;
 /// On slow links, these round trips are added to the grace period and to each call.
 const GRACE_ROUND_TRIPS: u64 = 20;
 const CALL_ROUND_TRIPS: u64 = 8;
+/// The first call at a node also reads the partition map, looks for a record of its request, and finds the leader.
+const FIRST_CALL_ROUND_TRIPS: u64 = 16;
 const PAUSE_US: Micros = 300_000;
 /// Longer than any run.
 const FOR_EVER_US: Micros = 3_600_000_000;
@@ -149,8 +151,9 @@ impl Fault {
 impl Target {
     async fn makes_progress(&self, group: GroupId, fault: &Fault, callers: &[usize]) -> Verdict {
         let from_us = time::now_us() + GRACE_US + GRACE_ROUND_TRIPS * fault.delay_us();
-        let bound_us = CALL_US + CALL_ROUND_TRIPS * fault.delay_us();
-        for place in callers.iter().cycle() {
+        for (call, place) in callers.iter().cycle().enumerate() {
+            let round_trips = if call < callers.len() { FIRST_CALL_ROUND_TRIPS } else { CALL_ROUND_TRIPS };
+            let bound_us = CALL_US + round_trips * fault.delay_us();
             let begun_us = time::now_us();
             if begun_us > from_us + OBSERVED_US {
                 break;
