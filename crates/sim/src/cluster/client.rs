@@ -96,11 +96,9 @@ impl Client {
         loop {
             let error = match self.attempt(self.any_place(), request, operation.clone()).await {
                 Ok(reply) => return Ok(Response { reply: Ok(reply), unknown }),
-                // This node has not heard yet that the version of the log has risen.
-                Err(error @ CallError::Refused(Refusal::NodeTooOld { .. })) => error,
-                // The server answers these with `NO_LEADER`, which clients retry.
-                Err(error @ CallError::Refused(Refusal::SpaceMoved { .. } | Refusal::QueueMoved { .. })) => error,
-                Err(CallError::Refused(refusal)) => return Ok(Response { reply: Err(refusal), unknown }),
+                Err(CallError::Refused(refusal)) if is_final(&refusal) => {
+                    return Ok(Response { reply: Err(refusal), unknown });
+                }
                 Err(error) => error,
             };
             unknown += u64::from(matches!(error, CallError::Unknown(_)));
@@ -130,8 +128,7 @@ impl Client {
             let reading = self.world.route_read(self.any_place(), read.clone().into());
             let error = match time::within_us(ATTEMPT_US, reading).await.unwrap_or_else(|| Err(timed_out())) {
                 Ok((reply, _)) => return Ok(Ok(R::reply(reply).expect("a read has its own reply"))),
-                Err(error @ CallError::Refused(Refusal::NodeTooOld { .. })) => error,
-                Err(CallError::Refused(refusal)) => return Ok(Err(refusal)),
+                Err(CallError::Refused(refusal)) if is_final(&refusal) => return Ok(Err(refusal)),
                 Err(error) => error,
             };
             self.ensure(time::now_us() < give_up_us, || format!("no response to {}: {error:?}", name_of::<R>()))?;
@@ -170,6 +167,12 @@ impl Client {
         let space = self.world.space;
         self.at_any_node("reading the partitions", move |node| async move { node.partitions(space, false).await }).await
     }
+}
+
+/// The server sends the other refusals with codes that clients retry: the node has not heard yet that the version of the log has
+/// risen, or where a space or a queue is now.
+const fn is_final(refusal: &Refusal) -> bool {
+    !matches!(refusal, Refusal::NodeTooOld { .. } | Refusal::SpaceMoved { .. } | Refusal::QueueMoved { .. })
 }
 
 fn timed_out() -> CallError {
