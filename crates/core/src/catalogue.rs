@@ -60,6 +60,24 @@ pub enum Command {
     },
 }
 
+declare! {
+    Command as it;
+    since: match it {
+        Self::Add(_) | Self::Announce { .. } | Self::Remove { .. } | Self::Forget { .. } => LogVersion::FIRST,
+        Self::SetAway { .. } => Feature::Zones.since(),
+    },
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
 /// Adds a node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddNode {

@@ -57,6 +57,12 @@ pub struct FindChanges {
     pub wait_ms: u64,
 }
 
+declare_read! {
+    FindChanges as it;
+    since: LogVersion::FIRST,
+    queue: if let Followed::Items(queue) = &it.followed { Some(id_of(queue)) } else { None },
+}
+
 /// The answer to [`FindChanges`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct FoundChanges {

@@ -16,7 +16,7 @@ use crate::{
     context::{callers::Callers, jobs::Jobs, timer::Timers, work::Work},
     types::{
         item::Data,
-        payload::{Blob, INLINE_BYTES, PayloadRef},
+        payload::{Blob, PayloadRef, is_payload},
     },
 };
 use links::Links;
@@ -132,7 +132,7 @@ impl Context {
 
     /// What a row keeps of this data: the data itself, or else a reference.
     pub(crate) fn store(&mut self, data: Data) -> (Data, Option<Box<PayloadRef>>) {
-        if data.len() <= INLINE_BYTES || !self.has(Feature::StoredPayloads) {
+        if !is_payload(&data) || !self.has(Feature::StoredPayloads) {
             return (data, None);
         }
         let payload = PayloadRef::of(&data);

@@ -46,6 +46,21 @@ pub struct AdvanceCursor {
     pub(crate) page: Option<PageSize>,
 }
 
+declare! {
+    AdvanceCursor as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
 /// A page is full when it has this many matches, or this many bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct PageSize {

@@ -29,73 +29,9 @@ use crate::{
     types::queue_outcome::Removed,
 };
 
-pub use crate::types::journal::{Settings, Thing};
+pub use crate::types::journal::{Action, Kind, Settings, Thing};
 
 pub use query::QueryJournal;
-
-/// A kind of thing that people change.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Kind {
-    /// A rule.
-    Rule,
-    /// An override of a rule.
-    Override,
-    /// A lock.
-    Lock,
-    /// A queue.
-    Queue,
-    /// A channel of a queue.
-    Channel,
-    /// A recurring item of a queue.
-    Schedule,
-    /// The space.
-    Space,
-}
-
-impl Kind {
-    /// The kind of thing to which it belongs. Rules, locks, queues and spaces belong to nothing else.
-    #[must_use]
-    pub const fn parent(self) -> Self {
-        match self {
-            Self::Rule | Self::Override => Self::Rule,
-            Self::Queue | Self::Channel | Self::Schedule => Self::Queue,
-            Self::Lock | Self::Space => self,
-        }
-    }
-}
-
-/// What an operator did.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Action {
-    /// They created it.
-    Created,
-    /// They changed its settings.
-    Updated,
-    /// They deleted it.
-    Deleted,
-    /// They took a lock away from its holders.
-    ForceReleased,
-    /// They stopped deliveries.
-    Paused,
-    /// They stopped new items.
-    Draining,
-    /// They ended a pause or a drain.
-    Resumed,
-    /// They changed the taints that a queue has for a query.
-    TaintsChanged,
-    /// They removed waiting and delayed items.
-    ItemsPurged,
-    /// They cancelled items.
-    ItemsCancelled,
-    /// They brought items forward.
-    ItemsRescheduled,
-    /// They removed dead letters.
-    DeadLettersPurged,
-    /// They moved dead letters back to their channels.
-    DeadLettersRedriven,
-    /// They gave it nodes of its own.
-    Isolated,
-}
 
 /// A change that an operator made.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -278,6 +214,26 @@ pub enum AddEntry {
     QueueIsolated(Box<str>),
     /// The plan for its partitions has changed, as this text says. Only a partitioned space gets this.
     PartitionsChanged(Box<str>),
+}
+
+declare! {
+    AddEntry as it;
+    since: Feature::Journal.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: if let Self::QueueIsolated(name) = it { Some(queue_id(name)) } else { None },
+    route: RouteBy::Nothing,
+    journal: Some(match it {
+        Self::SpaceCreated => Change::new(Action::Created, Target::Space),
+        Self::SpaceIsolated => Change::new(Action::Isolated, Target::Space),
+        Self::QueueIsolated(queue) => Change::new(Action::Isolated, Target::Queue(Selector::Name(queue.clone()))),
+        Self::PartitionsChanged(how) => Change { reason: Some(how.clone()), ..Change::new(Action::Updated, Target::Space) },
+    }),
 }
 
 #[cfg(test)]

@@ -25,11 +25,14 @@
 #![warn(missing_docs)]
 
 mod answer;
+#[macro_use]
+mod declaration;
 
 pub mod access;
 pub mod catalogue;
 pub mod chain;
 pub mod changes;
+#[macro_use]
 pub mod command;
 mod context;
 pub mod cursor;

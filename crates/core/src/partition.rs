@@ -7,6 +7,7 @@ pub use crate::{
         AbortReason, Anchor, Choose, Definition, Expectation, HomeCommand, LostPartition, PartitionCommand, PlanChange,
         Route, Routed, Transfer,
     },
+    declaration::{Merge, Resource, RouteBy},
     partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, PartitionMap, ValueHash},
     read::{
         loans::GetCeilings,

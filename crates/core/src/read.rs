@@ -5,16 +5,16 @@
 //!  GetLock ─► Read ─► Reading ── step ─► step ─► … ─► Step::Done(ReadReply) ─► locker::View
 //!                       └─ each looks at some thousand rows; others may change the machine before the next
 //! ```
-//! Each read is in the file that answers it, with an implementation of [`Answer`].
+//! Each read is in the file that answers it, with its declaration and an implementation of [`Answer`].
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use crate::{
-    Feature, LogVersion, Machine, Refusal, Space, SpaceNumber,
+    LogVersion, Machine, Refusal, Space, SpaceNumber,
     chain::{FindDeadlocks, GetHoldingChain, GetItemChain, GetLockChain},
-    changes::{FindChanges, Followed},
-    ids::id_of,
+    changes::FindChanges,
+    declaration::ReadDeclaration,
     journal::QueryJournal,
     limiter::{
         CheckHold, GetCounter, GetLoans, GetOverride, GetRule, ListBorrowed, QueryBuckets, QueryCounters, QueryHolds,
@@ -22,7 +22,7 @@ use crate::{
     },
     limits,
     locker::{CheckSession, GetLock, QueryLockHistory, QueryLocks, QuerySessions, ValidateLock},
-    paging::facets::{FacetsOf, FindFacets},
+    paging::facets::FindFacets,
     queue::{
         CountHistory, CountItems, CountItemsAhead, CountStartable, ExplainChannel, FindHolders, FindUnknownKeys,
         GetActivity, GetChannel, GetFinishedItem, GetGroupResults, GetIsolatedQueues, GetItem, GetItemGroup,
@@ -65,9 +65,15 @@ macro_rules! reads {
             $($(#[$doc])* $name($name),)*
         }
 
-        #[cfg(test)]
         impl Read {
+            #[cfg(test)]
             const KINDS: usize = [$(stringify!($name)),*].len();
+
+            fn declaration(&self) -> &dyn ReadDeclaration {
+                match self {
+                    $(Self::$name(read) => read,)*
+                }
+            }
         }
 
         /// The replies to all reads.
@@ -283,61 +289,13 @@ impl Read {
     /// The version from which on every node understands the read. An older one would give a wrong answer.
     #[must_use]
     pub fn since(&self) -> LogVersion {
-        let has_rule_fields = match self {
-            Self::RoutedRead(routed) => return routed.read.since().max(Feature::Partitions.since()),
-            Self::CountStartable(_) => return Feature::StartableCounts.since(),
-            Self::ListBorrowed(_) | Self::GetCeilings(_) => return Feature::LoanCeilings.since(),
-            Self::PreviewCheck(_) => return Feature::Checks.since(),
-            Self::GetFinishedItem(_) | Self::QueryFinishedItems(_) => return Feature::KeptResults.since(),
-            Self::GetItemGroup(_) | Self::QueryItemGroups(_) | Self::GetGroupResults(_) => {
-                return Feature::ItemGroups.since();
-            }
-            Self::GetIsolatedQueues(_) | Self::BucketsAfter(_) | Self::CountersAfter(_) | Self::GetHoldingChain(_) => {
-                return Feature::IsolatedReads.since();
-            }
-            Self::QueryRules(QueryRules { query }) | Self::QueryOverrides(QueryOverrides { query, .. }) => {
-                query.fields().next().is_some()
-            }
-            Self::FindFacets(read) if read.of == FacetsOf::Rules => read.has_fields(),
-            _ => false,
-        };
-        if has_rule_fields { Feature::RuleFields.since() } else { LogVersion::FIRST }
+        self.declaration().since()
     }
 
     /// The id of the queue that the read is about, if it is about one.
     #[must_use]
     pub fn queue(&self) -> Option<Id> {
-        let queue = match self {
-            Self::GetQueue(read) => &read.queue,
-            Self::GetChannel(read) => &read.queue,
-            Self::QueryChannels(read) => &read.queue,
-            Self::ExplainChannel(read) => &read.queue,
-            Self::GetItem(read) => &read.queue,
-            Self::GetFinishedItem(read) => &read.queue,
-            Self::QueryFinishedItems(read) => &read.queue,
-            Self::QueryItems(read) => &read.queue,
-            Self::QueryDeadLetters(read) => &read.queue,
-            Self::FindUnknownKeys(read) => &read.queue,
-            Self::GetSchedule(read) => &read.queue,
-            Self::QuerySchedules(read) => &read.queue,
-            Self::CountItemsAhead(read) => &read.queue,
-            Self::GetItemResult(read) => &read.queue,
-            Self::WatchDeliveries(read) => &read.queue,
-            Self::GetItemChain(read) => &read.queue,
-            Self::CountStartable(read) => &read.queue,
-            Self::CountItems(read) => &read.queue,
-            Self::GetActivity(read) => &read.queue,
-            Self::QueryHistory(read) => &read.queue,
-            Self::CountHistory(read) => &read.queue,
-            Self::GetQueryTaints(read) => &read.queue,
-            Self::QueryConsumers(read) => &read.queue,
-            Self::GetRecentConsumers(read) => &read.queue,
-            Self::FindChanges(FindChanges { followed: Followed::Items(queue), .. }) => queue,
-            Self::FindFacets(read) => return read.of.queue(),
-            Self::QueryJournal(QueryJournal { queue: Some(queue), .. }) => queue,
-            _ => return None,
-        };
-        Some(id_of(queue))
+        self.declaration().queue()
     }
 }
 

@@ -41,6 +41,8 @@ pub struct Cluster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetSpace;
 
+declare_read! { GetSpace as it; since: LogVersion::FIRST, queue: None }
+
 /// The answer to [`GetSpace`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpaceView {

@@ -75,6 +75,29 @@ pub enum Command {
     },
 }
 
+declare! {
+    Command as it;
+    since: match it {
+        Self::Create { .. }
+        | Self::Activate { .. }
+        | Self::Isolate { .. }
+        | Self::IsolateQueue(_)
+        | Self::Delete { .. }
+        | Self::Forget { .. } => LogVersion::FIRST,
+        Self::MarkPartitioned { .. } | Self::CreatePartition { .. } => Feature::Partitions.since(),
+    },
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
 /// Gives a queue a space of its own.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct IsolateQueue {

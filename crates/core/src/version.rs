@@ -66,6 +66,11 @@ macro_rules! features {
                     $(Self::$name => $version,)+
                 })
             }
+
+            /// The first version of the log for something that may use this feature.
+            pub(crate) const fn since_if(self, is_used: bool) -> LogVersion {
+                if is_used { self.since() } else { LogVersion::FIRST }
+            }
         }
     };
 }

@@ -61,9 +61,24 @@ pub enum Command {
     },
 }
 
+declare! {
+    Command as it;
+    since: it.first_version(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
 impl Command {
     /// See [`crate::Command::since`].
-    pub(crate) fn since(&self) -> LogVersion {
+    fn first_version(&self) -> LogVersion {
         match self {
             Self::LogIn(_) | Self::LogOut { .. } | Self::PutIssuer(Issuer { provider: Some(_), .. }) => {
                 Feature::Logins.since()

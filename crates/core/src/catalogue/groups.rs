@@ -55,6 +55,21 @@ pub enum GroupCommand {
     },
 }
 
+declare! {
+    GroupCommand as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
 /// Creates a group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CreateGroup {

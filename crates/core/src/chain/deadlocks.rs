@@ -22,6 +22,8 @@ const STEPS: usize = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindDeadlocks;
 
+declare_read! { FindDeadlocks as it; since: LogVersion::FIRST, queue: None }
+
 /// The answer to [`FindDeadlocks`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Deadlocks {

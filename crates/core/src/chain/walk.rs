@@ -33,6 +33,8 @@ pub struct GetItemChain {
     pub item: Id,
 }
 
+declare_read! { GetItemChain as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// Asks who has a lock, and what this one waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetLockChain {
@@ -40,12 +42,16 @@ pub struct GetLockChain {
     pub lock: Id,
 }
 
+declare_read! { GetLockChain as it; since: LogVersion::FIRST, queue: None }
+
 /// Asks what the calls within a holding wait for. The holding may belong to another space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetHoldingChain {
     /// An item, a grant or a hold.
     pub holding: Holding,
 }
+
+declare_read! { GetHoldingChain as it; since: Feature::IsolatedReads.since(), queue: None }
 
 impl Answer for GetHoldingChain {
     type Input<'a> = &'a Space;

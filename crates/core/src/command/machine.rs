@@ -57,6 +57,32 @@ pub enum Command {
     },
 }
 
+declare! {
+    Command as it;
+    since: match it {
+        Self::RaiseVersion { .. }
+        | Self::AddSpace(_)
+        | Self::RemoveSpace { .. }
+        | Self::DetachSpace { .. }
+        | Self::DetachQueue(_)
+        | Self::FreeQueueName { .. } => LogVersion::FIRST,
+        Self::Fence(_) => Feature::AccessControl.since(),
+        Self::Digest => Feature::ReplicaDigests.since(),
+        Self::ForkQueue(_) => Feature::PreparedMoves.since(),
+        Self::ReleaseDueItems { .. } => Feature::WallClockDueTimes.since(),
+    },
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: if matches!(it, Self::RemoveSpace { .. }) { Growth::Frees } else { Growth::Neutral },
+    payloads: Payloads::None,
+    retry: Retry::Always,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
 /// Adds an empty space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddSpace {

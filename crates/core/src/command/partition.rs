@@ -1,16 +1,17 @@
 //! The commands that nodes send to the home and the partitions of a partitioned space. Each can be repeated without harm.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, Key, KeyValues, Revision, Value};
+use willow_model::{Id, Key, Revision, Value};
 use willow_query::Position;
 
 use super::{Command, request::RequestId};
 use crate::{
     Feature, LogVersion,
+    declaration::{Resource, RouteBy},
     ids::SpaceNumber,
     journal::Entry,
     limiter::{self, SetLoans},
-    locker::{self, SessionId},
+    locker::SessionId,
     partition_map::{HashRange, PartitionIndex, ValueHash},
     queue::{self, Data},
     types::{
@@ -277,17 +278,47 @@ pub enum PartitionCommand {
     Discard(Transfer),
 }
 
-impl PartitionCommand {
-    /// See [`Command::since`].
-    pub(super) const fn since(&self) -> LogVersion {
+declare! {
+    PartitionCommand as it;
+    since: match it {
+        Self::Home(home) => home.since(),
+        Self::Define(_)
+        | Self::SetLoans(_)
+        | Self::AdoptSession(_)
+        | Self::Pause(..)
+        | Self::Import { .. }
+        | Self::Release(_)
+        | Self::Resume(_) => Feature::Partitions.since(),
+        Self::Choose(_) => Feature::ChosenAnswers.since(),
+        Self::Seal(_) | Self::Keep(_) | Self::Discard(_) => Feature::AbortableTransfers.since(),
+    },
+    cost: if let Self::Import { shipment, .. } = it { ApplyCost::units(shipment.rows.len()) } else { ApplyCost::ONE },
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::Always,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Nothing,
+    journal: None,
+}
+
+impl HomeCommand {
+    const fn since(&self) -> LogVersion {
         match self {
-            Self::Choose(_) => Feature::ChosenAnswers,
-            Self::Home(HomeCommand::ClaimCeilings { .. } | HomeCommand::SetCeilings { .. }) => Feature::LoanCeilings,
-            Self::Home(HomeCommand::AbortTransfer(..) | HomeCommand::ConfirmStep(..) | HomeCommand::GiveUp(_))
-            | Self::Seal(_)
-            | Self::Keep(_)
-            | Self::Discard(_) => Feature::AbortableTransfers,
-            _ => Feature::Partitions,
+            Self::Plan { .. }
+            | Self::Abandon
+            | Self::BeginTransfer(_)
+            | Self::EndTransfer(_)
+            | Self::TrimDefinitions(_)
+            | Self::NewTicket
+            | Self::BindSession(..)
+            | Self::ForgetSession(..)
+            | Self::CopyJournal(..)
+            | Self::MoveCursor { .. } => Feature::Partitions,
+            Self::ClaimCeilings { .. } | Self::SetCeilings { .. } => Feature::LoanCeilings,
+            Self::AbortTransfer(..) | Self::ConfirmStep(..) | Self::GiveUp(_) => Feature::AbortableTransfers,
         }
         .since()
     }
@@ -312,24 +343,16 @@ impl Command {
         Self::Routed(Box::new(Routed { route, command: self }))
     }
 
+    /// Where it goes in a partitioned space.
+    #[must_use]
+    pub fn route_by(&self) -> RouteBy<'_> {
+        self.itself().declaration().route()
+    }
+
     /// Whether it changes what all partitions share: a rule, an override, or the settings of a queue.
     #[must_use]
     pub fn is_definition(&self) -> bool {
-        use {limiter::Command as L, queue::Command as Q};
-        matches!(
-            self.itself(),
-            Self::Limit(
-                L::CreateRule(_)
-                    | L::UpdateRule(_)
-                    | L::DeleteRule(_)
-                    | L::CreateOverride(_)
-                    | L::UpdateOverride(_)
-                    | L::DeleteOverride(_)
-            ) | Self::Queue(
-                Q::CreateQueue(_) | Q::UpdateQueue(_) | Q::PatchQueue(_) | Q::ConfigureQueue(_) | Q::DeleteQueue(_)
-            ) | Self::Queue(Q::Pause(_) | Q::Resume(_) | Q::TaintChannels(_))
-                | Self::ConfigureSpace(_)
-        )
+        matches!(self.route_by(), RouteBy::Definition)
     }
 
     /// Revisions differ between partitions, and the home has checked its own.
@@ -355,23 +378,12 @@ impl Command {
         self
     }
 
-    /// The first resource that it names by key values: a word for its kind, and these.
+    /// The first resource that it names by key values.
     #[must_use]
-    pub fn resource(&self) -> Option<(&'static str, &KeyValues)> {
-        use {limiter::Command as L, queue::Command as Q};
-        Some(match self.itself() {
-            Self::Lock(locker::Command::Acquire(it)) => ("lock", &it.locks.first()?.key_values),
-            Self::Limit(L::Increment(it)) => ("counter", &it.key_values),
-            Self::Limit(L::Decrement(it)) => ("counter", &it.key_values),
-            Self::Limit(L::SetCounter(it)) => ("counter", &it.key_values),
-            Self::Queue(Q::Enqueue(it)) => ("item", &it.items.first()?.key_values),
-            Self::Queue(Q::PrepareChannel(it)) => ("channel", &it.key_values),
-            Self::Queue(Q::SetSchedule(it)) => ("schedule", &it.item.key_values),
-            Self::Queue(Q::DeleteSchedule(it)) => ("schedule", &it.key_values),
-            Self::Queue(Q::PauseSchedule(it)) => ("schedule", &it.key_values),
-            Self::Queue(Q::CreateItemGroup(it)) => ("item group", &it.key_values),
-            Self::Queue(Q::ChangeItemGroup(it)) => ("item group", &it.key_values),
-            _ => return None,
-        })
+    pub fn resource(&self) -> Option<Resource<'_>> {
+        match self.route_by() {
+            RouteBy::Resource(resource) | RouteBy::Custom(Some(resource)) => Some(resource),
+            _ => None,
+        }
     }
 }

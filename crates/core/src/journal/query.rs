@@ -24,6 +24,8 @@ pub struct QueryJournal {
     pub limit: u32,
 }
 
+declare_read! { QueryJournal as it; since: LogVersion::FIRST, queue: it.queue.as_ref().map(id_of) }
+
 impl Answer for QueryJournal {
     type Input<'a> = (&'a Journal, &'a Queues);
     type Reply = Vec<Entry>;

@@ -1,37 +1,43 @@
-//! The Limiter's part of the log: its commands. Their results are in [`crate::types`].
+//! The registry of the Limiter's operations. The log knows each by its position, so new ones go at the end.
 
-use serde::{Deserialize, Serialize};
+operations! {
+    /// Limiter commands.
+    Limit, Limiter::apply_operation(limiter, cx: Context);
 
-use super::{
-    CreateOverride, CreateRule, Decrement, DeleteOverride, DeleteRule, HeartbeatHold, Increment, ReleaseHold,
-    SetCounter, UpdateOverride, UpdateRule,
-};
-
-/// Limiter commands.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Command {
     /// Adds a rule.
-    CreateRule(CreateRule),
+    CreateRule(it) => limiter.create_rule(it, cx),
+        RuleView = Outcome::Rule(rule) => rule;
     /// Changes a rule's limit or mode.
-    UpdateRule(UpdateRule),
+    UpdateRule(it) => limiter.update_rule(it, cx),
+        RuleView = Outcome::Rule(rule) => rule;
     /// Removes a rule and its overrides.
-    DeleteRule(DeleteRule),
+    DeleteRule(it) => limiter.delete_rule(it, cx),
+        () = Outcome::Deleted => ();
     /// Adds an override to a rule.
-    CreateOverride(CreateOverride),
+    CreateOverride(it) => limiter.create_override(it, cx),
+        OverrideView = Outcome::Override(override_) => override_;
     /// Changes an override's limit.
-    UpdateOverride(UpdateOverride),
+    UpdateOverride(it) => limiter.update_override(it, cx),
+        OverrideView = Outcome::Override(override_) => override_;
     /// Removes an override.
-    DeleteOverride(DeleteOverride),
+    DeleteOverride(it) => limiter.delete_override(it, cx),
+        () = Outcome::Deleted => ();
     /// Adds to a counter if every limit allows it.
-    Increment(Increment),
+    Increment(it) => limiter.increment(it, cx),
+        Incremented = Outcome::Incremented(incremented) => incremented;
     /// Subtracts from a counter.
-    Decrement(Decrement),
+    Decrement(it) => limiter.decrement(&it, cx),
+        CounterView = Outcome::Counter(counter) => counter;
     /// Sets a counter without checking any limit.
-    SetCounter(SetCounter),
+    SetCounter(it) => limiter.set_counter(&it, cx),
+        CounterView = Outcome::Counter(counter) => counter;
     /// Renews a hold's lease.
-    HeartbeatHold(HeartbeatHold),
+    HeartbeatHold(it) => limiter.heartbeat_hold(&it, cx),
+        Renewal = Outcome::Renewed { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back };
     /// Releases a hold.
-    ReleaseHold(ReleaseHold),
+    ReleaseHold(it) => limiter.release_hold(&it, cx),
+        u64 = Outcome::Released { amount } => amount;
     /// Counts a request under all its rate limits, or under none.
-    Check(super::commands::check::Check),
+    Check(it) => limiter.check(&it, cx),
+        Checked = Outcome::Checked(checked) => checked;
 }

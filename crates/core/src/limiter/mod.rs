@@ -156,20 +156,7 @@ impl Limiter {
     }
 
     pub(crate) fn apply(&mut self, command: Command, cx: &mut Context) -> Reply {
-        let reply = match command {
-            Command::CreateRule(command) => self.create_rule(command, cx),
-            Command::UpdateRule(command) => self.update_rule(command, cx),
-            Command::DeleteRule(command) => self.delete_rule(command, cx),
-            Command::CreateOverride(command) => self.create_override(command, cx),
-            Command::UpdateOverride(command) => self.update_override(command, cx),
-            Command::DeleteOverride(command) => self.delete_override(command, cx),
-            Command::Increment(command) => self.increment(command, cx),
-            Command::Check(command) => self.check(&command, cx),
-            Command::Decrement(command) => self.decrement(&command, cx),
-            Command::SetCounter(command) => self.set_counter(&command, cx),
-            Command::HeartbeatHold(command) => self.heartbeat_hold(&command, cx),
-            Command::ReleaseHold(command) => self.release_hold(&command, cx),
-        };
+        let reply = self.apply_operation(command, cx);
         // While a rule changes, a counter that changes may leave buckets, and make capacity available there.
         self.serve_due(Vec::new(), cx);
         reply

@@ -39,6 +39,21 @@ pub struct Acquire {
     pub within: Box<[Holding]>,
 }
 
+declare! {
+    Acquire as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::units(it.locks.len()),
+    new_keys: it.locks.iter().map(|lock| &lock.key_values),
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: true,
+    may_wait: it.wait_ms > 0,
+    queue: None,
+    route: RouteBy::Custom(it.locks.first().map(|lock| ("lock", &lock.key_values))),
+    journal: None,
+}
+
 /// A lock in an acquire.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct LockRequest {

@@ -22,6 +22,8 @@ pub struct CheckSession {
     pub condition: Filter,
 }
 
+declare_read! { CheckSession as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for CheckSession {
     type Input<'a> = &'a Locker;
     type Reply = bool;

@@ -17,6 +17,21 @@ pub struct CreateSession {
     pub owner: Option<Box<str>>,
 }
 
+declare! {
+    CreateSession as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: true,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Home,
+    journal: None,
+}
+
 impl Locker {
     pub(super) fn create_session(&mut self, command: CreateSession, cx: &mut Context) -> Reply {
         check_ttl(command.ttl_ms, cx.version)?;

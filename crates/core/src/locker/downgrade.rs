@@ -17,6 +17,21 @@ pub struct Downgrade {
     pub token: Option<Revision>,
 }
 
+declare! {
+    Downgrade as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Session(it.session),
+    journal: None,
+}
+
 impl Locker {
     pub(super) fn downgrade(&mut self, command: &Downgrade, cx: &mut Context) -> Reply {
         let (slot, token) = self.find_grant(command.lock, command.session, command.token, cx.now_ms)?;

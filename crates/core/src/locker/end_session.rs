@@ -12,6 +12,21 @@ pub struct EndSession {
     pub session: SessionId,
 }
 
+declare! {
+    EndSession as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Session(it.session),
+    journal: None,
+}
+
 impl Locker {
     pub(super) fn end_session(&mut self, command: &EndSession, cx: &mut Context) -> Reply {
         let slot = self.live_session(command.session, cx.now_ms)?;

@@ -17,6 +17,25 @@ pub struct ForceRelease {
     pub reason: Option<Box<str>>,
 }
 
+declare! {
+    ForceRelease as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Id(it.lock),
+    journal: Some(Change {
+        by: it.by.clone(),
+        reason: it.reason.clone(),
+        ..Change::new(Action::ForceReleased, Target::Lock(it.lock))
+    }),
+}
+
 impl Locker {
     pub(super) fn force_release(&mut self, command: ForceRelease, cx: &mut Context) -> Reply {
         check_label("by", command.by.as_deref())?;

@@ -13,6 +13,21 @@ pub struct HeartbeatSession {
     pub session: SessionId,
 }
 
+declare! {
+    HeartbeatSession as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::Renewal,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Session(it.session),
+    journal: None,
+}
+
 /// Renews the session's lease if the session still holds the lock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HeartbeatLock {
@@ -22,6 +37,21 @@ pub struct HeartbeatLock {
     pub session: SessionId,
     /// If given, the session must hold the lock with this token.
     pub token: Option<Revision>,
+}
+
+declare! {
+    HeartbeatLock as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::Renewal,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Session(it.session),
+    journal: None,
 }
 
 impl Locker {

@@ -164,6 +164,8 @@ pub struct QueryLockHistory {
     pub query: Query,
 }
 
+declare_read! { QueryLockHistory as it; since: LogVersion::FIRST, queue: None }
+
 /// A past holder of a lock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PastHolder {

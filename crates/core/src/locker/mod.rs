@@ -64,7 +64,7 @@ use willow_model::{
 use willow_query::{Index, Options};
 
 use crate::{
-    Context, Reply,
+    Context,
     context::{changes::NewChanges, jobs::Job, timer::Timer},
     table::{Slot, Snapshot, Table},
 };
@@ -95,19 +95,6 @@ impl Default for LockIndex {
 }
 
 impl Locker {
-    pub(crate) fn apply(&mut self, command: Command, cx: &mut Context) -> Reply {
-        match command {
-            Command::CreateSession(command) => self.create_session(command, cx),
-            Command::Acquire(command) => self.acquire(command, cx),
-            Command::Release(command) => self.release(&command, cx),
-            Command::Downgrade(command) => self.downgrade(&command, cx),
-            Command::HeartbeatLock(command) => self.heartbeat_lock(&command, cx),
-            Command::HeartbeatSession(command) => self.heartbeat_session(&command, cx),
-            Command::EndSession(command) => self.end_session(&command, cx),
-            Command::ForceRelease(command) => self.force_release(command, cx),
-        }
-    }
-
     /// Number of locks in use.
     #[must_use]
     pub fn len(&self) -> usize {

@@ -24,6 +24,8 @@ pub struct QuerySessions {
     pub query: Query,
 }
 
+declare_read! { QuerySessions as it; since: LogVersion::FIRST, queue: None }
+
 /// A session, without its secret id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ListedSession {

@@ -17,6 +17,21 @@ pub struct Release {
     pub token: Option<Revision>,
 }
 
+declare! {
+    Release as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Session(it.session),
+    journal: None,
+}
+
 impl Locker {
     pub(super) fn release(&mut self, command: &Release, cx: &mut Context) -> Reply {
         let (lock, token) = self.find_grant(command.lock, command.session, command.token, cx.now_ms)?;

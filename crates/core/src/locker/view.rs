@@ -71,6 +71,8 @@ pub struct GetLock {
     pub lock: Id,
 }
 
+declare_read! { GetLock as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for GetLock {
     type Input<'a> = &'a Locker;
     type Reply = View;
@@ -88,6 +90,8 @@ pub struct QueryLocks {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QueryLocks as it; since: LogVersion::FIRST, queue: None }
 
 impl Answer for QueryLocks {
     type Input<'a> = &'a Locker;
@@ -108,6 +112,8 @@ pub struct ValidateLock {
     /// The token.
     pub token: Revision,
 }
+
+declare_read! { ValidateLock as it; since: LogVersion::FIRST, queue: None }
 
 impl Answer for ValidateLock {
     type Input<'a> = &'a Locker;

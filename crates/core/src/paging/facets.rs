@@ -50,6 +50,12 @@ pub struct FindFacets {
     pub values: u32,
 }
 
+declare_read! {
+    FindFacets as it;
+    since: Feature::RuleFields.since_if(it.of == FacetsOf::Rules && it.has_fields()),
+    queue: it.of.queue(),
+}
+
 /// The progress of [`FindFacets`].
 #[derive(Debug, Default)]
 pub struct FacetRead {

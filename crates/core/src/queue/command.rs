@@ -1,135 +1,113 @@
-//! The Queue's part of the log: its commands. Their results are in [`crate::types`].
+//! The registry of the Queue's operations. The log knows each by its position, so new ones go at the end.
 
-use serde::{Deserialize, Serialize};
-use willow_model::Id;
-use willow_query::Query;
+use crate::limiter::Renewal;
 
-use super::{
-    Ack, AddDueItem, AwaitResult, Cancel, CancelItem, ChangeItemGroup, ConfigureQueue, CreateItemGroup, CreateQueue,
-    DeleteChannel, DeleteQueue, DeleteSchedule, Dequeue, Enqueue, Extend, Nack, PatchMetadata, PatchQueue, Pause,
-    PauseSchedule, PrepareChannel, Purge, PurgeDeadLetters, Redrive, Release, Reschedule, ResolveSources, Resume,
-    SetSchedule, Settle, TaintChannels, UpdateQueue,
-};
-use crate::ids::{id_of, queue_id};
+operations! {
+    /// Queue commands.
+    Queue, Queues::apply(queues, limiter: Limiter, cx: Context);
 
-/// Queue commands.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub enum Command {
     /// Adds a queue.
-    CreateQueue(CreateQueue),
+    CreateQueue(it) => queues.create_queue(it, cx),
+        QueueView = Outcome::Queue(queue) => *queue;
     /// Replaces a queue's settings.
-    UpdateQueue(UpdateQueue),
+    UpdateQueue(it) => queues.update_queue(it, cx),
+        QueueView = Outcome::Queue(queue) => *queue;
     /// Changes some settings of a queue.
-    PatchQueue(PatchQueue),
+    PatchQueue(it) => queues.patch_queue(&it, cx),
+        QueueView = Outcome::Queue(queue) => *queue;
     /// Deletes a queue. Callers no longer see it at once; its rows are removed in steps.
-    DeleteQueue(DeleteQueue),
+    DeleteQueue(it) => queues.delete_queue(&it, limiter, cx),
+        () = Outcome::Deleting => ();
     /// Adds items, or updates waiting ones.
-    Enqueue(Enqueue),
+    Enqueue(it) => queues.enqueue(it, limiter, cx),
+        Vec<Result<Enqueued, Error>> = Outcome::Enqueued(answers) => answers;
     /// Takes items.
-    Dequeue(Dequeue),
+    Dequeue(it) => queues.dequeue(it, limiter, cx),
+        Vec<Delivery> = Outcome::Dequeued(deliveries) => deliveries;
     /// Acknowledges items.
-    Ack(Ack),
+    Ack(it) => queues.ack(&it, limiter, cx),
+        Vec<Result<(), Error>> = Outcome::Acked(answers) => answers;
     /// Reports that an item failed. It is tried again or becomes a dead letter.
-    Nack(Nack),
+    Nack(it) => queues.nack(it, limiter, cx),
+        Nacked = Outcome::Nacked(nacked) => nacked;
     /// Returns an item without counting the attempt.
-    Release(Release),
+    Release(it) => queues.release(&it, limiter, cx),
+        () = Outcome::Released => ();
     /// Renews an item's lease.
-    Extend(Extend),
+    Extend(it) => queues.extend(&it, limiter, cx),
+        Renewal = Outcome::Extended { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back };
     /// Changes a channel's metadata and taints.
-    PatchMetadata(PatchMetadata),
+    PatchMetadata(it) => queues.patch_metadata(it, limiter, cx),
+        Option<ChannelView> = Outcome::Channel(channel) => channel;
     /// Removes a channel's waiting items and its metadata.
-    DeleteChannel(DeleteChannel),
+    DeleteChannel(it) => queues.delete_channel(&it, limiter, cx),
+        Removed = Outcome::Removed(removed) => removed;
     /// Stops delivering items, or stops accepting new ones.
-    Pause(Pause),
+    Pause(it) => queues.pause(it, cx),
+        () = Outcome::Paused => ();
     /// Ends a pause.
-    Resume(Resume),
+    Resume(it) => queues.resume(&it, limiter, cx),
+        () = Outcome::Paused => ();
     /// Removes waiting and delayed items by query.
-    Purge(Purge),
+    Purge(it) => queues.purge(it, limiter, cx),
+        Removed = Outcome::Removed(removed) => removed;
     /// Moves dead letters back to their channels.
-    Redrive(Redrive),
+    Redrive(it) => queues.redrive(&it, limiter, cx),
+        Redriven = Outcome::Redriven(redriven) => redriven;
     /// Removes dead letters.
-    PurgeDeadLetters(PurgeDeadLetters),
+    PurgeDeadLetters(it) => queues.purge_dead_letters(&it, limiter, cx),
+        Removed = Outcome::Removed(removed) => removed;
     /// Settles deliveries, and takes the next items.
-    Settle(Settle),
+    Settle(it) => queues.settle(it, limiter, cx),
+        SettleReply = Outcome::Settled(reply) => reply;
     /// Removes an item, or stops the work on it.
-    CancelItem(CancelItem),
+    CancelItem(it) => queues.cancel_item(&it, limiter, cx),
+        ItemCancelled = Outcome::ItemCancelled(cancelled) => cancelled;
     /// Removes items by query, and stops the work on them.
-    Cancel(Cancel),
+    Cancel(it) => queues.cancel(it, limiter, cx),
+        Removed = Outcome::Removed(removed) => removed;
     /// Changes the metadata and taints of a channel, which may not exist yet.
-    PrepareChannel(PrepareChannel),
+    PrepareChannel(it) => queues.prepare_channel(it, limiter, cx),
+        Option<ChannelView> = Outcome::Channel(channel) => channel;
     /// Adds an item again and again.
-    SetSchedule(SetSchedule),
+    SetSchedule(it) => queues.set_schedule(it, cx),
+        () = Outcome::Scheduled => ();
     /// Ends this.
-    DeleteSchedule(DeleteSchedule),
+    DeleteSchedule(it) => queues.delete_schedule(&it, cx),
+        () = Outcome::Scheduled => ();
     /// Adds a recurring item that is due.
-    AddDueItem(AddDueItem),
+    AddDueItem(it) => queues.add_due_item(&it, limiter, cx),
+        () = Outcome::Scheduled => ();
     /// Brings items forward.
-    Reschedule(Reschedule),
+    Reschedule(it) => queues.reschedule(it, limiter, cx),
+        Rescheduled = Outcome::Rescheduled(rescheduled) => rescheduled;
     /// Creates or changes a queue, and the size of its history.
-    ConfigureQueue(ConfigureQueue),
+    ConfigureQueue(it) => queues.configure_queue(it, cx),
+        QueueView = Outcome::Queue(queue) => *queue;
     /// Taints all channels that match a query.
-    TaintChannels(TaintChannels),
+    TaintChannels(it) => queues.taint_channels(it, cx),
+        () = Outcome::ChannelsTainted => ();
     /// Settles positions of a source that are in doubt.
-    ResolveSources(ResolveSources),
+    ResolveSources(it) => queues.resolve_sources(it, cx),
+        Vec<Resolved> = Outcome::SourcesResolved(answers) => answers;
     /// Records a wait for the result of an item.
-    AwaitResult(AwaitResult),
+    AwaitResult(it) => queues.await_result(it, cx),
+        () = Outcome::Awaited => ();
     /// Pauses or resumes a schedule.
-    PauseSchedule(PauseSchedule),
+    PauseSchedule(it) => queues.pause_schedule(&it, cx),
+        () = Outcome::Scheduled => ();
     /// Creates an item group.
-    CreateItemGroup(CreateItemGroup),
+    CreateItemGroup(it) => queues.create_group(it, cx),
+        ItemGroupView = Outcome::ItemGroup(group) => group;
     /// Seals, cancels, retries or deletes an item group.
-    ChangeItemGroup(ChangeItemGroup),
+    ChangeItemGroup(it) => queues.change_group(&it, limiter, cx),
+        ItemGroupView = Outcome::ItemGroup(group) => group;
 }
 
 impl Command {
     /// The id of the queue that the command is about. Item groups belong to no queue.
     #[must_use]
     pub fn queue(&self) -> Option<Id> {
-        Some(match self {
-            Self::CreateQueue(command) => queue_id(&command.name),
-            Self::UpdateQueue(command) => id_of(&command.queue),
-            Self::PatchQueue(command) => id_of(&command.queue),
-            Self::DeleteQueue(command) => id_of(&command.queue),
-            Self::Enqueue(command) => id_of(&command.queue),
-            Self::Dequeue(command) => id_of(&command.queue),
-            Self::Ack(command) => id_of(&command.queue),
-            Self::Nack(command) => id_of(&command.queue),
-            Self::Release(command) => id_of(&command.queue),
-            Self::Extend(command) => id_of(&command.queue),
-            Self::PatchMetadata(command) => id_of(&command.queue),
-            Self::DeleteChannel(command) => id_of(&command.queue),
-            Self::Pause(command) => id_of(&command.queue),
-            Self::Resume(command) => id_of(&command.queue),
-            Self::Purge(command) => id_of(&command.queue),
-            Self::Redrive(command) => id_of(&command.queue),
-            Self::PurgeDeadLetters(command) => id_of(&command.queue),
-            Self::Settle(command) => id_of(&command.queue),
-            Self::CancelItem(command) => id_of(&command.queue),
-            Self::Cancel(command) => id_of(&command.queue),
-            Self::PrepareChannel(command) => id_of(&command.queue),
-            Self::SetSchedule(command) => id_of(&command.queue),
-            Self::DeleteSchedule(command) => id_of(&command.queue),
-            Self::AddDueItem(command) => id_of(&command.queue),
-            Self::Reschedule(command) => id_of(&command.queue),
-            Self::ConfigureQueue(command) => command.queue(),
-            Self::TaintChannels(command) => id_of(&command.queue),
-            Self::ResolveSources(command) => id_of(&command.queue),
-            Self::AwaitResult(command) => id_of(&command.queue),
-            Self::PauseSchedule(command) => id_of(&command.queue),
-            Self::CreateItemGroup(_) | Self::ChangeItemGroup(_) => return None,
-        })
-    }
-
-    /// The query of the command, if it has one.
-    pub(crate) fn query(&self) -> Option<&Query> {
-        match self {
-            Self::Dequeue(command) => Some(&command.query),
-            Self::Pause(command) => command.query.as_ref(),
-            Self::Resume(command) => command.query.as_ref(),
-            Self::Purge(command) => command.query.as_ref(),
-            Self::Redrive(command) => command.query.as_ref(),
-            Self::PurgeDeadLetters(command) => command.query.as_ref(),
-            _ => None,
-        }
+        self.declaration().queue()
     }
 }

@@ -123,7 +123,7 @@ use willow_query::{Index, Options};
 
 use crate::partition_map::ValueHash;
 use crate::{
-    Context, Reply,
+    Context,
     access::identity::IdentityNumber,
     context::{changes::NewChanges, jobs::Job, timer::Timer},
     cursor::Cursors,
@@ -296,43 +296,6 @@ mod tables {
 }
 
 impl Queues {
-    pub(crate) fn apply(&mut self, command: Command, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        match command {
-            Command::CreateQueue(command) => self.create_queue(command, cx),
-            Command::UpdateQueue(command) => self.update_queue(command, cx),
-            Command::PatchQueue(command) => self.patch_queue(&command, cx),
-            Command::DeleteQueue(command) => self.delete_queue(&command, limiter, cx),
-            Command::Enqueue(command) => self.enqueue(command, limiter, cx),
-            Command::Dequeue(command) => self.dequeue(command, limiter, cx),
-            Command::Ack(command) => self.ack(&command, limiter, cx),
-            Command::Nack(command) => self.nack(command, limiter, cx),
-            Command::Release(command) => self.release(&command, limiter, cx),
-            Command::Extend(command) => self.extend(&command, limiter, cx),
-            Command::PatchMetadata(command) => self.patch_metadata(command, limiter, cx),
-            Command::DeleteChannel(command) => self.delete_channel(&command, limiter, cx),
-            Command::Pause(command) => self.pause(command, cx),
-            Command::Resume(command) => self.resume(&command, limiter, cx),
-            Command::Purge(command) => self.purge(command, limiter, cx),
-            Command::Redrive(command) => self.redrive(&command, limiter, cx),
-            Command::PurgeDeadLetters(command) => self.purge_dead_letters(&command, limiter, cx),
-            Command::Settle(command) => self.settle(command, limiter, cx),
-            Command::CancelItem(command) => self.cancel_item(&command, limiter, cx),
-            Command::Cancel(command) => self.cancel(command, limiter, cx),
-            Command::PrepareChannel(command) => self.prepare_channel(command, limiter, cx),
-            Command::SetSchedule(command) => self.set_schedule(command, cx),
-            Command::DeleteSchedule(command) => self.delete_schedule(&command, cx),
-            Command::AddDueItem(command) => self.add_due_item(&command, limiter, cx),
-            Command::Reschedule(command) => self.reschedule(command, limiter, cx),
-            Command::ConfigureQueue(command) => self.configure_queue(command, cx),
-            Command::TaintChannels(command) => self.taint_channels(command, cx),
-            Command::ResolveSources(command) => self.resolve_sources(command, cx),
-            Command::AwaitResult(command) => self.await_result(command, cx),
-            Command::PauseSchedule(command) => self.pause_schedule(&command, cx),
-            Command::CreateItemGroup(command) => self.create_group(command, cx),
-            Command::ChangeItemGroup(command) => self.change_group(&command, limiter, cx),
-        }
-    }
-
     /// Tables with their snapshot tags.
     pub(crate) fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
         let (fair_keys, fair_caches) = self.fair_keys.tables();

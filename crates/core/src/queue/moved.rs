@@ -130,6 +130,8 @@ impl Queues {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetIsolatedQueues;
 
+declare_read! { GetIsolatedQueues as it; since: Feature::IsolatedReads.since(), queue: None }
+
 impl Answer for GetIsolatedQueues {
     type Input<'a> = &'a Queues;
     type Reply = Vec<(Box<str>, SpaceNumber)>;

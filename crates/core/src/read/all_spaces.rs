@@ -49,6 +49,11 @@ pub type PartOfCounters = PartOf<QueryCounters>;
 /// Reads one space's part of a page of queues.
 pub type PartOfQueues = PartOf<QueryQueues>;
 
+declare_read! { PartOfLocks as it; since: LogVersion::FIRST, queue: None }
+declare_read! { PartOfRules as it; since: LogVersion::FIRST, queue: None }
+declare_read! { PartOfCounters as it; since: LogVersion::FIRST, queue: None }
+declare_read! { PartOfQueues as it; since: LogVersion::FIRST, queue: None }
+
 /// One space's part of a page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Part<V> {
@@ -150,6 +155,8 @@ impl<Q: Collection> Answer for PartOf<Q> {
 /// the key of the space `default`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetPageTokenKey;
+
+declare_read! { GetPageTokenKey as it; since: LogVersion::FIRST, queue: None }
 
 /// The key of page tokens over all spaces.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,6 +23,8 @@ pub struct BucketsAfter {
     pub rate_limits: Filter,
 }
 
+declare_read! { BucketsAfter as it; since: Feature::IsolatedReads.since(), queue: None }
+
 /// Reads one space's part of a page of counters. Unlike [`PartOf`], it supports fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountersAfter {
@@ -31,6 +33,8 @@ pub struct CountersAfter {
     /// The part starts after this position.
     pub after: Option<Position>,
 }
+
+declare_read! { CountersAfter as it; since: Feature::IsolatedReads.since(), queue: None }
 
 impl Answer for BucketsAfter {
     type Input<'a> = &'a Space;

@@ -31,6 +31,8 @@ impl Answer for GetLoans {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetCeilings(pub MappedPartition);
 
+declare_read! { GetCeilings as it; since: Feature::LoanCeilings.since(), queue: None }
+
 impl Answer for GetCeilings {
     type Input<'a> = &'a Space;
     type Reply = Option<Ceilings>;

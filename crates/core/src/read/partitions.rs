@@ -33,6 +33,8 @@ pub struct RoutedRead {
     pub totals: Vec<TotalUsage>,
 }
 
+declare_read! { RoutedRead as it; since: it.read.since().max(Feature::Partitions.since()), queue: None }
+
 /// Where a partition's part of a page starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PageStart {
@@ -108,6 +110,8 @@ impl State {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetPartition;
 
+declare_read! { GetPartition as it; since: LogVersion::FIRST, queue: None }
+
 /// The answer to [`GetPartition`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct PartitionView {
@@ -157,6 +161,8 @@ pub struct Locate {
     pub request: Option<RequestId>,
 }
 
+declare_read! { Locate as it; since: LogVersion::FIRST, queue: None }
+
 /// The answer to [`Locate`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Location {
@@ -199,6 +205,8 @@ pub struct FindWork {
     /// The ids under which an earlier attempt may have been recorded.
     pub requests: Vec<RequestId>,
 }
+
+declare_read! { FindWork as it; since: LogVersion::FIRST, queue: None }
 
 /// The answer to [`FindWork`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -251,6 +259,8 @@ impl Answer for FindWork {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetSharedCursor(pub [u8; 16]);
 
+declare_read! { GetSharedCursor as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for GetSharedCursor {
     type Input<'a> = &'a Space;
     type Reply = Option<(Position, Revision)>;
@@ -264,6 +274,8 @@ impl Answer for GetSharedCursor {
 /// Reads which values have the most operations and the most items in a partition.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetLoad;
+
+declare_read! { GetLoad as it; since: LogVersion::FIRST, queue: None }
 
 /// The load of one value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

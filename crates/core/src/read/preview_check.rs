@@ -17,6 +17,8 @@ pub struct PreviewCheck {
     pub request: Option<RequestId>,
 }
 
+declare_read! { PreviewCheck as it; since: Feature::Checks.since(), queue: None }
+
 impl Answer for PreviewCheck {
     type Input<'a> = &'a Space;
     type Reply = Option<Checked>;

@@ -12,6 +12,8 @@ use crate::limiter::{Check, CheckEntry};
 use crate::partition::{Expectation, HashRange, PartitionCommand, RowPosition, Transfer};
 use crate::{
     Batch, Command, Envelope, LogVersion, SpaceNumber,
+    changes::Followed,
+    ids::id_of,
     limiter::{CreateOverride, CreateRule, NamedBucket, RuleMode, Selector},
     locker::{self, Acquire, LockRequest},
     machine,

@@ -27,6 +27,8 @@ const BYTES_PER_ROW: u64 = 1024;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckPartitioning(pub Key);
 
+declare_read! { CheckPartitioning as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for CheckPartitioning {
     type Input<'a> = &'a Space;
     type Reply = ();
@@ -57,6 +59,8 @@ pub struct MeasureRange {
     /// The size of one transfer.
     pub max_rows: u64,
 }
+
+declare_read! { MeasureRange as it; since: LogVersion::FIRST, queue: None }
 
 /// The answer to [`MeasureRange`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -126,6 +130,8 @@ pub struct ExportRows {
     /// The most rows.
     pub max_rows: u32,
 }
+
+declare_read! { ExportRows as it; since: LogVersion::FIRST, queue: None }
 
 impl Answer for ExportRows {
     type Input<'a> = &'a Space;

@@ -67,7 +67,7 @@ pub enum Order {
 }
 
 impl Order {
-    /// The values of this key take turns. These values have so many in a row, and all others one.
+    /// A weighted round robin over the values of this key. Values that are not listed have the weight 1.
     #[must_use]
     pub fn fair(key: Key, weights: Vec<(Value, u32)>) -> Self {
         Self::Fair(Box::new(Fair { key, weights }))

@@ -6,6 +6,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use willow_model::{Id, KeyValues, words::Position};
 
 use super::{costs::Costs, item_group::Member};
+use crate::{Feature, LogVersion};
 
 /// A new item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -43,6 +44,12 @@ pub struct NewItem {
 }
 
 impl NewItem {
+    /// The first version of the log that has its kinds of dependencies.
+    pub(crate) fn since(&self) -> LogVersion {
+        let is_older = |other: &Other| matches!(other, Other::Item(_) | Other::Channel(_));
+        Feature::ItemGroups.since_if(!self.dependencies().iter().all(is_older))
+    }
+
     /// What it waits for.
     #[must_use]
     pub fn dependencies(&self) -> &[Other] {

@@ -6,7 +6,10 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Holding, Id, KeyValues, Revision};
 
 use super::costs::{Costs, Unit};
-use crate::limiter::{commands::create_rule::RuleMode, state::calendar::CalendarPeriod};
+use crate::{
+    Feature, LogVersion,
+    limiter::{commands::create_rule::RuleMode, state::calendar::CalendarPeriod},
+};
 
 /// Results of Limiter commands.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -59,6 +62,12 @@ pub enum Limit {
 }
 
 impl Limit {
+    /// The first version of the log that has such a limit.
+    pub(crate) fn since(&self) -> LogVersion {
+        let is_yearly = self.calendar() == Some(CalendarPeriod::Year);
+        Feature::YearlyQuotas.since_if(is_yearly).max(Feature::RateLimits.since_if(self.per_ms().is_some()))
+    }
+
     /// With a window, if one is given.
     #[must_use]
     pub const fn new(limit: Option<u64>, per_ms: Option<u64>) -> Self {

@@ -13,6 +13,11 @@ use super::item::Data;
 /// Data of at most so many bytes stays in its row. For less, a read from disk would cost more than the memory is worth.
 pub const INLINE_BYTES: usize = 1024;
 
+/// Whether this data is too large for a row.
+pub(crate) fn is_payload(data: &Data) -> bool {
+    data.len() > INLINE_BYTES
+}
+
 /// Names data in the payload store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct PayloadRef {

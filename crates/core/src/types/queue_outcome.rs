@@ -301,6 +301,28 @@ pub struct Rescheduled {
     pub continuing: bool,
 }
 
+/// These add up the outcomes of an operation in several partitions.
+impl Outcome {
+    pub(crate) fn add_removed(&mut self, part: Self) {
+        if let (Self::Removed(sum), Self::Removed(part)) = (self, part) {
+            *sum = Removed { items: sum.items + part.items, continuing: sum.continuing || part.continuing };
+        }
+    }
+
+    pub(crate) fn add_rescheduled(&mut self, part: Self) {
+        if let (Self::Rescheduled(sum), Self::Rescheduled(part)) = (self, part) {
+            *sum = Rescheduled { items: sum.items + part.items, continuing: sum.continuing || part.continuing };
+        }
+    }
+
+    pub(crate) fn add_redriven(&mut self, part: Self) {
+        if let (Self::Redriven(sum), Self::Redriven(part)) = (self, part) {
+            let (items, blocked) = (sum.items + part.items, sum.blocked + part.blocked);
+            *sum = Redriven { items, more: sum.more || part.more, blocked };
+        }
+    }
+}
+
 /// What happened to a cancelled item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ItemCancelled {

@@ -16,8 +16,7 @@ mod tests;
 
 use std::sync::Arc;
 
-use willow_core::payload::INLINE_BYTES;
-use willow_core::queue::{self, Data, Settlement, Settling};
+use willow_core::command::Payloads;
 use willow_core::{Command, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 use willow_storage::log::Capacity;
@@ -73,30 +72,11 @@ const fn level(is_low: bool, refuses_results: bool) -> MemoryUse {
 
 /// The level from which a node refuses this command. `None` if it adds nothing to the payload store.
 fn refused_from(command: &Command) -> Option<MemoryUse> {
-    let Command::Queue(command) = command.itself() else { return None };
-    match command {
-        queue::Command::Enqueue(_) => Some(MemoryUse::High),
-        _ if bugs::is_on(Bug::ResultsIgnoreReserve) => None,
-        queue::Command::Settle(settle) => settle.settlements.iter().any(has_payload).then_some(MemoryUse::Full),
-        queue::Command::Redrive(redrive) => {
-            redrive.corrected.as_ref().is_some_and(|corrected| is_payload(&corrected.data)).then_some(MemoryUse::High)
-        }
-        _ => None,
+    match command.payloads() {
+        Payloads::None => None,
+        Payloads::Items => Some(MemoryUse::High),
+        Payloads::Results => Some(MemoryUse::Full).filter(|_| !bugs::is_on(Bug::ResultsIgnoreReserve)),
     }
-}
-
-/// Whether its result, its checkpoint or its traceback goes to the payload store.
-pub(super) fn has_payload(settlement: &Settlement) -> bool {
-    let output = match &settlement.how {
-        Settling::Ack { output, .. } | Settling::Nack { output, .. } => output.as_ref(),
-        Settling::Release | Settling::ReleaseUnstarted | Settling::Extend { .. } | Settling::Snooze { .. } => None,
-    };
-    let reported = settlement.report.iter().flat_map(|report| [&report.checkpoint, &report.traceback]).flatten();
-    output.into_iter().chain(reported).any(is_payload)
-}
-
-fn is_payload(data: &Data) -> bool {
-    data.len() > INLINE_BYTES
 }
 
 impl Node {

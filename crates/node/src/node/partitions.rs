@@ -95,7 +95,7 @@ impl PartitionedSpaces {
                 enqueue.items.iter().map(|item| owner(&item.key_values)).collect()
             }
             Command::Queue(willow_core::queue::Command::Settle(settle)) => {
-                let large = settle.settlements.iter().filter(|it| super::disk_reserve::has_payload(it));
+                let large = settle.settlements.iter().filter(|it| it.has_payload());
                 Some(large.flat_map(|it| owners_of_item(it.delivered.item)).collect())
             }
             Command::Queue(willow_core::queue::Command::Redrive(redrive)) => {

@@ -7,6 +7,7 @@ use super::{super::Scope, *};
 use crate::{
     Feature,
     access::{Command, CreateIdentity, Quotas, identity::GRANTS},
+    declaration::Declaration as _,
     ids::{Selector, queue_id},
 };
 

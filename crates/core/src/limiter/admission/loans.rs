@@ -129,6 +129,8 @@ pub struct GetLoans {
     pub wait_ms: u64,
 }
 
+declare_read! { GetLoans as it; since: LogVersion::FIRST, queue: None }
+
 /// The answer to [`GetLoans`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LoanReport {

@@ -43,6 +43,21 @@ pub struct Check {
     pub bound: WindowBound,
 }
 
+declare! {
+    Check as it;
+    since: Feature::Checks.since(),
+    cost: ApplyCost::units(it.entries.len()),
+    new_keys: it.entries.iter().map(|entry| &entry.key_values),
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Custom(None),
+    journal: None,
+}
+
 /// One set of key values of a check.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckEntry {

@@ -39,6 +39,21 @@ pub struct CreateOverride {
     pub anchor: Option<AnchorDate>,
 }
 
+declare! {
+    CreateOverride as it;
+    since: since_matching(&it.key_values),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: true,
+    queue: None,
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Created, Target::Override(it.rule.clone(), Selector::Name(it.name.clone())))),
+}
+
 impl Limiter {
     pub(in crate::limiter) fn create_override(&mut self, command: CreateOverride, cx: &mut Context) -> Reply {
         let CreateOverride { rule, name, key_values, limit, guarantee, anchor } = command;

@@ -54,6 +54,21 @@ pub struct CreateRule {
     pub anchor: Option<AnchorDate>,
 }
 
+declare! {
+    CreateRule as it;
+    since: it.limit.since().max(since_matching(&it.key_values)),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: true,
+    queue: None,
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Created, Target::Rule(Selector::Name(it.name.clone())))),
+}
+
 impl CreateRule {
     /// The id that the rule has, or would have, if no other has its key values.
     #[must_use]

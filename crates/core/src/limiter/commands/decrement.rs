@@ -25,6 +25,21 @@ pub struct Decrement {
     pub costs: Costs,
 }
 
+declare! {
+    Decrement as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [&it.key_values],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Resource(("counter", &it.key_values)),
+    journal: None,
+}
+
 impl Limiter {
     pub(in crate::limiter) fn decrement(&mut self, command: &Decrement, cx: &mut Context) -> Reply {
         check_amount(command.amount)?;

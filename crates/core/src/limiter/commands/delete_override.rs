@@ -25,6 +25,21 @@ pub struct DeleteOverride {
     pub if_match: Option<Revision>,
 }
 
+declare! {
+    DeleteOverride as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: true,
+    queue: None,
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Deleted, Target::Override(it.rule.clone(), it.override_.clone()))),
+}
+
 impl Limiter {
     pub(in crate::limiter) fn delete_override(&mut self, command: DeleteOverride, cx: &mut Context) -> Reply {
         let DeleteOverride { rule, override_, if_match } = command;

@@ -23,6 +23,21 @@ pub struct DeleteRule {
     pub if_match: Option<Revision>,
 }
 
+declare! {
+    DeleteRule as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: true,
+    queue: None,
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Deleted, Target::Rule(it.rule.clone()))),
+}
+
 impl Limiter {
     pub(in crate::limiter) fn delete_rule(&mut self, command: DeleteRule, cx: &mut Context) -> Reply {
         let DeleteRule { rule, if_match } = command;

@@ -20,6 +20,21 @@ pub struct HeartbeatHold {
     pub ttl_ms: Option<u64>,
 }
 
+declare! {
+    HeartbeatHold as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::Renewal,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Id(it.hold),
+    journal: None,
+}
+
 impl Limiter {
     pub(in crate::limiter) fn heartbeat_hold(&mut self, command: &HeartbeatHold, cx: &mut Context) -> Reply {
         command.ttl_ms.map_or(Ok(()), |ttl_ms| check_ttl(ttl_ms, cx.version))?;

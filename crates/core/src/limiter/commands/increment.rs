@@ -12,6 +12,21 @@ use crate::{
     types::limit::{Increment, Outcome},
 };
 
+declare! {
+    Increment as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [&it.key_values],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: true,
+    may_wait: it.wait_ms > 0,
+    queue: None,
+    route: RouteBy::Custom(Some(("counter", &it.key_values))),
+    journal: None,
+}
+
 impl Limiter {
     pub(in crate::limiter) fn increment(&mut self, command: Increment, cx: &mut Context) -> Reply {
         check_amount(command.amount)?;

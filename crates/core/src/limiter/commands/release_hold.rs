@@ -22,6 +22,21 @@ pub struct ReleaseHold {
     pub used: Costs,
 }
 
+declare! {
+    ReleaseHold as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Id(it.hold),
+    journal: None,
+}
+
 impl Limiter {
     pub(in crate::limiter) fn release_hold(&mut self, command: &ReleaseHold, cx: &mut Context) -> Reply {
         command.used.check_usage().map_err(|bounds| out_of_bounds("used", &bounds))?;

@@ -27,6 +27,21 @@ pub struct SetCounter {
     pub unit: Option<Unit>,
 }
 
+declare! {
+    SetCounter as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [&it.key_values],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Custom(Some(("counter", &it.key_values))),
+    journal: None,
+}
+
 impl Limiter {
     pub(in crate::limiter) fn set_counter(&mut self, command: &SetCounter, cx: &mut Context) -> Reply {
         let amount = (!command.only_begun).then_some(command.amount);

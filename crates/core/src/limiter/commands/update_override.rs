@@ -36,6 +36,21 @@ pub struct UpdateOverride {
     pub anchor: Option<AnchorDate>,
 }
 
+declare! {
+    UpdateOverride as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Updated, Target::Override(it.rule.clone(), it.override_.clone()))),
+}
+
 impl Limiter {
     pub(in crate::limiter) fn update_override(&mut self, command: UpdateOverride, cx: &mut Context) -> Reply {
         let UpdateOverride { rule, override_, name, key_values, limit, if_match, guarantee, anchor } = command;

@@ -41,6 +41,21 @@ pub struct UpdateRule {
     pub anchor: Option<AnchorDate>,
 }
 
+declare! {
+    UpdateRule as it;
+    since: it.limit.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Updated, Target::Rule(it.rule.clone()))),
+}
+
 impl Limiter {
     pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {
         let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor } = command;

@@ -19,6 +19,8 @@ pub struct CheckHold {
     pub condition: Filter,
 }
 
+declare_read! { CheckHold as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for CheckHold {
     type Input<'a> = &'a Limiter;
     type Reply = bool;

@@ -125,5 +125,7 @@ pub struct ExplainLimits {
     pub costs: Costs,
 }
 
+declare_read! { ExplainLimits as it; since: LogVersion::FIRST, queue: None }
+
 /// Rules listed in one explanation.
 pub const EXPLAINED_RULES: usize = 1000;

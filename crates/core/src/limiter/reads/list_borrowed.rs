@@ -17,6 +17,8 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListBorrowed;
 
+declare_read! { ListBorrowed as it; since: Feature::LoanCeilings.since(), queue: None }
+
 /// The answer to [`ListBorrowed`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Borrowed {

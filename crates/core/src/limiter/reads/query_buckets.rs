@@ -36,6 +36,8 @@ pub struct QueryBuckets {
     pub of_rules: Filter,
 }
 
+declare_read! { QueryBuckets as it; since: LogVersion::FIRST, queue: None }
+
 /// A bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct BucketView {

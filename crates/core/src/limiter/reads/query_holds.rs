@@ -26,6 +26,8 @@ pub struct QueryHolds {
     pub query: Query,
 }
 
+declare_read! { QueryHolds as it; since: LogVersion::FIRST, queue: None }
+
 /// A hold, without its secret id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListedHold {

@@ -2,22 +2,22 @@
 
 use crate::{
     limiter::{Limiter, Selector},
-    types::journal::{Found, Settings, Thing},
+    types::journal::{Settings, SettingsSnapshot, Thing},
 };
 
 impl Limiter {
     /// A rule that is not being deleted.
-    pub(crate) fn find_rule(&self, rule: &Selector) -> Option<Found> {
+    pub(crate) fn find_rule(&self, rule: &Selector) -> Option<SettingsSnapshot> {
         let rule = self.rule_set.rule(self.rule_set.find_live_rule(rule).ok()?);
         let (name, key_values) = (Some(rule.name.clone()), Some(rule.key_values.clone()));
         let thing = Thing { id: Some(rule.id), name, parent: None, key_values };
         let settings =
             Settings::Limit { name: rule.name.clone(), limit: rule.limit, mode: Some(rule.mode), guarantee: None };
-        Some(Found { thing, settings: Some(settings) })
+        Some(SettingsSnapshot { thing, settings: Some(settings) })
     }
 
     /// An override that is not being deleted.
-    pub(crate) fn find_override(&self, rule: &Selector, override_: &Selector) -> Option<Found> {
+    pub(crate) fn find_override(&self, rule: &Selector, override_: &Selector) -> Option<SettingsSnapshot> {
         let slot = self.rule_set.find_live_rule(rule).ok()?;
         let override_ = self.rule_set.override_(self.rule_set.find_live_override(slot, override_).ok()?);
         let rule = self.rule_set.rule(slot);
@@ -29,6 +29,6 @@ impl Limiter {
         };
         let (name, guarantee) = (override_.name.clone(), override_.guarantee);
         let settings = Settings::Limit { name, limit: override_.limit, mode: None, guarantee };
-        Some(Found { thing, settings: Some(settings) })
+        Some(SettingsSnapshot { thing, settings: Some(settings) })
     }
 }

@@ -129,6 +129,8 @@ pub struct GetRule {
     pub rule: Selector,
 }
 
+declare_read! { GetRule as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for GetRule {
     type Input<'a> = &'a Limiter;
     type Reply = RuleView;
@@ -146,6 +148,8 @@ pub struct QueryRules {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QueryRules as it; since: Feature::RuleFields.since_if(it.query.fields().next().is_some()), queue: None }
 
 impl Answer for QueryRules {
     type Input<'a> = &'a Limiter;
@@ -166,6 +170,8 @@ pub struct GetOverride {
     /// The override.
     pub override_: Selector,
 }
+
+declare_read! { GetOverride as it; since: LogVersion::FIRST, queue: None }
 
 impl Answer for GetOverride {
     type Input<'a> = &'a Limiter;
@@ -188,6 +194,12 @@ pub struct QueryOverrides {
     pub rule: Selector,
     /// The query.
     pub query: Query,
+}
+
+declare_read! {
+    QueryOverrides as it;
+    since: Feature::RuleFields.since_if(it.query.fields().next().is_some()),
+    queue: None,
 }
 
 impl Answer for QueryOverrides {
@@ -224,6 +236,8 @@ pub struct GetCounter {
     pub counter: Id,
 }
 
+declare_read! { GetCounter as it; since: LogVersion::FIRST, queue: None }
+
 impl Answer for GetCounter {
     type Input<'a> = &'a Limiter;
     type Reply = CounterView;
@@ -241,6 +255,8 @@ pub struct QueryCounters {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QueryCounters as it; since: LogVersion::FIRST, queue: None }
 
 impl Answer for QueryCounters {
     type Input<'a> = &'a Limiter;

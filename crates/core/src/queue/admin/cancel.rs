@@ -34,6 +34,21 @@ pub struct CancelItem {
     pub item: Id,
 }
 
+declare! {
+    CancelItem as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.item),
+    journal: None,
+}
+
 /// Removes items by query, in steps, and stops the work on those that are in flight.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Cancel {
@@ -41,6 +56,21 @@ pub struct Cancel {
     pub queue: Selector,
     /// Selects the items, by the key values of their channels and by their fields. `None` means all.
     pub query: Option<Query>,
+}
+
+declare! {
+    Cancel as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Query(it.query.as_ref(), Outcome::add_removed),
+    journal: Some(Change::of_query(Action::ItemsCancelled, &it.queue, it.query.as_ref())),
 }
 
 impl Queues {

@@ -1,11 +1,10 @@
 //! Creates or changes a queue, also with the settings that the older commands do not have.
 
 use serde::{Deserialize, Serialize};
-use willow_model::Id;
 
 use crate::{
     Context, Reply,
-    ids::{id_of, queue_id},
+    declaration::Declaration,
     limits,
     queue::{CreateQueue, PatchQueue, Queues, UpdateQueue, validate},
 };
@@ -19,6 +18,24 @@ pub struct ConfigureQueue {
     pub history_bytes: u64,
 }
 
+declare! {
+    ConfigureQueue as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: match &it.change {
+        QueueChange::Create(create) => &create.key_values,
+        QueueChange::Update(_) | QueueChange::Patch(_) => &None,
+    },
+    growth: it.change.declaration().growth(),
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: it.change.declaration().queue(),
+    route: RouteBy::Definition,
+    journal: it.change.declaration().journal(),
+}
+
 /// Creates or changes a queue. These commands do not change its history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum QueueChange {
@@ -30,13 +47,12 @@ pub enum QueueChange {
     Patch(PatchQueue),
 }
 
-impl ConfigureQueue {
-    /// The id of the queue.
-    pub(in crate::queue) fn queue(&self) -> Id {
-        match &self.change {
-            QueueChange::Create(create) => queue_id(&create.name),
-            QueueChange::Update(update) => id_of(&update.queue),
-            QueueChange::Patch(patch) => id_of(&patch.queue),
+impl QueueChange {
+    fn declaration(&self) -> &dyn Declaration {
+        match self {
+            Self::Create(create) => create,
+            Self::Update(update) => update,
+            Self::Patch(patch) => patch,
         }
     }
 }
@@ -50,7 +66,7 @@ impl Queues {
             QueueChange::Update(update) => self.update_queue(update, cx),
             QueueChange::Patch(patch) => self.patch_queue(&patch, cx),
         }?;
-        if let Some(slot) = self.queues.slot(&queue) {
+        if let Some(slot) = queue.and_then(|queue| self.queues.slot(&queue)) {
             self.set_history_bytes(slot, history_bytes, cx);
         }
         Ok(reply)

@@ -24,6 +24,21 @@ pub struct CreateQueue {
     pub config: QueueConfig,
 }
 
+declare! {
+    CreateQueue as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: &it.key_values,
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(queue_id(&it.name)),
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Created, Target::Queue(Selector::Name(it.name.clone())))),
+}
+
 impl Queues {
     pub(in crate::queue) fn create_queue(&mut self, command: CreateQueue, cx: &mut Context) -> Reply {
         let CreateQueue { name, key_values, mut config } = command;

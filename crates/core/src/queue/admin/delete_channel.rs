@@ -23,6 +23,21 @@ pub struct DeleteChannel {
     pub channel: Id,
 }
 
+declare! {
+    DeleteChannel as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.channel),
+    journal: Some(Change::new(Action::Deleted, Target::Channel(it.queue.clone(), it.channel))),
+}
+
 impl Queues {
     pub(in crate::queue) fn delete_channel(
         &mut self,

@@ -25,6 +25,21 @@ pub struct DeleteQueue {
     pub if_match: Option<Revision>,
 }
 
+declare! {
+    DeleteQueue as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Deleted, Target::Queue(it.queue.clone()))),
+}
+
 /// Items of a channel that are removed before the entry's budget is checked again.
 const AT_ONCE: usize = 64;
 

@@ -19,6 +19,21 @@ pub struct DeleteSchedule {
     pub key_values: KeyValues,
 }
 
+declare! {
+    DeleteSchedule as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Resource(("schedule", &it.key_values)),
+    journal: Some(Change::new(Action::Deleted, Target::Schedule(it.queue.clone(), it.key_values.clone()))),
+}
+
 impl Queues {
     pub(in crate::queue) fn delete_schedule(&mut self, command: &DeleteSchedule, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;

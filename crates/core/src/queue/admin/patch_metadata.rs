@@ -36,6 +36,21 @@ pub struct PatchMetadata {
     pub if_match: Option<Revision>,
 }
 
+declare! {
+    PatchMetadata as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.channel),
+    journal: Some(Change::new(Action::Updated, Target::Channel(it.queue.clone(), it.channel))),
+}
+
 impl Queues {
     pub(in crate::queue) fn patch_metadata(
         &mut self,

@@ -32,6 +32,21 @@ pub struct PatchQueue {
     pub keep_results_ms: Option<u64>,
 }
 
+declare! {
+    PatchQueue as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: if it.keep_results_ms.is_some() { Growth::Frees } else { Growth::Neutral },
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Updated, Target::Queue(it.queue.clone()))),
+}
+
 impl Queues {
     pub(in crate::queue) fn patch_queue(&mut self, command: &PatchQueue, cx: &mut Context) -> Reply {
         let slot = self.active_queue(&command.queue)?;

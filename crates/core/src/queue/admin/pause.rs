@@ -40,6 +40,27 @@ pub struct Pause {
     pub for_ms: Option<u64>,
 }
 
+declare! {
+    Pause as it;
+    since: since_query(it.query.as_ref()),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    journal: {
+        let action = match it.kind {
+            PauseKind::Dequeue => Action::Paused,
+            PauseKind::Enqueue => Action::Draining,
+        };
+        Some(Change::of_query(action, &it.queue, it.query.as_ref()))
+    },
+}
+
 impl Queues {
     pub(in crate::queue) fn pause(&mut self, command: Pause, cx: &mut Context) -> Reply {
         let slot = self.active_queue(&command.queue)?;

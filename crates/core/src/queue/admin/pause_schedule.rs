@@ -21,6 +21,24 @@ pub struct PauseSchedule {
     pub is_paused: bool,
 }
 
+declare! {
+    PauseSchedule as it;
+    since: Feature::Snoozing.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Resource(("schedule", &it.key_values)),
+    journal: {
+        let action = if it.is_paused { Action::Paused } else { Action::Resumed };
+        Some(Change::new(action, Target::Schedule(it.queue.clone(), it.key_values.clone())))
+    },
+}
+
 impl Queues {
     pub(in crate::queue) fn pause_schedule(&mut self, command: &PauseSchedule, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;

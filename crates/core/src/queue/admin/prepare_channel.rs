@@ -24,6 +24,21 @@ pub struct PrepareChannel {
     pub taints: Option<Vec<Taint>>,
 }
 
+declare! {
+    PrepareChannel as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [&it.key_values],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Resource(("channel", &it.key_values)),
+    journal: Some(Change::new(Action::Updated, Target::ChannelWith(it.queue.clone(), it.key_values.clone()))),
+}
+
 impl Queues {
     pub(in crate::queue) fn prepare_channel(
         &mut self,

@@ -37,6 +37,21 @@ pub struct Purge {
     pub query: Option<Query>,
 }
 
+declare! {
+    Purge as it;
+    since: since_item_query(it.query.as_ref()),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Query(it.query.as_ref(), Outcome::add_removed),
+    journal: Some(Change::of_query(Action::ItemsPurged, &it.queue, it.query.as_ref())),
+}
+
 /// Most unfinished purges on one queue.
 const PURGES_PER_QUEUE: usize = 64;
 /// Rows that are listed before they are purged, because an index cannot be read while it changes.

@@ -26,6 +26,21 @@ pub struct PurgeDeadLetters {
     pub max_items: u32,
 }
 
+declare! {
+    PurgeDeadLetters as it;
+    since: since_item_query(it.query.as_ref()),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Query(it.query.as_ref(), Outcome::add_removed),
+    journal: Some(Change::of_query(Action::DeadLettersPurged, &it.queue, it.query.as_ref())),
+}
+
 impl Queues {
     pub(in crate::queue) fn purge_dead_letters(
         &mut self,

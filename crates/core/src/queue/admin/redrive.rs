@@ -24,6 +24,7 @@ use crate::{
     table::Slot,
     types::{
         item::Data,
+        payload::is_payload,
         queue_outcome::{Outcome, Redriven},
     },
 };
@@ -44,6 +45,27 @@ pub struct Redrive {
     /// Whether they no longer wait for dependencies that have failed, and do not come back with them.
     #[serde(rename = "+9 ignores_failures")]
     pub ignores_failures: bool,
+}
+
+declare! {
+    Redrive as it;
+    since: since_item_query(it.query.as_ref()),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: match &it.corrected {
+        Some(corrected) if is_payload(&corrected.data) => Payloads::Items,
+        _ => Payloads::None,
+    },
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: match &it.corrected {
+        Some(corrected) => RouteBy::Id(corrected.item),
+        None => RouteBy::Query(it.query.as_ref(), Outcome::add_redriven),
+    },
+    journal: Some(Change::of_query(Action::DeadLettersRedriven, &it.queue, it.query.as_ref())),
 }
 
 impl Redrive {

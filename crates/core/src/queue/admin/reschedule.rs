@@ -47,6 +47,21 @@ pub struct Reschedule {
     pub change: Option<ItemChange>,
 }
 
+declare! {
+    Reschedule as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: it.item.map_or_else(|| RouteBy::Query(it.query.as_ref(), Outcome::add_rescheduled), RouteBy::Id),
+    journal: it.item.is_none().then(|| Change::of_query(Action::ItemsRescheduled, &it.queue, it.query.as_ref())),
+}
+
 impl Queues {
     pub(in crate::queue) fn reschedule(
         &mut self,

@@ -28,6 +28,21 @@ pub struct Resume {
     pub query: Option<Query>,
 }
 
+declare! {
+    Resume as it;
+    since: since_query(it.query.as_ref()),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    journal: Some(Change::of_query(Action::Resumed, &it.queue, it.query.as_ref())),
+}
+
 impl Queues {
     pub(in crate::queue) fn resume(&mut self, command: &Resume, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let slot = self.active_queue(&command.queue)?;

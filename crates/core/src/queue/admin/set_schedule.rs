@@ -25,6 +25,21 @@ pub struct SetSchedule {
     pub due_ms: Option<u64>,
 }
 
+declare! {
+    SetSchedule as it;
+    since: Feature::WorkerCommands.since().max(it.item.since()),
+    cost: ApplyCost::ONE,
+    new_keys: [&it.item.key_values],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Custom(Some(("schedule", &it.item.key_values))),
+    journal: Some(Change::new(Action::Updated, Target::Schedule(it.queue.clone(), it.item.key_values.clone()))),
+}
+
 impl Queues {
     pub(in crate::queue) fn set_schedule(&mut self, command: SetSchedule, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;

@@ -24,6 +24,24 @@ pub struct TaintChannels {
     pub taints: Vec<Taint>,
 }
 
+declare! {
+    TaintChannels as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    journal: Some(Change {
+        query: Some(Query::of(it.filter.clone())),
+        ..Change::new(Action::TaintsChanged, Target::QueryTaints(it.queue.clone(), it.filter.clone()))
+    }),
+}
+
 impl Queues {
     pub(in crate::queue) fn taint_channels(&mut self, command: TaintChannels, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;

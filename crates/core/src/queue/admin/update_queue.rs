@@ -25,6 +25,21 @@ pub struct UpdateQueue {
     pub if_match: Option<Revision>,
 }
 
+declare! {
+    UpdateQueue as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    journal: Some(Change::new(Action::Updated, Target::Queue(it.queue.clone()))),
+}
+
 impl Queues {
     pub(in crate::queue) fn update_queue(&mut self, command: UpdateQueue, cx: &mut Context) -> Reply {
         let slot = self.active_queue(&command.queue)?;

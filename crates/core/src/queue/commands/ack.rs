@@ -20,6 +20,21 @@ pub struct Ack {
     pub items: Vec<Delivered>,
 }
 
+declare! {
+    Ack as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::units(it.items.len()),
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Custom(None),
+    journal: None,
+}
+
 impl Queues {
     pub(in crate::queue) fn ack(&mut self, command: &Ack, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;

@@ -32,6 +32,21 @@ pub struct AddDueItem {
     pub is_skipped: bool,
 }
 
+declare! {
+    AddDueItem as it;
+    since: Feature::WorkerCommands.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.channel),
+    journal: None,
+}
+
 impl Queues {
     pub(in crate::queue) fn add_due_item(
         &mut self,

@@ -28,6 +28,21 @@ pub struct AwaitResult {
     pub within: Box<[Holding]>,
 }
 
+declare! {
+    AwaitResult as it;
+    since: Feature::ResultWaits.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: it.wait_ms > 0,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.item),
+    journal: None,
+}
+
 impl Queues {
     pub(in crate::queue) fn await_result(&mut self, command: AwaitResult, cx: &mut Context) -> Reply {
         let AwaitResult { queue, item, wait_ms, within } = command;

@@ -23,6 +23,21 @@ use crate::{
     },
 };
 
+declare! {
+    Dequeue as it;
+    since: since_query(Some(&it.query)).max(Feature::FairOrder.since_if(matches!(it.order, Order::Fair(_)))),
+    cost: it.apply_cost(),
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: true,
+    may_wait: it.wait_ms > 0 || it.batch.is_some(),
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Custom(None),
+    journal: None,
+}
+
 /// How long the queue is searched for a dequeue that does not want to wait, in ms.
 pub(in crate::queue) const SEARCH_MS: u64 = 5000;
 /// The cost of returning an item to its channel, in rows: some 10 µs.

@@ -38,6 +38,21 @@ pub struct Enqueue {
     pub items: Vec<NewItem>,
 }
 
+declare! {
+    Enqueue as it;
+    since: it.items.iter().map(NewItem::since).fold(Feature::OncePerPeriod.since_if(it.has_period()), Ord::max),
+    cost: ApplyCost::units(it.items.len()),
+    new_keys: it.items.iter().map(|item| &item.key_values),
+    growth: Growth::Grows,
+    payloads: Payloads::Items,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Custom(it.items.first().map(|item| ("item", &item.key_values))),
+    journal: None,
+}
+
 impl Enqueue {
     /// Whether one of the items is added once in a period.
     pub(crate) fn has_period(&self) -> bool {

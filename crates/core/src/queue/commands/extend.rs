@@ -24,6 +24,21 @@ pub struct Extend {
     pub lease_ms: Option<u64>,
 }
 
+declare! {
+    Extend as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::Renewal,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.delivered.item),
+    journal: None,
+}
+
 impl Queues {
     /// Restarts the lease.
     pub(in crate::queue) fn extend(&mut self, command: &Extend, limiter: &mut Limiter, cx: &mut Context) -> Reply {

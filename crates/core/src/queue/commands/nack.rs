@@ -25,6 +25,21 @@ pub struct Nack {
     pub reason: Option<Box<str>>,
 }
 
+declare! {
+    Nack as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.delivered.item),
+    journal: None,
+}
+
 impl Queues {
     /// Handles a failed item: it is tried again, becomes a dead letter, or is dropped if a newer one waits.
     pub(in crate::queue) fn nack(&mut self, command: Nack, limiter: &mut Limiter, cx: &mut Context) -> Reply {

@@ -20,6 +20,21 @@ pub struct Release {
     pub delivered: Delivered,
 }
 
+declare! {
+    Release as it;
+    since: LogVersion::FIRST,
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Id(it.delivered.item),
+    journal: None,
+}
+
 impl Queues {
     /// Returns the item to its old position, without counting the attempt.
     pub(in crate::queue) fn release(&mut self, command: &Release, limiter: &mut Limiter, cx: &mut Context) -> Reply {

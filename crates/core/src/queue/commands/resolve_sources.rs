@@ -25,6 +25,21 @@ pub struct ResolveSources {
     pub items: Vec<ItemSource>,
 }
 
+declare! {
+    ResolveSources as it;
+    since: Feature::SourceReceipts.since(),
+    cost: ApplyCost::units(it.items.len()),
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Custom(None),
+    journal: None,
+}
+
 impl Queues {
     pub(in crate::queue) fn resolve_sources(&mut self, command: ResolveSources, cx: &Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;

@@ -30,6 +30,7 @@ use crate::{
         dequeue::Dequeue,
         item::Data,
         limit::Renewal,
+        payload::is_payload,
         queue_outcome::{Delivered, Delivery, Outcome, SettleReply, Settled},
     },
 };
@@ -44,6 +45,24 @@ pub struct Settle {
     pub settlements: Vec<Settlement>,
     /// What to take afterwards. It is for the same queue, and does not wait.
     pub next: Option<Box<Dequeue>>,
+}
+
+declare! {
+    Settle as it;
+    since: Feature::WorkerCommands.since().max(Feature::Snoozing.since_if(it.has_snooze())),
+    cost: {
+        let next = it.next.as_ref().map(|next| next.apply_cost()).unwrap_or_default();
+        ApplyCost { units: it.settlements.len() + next.units, ..next }
+    },
+    new_keys: [],
+    growth: if it.next.is_none() { Growth::Frees } else { Growth::Neutral },
+    payloads: if it.settlements.iter().any(Settlement::has_payload) { Payloads::Results } else { Payloads::None },
+    retry: Retry::WithRequestId,
+    may_grant: it.next.is_some(),
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Custom(None),
+    journal: None,
 }
 
 /// What to do with a delivery.
@@ -128,6 +147,17 @@ pub enum How {
 }
 
 impl Settlement {
+    /// Whether its result, its checkpoint or its traceback goes to the payload store.
+    #[must_use]
+    pub fn has_payload(&self) -> bool {
+        let output = match &self.how {
+            How::Ack { output, .. } | How::Nack { output, .. } => output.as_ref(),
+            How::Release | How::ReleaseUnstarted | How::Extend { .. } | How::Snooze { .. } => None,
+        };
+        let reported = self.report.iter().flat_map(|report| [&report.checkpoint, &report.traceback]).flatten();
+        output.into_iter().chain(reported).any(is_payload)
+    }
+
     /// The bytes of its output, its checkpoint and its traceback.
     #[must_use]
     pub fn bytes(&self) -> usize {

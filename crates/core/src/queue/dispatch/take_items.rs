@@ -15,6 +15,7 @@ use super::{
 use crate::{
     Context,
     cursor::CursorName,
+    declaration::ApplyCost,
     limiter::{Denied, Limiter},
     limits,
     paging::draw::mix,
@@ -74,10 +75,11 @@ enum Claim {
 }
 
 impl Dequeue {
-    /// Rows that are needed to deliver `max_items` items which are easy to find.
-    pub(crate) fn rows_for_items(&self) -> usize {
+    /// Its rows are enough to deliver `max_items` items which are easy to find.
+    pub(in crate::queue) fn apply_cost(&self) -> ApplyCost {
         let rows = usize::try_from(self.max_items).unwrap_or(usize::MAX).saturating_mul(DELIVERED + FOUND);
-        rows.min(limits::COMMAND_ROWS)
+        // To deliver an item takes longer than to add it.
+        ApplyCost { units: 3 * self.max_items as usize, reserved_rows: rows.min(limits::COMMAND_ROWS) }
     }
 }
 

@@ -27,6 +27,21 @@ pub struct CreateItemGroup {
     pub keep_ms: u64,
 }
 
+declare! {
+    CreateItemGroup as it;
+    since: Feature::ItemGroups.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [&it.key_values],
+    growth: Growth::Grows,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Resource(("item group", &it.key_values)),
+    journal: None,
+}
+
 /// Does something with a whole item group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ChangeItemGroup {
@@ -34,6 +49,21 @@ pub struct ChangeItemGroup {
     pub key_values: KeyValues,
     /// What to do.
     pub change: GroupChange,
+}
+
+declare! {
+    ChangeItemGroup as it;
+    since: Feature::ItemGroups.since(),
+    cost: ApplyCost::ONE,
+    new_keys: [],
+    growth: if matches!(it.change, GroupChange::Cancel | GroupChange::Delete) { Growth::Frees } else { Growth::Neutral },
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: None,
+    route: RouteBy::Resource(("item group", &it.key_values)),
+    journal: None,
 }
 
 /// See [`ChangeItemGroup`].

@@ -38,12 +38,16 @@ pub struct GetItemGroup {
     pub wait_ms: u64,
 }
 
+declare_read! { GetItemGroup as it; since: Feature::ItemGroups.since(), queue: None }
+
 /// Reads a page of the item groups. Without another order, the newest come first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryItemGroups {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QueryItemGroups as it; since: Feature::ItemGroups.since(), queue: None }
 
 /// Reads a page of a group's members, in the order of their indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +61,8 @@ pub struct GetGroupResults {
     /// Only members that have ended in this way.
     pub result: Option<WorkResult>,
 }
+
+declare_read! { GetGroupResults as it; since: Feature::ItemGroups.since(), queue: None }
 
 /// The answer to [`GetGroupResults`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,6 +30,8 @@ pub struct CountItems {
     pub states: Vec<ItemState>,
 }
 
+declare_read! { CountItems as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// The progress of the count.
 #[derive(Debug, Default)]
 pub struct ItemsCounted {

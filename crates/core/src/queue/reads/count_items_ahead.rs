@@ -41,6 +41,8 @@ pub struct CountItemsAhead {
     pub query: Option<Query>,
 }
 
+declare_read! { CountItemsAhead as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// How many items are delivered before an item.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ItemsAhead {

@@ -49,6 +49,8 @@ pub struct CountStartable {
     pub totals: BTreeMap<GlobalBucket, u64>,
 }
 
+declare_read! { CountStartable as it; since: Feature::StartableCounts.since(), queue: Some(id_of(&it.queue)) }
+
 /// The answer to [`CountStartable`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Startable {

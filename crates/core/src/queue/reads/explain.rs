@@ -35,6 +35,8 @@ pub struct ExplainChannel {
     pub channel: Id,
 }
 
+declare_read! { ExplainChannel as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// The answer to [`ExplainChannel`]: all reasons why items are not delivered.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ChannelExplanation {

@@ -21,6 +21,8 @@ pub struct FindHolders {
     pub bucket: NamedBucket,
 }
 
+declare_read! { FindHolders as it; since: LogVersion::FIRST, queue: None }
+
 /// A holder of a part of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Holder {

@@ -34,6 +34,8 @@ pub struct GetFinishedItem {
     pub within: Filter,
 }
 
+declare_read! { GetFinishedItem as it; since: Feature::KeptResults.since(), queue: Some(id_of(&it.queue)) }
+
 /// Reads a page of a queue's finished items. Without another order, the latest come first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryFinishedItems {
@@ -44,6 +46,8 @@ pub struct QueryFinishedItems {
     /// Whether to include data, results and tracebacks.
     pub with_data: bool,
 }
+
+declare_read! { QueryFinishedItems as it; since: Feature::KeptResults.since(), queue: Some(id_of(&it.queue)) }
 
 /// A finished item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -36,6 +36,8 @@ pub struct GetItemResult {
     pub within: Filter,
 }
 
+declare_read! { GetItemResult as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// How the work on an item has ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum ItemResult {

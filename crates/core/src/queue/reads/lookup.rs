@@ -24,6 +24,8 @@ pub struct GetQueue {
     pub queue: Selector,
 }
 
+declare_read! { GetQueue as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 impl Answer for GetQueue {
     type Input<'a> = &'a Queues;
     type Reply = QueueView;
@@ -41,6 +43,8 @@ pub struct QueryQueues {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QueryQueues as it; since: LogVersion::FIRST, queue: None }
 
 impl Answer for QueryQueues {
     type Input<'a> = &'a Queues;
@@ -64,6 +68,8 @@ pub struct GetChannel {
     pub channel: Id,
 }
 
+declare_read! { GetChannel as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 impl Answer for GetChannel {
     type Input<'a> = &'a Queues;
     type Reply = ChannelView;
@@ -84,6 +90,8 @@ pub struct QueryChannels {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QueryChannels as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
 
 impl Answer for QueryChannels {
     type Input<'a> = &'a Queues;
@@ -114,6 +122,8 @@ pub struct FindUnknownKeys {
     pub query: Query,
 }
 
+declare_read! { FindUnknownKeys as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 impl Answer for FindUnknownKeys {
     type Input<'a> = &'a Queues;
     type Reply = Vec<Key>;
@@ -133,6 +143,8 @@ pub struct GetItem {
     /// The id of the item.
     pub item: Id,
 }
+
+declare_read! { GetItem as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
 
 impl Answer for GetItem {
     type Input<'a> = &'a Queues;
@@ -159,6 +171,8 @@ pub struct QueryDeadLetters {
     /// Whether to include their data.
     pub with_data: bool,
 }
+
+declare_read! { QueryDeadLetters as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
 
 impl Answer for QueryDeadLetters {
     type Input<'a> = &'a Queues;

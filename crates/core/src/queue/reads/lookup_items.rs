@@ -63,6 +63,8 @@ pub struct QueryItems {
     pub with_data: bool,
 }
 
+declare_read! { QueryItems as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 impl Answer for QueryItems {
     type Input<'a> = &'a Queues;
     type Reply = Listing<ItemView>;

@@ -42,6 +42,8 @@ pub struct GetOverview {
     pub queues: Option<Vec<Id>>,
 }
 
+declare_read! { GetOverview as it; since: LogVersion::FIRST, queue: None }
+
 /// An overview of a space.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Overview {

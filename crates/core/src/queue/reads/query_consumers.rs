@@ -28,6 +28,8 @@ pub struct QueryConsumers {
     pub query: Query,
 }
 
+declare_read! { QueryConsumers as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// A consumer that waits for items.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct WaitingConsumer {

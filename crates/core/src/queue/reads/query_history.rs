@@ -37,6 +37,8 @@ pub struct QueryHistory {
     pub query: Query,
 }
 
+declare_read! { QueryHistory as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// An entry of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct HistoryView {
@@ -62,6 +64,8 @@ pub struct CountHistory {
     /// 1 to [`limits::HISTORY_GROUP_KEYS`] keys.
     pub group_by: Vec<Key>,
 }
+
+declare_read! { CountHistory as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
 
 /// The numbers of entries.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

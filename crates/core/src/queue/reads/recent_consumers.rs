@@ -34,6 +34,8 @@ pub struct GetRecentConsumers {
     pub queue: Selector,
 }
 
+declare_read! { GetRecentConsumers as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// What the consumers of a queue have asked for lately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct RecentConsumers {

@@ -8,7 +8,7 @@ use crate::{
     ids::{Selector, id_of},
     queue::{Queues, SetSchedule, state::rows::QueueRow},
     table::Slot,
-    types::journal::{Found, Settings, Thing},
+    types::journal::{Settings, SettingsSnapshot, Thing},
 };
 
 impl Queues {
@@ -19,35 +19,35 @@ impl Queues {
     }
 
     /// A queue that is not being deleted.
-    pub(crate) fn find_settings(&self, queue: &Selector) -> Option<Found> {
+    pub(crate) fn find_settings(&self, queue: &Selector) -> Option<SettingsSnapshot> {
         let slot = self.active_queue(queue).ok()?;
         let (config, history_bytes) = (self.queue_row(slot).config.clone(), self.histories.max_bytes(slot));
-        Some(Found { thing: self.thing_of(slot), settings: Some(Settings::Queue { config, history_bytes }) })
+        Some(SettingsSnapshot { thing: self.thing_of(slot), settings: Some(Settings::Queue { config, history_bytes }) })
     }
 
     /// A queue, and its taints for exactly this condition.
-    pub(crate) fn find_query_taints(&self, queue: &Selector, filter: &Filter) -> Option<Found> {
+    pub(crate) fn find_query_taints(&self, queue: &Selector, filter: &Filter) -> Option<SettingsSnapshot> {
         let slot = self.active_queue(queue).ok()?;
         let mut all = self.query_taints.of(slot).iter();
         let taints = all.find(|taints| taints.filter == *filter).map(|found| Settings::Taints(found.taints.clone()));
-        Some(Found { thing: self.thing_of(slot), settings: taints })
+        Some(SettingsSnapshot { thing: self.thing_of(slot), settings: taints })
     }
 
     /// A channel, whose metadata may be empty.
-    pub(crate) fn find_channel(&self, queue: &Selector, channel: Id) -> Option<Found> {
+    pub(crate) fn find_channel(&self, queue: &Selector, channel: Id) -> Option<SettingsSnapshot> {
         let queue = self.active_queue(queue).ok()?;
         let channel = self.channel_row(self.channel_of(queue, channel)?);
         let metadata = channel.meta.as_ref().map(|meta| meta.pairs.clone()).unwrap_or_default();
         let settings = Settings::Channel { metadata, taints: channel.taints().to_vec() };
-        Some(Found { thing: self.part_of(queue, channel.id, &channel.key_values), settings: Some(settings) })
+        Some(SettingsSnapshot { thing: self.part_of(queue, channel.id, &channel.key_values), settings: Some(settings) })
     }
 
     /// The schedule of the item with these key values.
-    pub(crate) fn find_schedule(&self, queue: &Selector, key_values: &KeyValues) -> Option<Found> {
+    pub(crate) fn find_schedule(&self, queue: &Selector, key_values: &KeyValues) -> Option<SettingsSnapshot> {
         let queue = self.active_queue(queue).ok()?;
         let schedule = self.schedules.get(self.schedule_of(queue, key_values)?);
         let settings = Settings::Schedule(schedule.timetable.clone());
-        Some(Found { thing: self.part_of(queue, schedule.channel, key_values), settings: Some(settings) })
+        Some(SettingsSnapshot { thing: self.part_of(queue, schedule.channel, key_values), settings: Some(settings) })
     }
 
     /// Whether this command would change nothing.

@@ -24,6 +24,8 @@ pub struct WatchDeliveries {
     pub within: Filter,
 }
 
+declare_read! { WatchDeliveries as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// The answer to [`WatchDeliveries`]: items, in the order of the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct EndedDeliveries {

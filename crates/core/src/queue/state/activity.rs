@@ -26,6 +26,8 @@ pub struct GetActivity {
     pub queue: Selector,
 }
 
+declare_read! { GetActivity as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 /// What a queue did lately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Activity {

@@ -64,6 +64,8 @@ pub struct GetQueryTaints {
     pub within: Filter,
 }
 
+declare_read! { GetQueryTaints as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 impl Answer for GetQueryTaints {
     type Input<'a> = &'a Queues;
     type Reply = Vec<QueryTaints>;

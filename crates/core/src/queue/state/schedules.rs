@@ -94,6 +94,8 @@ pub struct GetSchedule {
     pub key_values: KeyValues,
 }
 
+declare_read! { GetSchedule as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+
 impl Answer for GetSchedule {
     type Input<'a> = &'a Queues;
     type Reply = ScheduleView;
@@ -114,6 +116,8 @@ pub struct QuerySchedules {
     /// The query.
     pub query: Query,
 }
+
+declare_read! { QuerySchedules as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
 
 impl Answer for QuerySchedules {
     type Input<'a> = &'a Queues;

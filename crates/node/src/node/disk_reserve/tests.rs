@@ -1,7 +1,7 @@
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
-use willow_core::payload::PayloadRef;
-use willow_core::queue::{Corrected, Delivered, Enqueue, Purge, Redrive, Report, Settle};
+use willow_core::payload::{INLINE_BYTES, PayloadRef};
+use willow_core::queue::{Corrected, Data, Delivered, Enqueue, Purge, Redrive, Report, Settle, Settlement, Settling};
 use willow_storage::payloads::PayloadOptions;
 
 use super::*;

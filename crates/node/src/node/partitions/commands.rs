@@ -1,9 +1,9 @@
-//! Decides where each command goes. The matches list every command, so a new one cannot be forgotten.
+//! Sends each command where its declaration says: see [`RouteBy`].
 
 use std::collections::BTreeMap;
 
 use futures_util::future::join_all;
-use willow_core::partition::{HomeCommand, Route};
+use willow_core::partition::{HomeCommand, Merge, Route, RouteBy};
 use willow_core::{
     Command, Outcome, Refusal,
     command::CancelRequest,
@@ -66,17 +66,26 @@ impl Router {
         let is_check = matches!(command, Command::Limit(limiter::Command::Check(_)));
         if let Some(request) =
             call.request.filter(|id| (!id.is_unnamed() || is_check) && map.old_requests_until_ms > self.log_time_ms())
-            && !is_renewal(command)
+            && !command.is_renewal()
             && self.is_recorded_at_home(Some(request)).await?
         {
             return Box::pin(self.repeat_from_home(map, call, command)).await;
         }
-        let executed = match command {
-            Command::Lock(of_locker) => self.lock_command(map, call, of_locker).await,
-            Command::Limit(of_limiter) => Box::pin(self.limit_command(map, call, of_limiter, progress)).await,
-            Command::Queue(of_queue) => Box::pin(self.queue_command(map, call, of_queue, progress)).await,
-            Command::CancelRequest(cancel) => Box::pin(self.cancel(map, call, *cancel, progress)).await,
-            _ => return self.propose(self.home, None, call, command.clone()).await,
+        let executed = match command.route_by() {
+            RouteBy::Nothing | RouteBy::Definition => {
+                return self.propose(self.home, None, call, command.clone()).await;
+            }
+            RouteBy::Home => self.send(self.at_home(), call, command.clone()).await,
+            RouteBy::Session(session) => self.in_session(map, call, session, command.clone()).await,
+            RouteBy::Id(id) => {
+                let hash = self.locate(map, id, command.queue(), call.request).await?;
+                self.send(owner(map, hash), call, command.clone()).await
+            }
+            RouteBy::Resource((kind, key_values)) => {
+                self.send(owner(map, hash_of(map, kind, key_values)?), call, command.clone()).await
+            }
+            RouteBy::Query(query, merge) => Box::pin(self.in_each(map, call, command, (query, merge), progress)).await,
+            RouteBy::Custom(_) => Box::pin(self.custom(map, call, command, progress)).await,
         }?;
         if command.is_for_journal() {
             // What fails here is copied when the journal is read.
@@ -85,22 +94,32 @@ impl Router {
         Ok(executed)
     }
 
-    async fn lock_command(&self, map: &PartitionMap, call: &Call, command: &locker::Command) -> Executed {
-        use locker::Command as C;
+    /// Executes the commands that declare [`RouteBy::Custom`].
+    async fn custom(&self, map: &PartitionMap, call: &Call, command: &Command, progress: &mut Progress) -> Executed {
+        use {limiter::Command as L, queue::Command as Q};
         let hash = match command {
-            C::CreateSession(_) => None,
-            C::Acquire(acquire) => self.value_of_locks(map, acquire).await?,
-            C::Release(locker::Release { session, .. })
-            | C::Downgrade(locker::Downgrade { session, .. })
-            | C::HeartbeatLock(locker::HeartbeatLock { session, .. })
-            | C::HeartbeatSession(locker::HeartbeatSession { session })
-            | C::EndSession(locker::EndSession { session }) => {
-                return self.in_session(map, call, *session, command).await;
+            Command::Lock(locker::Command::Acquire(acquire)) => self.value_of_locks(map, acquire).await?,
+            Command::Limit(L::Increment(increment)) => return self.increment(map, call, increment).await,
+            Command::Limit(L::Check(check)) => return self.check(map, call, check.clone()).await,
+            // This resets a global quota.
+            Command::Limit(L::SetCounter(set))
+                if set.only_begun && set.amount == 0 && set.key_values.get(&map.key).is_none() =>
+            {
+                return self.in_each(map, call, command, (None, |_, _| {}), progress).await;
             }
-            C::ForceRelease(force) => Some(self.locate(map, force.lock, None, call.request).await?),
+            Command::Limit(L::SetCounter(set)) => Some(hash_of(map, "counter", &set.key_values)?),
+            Command::Queue(Q::Enqueue(enqueue)) => {
+                return self.enqueue(map, call, enqueue, &mut progress.by_value).await;
+            }
+            Command::Queue(Q::Ack(ack)) => return self.ack(map, call, ack, &mut progress.by_value).await,
+            Command::Queue(Q::Settle(settle)) => return self.settle(map, call, settle, &mut progress.by_value).await,
+            Command::Queue(Q::Dequeue(dequeue)) => return self.dequeue(map, call, dequeue).await,
+            Command::Queue(Q::SetSchedule(set)) => Some(self.value_of_item(map, &set.queue, &set.item).await?),
+            Command::Queue(Q::ResolveSources(_)) => return Err(super::batches::no_sources().into()),
+            Command::CancelRequest(cancel) => return self.cancel(map, call, *cancel, progress).await,
+            _ => return Err(unexpected()),
         };
-        self.send(hash.map_or_else(|| self.at_home(), |hash| owner(map, hash)), call, Command::Lock(command.clone()))
-            .await
+        self.send(hash.map_or_else(|| self.at_home(), |hash| owner(map, hash)), call, command.clone()).await
     }
 
     async fn value_of_locks(&self, map: &PartitionMap, acquire: &locker::Acquire) -> Result<Option<ValueHash>> {
@@ -117,96 +136,6 @@ impl Router {
             return Err(PartitionError::across_values(&map.key, "all locks that a session ever acquires").into());
         }
         Ok(common)
-    }
-
-    async fn limit_command(
-        &self,
-        map: &PartitionMap,
-        call: &Call,
-        command: &limiter::Command,
-        progress: &mut Progress,
-    ) -> Executed {
-        use limiter::Command as C;
-        let hash = match command {
-            C::Increment(increment) => return self.increment(map, call, increment).await,
-            C::Check(check) => return self.check(map, call, check.clone()).await,
-            // This resets a global quota.
-            C::SetCounter(set) if set.only_begun && set.amount == 0 && set.key_values.get(&map.key).is_none() => {
-                return self.in_each(map, call, &set.clone().into(), None, progress).await;
-            }
-            C::Decrement(limiter::Decrement { key_values, .. })
-            | C::SetCounter(limiter::SetCounter { key_values, .. }) => hash_of(map, "counter", key_values)?,
-            C::HeartbeatHold(limiter::HeartbeatHold { hold, .. })
-            | C::ReleaseHold(limiter::ReleaseHold { hold, .. }) => self.locate(map, *hold, None, call.request).await?,
-            C::CreateRule(_)
-            | C::UpdateRule(_)
-            | C::DeleteRule(_)
-            | C::CreateOverride(_)
-            | C::UpdateOverride(_)
-            | C::DeleteOverride(_) => {
-                unreachable!("definitions go to the home")
-            }
-        };
-        self.send(owner(map, hash), call, Command::Limit(command.clone())).await
-    }
-
-    async fn queue_command(
-        &self,
-        map: &PartitionMap,
-        call: &Call,
-        command: &queue::Command,
-        progress: &mut Progress,
-    ) -> Executed {
-        use queue::Command as C;
-        let id = match command {
-            C::Enqueue(enqueue) => return self.enqueue(map, call, enqueue, &mut progress.by_value).await,
-            C::Ack(ack) => return self.ack(map, call, ack, &mut progress.by_value).await,
-            C::Settle(settle) => return self.settle(map, call, settle, &mut progress.by_value).await,
-            C::Dequeue(dequeue) => return self.dequeue(map, call, dequeue).await,
-            C::Nack(queue::Nack { delivered, .. })
-            | C::Release(queue::Release { delivered, .. })
-            | C::Extend(queue::Extend { delivered, .. }) => delivered.item,
-            C::CancelItem(queue::CancelItem { item, .. })
-            | C::AwaitResult(queue::AwaitResult { item, .. })
-            | C::Reschedule(queue::Reschedule { item: Some(item), .. }) => *item,
-            C::Redrive(queue::Redrive { corrected: Some(corrected), .. }) => corrected.item,
-            C::PatchMetadata(queue::PatchMetadata { channel, .. })
-            | C::DeleteChannel(queue::DeleteChannel { channel, .. })
-            | C::AddDueItem(queue::AddDueItem { channel, .. }) => *channel,
-            C::Purge(queue::Purge { query, .. })
-            | C::Cancel(queue::Cancel { query, .. })
-            | C::Reschedule(queue::Reschedule { query, .. })
-            | C::Redrive(queue::Redrive { query, .. })
-            | C::PurgeDeadLetters(queue::PurgeDeadLetters { query, .. }) => {
-                return Box::pin(self.in_each(map, call, &command.clone().into(), query.as_ref(), progress)).await;
-            }
-            C::SetSchedule(set) => {
-                let hash = self.value_of_item(map, &set.queue, &set.item).await?;
-                return self.send(owner(map, hash), call, set.clone().into()).await;
-            }
-            C::PrepareChannel(_)
-            | C::DeleteSchedule(_)
-            | C::PauseSchedule(_)
-            | C::CreateItemGroup(_)
-            | C::ChangeItemGroup(_) => {
-                let command = Command::from(command.clone());
-                let (kind, key_values) = command.resource().ok_or_else(unexpected)?;
-                return self.send(owner(map, hash_of(map, kind, key_values)?), call, command).await;
-            }
-            C::ResolveSources(_) => return Err(super::batches::no_sources().into()),
-            C::CreateQueue(_)
-            | C::UpdateQueue(_)
-            | C::PatchQueue(_)
-            | C::ConfigureQueue(_)
-            | C::DeleteQueue(_)
-            | C::Pause(_)
-            | C::Resume(_)
-            | C::TaintChannels(_) => {
-                unreachable!("definitions go to the home")
-            }
-        };
-        let hash = self.locate(map, id, command.queue(), call.request).await?;
-        self.send(owner(map, hash), call, command.clone().into()).await
     }
 
     async fn is_recorded_at_home(&self, request: Option<willow_core::RequestId>) -> Result<bool> {
@@ -256,7 +185,7 @@ impl Router {
         map: &PartitionMap,
         call: &Call,
         command: &Command,
-        query: Option<&Query>,
+        (query, merge): (Option<&Query>, Merge),
         progress: &mut Progress,
     ) -> Executed {
         Box::pin(self.check_repeatable(map, call, progress)).await?;
@@ -290,7 +219,7 @@ impl Router {
             done.insert((partition.space.0, partition.epoch), outcome);
         }
         let refused = done.values().find_map(|outcome| outcome.as_ref().err());
-        let mut sum = match (done.values().flatten().cloned().reduce(add), refused) {
+        let mut sum = match (done.values().flatten().cloned().reduce(|sum, part| add(sum, part, merge)), refused) {
             (Some(sum), _) if refused.is_none() || affected(&sum) > 0 => sum,
             _ => return Err(refused.cloned().unwrap_or_else(unexpected)),
         };
@@ -341,16 +270,6 @@ impl Router {
     }
 }
 
-/// A renewal can be executed twice, but only where its lease is.
-const fn is_renewal(command: &Command) -> bool {
-    matches!(
-        command,
-        Command::Lock(locker::Command::HeartbeatLock(_) | locker::Command::HeartbeatSession(_))
-            | Command::Limit(limiter::Command::HeartbeatHold(_))
-            | Command::Queue(queue::Command::Extend(_))
-    )
-}
-
 fn affected(outcome: &Outcome) -> u64 {
     match outcome {
         Outcome::Queue(Done::Removed(queue::Removed { items, .. }) | Done::Redriven(queue::Redriven { items, .. })) => {
@@ -360,23 +279,9 @@ fn affected(outcome: &Outcome) -> u64 {
     }
 }
 
-fn add(mut sum: Outcome, part: Outcome) -> Outcome {
-    let (Outcome::Queue(total), Outcome::Queue(part)) = (&mut sum, part) else { return sum };
-    match (total, part) {
-        (Done::Removed(sum), Done::Removed(part)) => {
-            (sum.items, sum.continuing) = (sum.items + part.items, sum.continuing || part.continuing)
-        }
-        (Done::Rescheduled(sum), Done::Rescheduled(part)) => {
-            (sum.items, sum.continuing) = (sum.items + part.items, sum.continuing || part.continuing)
-        }
-        (Done::Redriven(sum), Done::Redriven(part)) => {
-            *sum = queue::Redriven {
-                items: sum.items + part.items,
-                more: sum.more || part.more,
-                blocked: sum.blocked + part.blocked,
-            };
-        }
-        _ => {}
+fn add(mut sum: Outcome, part: Outcome, merge: Merge) -> Outcome {
+    if let (Outcome::Queue(sum), Outcome::Queue(part)) = (&mut sum, part) {
+        merge(sum, part);
     }
     sum
 }

@@ -10,7 +10,7 @@ use futures_util::future::try_join_all;
 use willow_core::{
     Command, Outcome, Refusal, RequestId,
     command::CancelRequest,
-    locker::{self, SessionId},
+    locker::SessionId,
     partition::{
         BoundSession, HomeCommand, Locate, Location, PartitionCommand, PartitionError, PartitionMap, PartitionOutcome,
         ValueHash,
@@ -35,9 +35,8 @@ impl Router {
         map: &PartitionMap,
         call: &Call,
         session: SessionId,
-        command: &locker::Command,
+        command: Command,
     ) -> Executed {
-        let command = Command::Lock(command.clone());
         if let Some(hash) = self.locate_session(map, session, None, call.request).await? {
             return self.send(owner(map, hash), call, command).await;
         }
