@@ -11,7 +11,7 @@ use willow_core::{
     access::Permission,
     limiter::{
         CreateOverride, CreateRule, DeleteOverride, DeleteRule, GetOverride, GetRule, OverrideView, QueryOverrides,
-        QueryRules, RuleView, UpdateOverride, UpdateRule,
+        QueryRules, RuleView, Selector, UpdateOverride, UpdateRule,
     },
 };
 use willow_model::{KeyValues, Origin, ValueRef, fields, reserved};
@@ -39,12 +39,20 @@ async fn missed_queues(app: &InSpace, key_values: &KeyValues) -> Vec<String> {
     missed.filter(|queue| may_see && named.is_none_or(|named| named == queue)).take(MISSED_QUEUES).collect()
 }
 
-async fn changed_rule_reply(app: &InSpace, status: StatusCode, view: RuleView) -> Response {
+/// The response comes from a read after the write, because the replicated outcome shows only what every version of the log computes.
+/// The outcome stands in if the read fails, or shows a later change.
+async fn changed_rule_reply(app: &InSpace, status: StatusCode, written: RuleView) -> Response {
+    let read = app.read(GetRule { rule: Selector::Id(written.id) }, Consistency::Linearizable).await;
+    let view = read.ok().filter(|view| view.revision == written.revision).unwrap_or(written);
     let missed_queues = missed_queues(app, &view.key_values).await;
     reply::json_at(status, view.revision, &Rule { missed_queues, ..to::rule(view) })
 }
 
-async fn changed_override_reply(app: &InSpace, status: StatusCode, view: OverrideView) -> Response {
+/// See [`changed_rule_reply`].
+async fn changed_override_reply(app: &InSpace, status: StatusCode, written: OverrideView) -> Response {
+    let read = GetOverride { rule: Selector::Id(written.rule), override_: Selector::Id(written.id) };
+    let read = app.read(read, Consistency::Linearizable).await;
+    let view = read.ok().filter(|view| view.revision == written.revision).unwrap_or(written);
     let missed_queues = missed_queues(app, &view.key_values).await;
     reply::json_at(status, view.revision, &Override { missed_queues, ..to::override_(view) })
 }

@@ -197,6 +197,25 @@ async fn a_check_a_worker_and_a_script_share_a_rule_and_all_views_show_it() {
 }
 
 #[tokio::test]
+async fn the_response_to_an_update_shows_what_a_read_shows() {
+    for partitions in [None, Some(2)] {
+        let mut server = Harness::start().await;
+        server.enter_shop().await;
+        server.post(RULES, &per("tenant", 5)).await.ok(201);
+        if let Some(partitions) = partitions {
+            server.partition("tenant", partitions).await;
+        }
+        for tenant in 0..2 {
+            check(&server, json!([{"tenant": tenant}])).await;
+        }
+        let rule = format!("{RULES}/tenant");
+        let updated = server.put(&rule, &json!({"limit": 6, "mode": "enforce"})).await.ok(200);
+        assert_eq!(fields(&updated, "limit buckets"), json!([6, 2]));
+        assert_eq!(updated, server.get(&rule).await.ok(200));
+    }
+}
+
+#[tokio::test]
 async fn a_partitioned_space_enforces_local_and_global_limits() {
     let mut server = Harness::start().await;
     server.enter_shop().await;
