@@ -23,6 +23,7 @@ mod connection;
 mod dev;
 mod embedded;
 mod exec;
+mod help;
 mod os;
 mod output;
 #[cfg(test)]
@@ -195,9 +196,12 @@ fn parse() -> Args {
         Ok(Args { connection: args.connection.without_environment(&matches), ..args })
     };
     Args::command().try_get_matches().and_then(read).unwrap_or_else(|mut error| {
+        let words: Vec<OsString> = std::env::args_os().skip(1).collect();
+        if matches!(error.kind(), ErrorKind::DisplayHelp | ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand) {
+            help::layout(Args::command(), &words).try_get_matches().err().unwrap_or(error).exit();
+        }
         let mut command = Args::command();
         command.build();
-        let words: Vec<OsString> = std::env::args_os().skip(1).collect();
         for word in &words {
             command = command.find_subcommand(word).cloned().unwrap_or(command);
         }
