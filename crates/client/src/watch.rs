@@ -103,8 +103,8 @@ impl Watcher {
             };
             if let Err(error) = reply {
                 tracing::debug!(%error, "cannot watch items, so only their heartbeats notice a cancellation");
-                let may_pass = error.retryable() || error.code() == Some(ErrorCode::Unauthenticated);
-                sleep(if may_pass { PAUSE } else { LONG_PAUSE }).await;
+                let is_transient = error.retryable() || error.code() == Some(ErrorCode::Unauthenticated);
+                sleep(if is_transient { PAUSE } else { LONG_PAUSE }).await;
             }
             sleep_until(earliest).await;
         }

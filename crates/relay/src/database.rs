@@ -102,13 +102,13 @@ impl Database {
         if self.config.get_load_balance_hosts() == LoadBalanceHosts::Random {
             hosts.shuffle(&mut rand::rng());
         }
-        let (mut reasons, mut may_pass) = (Vec::new(), false);
+        let (mut reasons, mut is_transient) = (Vec::new(), false);
         for host in hosts {
             let failure = match Box::pin(self.connect_to(host)).await {
                 Ok(connected) => return Ok(connected),
                 Err(failure) => failure,
             };
-            may_pass |= matches!(failure, Failure::Unavailable(_));
+            is_transient |= matches!(failure, Failure::Unavailable(_));
             let reason = match failure {
                 Failure::Unavailable(reason) | Failure::Refused(reason) | Failure::Untrusted(reason) => reason,
                 Failure::NoPassword => self.password(host).err().unwrap_or_else(|| {
@@ -117,7 +117,7 @@ impl Database {
             };
             reasons.push(if self.hosts.len() == 1 { reason } else { format!("{}:{}: {reason}", host.name, host.port) });
         }
-        Err(if may_pass { Error::Unavailable(reasons.join("; ")) } else { Error::Refused(reasons.join("; ")) })
+        Err(if is_transient { Error::Unavailable(reasons.join("; ")) } else { Error::Refused(reasons.join("; ")) })
     }
 
     async fn connect_to(&self, host: &Host) -> Result<(Client, Connection), Failure> {

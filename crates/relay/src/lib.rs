@@ -84,7 +84,7 @@ pub enum Error {
 
 impl Error {
     /// Whether it may help to connect again.
-    fn may_pass(&self) -> bool {
+    fn is_transient(&self) -> bool {
         matches!(self, Self::Connection(_) | Self::Unavailable(_))
     }
 }
@@ -103,7 +103,7 @@ const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// How long a relay that has handed over stays away, so that another one finds the lock free.
 const AFTER_HANDOVER: Duration = Duration::from_secs(3);
 
-/// Brings rows over until it is dropped. That can be at any moment.
+/// Relays rows until it is dropped, which is safe at any moment.
 ///
 /// # Errors
 /// If it cannot start to work, or if something needs a person.
@@ -129,7 +129,7 @@ pub async fn run(database: &Database, client: &Client, settings: Settings) -> Re
                 report.hands_over();
                 AFTER_HANDOVER
             }
-            Err(error) if error.may_pass() => {
+            Err(error) if error.is_transient() => {
                 report.database_fails(&error);
                 report.backoff.next()
             }

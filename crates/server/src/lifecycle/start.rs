@@ -25,8 +25,8 @@ pub(super) async fn start_node(config: Config, listen: SocketAddr) -> Result<Sta
         let restored = restore(&config, &node_config).await?;
         return Ok(Started { node: Node::start(node_config).await?, peers: None, restored });
     };
-    let is_told = config.bootstrap || !config.join.is_empty() || config.restore.is_some();
-    if !is_told && !willow_node::is_member(node_config.vfs.as_ref(), &config.data_dir)? {
+    let has_start_option = config.bootstrap || !config.join.is_empty() || config.restore.is_some();
+    if !has_start_option && !willow_node::is_member(node_config.vfs.as_ref(), &config.data_dir)? {
         return Err(PeeringError::NoStart(config.data_dir).into());
     }
     let client_url = config.client_url.clone().unwrap_or_else(|| format!("{}://{listen}", config.scheme()));

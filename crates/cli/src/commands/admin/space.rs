@@ -264,7 +264,7 @@ async fn show_scaled(client: &Client, name: &str, no_wait: bool, output: &Output
 
 /// Waits until a space has arrived at its nodes, and shows it.
 pub(crate) async fn arrived(client: &Client, mut space: Space, place: &Place, output: &Output) -> Result<(), Failure> {
-    let (started, mut is_told) = (Instant::now(), false);
+    let (started, mut has_warned) = (Instant::now(), false);
     let mut wanted = place.nodes.clone();
     wanted.sort_unstable();
     let group = loop {
@@ -278,8 +278,8 @@ pub(crate) async fn arrived(client: &Client, mut space: Space, place: &Place, ou
         if place.no_wait || space.moving_to.is_none() && group.as_ref().is_some_and(has_arrived) {
             break group;
         }
-        if !is_told && started.elapsed() > PATIENCE {
-            is_told = true;
+        if !has_warned && started.elapsed() > PATIENCE {
+            has_warned = true;
             eprintln!(
                 "still moving; check with `willow cluster status` that the nodes work. Ctrl-C ends only this command"
             );
