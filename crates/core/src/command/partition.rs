@@ -294,7 +294,11 @@ declare! {
     },
     cost: if let Self::Import { shipment, .. } = it { ApplyCost::units(shipment.rows.len()) } else { ApplyCost::ONE },
     new_keys: [],
-    growth: Growth::Neutral,
+    growth: match it {
+        Self::Define(definition) if definition.command.frees_space() => Growth::Frees,
+        Self::Release(_) | Self::Discard(_) => Growth::Frees,
+        _ => Growth::Neutral,
+    },
     payloads: Payloads::None,
     retry: Retry::Always,
     may_grant: false,
@@ -385,5 +389,22 @@ impl Command {
             RouteBy::Resource(resource) | RouteBy::Custom(Some(resource)) => Some(resource),
             _ => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{command::ConfigureSpace, ids::Selector};
+
+    /// Otherwise, a partition with a full disk could not delete a queue.
+    #[test]
+    fn a_definition_frees_space_if_its_command_does() {
+        let frees_space = |command: Command| {
+            let definition = Definition { number: 1, revision: Revision(1), command };
+            Command::from(PartitionCommand::Define(definition.into())).frees_space()
+        };
+        assert!(frees_space(queue::DeleteQueue { queue: Selector::Name("jobs".into()), if_match: None }.into()));
+        assert!(!frees_space(Command::ConfigureSpace(ConfigureSpace { max_bytes: None })));
     }
 }

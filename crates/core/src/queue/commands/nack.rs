@@ -30,7 +30,7 @@ declare! {
     since: LogVersion::FIRST,
     cost: ApplyCost::ONE,
     new_keys: [],
-    growth: Growth::Neutral,
+    growth: Growth::Frees,
     payloads: Payloads::None,
     retry: Retry::WithRequestId,
     may_grant: false,
