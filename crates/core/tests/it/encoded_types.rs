@@ -64,6 +64,14 @@ fn parts_of(fields: &Fields) -> Vec<String> {
     fields.iter().map(part).collect()
 }
 
+/// The variants that a registry generates. Its first entry names the service, and each other one begins with an operation.
+fn registered(registry: &syn::Macro) -> Vec<String> {
+    let tokens: Vec<String> = registry.tokens.clone().into_iter().map(|token| token.to_string()).collect();
+    let entries = tokens.split(|token| token == ";").skip(1);
+    let names = entries.filter_map(|entry| entry.iter().find(|token| token.starts_with(char::is_alphabetic)));
+    names.map(|name| format!("{name}({name})")).collect()
+}
+
 fn types_in(file: &Path, name: &str, types: &mut Types) {
     let source = fs::read_to_string(file).expect("a source file");
     for item in syn::parse_file(&source).expect("it compiles").items {
@@ -75,6 +83,9 @@ fn types_in(file: &Path, name: &str, types: &mut Types) {
                     fields => format!("{}({})", variant.ident, parts_of(fields).join(", ")),
                 };
                 (format!("enum {}", item.ident), item.variants.iter().map(variant).collect())
+            }
+            Item::Macro(item) if item.mac.path.is_ident("operations") => {
+                ("enum Command".to_owned(), registered(&item.mac))
             }
             _ => continue,
         };
