@@ -232,13 +232,16 @@ mod tests {
     #[test]
     fn failure_150_a_check_ends_when_its_group_stops() {
         catches(&[Bug::StoppedGroupAwaitsDigest], async || {
-            let cluster = Cluster::of(3).await;
-            let node = &cluster.node(cluster.leader(GroupId::DATA).expect("all nodes run")).inner;
+            let mut cluster = Cluster::of(3).await;
+            let leader = cluster.leader(GroupId::DATA).expect("all nodes run");
+            let node = Arc::clone(&cluster.node(leader).inner);
             // This is the first step of leaving, and aborts the digest.
             node.data.snapshots.stop();
             let leaves = async {
                 until("the digest has begun", || node.data.snapshots.last_digest().is_some()).await;
                 sleep_ms(100).await;
+                // A group that is removed never hears of another leader.
+                (1..=3).filter(|other| *other != leader).for_each(|other| cluster.crash(other as usize - 1));
                 node.data.leave().await;
                 sleep_ms(20_000).await;
             };
