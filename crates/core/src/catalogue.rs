@@ -75,6 +75,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Nothing,
+    if_match: None,
     journal: None,
 }
 

@@ -61,6 +61,8 @@ declare_read! {
     FindChanges as it;
     since: LogVersion::FIRST,
     queue: if let Followed::Items(queue) = &it.followed { Some(id_of(queue)) } else { None },
+    with_isolated: false,
+    route: ReadRoute::Custom,
 }
 
 /// The answer to [`FindChanges`].

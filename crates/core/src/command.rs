@@ -105,6 +105,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Definition,
+    if_match: None,
     journal: Some(Change::new(Action::Updated, Target::SpaceSettings)),
 }
 
@@ -274,6 +275,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Nothing,
+    if_match: None,
     journal: None,
 }
 
@@ -298,6 +300,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Nothing,
+    if_match: None,
     journal: None,
 }
 
@@ -327,6 +330,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Nothing,
+    if_match: None,
     journal: None,
 }
 
@@ -350,6 +354,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Custom(None),
+    if_match: None,
     journal: None,
 }
 

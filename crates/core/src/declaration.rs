@@ -3,7 +3,7 @@
 //! Nothing here has a default. So a new one does not compile until it has answered each question on which permissions, upgrades,
 //! retries, full disks and partitions depend.
 
-use willow_model::{Id, KeyValues, reserved};
+use willow_model::{Id, KeyValues, Revision, reserved};
 use willow_query::Query;
 
 use crate::{
@@ -38,6 +38,9 @@ pub(crate) trait Declaration {
 
     fn route(&self) -> RouteBy<'_>;
 
+    /// Its condition on the revision of a resource. Revisions differ between partitions, so only the home checks that of a definition.
+    fn if_match(&mut self) -> Option<&mut Option<Revision>>;
+
     /// What the journal records if the operation changes something. `None` for normal work.
     fn journal(&self) -> Option<Change>;
 }
@@ -49,6 +52,14 @@ pub(crate) trait ReadDeclaration {
 
     /// The queue that it is about. If this queue is isolated, the read follows it.
     fn queue(&self) -> Option<Id>;
+
+    /// Whether its answer includes the isolated queues of the space.
+    fn with_isolated(&self) -> bool;
+}
+
+/// The part of `declare_read!` that depends on the type of the reply.
+pub(crate) trait RoutesRead<Reply> {
+    fn route(&self) -> ReadRoute<'_, fn(&mut Reply, Reply)>;
 }
 
 /// What an operation costs the machine.
@@ -114,7 +125,7 @@ pub enum RouteBy<'a> {
     Nothing,
     /// To the home of the space.
     Home,
-    /// To the home, which passes it on to all partitions. If it has `if_match`, see `Command::without_if_match`.
+    /// To the home, which passes it on to all partitions.
     Definition,
     /// To the partition that has this session.
     Session(SessionId),
@@ -126,6 +137,40 @@ pub enum RouteBy<'a> {
     Query(Option<&'a Query>, Merge),
     /// The router has code for it, usually to split it. This is the first resource that it names by key values.
     Custom(Option<Resource<'a>>),
+}
+
+/// Where the answer to a read comes from in a partitioned space.
+#[derive(Clone, Copy, Debug)]
+pub enum ReadRoute<'a, Add = ()> {
+    /// The home of the space.
+    Home,
+    /// The partition that has this session.
+    Session(SessionId),
+    /// The partition that has the resource with this id.
+    Id(Id),
+    /// The partition that owns these key values.
+    Resource(Resource<'a>),
+    /// Each partition that its query may match. Their pages are merged.
+    Page,
+    /// Each partition that the query may match. The function adds one reply to the sum of the others.
+    Sum(Option<&'a Query>, Add),
+    /// The router has code for it.
+    Custom,
+}
+
+impl<'a, Add> ReadRoute<'a, Add> {
+    /// The same route for any type of reply.
+    pub(crate) fn erased(self) -> ReadRoute<'a> {
+        match self {
+            Self::Home => ReadRoute::Home,
+            Self::Session(session) => ReadRoute::Session(session),
+            Self::Id(id) => ReadRoute::Id(id),
+            Self::Resource(resource) => ReadRoute::Resource(resource),
+            Self::Page => ReadRoute::Page,
+            Self::Sum(query, _) => ReadRoute::Sum(query, ()),
+            Self::Custom => ReadRoute::Custom,
+        }
+    }
 }
 
 /// The first version of the log in which a rule or a query can match on these key values.
@@ -148,7 +193,7 @@ pub(crate) fn since_item_query(query: Option<&Query>) -> LogVersion {
 /// The names that a declaration can use without an import.
 pub(crate) mod prelude {
     pub(crate) use super::{
-        ApplyCost, Growth, Payloads, Retry, RouteBy, since_item_query, since_matching, since_query,
+        ApplyCost, Growth, Payloads, ReadRoute, Retry, RouteBy, since_item_query, since_matching, since_query,
     };
     pub(crate) use crate::{
         Feature, LogVersion,
@@ -171,6 +216,7 @@ macro_rules! declare {
         may_wait: $may_wait:expr,
         queue: $queue:expr,
         route: $route:expr,
+        if_match: $if_match:expr,
         journal: $journal:expr,
     ) => {
         #[allow(unused_variables, reason = "most fields are constant")]
@@ -189,6 +235,11 @@ macro_rules! declare {
                 declared!($it; route -> RouteBy<'_> = $route);
                 declared!($it; journal -> Option<Change> = $journal);
 
+                fn if_match(&mut self) -> Option<&mut Option<willow_model::Revision>> {
+                    let $it = self;
+                    $if_match
+                }
+
                 fn find_in_new_keys<'a>(
                     &'a self,
                     find: &dyn Fn(&'a willow_model::KeyValues) -> Option<&'a str>,
@@ -201,9 +252,15 @@ macro_rules! declare {
     };
 }
 
-/// Declares a read. [`ReadDeclaration`] explains the fields.
+/// Declares a read. [`ReadDeclaration`] and [`ReadRoute`] explain the fields.
 macro_rules! declare_read {
-    ($read:ty as $it:ident; since: $since:expr, queue: $queue:expr $(,)?) => {
+    (
+        $read:ty as $it:ident;
+        since: $since:expr,
+        queue: $queue:expr,
+        with_isolated: $with_isolated:expr,
+        route: $route:expr,
+    ) => {
         #[allow(unused_variables, reason = "most fields are constant")]
         const _: () = {
             use $crate::declaration::prelude::*;
@@ -211,6 +268,13 @@ macro_rules! declare_read {
             impl $crate::declaration::ReadDeclaration for $read {
                 declared!($it; since -> LogVersion = $since);
                 declared!($it; queue -> Option<willow_model::Id> = $queue);
+                declared!($it; with_isolated -> bool = $with_isolated);
+            }
+
+            type Reply = <$read as $crate::answer::Answer>::Reply;
+
+            impl $crate::declaration::RoutesRead<Reply> for $read {
+                declared!($it; route -> ReadRoute<'_, fn(&mut Reply, Reply)> = $route);
             }
         };
     };

@@ -228,6 +228,7 @@ declare! {
     may_wait: false,
     queue: if let Self::QueueIsolated(name) = it { Some(queue_id(name)) } else { None },
     route: RouteBy::Nothing,
+    if_match: None,
     journal: Some(match it {
         Self::SpaceCreated => Change::new(Action::Created, Target::Space),
         Self::SpaceIsolated => Change::new(Action::Isolated, Target::Space),

@@ -14,7 +14,7 @@ use crate::{
     LogVersion, Machine, Refusal, Space, SpaceNumber,
     chain::{FindDeadlocks, GetHoldingChain, GetItemChain, GetLockChain},
     changes::FindChanges,
-    declaration::ReadDeclaration,
+    declaration::{ReadDeclaration, RoutesRead},
     journal::QueryJournal,
     limiter::{
         CheckHold, GetCounter, GetLoans, GetOverride, GetRule, ListBorrowed, QueryBuckets, QueryCounters, QueryHolds,
@@ -42,6 +42,7 @@ use crate::{
 use input::Input;
 
 pub use crate::answer::{Answer, Answered, Lookup, Step};
+pub use crate::declaration::ReadRoute;
 pub use preview_check::PreviewCheck;
 
 /// A read that can be sent: it is part of [`Read`], and its reply is part of [`ReadReply`].
@@ -72,6 +73,27 @@ macro_rules! reads {
             fn declaration(&self) -> &dyn ReadDeclaration {
                 match self {
                     $(Self::$name(read) => read,)*
+                }
+            }
+
+            /// Where its answer comes from in a partitioned space.
+            #[must_use]
+            pub fn route(&self) -> ReadRoute<'_> {
+                match self {
+                    $(Self::$name(read) => RoutesRead::route(read).erased(),)*
+                }
+            }
+
+            /// Adds one reply to the sum of the others, if its route is [`ReadRoute::Sum`].
+            pub fn add_reply(&self, sum: &mut ReadReply, part: ReadReply) {
+                match self {
+                    $(Self::$name(read) => {
+                        if let (ReadRoute::Sum(_, add), ReadReply::$name(sum)) = (RoutesRead::route(read), sum)
+                            && let Some(part) = <$name as ReadOperation>::reply(part)
+                        {
+                            add(sum, part);
+                        }
+                    })*
                 }
             }
         }
@@ -296,6 +318,12 @@ impl Read {
     #[must_use]
     pub fn queue(&self) -> Option<Id> {
         self.declaration().queue()
+    }
+
+    /// Whether its answer includes the isolated queues of the space.
+    #[must_use]
+    pub fn with_isolated(&self) -> bool {
+        self.declaration().with_isolated()
     }
 }
 

@@ -41,7 +41,18 @@ pub struct Cluster {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetSpace;
 
-declare_read! { GetSpace as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetSpace as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Sum(None, |sum, part| {
+        sum.revision = sum.revision.max(part.revision);
+        sum.waiting += part.waiting;
+        sum.data_bytes += part.data_bytes;
+        sum.window_bytes += part.window_bytes;
+    }),
+}
 
 /// The answer to [`GetSpace`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

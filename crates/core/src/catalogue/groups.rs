@@ -67,6 +67,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Nothing,
+    if_match: None,
     journal: None,
 }
 

@@ -22,7 +22,13 @@ const STEPS: usize = 1000;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindDeadlocks;
 
-declare_read! { FindDeadlocks as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    FindDeadlocks as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: true,
+    route: ReadRoute::Sum(None, Deadlocks::add),
+}
 
 /// The answer to [`FindDeadlocks`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

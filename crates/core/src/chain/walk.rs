@@ -33,7 +33,13 @@ pub struct GetItemChain {
     pub item: Id,
 }
 
-declare_read! { GetItemChain as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetItemChain as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.item),
+}
 
 /// Asks who has a lock, and what this one waits for.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +48,13 @@ pub struct GetLockChain {
     pub lock: Id,
 }
 
-declare_read! { GetLockChain as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetLockChain as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Id(it.lock),
+}
 
 /// Asks what the calls within a holding wait for. The holding may belong to another space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,7 +63,15 @@ pub struct GetHoldingChain {
     pub holding: Holding,
 }
 
-declare_read! { GetHoldingChain as it; since: Feature::IsolatedReads.since(), queue: None }
+declare_read! {
+    GetHoldingChain as it;
+    since: Feature::IsolatedReads.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Id(match it.holding {
+        Holding::Item(id) | Holding::Hold(id) | Holding::Lock { lock: id, .. } => id,
+    }),
+}
 
 impl Answer for GetHoldingChain {
     type Input<'a> = &'a Space;

@@ -40,6 +40,12 @@ macro_rules! operations {
                     $(Self::$name(operation) => operation,)*
                 }
             }
+
+            pub(crate) fn if_match(&mut self) -> Option<&mut Option<willow_model::Revision>> {
+                match self {
+                    $(Self::$name(operation) => $crate::declaration::Declaration::if_match(operation),)*
+                }
+            }
         }
 
         impl $state {

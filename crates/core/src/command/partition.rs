@@ -10,10 +10,10 @@ use crate::{
     declaration::{Resource, RouteBy},
     ids::SpaceNumber,
     journal::Entry,
-    limiter::{self, SetLoans},
+    limiter::SetLoans,
     locker::SessionId,
     partition_map::{HashRange, PartitionIndex, ValueHash},
-    queue::{self, Data},
+    queue::Data,
     types::{
         partition::{BoundSession, Ceilings},
         transfer::{RowPosition, Shipment},
@@ -305,6 +305,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Nothing,
+    if_match: None,
     journal: None,
 }
 
@@ -361,23 +362,15 @@ impl Command {
 
     /// Revisions differ between partitions, and the home has checked its own.
     pub(crate) fn without_if_match(mut self) -> Self {
-        use {
-            limiter::Command as L,
-            queue::{Command as Q, ConfigureQueue, QueueChange},
+        let if_match = match &mut self {
+            Self::Lock(command) => command.if_match(),
+            Self::Limit(command) => command.if_match(),
+            Self::Queue(command) => command.if_match(),
+            // Only the services have resources with a revision.
+            _ => None,
         };
-        match &mut self {
-            Self::Limit(L::UpdateRule(it)) => it.if_match = None,
-            Self::Limit(L::DeleteRule(it)) => it.if_match = None,
-            Self::Limit(L::UpdateOverride(it)) => it.if_match = None,
-            Self::Limit(L::DeleteOverride(it)) => it.if_match = None,
-            Self::Queue(Q::DeleteQueue(it)) => it.if_match = None,
-            Self::Queue(
-                Q::UpdateQueue(it) | Q::ConfigureQueue(ConfigureQueue { change: QueueChange::Update(it), .. }),
-            ) => it.if_match = None,
-            Self::Queue(
-                Q::PatchQueue(it) | Q::ConfigureQueue(ConfigureQueue { change: QueueChange::Patch(it), .. }),
-            ) => it.if_match = None,
-            _ => {}
+        if let Some(if_match) = if_match {
+            *if_match = None;
         }
         self
     }
@@ -395,7 +388,7 @@ impl Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{command::ConfigureSpace, ids::Selector};
+    use crate::{command::ConfigureSpace, ids::Selector, queue};
 
     /// Otherwise, a partition with a full disk could not delete a queue.
     #[test]

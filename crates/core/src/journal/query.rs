@@ -24,7 +24,13 @@ pub struct QueryJournal {
     pub limit: u32,
 }
 
-declare_read! { QueryJournal as it; since: LogVersion::FIRST, queue: it.queue.as_ref().map(id_of) }
+declare_read! {
+    QueryJournal as it;
+    since: LogVersion::FIRST,
+    queue: it.queue.as_ref().map(id_of),
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 impl Answer for QueryJournal {
     type Input<'a> = (&'a Journal, &'a Queues);

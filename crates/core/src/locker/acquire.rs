@@ -51,6 +51,7 @@ declare! {
     may_wait: it.wait_ms > 0,
     queue: None,
     route: RouteBy::Custom(it.locks.first().map(|lock| ("lock", &lock.key_values))),
+    if_match: None,
     journal: None,
 }
 

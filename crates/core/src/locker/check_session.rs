@@ -22,7 +22,13 @@ pub struct CheckSession {
     pub condition: Filter,
 }
 
-declare_read! { CheckSession as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    CheckSession as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Session(it.session),
+}
 
 impl Answer for CheckSession {
     type Input<'a> = &'a Locker;

@@ -29,6 +29,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Home,
+    if_match: None,
     journal: None,
 }
 

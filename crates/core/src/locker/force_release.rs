@@ -29,6 +29,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Id(it.lock),
+    if_match: None,
     journal: Some(Change {
         by: it.by.clone(),
         reason: it.reason.clone(),

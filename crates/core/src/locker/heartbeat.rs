@@ -25,6 +25,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Session(it.session),
+    if_match: None,
     journal: None,
 }
 
@@ -51,6 +52,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Session(it.session),
+    if_match: None,
     journal: None,
 }
 

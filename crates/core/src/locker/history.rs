@@ -164,7 +164,13 @@ pub struct QueryLockHistory {
     pub query: Query,
 }
 
-declare_read! { QueryLockHistory as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QueryLockHistory as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// A past holder of a lock.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

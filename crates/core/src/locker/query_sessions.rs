@@ -24,7 +24,13 @@ pub struct QuerySessions {
     pub query: Query,
 }
 
-declare_read! { QuerySessions as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QuerySessions as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// A session, without its secret id.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -29,6 +29,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Session(it.session),
+    if_match: None,
     journal: None,
 }
 

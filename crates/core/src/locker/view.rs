@@ -71,7 +71,13 @@ pub struct GetLock {
     pub lock: Id,
 }
 
-declare_read! { GetLock as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetLock as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Id(it.lock),
+}
 
 impl Answer for GetLock {
     type Input<'a> = &'a Locker;
@@ -91,7 +97,13 @@ pub struct QueryLocks {
     pub query: Query,
 }
 
-declare_read! { QueryLocks as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QueryLocks as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 impl Answer for QueryLocks {
     type Input<'a> = &'a Locker;
@@ -113,7 +125,13 @@ pub struct ValidateLock {
     pub token: Revision,
 }
 
-declare_read! { ValidateLock as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    ValidateLock as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Id(it.lock),
+}
 
 impl Answer for ValidateLock {
     type Input<'a> = &'a Locker;

@@ -54,6 +54,8 @@ declare_read! {
     FindFacets as it;
     since: Feature::RuleFields.since_if(it.of == FacetsOf::Rules && it.has_fields()),
     queue: it.of.queue(),
+    with_isolated: it.of == FacetsOf::Counters,
+    route: ReadRoute::Custom,
 }
 
 /// The progress of [`FindFacets`].

@@ -130,7 +130,13 @@ impl Queues {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetIsolatedQueues;
 
-declare_read! { GetIsolatedQueues as it; since: Feature::IsolatedReads.since(), queue: None }
+declare_read! {
+    GetIsolatedQueues as it;
+    since: Feature::IsolatedReads.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetIsolatedQueues {
     type Input<'a> = &'a Queues;

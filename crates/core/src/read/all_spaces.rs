@@ -49,10 +49,37 @@ pub type PartOfCounters = PartOf<QueryCounters>;
 /// Reads one space's part of a page of queues.
 pub type PartOfQueues = PartOf<QueryQueues>;
 
-declare_read! { PartOfLocks as it; since: LogVersion::FIRST, queue: None }
-declare_read! { PartOfRules as it; since: LogVersion::FIRST, queue: None }
-declare_read! { PartOfCounters as it; since: LogVersion::FIRST, queue: None }
-declare_read! { PartOfQueues as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    PartOfLocks as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
+
+declare_read! {
+    PartOfRules as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
+
+declare_read! {
+    PartOfCounters as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
+
+declare_read! {
+    PartOfQueues as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// One space's part of a page.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -156,7 +183,13 @@ impl<Q: Collection> Answer for PartOf<Q> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetPageTokenKey;
 
-declare_read! { GetPageTokenKey as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetPageTokenKey as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The key of page tokens over all spaces.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]

@@ -23,7 +23,13 @@ pub struct BucketsAfter {
     pub rate_limits: Filter,
 }
 
-declare_read! { BucketsAfter as it; since: Feature::IsolatedReads.since(), queue: None }
+declare_read! {
+    BucketsAfter as it;
+    since: Feature::IsolatedReads.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// Reads one space's part of a page of counters. Unlike [`PartOf`], it supports fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,7 +40,13 @@ pub struct CountersAfter {
     pub after: Option<Position>,
 }
 
-declare_read! { CountersAfter as it; since: Feature::IsolatedReads.since(), queue: None }
+declare_read! {
+    CountersAfter as it;
+    since: Feature::IsolatedReads.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for BucketsAfter {
     type Input<'a> = &'a Space;

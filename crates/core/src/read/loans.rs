@@ -31,7 +31,13 @@ impl Answer for GetLoans {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetCeilings(pub MappedPartition);
 
-declare_read! { GetCeilings as it; since: Feature::LoanCeilings.since(), queue: None }
+declare_read! {
+    GetCeilings as it;
+    since: Feature::LoanCeilings.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetCeilings {
     type Input<'a> = &'a Space;

@@ -33,7 +33,13 @@ pub struct RoutedRead {
     pub totals: Vec<TotalUsage>,
 }
 
-declare_read! { RoutedRead as it; since: it.read.since().max(Feature::Partitions.since()), queue: None }
+declare_read! {
+    RoutedRead as it;
+    since: it.read.since().max(Feature::Partitions.since()),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// Where a partition's part of a page starts.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -110,7 +116,13 @@ impl State {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetPartition;
 
-declare_read! { GetPartition as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetPartition as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The answer to [`GetPartition`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -161,7 +173,13 @@ pub struct Locate {
     pub request: Option<RequestId>,
 }
 
-declare_read! { Locate as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    Locate as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The answer to [`Locate`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -206,7 +224,13 @@ pub struct FindWork {
     pub requests: Vec<RequestId>,
 }
 
-declare_read! { FindWork as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    FindWork as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The answer to [`FindWork`].
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -259,7 +283,13 @@ impl Answer for FindWork {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetSharedCursor(pub [u8; 16]);
 
-declare_read! { GetSharedCursor as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetSharedCursor as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetSharedCursor {
     type Input<'a> = &'a Space;
@@ -275,7 +305,13 @@ impl Answer for GetSharedCursor {
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct GetLoad;
 
-declare_read! { GetLoad as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetLoad as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The load of one value.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

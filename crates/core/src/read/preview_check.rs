@@ -17,7 +17,13 @@ pub struct PreviewCheck {
     pub request: Option<RequestId>,
 }
 
-declare_read! { PreviewCheck as it; since: Feature::Checks.since(), queue: None }
+declare_read! {
+    PreviewCheck as it;
+    since: Feature::Checks.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for PreviewCheck {
     type Input<'a> = &'a Space;

@@ -27,7 +27,13 @@ const BYTES_PER_ROW: u64 = 1024;
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct CheckPartitioning(pub Key);
 
-declare_read! { CheckPartitioning as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    CheckPartitioning as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for CheckPartitioning {
     type Input<'a> = &'a Space;
@@ -60,7 +66,13 @@ pub struct MeasureRange {
     pub max_rows: u64,
 }
 
-declare_read! { MeasureRange as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    MeasureRange as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The answer to [`MeasureRange`].
 #[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -131,7 +143,13 @@ pub struct ExportRows {
     pub max_rows: u32,
 }
 
-declare_read! { ExportRows as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    ExportRows as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for ExportRows {
     type Input<'a> = &'a Space;

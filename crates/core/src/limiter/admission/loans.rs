@@ -129,7 +129,13 @@ pub struct GetLoans {
     pub wait_ms: u64,
 }
 
-declare_read! { GetLoans as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetLoans as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The answer to [`GetLoans`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

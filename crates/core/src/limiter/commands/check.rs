@@ -55,6 +55,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Custom(None),
+    if_match: None,
     journal: None,
 }
 

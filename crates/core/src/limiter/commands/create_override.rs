@@ -51,6 +51,7 @@ declare! {
     may_wait: true,
     queue: None,
     route: RouteBy::Definition,
+    if_match: None,
     journal: Some(Change::new(Action::Created, Target::Override(it.rule.clone(), Selector::Name(it.name.clone())))),
 }
 

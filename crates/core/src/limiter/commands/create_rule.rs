@@ -66,6 +66,7 @@ declare! {
     may_wait: true,
     queue: None,
     route: RouteBy::Definition,
+    if_match: None,
     journal: Some(Change::new(Action::Created, Target::Rule(Selector::Name(it.name.clone())))),
 }
 

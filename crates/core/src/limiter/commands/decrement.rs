@@ -37,6 +37,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Resource(("counter", &it.key_values)),
+    if_match: None,
     journal: None,
 }
 

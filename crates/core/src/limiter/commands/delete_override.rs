@@ -37,6 +37,7 @@ declare! {
     may_wait: true,
     queue: None,
     route: RouteBy::Definition,
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Deleted, Target::Override(it.rule.clone(), it.override_.clone()))),
 }
 

@@ -35,6 +35,7 @@ declare! {
     may_wait: true,
     queue: None,
     route: RouteBy::Definition,
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Deleted, Target::Rule(it.rule.clone()))),
 }
 

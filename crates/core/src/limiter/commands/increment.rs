@@ -24,6 +24,7 @@ declare! {
     may_wait: it.wait_ms > 0,
     queue: None,
     route: RouteBy::Custom(Some(("counter", &it.key_values))),
+    if_match: None,
     journal: None,
 }
 

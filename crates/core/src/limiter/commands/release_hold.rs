@@ -34,6 +34,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Id(it.hold),
+    if_match: None,
     journal: None,
 }
 

@@ -39,6 +39,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Custom(Some(("counter", &it.key_values))),
+    if_match: None,
     journal: None,
 }
 

@@ -48,6 +48,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Definition,
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Updated, Target::Override(it.rule.clone(), it.override_.clone()))),
 }
 

@@ -53,6 +53,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Definition,
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Updated, Target::Rule(it.rule.clone()))),
 }
 

@@ -19,7 +19,13 @@ pub struct CheckHold {
     pub condition: Filter,
 }
 
-declare_read! { CheckHold as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    CheckHold as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Id(it.hold),
+}
 
 impl Answer for CheckHold {
     type Input<'a> = &'a Limiter;

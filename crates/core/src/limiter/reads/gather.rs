@@ -125,7 +125,13 @@ pub struct ExplainLimits {
     pub costs: Costs,
 }
 
-declare_read! { ExplainLimits as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    ExplainLimits as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// Rules listed in one explanation.
 pub const EXPLAINED_RULES: usize = 1000;

@@ -17,7 +17,13 @@ use crate::{
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
 pub struct ListBorrowed;
 
-declare_read! { ListBorrowed as it; since: Feature::LoanCeilings.since(), queue: None }
+declare_read! {
+    ListBorrowed as it;
+    since: Feature::LoanCeilings.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 /// The answer to [`ListBorrowed`].
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

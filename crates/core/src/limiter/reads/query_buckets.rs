@@ -36,7 +36,13 @@ pub struct QueryBuckets {
     pub of_rules: Filter,
 }
 
-declare_read! { QueryBuckets as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QueryBuckets as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: true,
+    route: ReadRoute::Page,
+}
 
 /// A bucket.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -26,7 +26,13 @@ pub struct QueryHolds {
     pub query: Query,
 }
 
-declare_read! { QueryHolds as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QueryHolds as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// A hold, without its secret id.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

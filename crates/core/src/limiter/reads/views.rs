@@ -129,7 +129,13 @@ pub struct GetRule {
     pub rule: Selector,
 }
 
-declare_read! { GetRule as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetRule as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetRule {
     type Input<'a> = &'a Limiter;
@@ -149,7 +155,13 @@ pub struct QueryRules {
     pub query: Query,
 }
 
-declare_read! { QueryRules as it; since: Feature::RuleFields.since_if(it.query.fields().next().is_some()), queue: None }
+declare_read! {
+    QueryRules as it;
+    since: Feature::RuleFields.since_if(it.query.fields().next().is_some()),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for QueryRules {
     type Input<'a> = &'a Limiter;
@@ -171,7 +183,13 @@ pub struct GetOverride {
     pub override_: Selector,
 }
 
-declare_read! { GetOverride as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetOverride as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetOverride {
     type Input<'a> = &'a Limiter;
@@ -200,6 +218,8 @@ declare_read! {
     QueryOverrides as it;
     since: Feature::RuleFields.since_if(it.query.fields().next().is_some()),
     queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
 }
 
 impl Answer for QueryOverrides {
@@ -236,7 +256,13 @@ pub struct GetCounter {
     pub counter: Id,
 }
 
-declare_read! { GetCounter as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetCounter as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: true,
+    route: ReadRoute::Id(it.counter),
+}
 
 impl Answer for GetCounter {
     type Input<'a> = &'a Limiter;
@@ -256,7 +282,13 @@ pub struct QueryCounters {
     pub query: Query,
 }
 
-declare_read! { QueryCounters as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QueryCounters as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: true,
+    route: ReadRoute::Page,
+}
 
 impl Answer for QueryCounters {
     type Input<'a> = &'a Limiter;

@@ -46,6 +46,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Id(it.item),
+    if_match: None,
     journal: None,
 }
 
@@ -70,6 +71,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Query(it.query.as_ref(), Outcome::add_removed),
+    if_match: None,
     journal: Some(Change::of_query(Action::ItemsCancelled, &it.queue, it.query.as_ref())),
 }
 

@@ -33,6 +33,11 @@ declare! {
     may_wait: false,
     queue: it.change.declaration().queue(),
     route: RouteBy::Definition,
+    if_match: match &mut it.change {
+        QueueChange::Create(_) => None,
+        QueueChange::Update(update) => Some(&mut update.if_match),
+        QueueChange::Patch(patch) => Some(&mut patch.if_match),
+    },
     journal: it.change.declaration().journal(),
 }
 

@@ -36,6 +36,7 @@ declare! {
     may_wait: false,
     queue: Some(queue_id(&it.name)),
     route: RouteBy::Definition,
+    if_match: None,
     journal: Some(Change::new(Action::Created, Target::Queue(Selector::Name(it.name.clone())))),
 }
 

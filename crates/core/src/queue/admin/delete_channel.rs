@@ -35,6 +35,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Id(it.channel),
+    if_match: None,
     journal: Some(Change::new(Action::Deleted, Target::Channel(it.queue.clone(), it.channel))),
 }
 

@@ -37,6 +37,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Definition,
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Deleted, Target::Queue(it.queue.clone()))),
 }
 

@@ -31,6 +31,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Resource(("schedule", &it.key_values)),
+    if_match: None,
     journal: Some(Change::new(Action::Deleted, Target::Schedule(it.queue.clone(), it.key_values.clone()))),
 }
 

@@ -48,6 +48,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Id(it.channel),
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Updated, Target::Channel(it.queue.clone(), it.channel))),
 }
 

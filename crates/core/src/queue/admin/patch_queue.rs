@@ -44,6 +44,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Definition,
+    if_match: Some(&mut it.if_match),
     journal: Some(Change::new(Action::Updated, Target::Queue(it.queue.clone()))),
 }
 

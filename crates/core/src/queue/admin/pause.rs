@@ -52,6 +52,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Definition,
+    if_match: None,
     journal: {
         let action = match it.kind {
             PauseKind::Dequeue => Action::Paused,

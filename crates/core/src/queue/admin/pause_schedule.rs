@@ -33,6 +33,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Resource(("schedule", &it.key_values)),
+    if_match: None,
     journal: {
         let action = if it.is_paused { Action::Paused } else { Action::Resumed };
         Some(Change::new(action, Target::Schedule(it.queue.clone(), it.key_values.clone())))

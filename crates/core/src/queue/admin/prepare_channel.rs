@@ -36,6 +36,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Resource(("channel", &it.key_values)),
+    if_match: None,
     journal: Some(Change::new(Action::Updated, Target::ChannelWith(it.queue.clone(), it.key_values.clone()))),
 }
 

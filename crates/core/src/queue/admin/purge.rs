@@ -49,6 +49,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Query(it.query.as_ref(), Outcome::add_removed),
+    if_match: None,
     journal: Some(Change::of_query(Action::ItemsPurged, &it.queue, it.query.as_ref())),
 }
 

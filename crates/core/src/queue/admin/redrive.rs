@@ -65,6 +65,7 @@ declare! {
         Some(corrected) => RouteBy::Id(corrected.item),
         None => RouteBy::Query(it.query.as_ref(), Outcome::add_redriven),
     },
+    if_match: None,
     journal: Some(Change::of_query(Action::DeadLettersRedriven, &it.queue, it.query.as_ref())),
 }
 

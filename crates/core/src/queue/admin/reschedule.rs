@@ -59,6 +59,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: it.item.map_or_else(|| RouteBy::Query(it.query.as_ref(), Outcome::add_rescheduled), RouteBy::Id),
+    if_match: None,
     journal: it.item.is_none().then(|| Change::of_query(Action::ItemsRescheduled, &it.queue, it.query.as_ref())),
 }
 

@@ -40,6 +40,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Definition,
+    if_match: None,
     journal: Some(Change::of_query(Action::Resumed, &it.queue, it.query.as_ref())),
 }
 

@@ -37,6 +37,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Custom(Some(("schedule", &it.item.key_values))),
+    if_match: None,
     journal: Some(Change::new(Action::Updated, Target::Schedule(it.queue.clone(), it.item.key_values.clone()))),
 }
 

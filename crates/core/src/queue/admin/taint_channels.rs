@@ -36,6 +36,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Definition,
+    if_match: None,
     journal: Some(Change {
         query: Some(Query::of(it.filter.clone())),
         ..Change::new(Action::TaintsChanged, Target::QueryTaints(it.queue.clone(), it.filter.clone()))

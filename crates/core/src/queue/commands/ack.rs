@@ -32,6 +32,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Custom(None),
+    if_match: None,
     journal: None,
 }
 

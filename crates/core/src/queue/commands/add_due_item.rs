@@ -44,6 +44,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Id(it.channel),
+    if_match: None,
     journal: None,
 }
 

@@ -40,6 +40,7 @@ declare! {
     may_wait: it.wait_ms > 0,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Id(it.item),
+    if_match: None,
     journal: None,
 }
 

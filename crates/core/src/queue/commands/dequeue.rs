@@ -35,6 +35,7 @@ declare! {
     may_wait: it.wait_ms > 0 || it.batch.is_some(),
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Custom(None),
+    if_match: None,
     journal: None,
 }
 

@@ -50,6 +50,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Custom(it.items.first().map(|item| ("item", &item.key_values))),
+    if_match: None,
     journal: None,
 }
 

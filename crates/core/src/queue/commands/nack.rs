@@ -37,6 +37,7 @@ declare! {
     may_wait: false,
     queue: Some(id_of(&it.queue)),
     route: RouteBy::Id(it.delivered.item),
+    if_match: None,
     journal: None,
 }
 

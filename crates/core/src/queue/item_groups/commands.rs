@@ -39,6 +39,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Resource(("item group", &it.key_values)),
+    if_match: None,
     journal: None,
 }
 
@@ -63,6 +64,7 @@ declare! {
     may_wait: false,
     queue: None,
     route: RouteBy::Resource(("item group", &it.key_values)),
+    if_match: None,
     journal: None,
 }
 

@@ -38,7 +38,13 @@ pub struct GetItemGroup {
     pub wait_ms: u64,
 }
 
-declare_read! { GetItemGroup as it; since: Feature::ItemGroups.since(), queue: None }
+declare_read! {
+    GetItemGroup as it;
+    since: Feature::ItemGroups.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Resource(("item group", &it.key_values)),
+}
 
 /// Reads a page of the item groups. Without another order, the newest come first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +53,13 @@ pub struct QueryItemGroups {
     pub query: Query,
 }
 
-declare_read! { QueryItemGroups as it; since: Feature::ItemGroups.since(), queue: None }
+declare_read! {
+    QueryItemGroups as it;
+    since: Feature::ItemGroups.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// Reads a page of a group's members, in the order of their indexes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,7 +74,13 @@ pub struct GetGroupResults {
     pub result: Option<WorkResult>,
 }
 
-declare_read! { GetGroupResults as it; since: Feature::ItemGroups.since(), queue: None }
+declare_read! {
+    GetGroupResults as it;
+    since: Feature::ItemGroups.since(),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Resource(("item group", &it.key_values)),
+}
 
 /// The answer to [`GetGroupResults`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

@@ -30,7 +30,13 @@ pub struct CountItems {
     pub states: Vec<ItemState>,
 }
 
-declare_read! { CountItems as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    CountItems as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Sum(it.query.as_ref(), |sum, part| *sum += part),
+}
 
 /// The progress of the count.
 #[derive(Debug, Default)]

@@ -41,7 +41,13 @@ pub struct CountItemsAhead {
     pub query: Option<Query>,
 }
 
-declare_read! { CountItemsAhead as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    CountItemsAhead as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.channel),
+}
 
 /// How many items are delivered before an item.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

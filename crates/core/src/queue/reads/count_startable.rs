@@ -49,7 +49,13 @@ pub struct CountStartable {
     pub totals: BTreeMap<GlobalBucket, u64>,
 }
 
-declare_read! { CountStartable as it; since: Feature::StartableCounts.since(), queue: Some(id_of(&it.queue)) }
+declare_read! {
+    CountStartable as it;
+    since: Feature::StartableCounts.since(),
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// The answer to [`CountStartable`].
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

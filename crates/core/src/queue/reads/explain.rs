@@ -35,7 +35,13 @@ pub struct ExplainChannel {
     pub channel: Id,
 }
 
-declare_read! { ExplainChannel as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    ExplainChannel as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.channel),
+}
 
 /// The answer to [`ExplainChannel`]: all reasons why items are not delivered.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

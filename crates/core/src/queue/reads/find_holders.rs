@@ -21,7 +21,13 @@ pub struct FindHolders {
     pub bucket: NamedBucket,
 }
 
-declare_read! { FindHolders as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    FindHolders as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// A holder of a part of a limit.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -34,7 +34,13 @@ pub struct GetFinishedItem {
     pub within: Filter,
 }
 
-declare_read! { GetFinishedItem as it; since: Feature::KeptResults.since(), queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetFinishedItem as it;
+    since: Feature::KeptResults.since(),
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.item),
+}
 
 /// Reads a page of a queue's finished items. Without another order, the latest come first.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,7 +53,13 @@ pub struct QueryFinishedItems {
     pub with_data: bool,
 }
 
-declare_read! { QueryFinishedItems as it; since: Feature::KeptResults.since(), queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QueryFinishedItems as it;
+    since: Feature::KeptResults.since(),
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// A finished item.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -36,7 +36,13 @@ pub struct GetItemResult {
     pub within: Filter,
 }
 
-declare_read! { GetItemResult as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetItemResult as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.item),
+}
 
 /// How the work on an item has ended.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

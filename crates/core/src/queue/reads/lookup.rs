@@ -24,7 +24,13 @@ pub struct GetQueue {
     pub queue: Selector,
 }
 
-declare_read! { GetQueue as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetQueue as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetQueue {
     type Input<'a> = &'a Queues;
@@ -44,7 +50,13 @@ pub struct QueryQueues {
     pub query: Query,
 }
 
-declare_read! { QueryQueues as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    QueryQueues as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for QueryQueues {
     type Input<'a> = &'a Queues;
@@ -68,7 +80,13 @@ pub struct GetChannel {
     pub channel: Id,
 }
 
-declare_read! { GetChannel as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetChannel as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.channel),
+}
 
 impl Answer for GetChannel {
     type Input<'a> = &'a Queues;
@@ -91,7 +109,13 @@ pub struct QueryChannels {
     pub query: Query,
 }
 
-declare_read! { QueryChannels as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QueryChannels as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 impl Answer for QueryChannels {
     type Input<'a> = &'a Queues;
@@ -122,7 +146,13 @@ pub struct FindUnknownKeys {
     pub query: Query,
 }
 
-declare_read! { FindUnknownKeys as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    FindUnknownKeys as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 impl Answer for FindUnknownKeys {
     type Input<'a> = &'a Queues;
@@ -144,7 +174,13 @@ pub struct GetItem {
     pub item: Id,
 }
 
-declare_read! { GetItem as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetItem as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Id(it.item),
+}
 
 impl Answer for GetItem {
     type Input<'a> = &'a Queues;
@@ -172,7 +208,13 @@ pub struct QueryDeadLetters {
     pub with_data: bool,
 }
 
-declare_read! { QueryDeadLetters as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QueryDeadLetters as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 impl Answer for QueryDeadLetters {
     type Input<'a> = &'a Queues;

@@ -63,7 +63,13 @@ pub struct QueryItems {
     pub with_data: bool,
 }
 
-declare_read! { QueryItems as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QueryItems as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 impl Answer for QueryItems {
     type Input<'a> = &'a Queues;

@@ -42,7 +42,13 @@ pub struct GetOverview {
     pub queues: Option<Vec<Id>>,
 }
 
-declare_read! { GetOverview as it; since: LogVersion::FIRST, queue: None }
+declare_read! {
+    GetOverview as it;
+    since: LogVersion::FIRST,
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// An overview of a space.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

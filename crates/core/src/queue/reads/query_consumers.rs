@@ -28,7 +28,13 @@ pub struct QueryConsumers {
     pub query: Query,
 }
 
-declare_read! { QueryConsumers as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QueryConsumers as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// A consumer that waits for items.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -37,7 +37,13 @@ pub struct QueryHistory {
     pub query: Query,
 }
 
-declare_read! { QueryHistory as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QueryHistory as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 /// An entry of a history.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -65,7 +71,13 @@ pub struct CountHistory {
     pub group_by: Vec<Key>,
 }
 
-declare_read! { CountHistory as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    CountHistory as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// The numbers of entries.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]

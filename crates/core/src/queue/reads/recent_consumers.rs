@@ -34,7 +34,13 @@ pub struct GetRecentConsumers {
     pub queue: Selector,
 }
 
-declare_read! { GetRecentConsumers as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetRecentConsumers as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// What the consumers of a queue have asked for lately.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -24,7 +24,13 @@ pub struct WatchDeliveries {
     pub within: Filter,
 }
 
-declare_read! { WatchDeliveries as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    WatchDeliveries as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
 
 /// The answer to [`WatchDeliveries`]: items, in the order of the request.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

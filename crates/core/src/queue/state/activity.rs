@@ -26,7 +26,17 @@ pub struct GetActivity {
     pub queue: Selector,
 }
 
-declare_read! { GetActivity as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetActivity as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Sum(None, |sum, part| {
+        for minute in part.minutes {
+            sum.minutes.iter_mut().filter(|own| own.number == minute.number).for_each(|own| own.add(&minute));
+        }
+    }),
+}
 
 /// What a queue did lately.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

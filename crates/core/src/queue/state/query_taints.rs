@@ -64,7 +64,13 @@ pub struct GetQueryTaints {
     pub within: Filter,
 }
 
-declare_read! { GetQueryTaints as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetQueryTaints as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
 
 impl Answer for GetQueryTaints {
     type Input<'a> = &'a Queues;

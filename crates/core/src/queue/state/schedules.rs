@@ -94,7 +94,13 @@ pub struct GetSchedule {
     pub key_values: KeyValues,
 }
 
-declare_read! { GetSchedule as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    GetSchedule as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Resource(("schedule", &it.key_values)),
+}
 
 impl Answer for GetSchedule {
     type Input<'a> = &'a Queues;
@@ -117,7 +123,13 @@ pub struct QuerySchedules {
     pub query: Query,
 }
 
-declare_read! { QuerySchedules as it; since: LogVersion::FIRST, queue: Some(id_of(&it.queue)) }
+declare_read! {
+    QuerySchedules as it;
+    since: LogVersion::FIRST,
+    queue: Some(id_of(&it.queue)),
+    with_isolated: false,
+    route: ReadRoute::Page,
+}
 
 impl Answer for QuerySchedules {
     type Input<'a> = &'a Queues;
