@@ -41,7 +41,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         ],
     ),
     ("willow-client", &["willow-api", "willow-input", "willow-model", "willow-query"]),
-    ("willow-relay", &["willow-api", "willow-client"]),
+    ("willow-relay", &["willow-api", "willow-client", "willow-input"]),
     (
         "willow",
         &[

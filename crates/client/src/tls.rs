@@ -3,14 +3,10 @@
 use std::{fmt, io, path::PathBuf, sync::Arc};
 
 use rustls::{
-    AlertDescription, CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    client::{
-        WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-        verify_server_name,
-    },
+    AlertDescription, CertificateError, ClientConfig, RootCertStore,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier, verify_server_name},
     crypto::{CryptoProvider, ring},
-    pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime},
+    pki_types::{CertificateDer, PrivateKeyDer},
     server::ParsedCertificate,
     version::{TLS12, TLS13},
 };
@@ -111,69 +107,24 @@ pub fn verifier(ca: Option<&Pem>) -> Result<Arc<dyn ServerCertVerifier>, Error> 
         let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(cas_of_system()?), provider()).build();
         return Ok(usual.map_err(|error| Error::BadOption(error.to_string()))?);
     };
-    Ok(Arc::new(NamedCas::new(ca, provider())?))
+    named_cas(ca)
 }
 
 /// The usual checks with the CAs in a file. In addition, the server itself may have one of these certificates. `openssl req -x509`
 /// makes such a certificate and marks it as a CA, and `curl` accepts it, too.
-#[derive(Debug)]
-struct NamedCas {
-    usual: Arc<WebPkiServerVerifier>,
-    named: Vec<CertificateDer<'static>>,
-}
-
-impl NamedCas {
-    fn new(ca: &Pem, provider: Arc<CryptoProvider>) -> Result<Self, Error> {
-        let named = ca.certificates()?;
-        let mut roots = RootCertStore::empty();
-        for certificate in &named {
-            roots.add(certificate.clone()).map_err(|error| ca.fault(error))?;
+fn named_cas(ca: &Pem) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+    let (named, mut roots) = (ca.certificates()?, RootCertStore::empty());
+    for certificate in &named {
+        roots.add(certificate.clone()).map_err(|error| ca.fault(error))?;
+    }
+    let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider()).build();
+    Ok(willow_input::verifier_with(usual.map_err(|error| ca.fault(error))?, move |rejection| {
+        if !is_marked_as_ca(&rejection.error) || !named.contains(rejection.certificate) {
+            return Err(rejection.error);
         }
-        let usual = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider).build();
-        Ok(Self { usual: usual.map_err(|error| ca.fault(error))?, named })
-    }
-}
-
-impl ServerCertVerifier for NamedCas {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, rustls::Error> {
-        match self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            // The usual checks have found before that the certificate has not expired. Only its name is left.
-            Err(error) if is_marked_as_ca(&error) && self.named.contains(end_entity) => {
-                verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
-                Ok(ServerCertVerified::assertion())
-            }
-            verdict => verdict,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.usual.verify_tls12_signature(message, cert, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, rustls::Error> {
-        self.usual.verify_tls13_signature(message, cert, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
-    }
+        // The usual checks have found before that the certificate has not expired. Only its name is left.
+        verify_server_name(&ParsedCertificate::try_from(rejection.certificate)?, rejection.host)
+    }))
 }
 
 /// Whether a server was refused because its own certificate is that of a CA. The library has no type for this reason.

@@ -20,7 +20,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     expiry::{first_end, last_end},
     pem::{CHECK_INTERVAL, PemError, PemFile, Renewal},
-    verifier::{NodeVerifier, advice},
+    verifier::{advice, node_verifier},
 };
 
 /// The cluster's CA certificates, in the folder of [`PeerTls::from_dir`].
@@ -225,7 +225,7 @@ fn client_config(
     let mut config = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
-        .with_custom_certificate_verifier(Arc::new(NodeVerifier::new(roots, provider)?))
+        .with_custom_certificate_verifier(node_verifier(roots, provider)?)
         .with_client_auth_cert(chain, key)?;
     config.resumption = Resumption::disabled();
     Ok(config)

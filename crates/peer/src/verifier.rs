@@ -3,13 +3,10 @@
 use std::{io, sync::Arc};
 
 use rustls::{
-    AlertDescription, CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
-    client::{
-        WebPkiServerVerifier,
-        danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier},
-    },
+    AlertDescription, CertificateError, Error, RootCertStore,
+    client::{WebPkiServerVerifier, danger::ServerCertVerifier},
     crypto::CryptoProvider,
-    pki_types::{CertificateDer, ServerName, UnixTime},
+    pki_types::ServerName,
 };
 
 /// Certificates with this name are valid at any address. `invalid` is a reserved domain (RFC 2606), so no real host has
@@ -17,62 +14,17 @@ use rustls::{
 pub(crate) const ANY_HOST: &str = "any-host.willow.invalid";
 
 /// The usual checks, except that [`ANY_HOST`] matches every host.
-#[derive(Debug)]
-pub(crate) struct NodeVerifier {
-    usual: Arc<WebPkiServerVerifier>,
-    any_host: ServerName<'static>,
-}
-
-impl NodeVerifier {
-    pub(crate) fn new(roots: Arc<RootCertStore>, provider: &Arc<CryptoProvider>) -> Result<Self, Error> {
-        let usual = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
-            .build()
-            .map_err(|error| Error::General(error.to_string()))?;
-        let any_host = ServerName::try_from(ANY_HOST).map_err(|error| Error::General(error.to_string()))?;
-        Ok(Self { usual, any_host })
-    }
-}
-
-impl ServerCertVerifier for NodeVerifier {
-    fn verify_server_cert(
-        &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        use CertificateError::{NotValidForName, NotValidForNameContext};
-        match self.usual.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            Err(error @ Error::InvalidCertificate(NotValidForName | NotValidForNameContext { .. })) => self
-                .usual
-                .verify_server_cert(end_entity, intermediates, &self.any_host, ocsp_response, now)
-                .map_err(|_| error),
-            verdict => verdict,
-        }
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls12_signature(message, cert, signed)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        cert: &CertificateDer<'_>,
-        signed: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        self.usual.verify_tls13_signature(message, cert, signed)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.usual.supported_verify_schemes()
-    }
+pub(crate) fn node_verifier(
+    roots: Arc<RootCertStore>,
+    provider: &Arc<CryptoProvider>,
+) -> Result<Arc<dyn ServerCertVerifier>, Error> {
+    let usual = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
+        .build()
+        .map_err(|error| Error::General(error.to_string()))?;
+    let any_host = ServerName::try_from(ANY_HOST).map_err(|error| Error::General(error.to_string()))?;
+    Ok(willow_input::verifier_with(usual, move |rejection| {
+        if rejection.is_for_another_host() && rejection.is_valid_for(&any_host) { Ok(()) } else { Err(rejection.error) }
+    }))
 }
 
 /// Describes an error between two nodes, and how to fix it.

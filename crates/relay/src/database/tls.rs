@@ -4,6 +4,7 @@ use std::{path::PathBuf, sync::Arc};
 
 use rustls::{
     ClientConfig,
+    client::danger::ServerCertVerifier,
     pki_types::{CertificateDer, pem::PemObject as _},
     version::{TLS12, TLS13},
 };
@@ -13,7 +14,7 @@ use willow_client::{ClientCertificate, Pem, tls_config, tls_verifier};
 
 use super::{
     parameters::Parameters,
-    verifier::{REISSUE, Verifier, is_version_1},
+    verifier::{AnyCertificate, REISSUE, is_version_1, verifier_of},
 };
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -61,7 +62,7 @@ impl Tls {
         if negotiation == SslNegotiation::Direct && mode < Mode::Require {
             return Err("sslnegotiation=direct needs sslmode=require, verify-ca or verify-full".to_owned());
         }
-        let verifier = Arc::new(verifier(parameters, mode, uses_system)?);
+        let verifier = verifier(parameters, mode, uses_system)?;
         let certificate = if mode == Mode::Disable { None } else { client_certificate(parameters)? };
         let usual = tls_config(verifier.clone(), certificate.as_ref()).map_err(|error| error.to_string())?;
 
@@ -95,7 +96,7 @@ fn file(parameters: &Parameters, name: &str, default: &str) -> Option<PathBuf> {
 
 /// As in libpq, every mode verifies the issuer if there is a CA. Unlike there, `verify-ca` and `verify-full` trust the CAs of the
 /// system if there is none, and `allow` and `prefer` do not look for the default file.
-fn verifier(parameters: &Parameters, mode: Mode, uses_system: bool) -> Result<Verifier, String> {
+fn verifier(parameters: &Parameters, mode: Mode, uses_system: bool) -> Result<Arc<dyn ServerCertVerifier>, String> {
     let ca = file(parameters, "sslrootcert", ".postgresql/root.crt").filter(|_| !uses_system);
     let verifies = match mode {
         Mode::Disable => false,
@@ -104,7 +105,7 @@ fn verifier(parameters: &Parameters, mode: Mode, uses_system: bool) -> Result<Ve
         Mode::VerifyCa | Mode::VerifyFull => true,
     };
     if !verifies {
-        return Ok(Verifier::trusting_all());
+        return Ok(Arc::new(AnyCertificate::new()));
     }
     if let Some(list) = parameters.in_home(".postgresql/root.crl").filter(|list| list.exists()) {
         return Err(format!("the relay does not support the certificate revocation list {}", list.display()));
@@ -113,7 +114,7 @@ fn verifier(parameters: &Parameters, mode: Mode, uses_system: bool) -> Result<Ve
         Some(_) => error.to_string(),
         None => "this system has no CA certificates; name the CA of the database with sslrootcert=FILE".to_owned(),
     })?;
-    Ok(Verifier::new(cas, ca, mode == Mode::VerifyFull))
+    Ok(verifier_of(cas, ca, mode == Mode::VerifyFull))
 }
 
 fn client_certificate(parameters: &Parameters) -> Result<Option<ClientCertificate>, String> {

@@ -1,6 +1,9 @@
 //! Checks the certificate of the database, and says what is wrong with it.
 
-use std::{path::PathBuf, sync::Arc};
+use std::{
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use rustls::{
     CertificateError, DigitallySignedStruct, Error as TlsError, OtherError, SignatureScheme,
@@ -19,55 +22,50 @@ pub(super) const REISSUE: &str = "only version 3 is supported, so issue it again
 #[error("the certificate of the server {0}")]
 pub(super) struct Rejected(String);
 
-#[derive(Debug)]
-pub(super) struct Verifier {
-    /// `None` accepts any issuer.
-    cas: Option<Arc<dyn ServerCertVerifier>>,
-    /// `None` stands for the CAs of the system.
+/// Checks the issuer, and the host name if `checks_host`. `ca_file` is where `cas` come from, unless they are the system's.
+pub(super) fn verifier_of(
+    cas: Arc<dyn ServerCertVerifier>,
     ca_file: Option<PathBuf>,
-    checks_name: bool,
-    algorithms: WebPkiSupportedAlgorithms,
+    checks_host: bool,
+) -> Arc<dyn ServerCertVerifier> {
+    willow_input::verifier_with(cas, move |rejection| match &rejection.error {
+        _ if rejection.is_for_another_host() && !checks_host => Ok(()),
+        TlsError::InvalidCertificate(error) => {
+            let rejected = Rejected(explain(error, rejection.certificate, rejection.host, ca_file.as_deref()));
+            Err(CertificateError::Other(OtherError(Arc::new(rejected))).into())
+        }
+        _ => Err(rejection.error),
+    })
 }
 
-impl Verifier {
-    pub(super) fn new(cas: Arc<dyn ServerCertVerifier>, ca_file: Option<PathBuf>, checks_name: bool) -> Self {
-        Self { cas: Some(cas), ca_file, checks_name, ..Self::trusting_all() }
-    }
-
-    /// Accepts any certificate, if the server has its key. Channel binding relies on that.
-    pub(super) fn trusting_all() -> Self {
-        #[allow(
-            deprecated,
-            reason = "newer versions of the library prefer a provider that needs more tools to compile"
-        )]
-        let algorithms = ring::default_provider().signature_verification_algorithms;
-        Self { cas: None, ca_file: None, checks_name: false, algorithms }
-    }
-
-    fn explain(&self, error: &CertificateError, certificate: &CertificateDer<'_>, host: &ServerName<'_>) -> String {
-        use CertificateError as E;
-        let has_names = parse(certificate).is_ok_and(|found| matches!(found.subject_alternative_name(), Ok(Some(_))));
-        let is_ca = parse(certificate).is_ok_and(|found| found.is_ca());
-        let host = host.to_str();
-        let untrusted = || match &self.ca_file {
-            Some(file) => format!("was not issued by a CA in {}; name its CA with sslrootcert", file.display()),
-            None => "was not issued by a CA that this system trusts; name its CA with sslrootcert=FILE".to_owned(),
-        };
-        match error {
-            _ if is_version_1(certificate) => format!("has X.509 version 1; {REISSUE}"),
-            E::NotValidForName | E::NotValidForNameContext { .. } if !has_names => format!(
-                "has no subjectAltName, and its common name does not count; issue it again with {host} as a subjectAltName, or \
-                 use sslmode=verify-ca"
-            ),
-            E::NotValidForName | E::NotValidForNameContext { .. } => {
-                format!("is not for {host} ({error}); connect by one of its names, or use sslmode=verify-ca")
-            }
-            E::UnknownIssuer | E::BadSignature => untrusted(),
-            E::Other(_) if is_ca => format!("is marked as a CA, and {}", untrusted()),
-            E::Expired | E::ExpiredContext { .. } => "has expired, or that of its CA has; renew it".to_owned(),
-            E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet; check the clocks".to_owned(),
-            error => format!("cannot be used: {error}"),
+fn explain(
+    error: &CertificateError,
+    certificate: &CertificateDer<'_>,
+    host: &ServerName<'_>,
+    ca_file: Option<&Path>,
+) -> String {
+    use CertificateError as E;
+    let has_names = parse(certificate).is_ok_and(|found| matches!(found.subject_alternative_name(), Ok(Some(_))));
+    let is_ca = parse(certificate).is_ok_and(|found| found.is_ca());
+    let host = host.to_str();
+    let untrusted = || match ca_file {
+        Some(file) => format!("was not issued by a CA in {}; name its CA with sslrootcert", file.display()),
+        None => "was not issued by a CA that this system trusts; name its CA with sslrootcert=FILE".to_owned(),
+    };
+    match error {
+        _ if is_version_1(certificate) => format!("has X.509 version 1; {REISSUE}"),
+        E::NotValidForName | E::NotValidForNameContext { .. } if !has_names => format!(
+            "has no subjectAltName, and its common name does not count; issue it again with {host} as a subjectAltName, or \
+             use sslmode=verify-ca"
+        ),
+        E::NotValidForName | E::NotValidForNameContext { .. } => {
+            format!("is not for {host} ({error}); connect by one of its names, or use sslmode=verify-ca")
         }
+        E::UnknownIssuer | E::BadSignature => untrusted(),
+        E::Other(_) if is_ca => format!("is marked as a CA, and {}", untrusted()),
+        E::Expired | E::ExpiredContext { .. } => "has expired, or that of its CA has; renew it".to_owned(),
+        E::NotValidYet | E::NotValidYetContext { .. } => "is not valid yet; check the clocks".to_owned(),
+        error => format!("cannot be used: {error}"),
     }
 }
 
@@ -80,27 +78,33 @@ pub(super) fn is_version_1(certificate: &CertificateDer<'_>) -> bool {
     parse(certificate).is_ok_and(|parsed| parsed.version() == X509Version::V1)
 }
 
-impl ServerCertVerifier for Verifier {
+/// For `sslmode=require`: accepts any certificate, also of version 1, if the server has its key. Channel binding relies on that.
+#[derive(Debug)]
+pub(super) struct AnyCertificate {
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl AnyCertificate {
+    pub(super) fn new() -> Self {
+        #[allow(
+            deprecated,
+            reason = "newer versions of the library prefer a provider that needs more tools to compile"
+        )]
+        let algorithms = ring::default_provider().signature_verification_algorithms;
+        Self { algorithms }
+    }
+}
+
+impl ServerCertVerifier for AnyCertificate {
     fn verify_server_cert(
         &self,
-        end_entity: &CertificateDer<'_>,
-        intermediates: &[CertificateDer<'_>],
-        server_name: &ServerName<'_>,
-        ocsp_response: &[u8],
-        now: UnixTime,
+        _: &CertificateDer<'_>,
+        _: &[CertificateDer<'_>],
+        _: &ServerName<'_>,
+        _: &[u8],
+        _: UnixTime,
     ) -> Result<ServerCertVerified, TlsError> {
-        let Some(cas) = &self.cas else { return Ok(ServerCertVerified::assertion()) };
-        match cas.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now) {
-            // The name is checked last.
-            Err(TlsError::InvalidCertificate(
-                CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. },
-            )) if !self.checks_name => Ok(ServerCertVerified::assertion()),
-            Err(TlsError::InvalidCertificate(error)) => {
-                let rejected = Rejected(self.explain(&error, end_entity, server_name));
-                Err(CertificateError::Other(OtherError(Arc::new(rejected))).into())
-            }
-            verdict => verdict,
-        }
+        Ok(ServerCertVerified::assertion())
     }
 
     fn verify_tls12_signature(
@@ -109,9 +113,6 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, TlsError> {
-        if let Some(cas) = &self.cas {
-            return cas.verify_tls12_signature(message, certificate, signed);
-        }
         // For TLS 1.2, rustls has no function that takes a bare key.
         let parsed = parse(certificate)?;
         let key = &parsed.public_key().subject_public_key.data;
