@@ -30,10 +30,10 @@ use crate::{
         QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory, QueryItemGroups, QueryItems, QueryQueues,
         QuerySchedules, WatchDeliveries,
     },
-    read::all_spaces::{GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
+    read::all_spaces::{GetCursor, GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
     read::isolated::{BucketsAfter, CountersAfter},
     read::loans::GetCeilings,
-    read::partitions::{FindWork, GetLoad, GetPartition, GetSharedCursor, Locate, RoutedRead},
+    read::partitions::{FindWork, GetLoad, GetPartition, GetSharedCursor, Locate, PartByFields, RoutedRead},
     read::transfer::{CheckPartitioning, ExportRows, MeasureRange},
     space::GetSpace,
     types::outcome::Advanced,
@@ -305,6 +305,10 @@ reads! {
     ListBorrowed,
     /// The upper bounds of this that the home has stored.
     GetCeilings,
+    /// A round-robin cursor over several spaces.
+    GetCursor,
+    /// A space's part of a page over all spaces, by fields.
+    PartByFields,
 }
 
 impl Read {

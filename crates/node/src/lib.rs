@@ -49,6 +49,7 @@ mod record;
 mod repair;
 mod replica;
 mod runtime;
+pub mod shards;
 mod small_file;
 mod snapshots;
 mod status;

@@ -329,6 +329,12 @@ impl Node {
         if self.is_partitioned(read.space) { self.read_partitioned(read) } else { self.read_at(read) }
     }
 
+    /// The log time of the first data group. Ages in a query over several groups refer to it.
+    #[must_use]
+    pub fn log_time_ms(&self) -> u64 {
+        self.inner.data.clock.now_ms()
+    }
+
     /// Reads a space without regard to its partitions.
     fn read_at(&self, mut read: SpaceRead) -> BoxFuture<'_, Result<Result<ReadReply, Refusal>, ReadError>> {
         let inner = &self.inner;

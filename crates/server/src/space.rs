@@ -9,6 +9,7 @@
 mod all_spaces;
 mod erased;
 mod isolated;
+pub(crate) mod shards;
 
 use std::{
     collections::{BTreeMap, BTreeSet, btree_map::Entry},
@@ -30,7 +31,7 @@ use willow_core::{
     space_list::{DEFAULT_NAME, SpaceRecord},
 };
 use willow_model::{KeyValues, ValueRef, reserved};
-use willow_query::Query;
+use willow_query::{Pick, Query};
 
 use crate::{
     app::{App, reply_to},
@@ -43,6 +44,7 @@ use crate::{
 };
 use erased::{ErasedOperation, ErasedRead, Paging};
 
+pub(crate) use all_spaces::AllSpaces;
 pub(crate) use isolated::WithIsolated;
 
 /// The name of a space, as it stands in the path.
@@ -103,15 +105,15 @@ impl InSpaces {
         consistency: Consistency,
     ) -> Result<Listing<(Option<String>, Q::View)>, Failure>
     where
-        Q: Collection + RestrictRead<Reply = Listing<Q::View>>,
+        Q: Collection<View: Send + Sync + 'static> + RestrictRead<Reply = Listing<Q::View>>,
         PartOf<Q>: ReadOperation<Reply = willow_core::all_spaces::Part<Q::View>>,
     {
         match self {
             Self::One(space) => Ok(space.read(Q::new(query), consistency).await?.map(|view| (None, view))),
             Self::All(app, principal) => {
                 app.check_stale(principal, consistency)?;
-                let listing = all_spaces::query::<Q>(app, query, consistency).await?;
-                Ok(listing.map(|(space, view)| (Some(space), view)))
+                let spaces = AllSpaces::list(app, consistency).await?;
+                Ok(spaces.query::<Q>(query).await?.map(|(space, view)| (Some(spaces.name(space)), view)))
             }
         }
     }
@@ -197,6 +199,15 @@ impl InSpace {
     /// The rights of the caller, if access control is on.
     pub(crate) fn right(&self) -> Option<Right> {
         self.principal.right()
+    }
+
+    /// Keeps the cursor of a restricted caller apart from those of others, for a query that does not go through [`Self::read`].
+    pub(crate) fn own_cursor(&self, query: &mut Query) {
+        if let Some(Pick::RoundRobin { cursor }) = &mut query.pick
+            && let Some(own) = self.principal.own(cursor).filter(|_| self.is_restricted())
+        {
+            *cursor = own.into();
+        }
     }
 
     /// See [`App::check_stale`].
@@ -491,7 +502,7 @@ impl InSpace {
     }
 
     async fn read_in(&self, space: SpaceNumber, read: Read, consistency: Consistency) -> Result<ReadReply, Failure> {
-        if !isolated::spans(&read) {
+        if !read.with_isolated() {
             return self.app.read_erased(space, read, consistency).await;
         }
         let spanning: BoxFuture<'_, _> =

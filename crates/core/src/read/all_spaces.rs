@@ -1,11 +1,12 @@
-//! Queries over all spaces. Each space is asked for its part of the page, by an ordinary read. [`Merge`] puts the parts
+//! Queries over several spaces. Each space is asked for its part of the page, by an ordinary read. [`Merge`] puts the parts
 //! together. No step reads two spaces at once, so they can be in different Raft groups.
 //!
 //! ```text
-//!  Merge::part(a) ─► PartOf<QueryLocks> ─► space a ─► Part ─┐
-//!  Merge::part(b) ─► PartOf<QueryLocks> ─► space b ─► Part ─┴─► Merge::add ─► … ─► Merge::finish ─► Listing
+//!  Merge::first_part(a) ─► PartOf<QueryLocks> ─► space a ─► Part ─┐
+//!  Merge::first_part(b) ─► PartOf<QueryLocks> ─► space b ─► Part ─┴─► Merge::add ─► further_parts … ─► finish ─► Listing
 //! ```
 
+mod cursor;
 mod merge;
 #[cfg(test)]
 mod tests;
@@ -24,7 +25,8 @@ use crate::{
 };
 
 pub use super::collections::Collection;
-pub use merge::{Merge, Place, Totals};
+pub use cursor::GetCursor;
+pub use merge::{Merge, Place, Totals, first_part_limit};
 
 /// Most resources that a part may test before it ends early. After that, the whole page ends there.
 const BUDGET: usize = if cfg!(test) { 8 } else { BUDGET_DEFAULT };
@@ -116,6 +118,28 @@ pub enum PartEnd {
     Until,
     /// The part has everything up to this position. After that, it was full, too large, or took too much work.
     At(Position),
+}
+
+impl<Q> PartOf<Q> {
+    /// The same part of another read.
+    pub fn map<R>(self, read: impl FnOnce(Q) -> R) -> PartOf<R> {
+        PartOf { query: read(self.query), after: self.after, until: self.until }
+    }
+}
+
+impl<V> Part<V> {
+    /// The same part with other resources.
+    pub fn map<T>(self, view: impl Fn(V) -> T) -> Part<T> {
+        let Self { items, end, count, plan, unknown_keys } = self;
+        Part { items: items.into_iter().map(|placed| placed.map(&view)).collect(), end, count, plan, unknown_keys }
+    }
+}
+
+impl<V> Placed<V> {
+    /// Another resource at the same position.
+    pub fn map<T>(self, view: impl FnOnce(V) -> T) -> Placed<T> {
+        Placed { position: self.position, view: view(self.view), bytes: self.bytes }
+    }
 }
 
 impl<V: Shown> Shown for Placed<V> {

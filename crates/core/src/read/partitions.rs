@@ -6,14 +6,17 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision, Value};
 use willow_query::Position;
 
-use super::{Answer, Answered, Lookup, Read, ReadReply, State, Step};
+use super::{
+    Answer, Answered, Lookup, Read, ReadOperation, ReadReply, State, Step,
+    all_spaces::{Part, PartEnd, Placed},
+};
 use crate::Feature;
 use crate::types::partition::TotalUsage;
 use crate::{
     RequestId, Space,
     command::partition::{Definition, Expectation},
     limiter::GlobalBucket,
-    paging::Positions,
+    paging::{Listing, Positions, Shown},
     partition_map::ValueHash,
     queue,
     space::partition::{PauseStage, home::Partitioning, load::HeavyHitters},
@@ -46,7 +49,7 @@ declare_read! {
 pub struct PageStart {
     /// The last position before it.
     pub after: Option<Position>,
-    /// The time to which ages in the query refer.
+    /// The time to which ages in the query refer, by the clock of the first data group.
     pub at_ms: u64,
 }
 
@@ -61,7 +64,51 @@ pub struct RoutedReply {
     pub end: Option<Position>,
 }
 
-/// The progress of a [`RoutedRead`].
+impl RoutedReply {
+    /// The part of a page. `None` if it is the reply to another read than `R`.
+    #[must_use]
+    pub fn into_part<V: Shown, R: ReadOperation<Reply = Listing<V>>>(self) -> Option<Part<V>> {
+        let Listing { items, next_page_token, count, plan, unknown_keys, .. } = R::reply(*self.reply)?;
+        // A sample needs no positions, and may have none.
+        let none = Position { values: Vec::new(), id: Id::from_u128(0) };
+        let positions = self.positions.into_iter().chain(std::iter::repeat(none));
+        let place = |(view, position): (V, Position)| Placed { position, bytes: view.bytes(), view };
+        let items = items.into_iter().zip(positions).map(place).collect();
+        let end = self.end.filter(|_| next_page_token.is_some()).map_or(PartEnd::NoMore, PartEnd::At);
+        Some(Part { items, end, count, plan, unknown_keys: Some(unknown_keys) })
+    }
+}
+
+/// Reads one space's part of a page over all spaces, for a query with fields.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PartByFields {
+    /// The query, without a page token.
+    pub read: Box<Read>,
+    /// Where the part starts.
+    pub page: PageStart,
+}
+
+declare_read! {
+    PartByFields as it;
+    since: it.read.since().max(Feature::FieldsInAllSpaces.since()),
+    queue: None,
+    with_isolated: false,
+    route: ReadRoute::Custom,
+}
+
+impl Read {
+    /// Where it starts, if it is a part of a page that refers to a time.
+    pub const fn page_start(&mut self) -> Option<&mut PageStart> {
+        match self {
+            Self::RoutedRead(RoutedRead { page: Some(page), .. }) | Self::PartByFields(PartByFields { page, .. }) => {
+                Some(page)
+            }
+            _ => None,
+        }
+    }
+}
+
+/// The progress of a [`RoutedRead`] or a [`PartByFields`].
 #[derive(Debug, Default)]
 pub struct InnerRead(Option<Box<State>>);
 
@@ -72,14 +119,36 @@ impl Answer for RoutedRead {
 
     fn answer(&self, inner: &mut InnerRead, space: &Space, lookup: Lookup<'_>) -> Answered<RoutedReply> {
         space.check_expectation(self.expects)?;
-        let state = inner.0.get_or_insert_with(|| {
-            let mut state = Box::new(State::from(Read::clone(&self.read)));
-            if let (Some(positions), Some(PageStart { after, at_ms })) = (state.positions(), self.page.clone()) {
+        inner.step(&self.read, self.page.as_ref(), space, Lookup { totals: &self.totals, ..lookup })
+    }
+}
+
+impl Answer for PartByFields {
+    type Input<'a> = &'a Space;
+    type Reply = RoutedReply;
+    type Progress = InnerRead;
+
+    fn answer(&self, inner: &mut InnerRead, space: &Space, lookup: Lookup<'_>) -> Answered<RoutedReply> {
+        inner.step(&self.read, Some(&self.page), space, lookup)
+    }
+}
+
+impl InnerRead {
+    fn step(
+        &mut self,
+        read: &Read,
+        page: Option<&PageStart>,
+        space: &Space,
+        lookup: Lookup<'_>,
+    ) -> Answered<RoutedReply> {
+        let state = self.0.get_or_insert_with(|| {
+            let mut state = Box::new(State::from(read.clone()));
+            if let (Some(positions), Some(PageStart { after, at_ms })) = (state.positions(), page.cloned()) {
                 *positions = Some(Box::new(Positions { after, at_ms: Some(at_ms), ..Positions::default() }));
             }
             state
         });
-        Ok(match state.step(space, Lookup { totals: &self.totals, ..lookup })? {
+        Ok(match state.step(space, lookup)? {
             Step::Continue => Step::Continue,
             Step::MoveCursor(command) => Step::MoveCursor(command),
             Step::Wait { ms } => Step::Wait { ms },
@@ -97,6 +166,7 @@ impl State {
             Self::QueryLocks(_, page) => &mut page.positions,
             Self::QueryLockHistory(_, page) => &mut page.positions,
             Self::QuerySessions(_, page) => &mut page.positions,
+            Self::QueryRules(_, page) => &mut page.positions,
             Self::QueryCounters(_, page) => &mut page.positions,
             Self::QueryHolds(_, page) => &mut page.positions,
             Self::QueryBuckets(_, page) => &mut page.positions,

@@ -293,6 +293,12 @@ fn every_read_and_its_reply_come_through_unchanged() {
         FindChanges { followed: Followed::Items(queue.clone()), query: query(), after: None, wait_ms: 0 }.into(),
         FindFacets { of: FacetsOf::Items(queue), query: query(), key: None, prefix: "".into(), values: 10 }.into(),
         QueryJournal { limit: 9, ..QueryJournal::default() }.into(),
+        GetCursor::new(b"locks", &query(), "c").into(),
+        PartByFields {
+            read: Box::new(QueryLocks { query: query() }.into()),
+            page: partitions::PageStart { after: None, at_ms: 1 },
+        }
+        .into(),
     ];
     let (check, empty) = (Read::from(CheckPartitioning(Key::new("job").unwrap())), Machine::default());
     let reads = [reads, reads_of_partitions(), vec![check.clone()]].concat();

@@ -94,15 +94,26 @@ impl Group {
         is_cut_off && !bugs::is_on(Bug::CutOffLeaderKeepsRequests)
     }
 
+    /// Converts a log time of the first data group. A group that was down is behind by that time. The difference is rounded to
+    /// seconds, so that all pages of a query compute the same ages.
+    fn on_own_clock(&self, time_ms: u64) -> u64 {
+        let Some(node) = self.finder.get().and_then(std::sync::Weak::upgrade) else { return time_ms };
+        let ahead_ms = self.clock.now_ms().wrapping_sub(node.log_time_ms()).cast_signed();
+        time_ms.saturating_add_signed((ahead_ms + 500).div_euclid(1000) * 1000)
+    }
+
     /// Reads a space. Commands can be applied between two steps of a long read, and other long reads have their turns.
     pub(crate) async fn answer_read(
         self: &Arc<Self>,
-        SpaceRead { space, read, seed, is_stale }: SpaceRead,
+        SpaceRead { space, mut read, seed, is_stale }: SpaceRead,
     ) -> Result<Result<ReadReply, Refusal>, ReadError> {
         let watch = self.replica.watched.watch(&read);
+        self.allow_read(is_stale).await?;
+        if let Some(start) = read.page_start() {
+            start.at_ms = self.on_own_clock(start.at_ms);
+        }
         let mut reading = Reading::new(read, seed).of_space(space);
         let mut end_of_wait = None;
-        self.allow_read(is_stale).await?;
         loop {
             // This comes before the step, so that no change is missed.
             let changed = watch.as_ref().map_or(&self.replica.followed, |watch| &watch.changed).notified();

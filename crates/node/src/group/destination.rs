@@ -38,6 +38,9 @@ pub(crate) trait FindGroup: std::fmt::Debug + Send + Sync {
     /// The group that has the space, or the one that told of it, if this node has not heard of it yet.
     fn group_of_new_space(&self, space: SpaceNumber, told_by: GroupId) -> GroupId;
 
+    /// See [`crate::Node::log_time_ms`].
+    fn log_time_ms(&self) -> u64;
+
     /// Reports a caller whose command was routed to a partition. Returns false if this node stops.
     fn report_to_partitions(self: Arc<Self>, gone: GoneCaller, expects: Expectation) -> bool;
 }

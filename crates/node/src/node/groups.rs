@@ -399,6 +399,10 @@ impl Inner {
 }
 
 impl FindGroup for Inner {
+    fn log_time_ms(&self) -> u64 {
+        self.data.clock.now_ms()
+    }
+
     fn group_of_new_space(&self, space: SpaceNumber, told_by: GroupId) -> GroupId {
         self.group_of_new(space, told_by)
     }

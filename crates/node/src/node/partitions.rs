@@ -2,7 +2,7 @@
 //!
 //! ```text
 //!  command ─► `commands` ─► one value │ `batches`: each value │ `dequeue`: any partition │ `definitions`: the home, then all
-//!  read    ─► `reads`    ─► one value │ `pages`: merged │ `sums`: added up │ `waits`: the first with news
+//!  read    ─► `reads`    ─► one value │ `pages`: as shards │ `sums`: added up │ `waits`: the first with news
 //!  leader of group 1 ─► `scaling` and `transfer` move values, `lender` lends the capacity of global limits
 //! ```
 

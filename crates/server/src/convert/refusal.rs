@@ -8,6 +8,12 @@ use willow_node::{BackupError, ClusterError, ProposeError, ReadError, SnapshotEr
 use super::invalid::out_of_bounds;
 use crate::{convert, reply::Failure};
 
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        problem(refusal).into()
+    }
+}
+
 /// Why a proposal has no outcome. If it has a request id, it `is_retryable`: a retry cannot make the change twice.
 pub(crate) fn propose_error(error: ProposeError, is_retryable: bool) -> Problem {
     let detail = error.to_string();

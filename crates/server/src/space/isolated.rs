@@ -8,31 +8,29 @@
 
 use std::time::Duration;
 
-use futures_util::{StreamExt as _, stream};
-use rand::seq::SliceRandom as _;
 use willow_api::{Consistency, ErrorCode, Problem};
 use willow_core::{
-    Listing, Read, ReadOperation, ReadReply, Refusal, SpaceNumber,
-    all_spaces::{GetPageTokenKey, Merge, Part, Place, Totals},
+    Listing, Read, ReadOperation, ReadReply, SpaceNumber,
+    all_spaces::{Part, PartOf},
     chain::{Deadlocks, FindDeadlocks},
-    facets::{FacetsOf, FindFacets},
+    facets::FindFacets,
     isolated::{BucketsAfter, CountersAfter},
     journal::{Entry, QueryJournal},
     limiter::{BucketView, CounterView, GetCounter, QueryBuckets, QueryCounters, Selector},
     queue::GetIsolatedQueues,
 };
 use willow_model::{Key, ValueRef, reserved};
-use willow_query::{Facets, Filter, Op, PageTokens, Pick, Position, Query};
+use willow_node::shards::{ShardRead, ShardReply, ShardSet, TokenLayout, erase, gather};
+use willow_query::{Facets, Filter, Op, Position, Query};
 
-use super::{InSpace, all_spaces::share_out};
+use super::{
+    InSpace,
+    shards::{CONCURRENT_QUEUES, ServerCoordinator, of_isolated_queue},
+};
 use crate::{
     app::{App, reply_to},
-    convert::refusal,
     reply::Failure,
 };
-
-/// Isolated queues that are read at once. One that is unreachable takes seconds.
-const MAX_CONCURRENT: usize = 64;
 
 /// A space and the spaces of its isolated queues.
 #[derive(Debug)]
@@ -49,16 +47,6 @@ pub(crate) struct Replies<T> {
     pub(crate) replies: Vec<(SpaceNumber, T)>,
     /// Isolated queues that were unreachable.
     pub(crate) missing_queues: u64,
-}
-
-/// Whether the answer to a read includes isolated queues. A cursor is stored in one space, so a round robin stays there.
-pub(super) fn spans(read: &Read) -> bool {
-    match read {
-        Read::QueryCounters(read) => !matches!(read.query.pick, Some(Pick::RoundRobin { .. })),
-        Read::FindFacets(read) => read.of == FacetsOf::Counters,
-        Read::QueryBuckets(_) | Read::GetCounter(_) | Read::FindDeadlocks(_) => true,
-        _ => false,
-    }
 }
 
 impl<'a> WithIsolated<'a> {
@@ -82,7 +70,7 @@ impl<'a> WithIsolated<'a> {
         &self.queues
     }
 
-    /// Answers a read for which [`spans`] holds.
+    /// Answers a read that includes isolated queues.
     pub(super) async fn answer(&self, read: Read) -> Result<ReadReply, Failure> {
         Ok(match read {
             read if self.is_empty() => return self.app.read_erased(self.home, read, self.consistency).await,
@@ -101,32 +89,30 @@ impl<'a> WithIsolated<'a> {
         ask: impl Fn(SpaceNumber, Option<&str>) -> Option<R>,
     ) -> Result<Replies<R::Reply>, Failure> {
         let spaces = [(self.home, None)].into_iter().chain(self.queues.iter().map(|(name, at)| (*at, Some(&**name))));
-        let reads: Vec<_> = spaces.filter_map(|(space, queue)| Some((space, ask(space, queue)?.into()))).collect();
-        let Replies { replies, missing_queues } = self.read_erased(reads).await?;
-        let replies = replies.into_iter().map(|(space, reply)| Ok((space, reply_to::<R>(reply)?)));
+        let reads: Vec<(_, Read)> =
+            spaces.filter_map(|(space, queue)| Some((space, ask(space, queue)?.into()))).collect();
+        let replies =
+            gather(&reads, CONCURRENT_QUEUES, |(space, read)| self.read_shard(*space, Read::clone(read))).await?;
+        let missing_queues = replies.iter().filter(|reply| reply.is_unreachable()).count() as u64;
+        let found = reads.iter().zip(replies).filter_map(|((space, _), reply)| Some((*space, reply.found()?)));
+        let replies = found.map(|(space, reply)| Ok((space, reply_to::<R>(reply)?)));
         Ok(Replies { replies: replies.collect::<Result<_, Failure>>()?, missing_queues })
     }
 
-    /// The part of [`Self::read_each`] that is the same for all reads.
-    async fn read_erased(&self, reads: Vec<(SpaceNumber, Read)>) -> Result<Replies<ReadReply>, Failure> {
-        let read = |(space, read)| async move {
+    fn read_shard(&self, space: SpaceNumber, read: Read) -> ShardRead<'_, ReadReply, Failure> {
+        Box::pin(async move {
             let reading = self.app.read_erased(space, read, self.consistency);
-            let timeout = self.timeout.filter(|_| space != self.home).unwrap_or(Duration::MAX);
-            (space, tokio::time::timeout(timeout, reading).await.unwrap_or_else(|_| Err(unreachable())))
-        };
-        let mut results = stream::iter(reads).map(read).buffered(MAX_CONCURRENT);
-        let (mut replies, mut missing_queues) = (Vec::new(), 0);
-        while let Some((space, result)) = results.next().await {
-            match result {
-                Ok(reply) => replies.push((space, reply)),
-                Err(failure) if space == self.home => return Err(failure),
-                // The resource is not there, or the queue was deleted with its space.
-                Err(failure) if failure.0.status == 404 => {}
-                Err(failure) if failure.0.retryable => missing_queues += 1,
-                Err(failure) => return Err(failure),
+            if space == self.home {
+                reading.await.map(ShardReply::Found)
+            } else {
+                of_isolated_queue(self.timeout, reading).await
             }
-        }
-        Ok(Replies { replies, missing_queues })
+        })
+    }
+
+    /// The name of the isolated queue that is in this space.
+    fn queue_in(&self, space: SpaceNumber) -> Option<&str> {
+        self.queues.iter().find(|(_, at)| *at == space).map(|(name, _)| &**name)
     }
 
     async fn buckets(&self, read: QueryBuckets) -> Result<Listing<BucketView>, Failure> {
@@ -139,8 +125,7 @@ impl<'a> WithIsolated<'a> {
             BucketsAfter { read: QueryBuckets { query, of_rules: read.of_rules.clone() }, after, rate_limits }
         };
         let page = self.page("buckets", read.ordered().into_owned(), ask).await?;
-        let queue_of = |space| self.queues.iter().find(|(_, at)| *at == space).map(|(name, _)| name.clone());
-        Ok(page.map(|(space, view)| BucketView { isolated_queue: queue_of(space), ..view }))
+        Ok(page.map(|(space, view)| BucketView { isolated_queue: self.queue_in(space).map(Into::into), ..view }))
     }
 
     async fn counters(&self, query: Query) -> Result<Listing<CounterView>, Failure> {
@@ -191,48 +176,29 @@ impl<'a> WithIsolated<'a> {
     }
 
     /// One page over all parts. `ask` gets the query, the position after which a part starts, and the name of its queue.
-    async fn page<V, R: ReadOperation<Reply = Part<V>>>(
+    async fn page<V: Send + Sync + 'static, R: ReadOperation<Reply = Part<V>>>(
         &self,
         collection: &str,
         query: Query,
-        ask: impl Fn(Query, Option<Position>, Option<&str>) -> R,
+        ask: impl Fn(Query, Option<Position>, Option<&str>) -> R + Send + Sync,
     ) -> Result<Listing<(SpaceNumber, V)>, Failure> {
-        if query.pick.is_some() {
-            let counted = Query { count: true, ..query.clone() };
-            let samples = self.read_each(|_, queue| Some(ask(counted.clone(), None, queue))).await?;
-            return Ok(sample(&query, samples));
-        }
-        let key = self.app.read(SpaceNumber::DEFAULT, GetPageTokenKey, self.consistency).await?.0;
-        let tokens = PageTokens::new(&key, format!("{collection} of {:?}", self.home).as_bytes(), &query);
-        let after = query.page_token.as_ref().map(|token| tokens.open_with(token)).transpose();
-        let after = after.map_err(|error| refusal::problem(Refusal::PageToken(error)))?;
-        let query = Query { page_token: None, ..query };
-        let mut merge = Merge::new(query.clone(), after.map(|(position, space)| Place { position, space }));
-        let Replies { replies, missing_queues } =
-            self.read_each(|space, queue| Some(ask(query.clone(), merge.after(space), queue))).await?;
-        replies.into_iter().for_each(|(space, part)| merge.add(space, part));
-        let (mut listing, next) = merge.finish();
+        let read_part = |space, part: PartOf<Query>, _| -> ShardRead<'_, _, _> {
+            let reading = self.read_shard(space, ask(part.query, part.after, self.queue_in(space)).into());
+            Box::pin(async { reading.await?.try_map(|reply| reply_to::<R>(reply).map(erase)) })
+        };
+        let set = ShardSet {
+            coordinator: &ServerCoordinator { app: self.app, consistency: self.consistency },
+            shards: [self.home].into_iter().chain(self.queues.iter().map(|(_, space)| *space)).collect(),
+            concurrency: CONCURRENT_QUEUES,
+            scope: format!("{collection} of {:?}", self.home).into(),
+            tokens: TokenLayout::Shard,
+            read_part: Box::new(read_part),
+        };
+        let mut listing = set.query(&query).await?.views();
         // The conditions that were added for isolated queues are not the caller's.
         listing.unknown_keys.retain(|unknown| query.keys().any(|key| key == unknown));
-        let next_page_token = next.map(|Place { position, space }| tokens.seal_with(&position, &space));
-        Ok(Listing { next_page_token, missing_queues, ..listing })
+        Ok(listing)
     }
-}
-
-/// Draws from a random sample of each space, so that every match has the same chance.
-fn sample<V>(query: &Query, Replies { replies, missing_queues }: Replies<Part<V>>) -> Listing<(SpaceNumber, V)> {
-    let counts = replies.iter().map(|(space, part)| (*space, part.count.map_or(0, |count| count.value))).collect();
-    let (mut totals, mut picked, mut rng) = (Totals::default(), Vec::new(), rand::rng());
-    let shares = share_out(counts, query.page_limit(), &mut rng);
-    for (space, mut part) in replies {
-        totals.add(&mut part);
-        part.items.shuffle(&mut rng);
-        let share = shares.get(&space).copied().unwrap_or(0) as usize;
-        picked.extend(part.items.into_iter().take(share).map(|item| (space, item)));
-    }
-    picked.shuffle(&mut rng);
-    let listing = totals.listing(picked);
-    Listing { count: listing.count.filter(|_| query.count), missing_queues, ..listing }
 }
 
 /// Only buckets that can count the items of this queue.

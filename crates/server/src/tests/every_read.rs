@@ -6,7 +6,7 @@ use http::Method;
 use serde_json::{Value, json};
 use willow_model::limits::{KEY_BYTES, NAME_BYTES, VALUE_STRING_BYTES};
 
-use super::{harness::Harness, placement};
+use super::{harness::Harness, placement, shard_sets::Spread};
 use crate::routes::table;
 
 /// Longer than any test. The clock of the harness stands still anyway.
@@ -21,6 +21,8 @@ struct Scene {
     key_values: Value,
     lock_token: Value,
     running: Value,
+    /// Whether the queries that can be about all spaces are.
+    asks_all_spaces: bool,
 }
 
 fn text(value: &Value) -> String {
@@ -90,7 +92,7 @@ impl Scene {
         ];
         let names = ["{queue}", "{rule}", "{override}"].map(|argument| (argument, name.to_owned()));
         let arguments = ids.map(|(argument, id)| (argument, text(id))).into_iter().chain(names).collect();
-        Self { server, arguments, key_values, lock_token: lock["token"].clone(), running }
+        Self { server, arguments, key_values, lock_token: lock["token"].clone(), running, asks_all_spaces: false }
     }
 
     /// The bodies with which a read is sent.
@@ -112,6 +114,8 @@ impl Scene {
             "/v1/queues/query/facets" => vec![json!({}), json!({"key": "_willow_waiting"})],
             "/v1/limiter/buckets/query" => vec![json!({}), by_key, by_field("_willow_used")],
             "/v1/limiter/counters/query" => vec![json!({}), by_key, by_field("_willow_held")],
+            "/v1/locks/query" => vec![json!({}), by_key, by_field("_willow_holding")],
+            "/v1/limiter/rules/query" => vec![json!({}), by_key, by_field("_willow_limit")],
             "/v1/changes/query" => vec![json!({"of": "schedule"}), json!({"of": "rule"})],
             _ if path.ends_with("/query") => vec![json!({}), by_key],
             _ => vec![json!({})],
@@ -135,6 +139,11 @@ impl Scene {
             let fill = |path: String, (argument, value): (&&str, &String)| path.replace(argument, value);
             let path = match endpoint.path {
                 "/v1/overview" => format!("/v1/overview?consistency={of_overview}"),
+                "/v1/locks/query" | "/v1/limiter/rules/query" | "/v1/limiter/counters/query" | "/v1/queues/query"
+                    if self.asks_all_spaces =>
+                {
+                    endpoint.path.replace("/v1", "/v1/spaces/-")
+                }
                 path => {
                     self.arguments.iter().fold(path.replace("finished-items/{item}", "finished-items/{finished}"), fill)
                 }
@@ -165,24 +174,63 @@ pub(super) fn without(value: &mut Value, fields: &[&str]) {
     }
 }
 
+/// Removes from a reply what may differ after its resources were spread.
+fn normalize(reply: &mut Value, read: &str, spread: Spread) {
+    // How old a cached reply is, and estimates that count down with the age of their forecast.
+    without(reply, &["age_ms", "earliest_in_ms", "likely_in_ms", "latest_in_ms"]);
+    match spread {
+        Spread::OneSpace => {}
+        Spread::AllSpaces => without(reply, &["space"]),
+        Spread::IsolatedQueues => {
+            without(reply, &["space", "isolated_queue"]);
+            // A rule counts only its own buckets, and not those of its copy.
+            if read.starts_with("/v1/limiter/rules") {
+                without(reply, &["buckets"]);
+            }
+        }
+        Spread::Partitions => {
+            // A move raises revisions.
+            without(reply, &["revision"]);
+            // Work that ends in the same millisecond has no order.
+            if read.starts_with("/v1/queues/{queue}/history/query") {
+                reply["items"].as_array_mut().unwrap().sort_by_key(Value::to_string);
+            }
+        }
+    }
+}
+
 #[tokio::test]
-async fn every_read_gives_the_same_answer_after_a_queue_is_isolated() {
-    let scene = Scene::new("q", "repo", "willow").await;
-    // The server caches the overview for each consistency, so the second one is read anew.
-    let before = scene.read_all("stale").await;
-    placement::isolate(&scene.server.faults.node, "q").await;
+async fn every_read_gives_the_same_answer_in_each_placement() {
     let mut differences = Vec::new();
-    for ((read, mut before), mut after) in before.into_iter().zip(scene.read_all("linearizable").await.into_values()) {
-        // The first two say where the queue is, and the last one how old a cached reply is.
-        let mut fields = vec!["space", "isolated_queue", "age_ms"];
-        // Estimates count down with the age of their forecast.
-        fields.extend(["earliest_in_ms", "likely_in_ms", "latest_in_ms"]);
-        // A rule counts only its own buckets, and not those of its copy.
-        fields.extend(read.starts_with("/v1/limiter/rules").then_some("buckets"));
-        without(&mut before, &fields);
-        without(&mut after, &fields);
-        if before != after {
-            differences.push(format!("{read}\n  before: {before}\n  after:  {after}"));
+    for spread in Spread::ALL {
+        let mut server = Harness::start().await;
+        if spread == Spread::Partitions {
+            server.enter_shop().await;
+        }
+        let mut scene = Scene::on(server, "q", "repo", "willow").await;
+        // The server caches the overview for each consistency, so the second one is read anew.
+        let before = scene.read_all("stale").await;
+        match spread {
+            Spread::OneSpace => {}
+            Spread::IsolatedQueues => placement::isolate(&scene.server.faults.node, "q").await,
+            Spread::Partitions => {
+                scene.server.partition("repo", 4).await;
+                scene.server.post("/v1/partitions/isolate", &json!({"key_values": scene.key_values})).await.ok(202);
+                scene.server.scaled().await;
+            }
+            Spread::AllSpaces => {
+                scene.server.post("/v1/spaces", &json!({"name": "empty"})).await.ok(201);
+                scene.asks_all_spaces = true;
+            }
+        }
+        for ((read, mut before), mut after) in
+            before.into_iter().zip(scene.read_all("linearizable").await.into_values())
+        {
+            normalize(&mut before, &read, spread);
+            normalize(&mut after, &read, spread);
+            if before != after {
+                differences.push(format!("{spread:?}: {read}\n  before: {before}\n  after:  {after}"));
+            }
         }
     }
     assert!(differences.is_empty(), "{}", differences.join("\n"));
@@ -211,30 +259,4 @@ async fn every_read_works_with_the_longest_names_keys_and_values() {
             .extend(parts.into_iter().filter(is_missing).map(|(stand_in, _)| format!("{stand_in} in {read}: {short}")));
     }
     assert!(missing.is_empty(), "{}", missing.join("\n"));
-}
-
-#[tokio::test]
-async fn every_read_gives_the_same_answer_after_a_space_is_partitioned() {
-    let mut server = Harness::start().await;
-    server.enter_shop().await;
-    let scene = Scene::on(server, "q", "repo", "willow").await;
-    let before = scene.read_all("stale").await;
-    scene.server.partition("repo", 4).await;
-    scene.server.post("/v1/partitions/isolate", &json!({"key_values": scene.key_values})).await.ok(202);
-    scene.server.scaled().await;
-    let mut differences = Vec::new();
-    for ((read, mut before), mut after) in before.into_iter().zip(scene.read_all("linearizable").await.into_values()) {
-        for reply in [&mut before, &mut after] {
-            // A move raises revisions.
-            without(reply, &["age_ms", "revision"]);
-            // Work that ends in the same millisecond has no order.
-            if read.starts_with("/v1/queues/{queue}/history/query") {
-                reply["items"].as_array_mut().unwrap().sort_by_key(Value::to_string);
-            }
-        }
-        if before != after {
-            differences.push(format!("{read}\n  before: {before}\n  after:  {after}"));
-        }
-    }
-    assert!(differences.is_empty(), "{}", differences.join("\n"));
 }

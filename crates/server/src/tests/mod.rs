@@ -26,6 +26,7 @@ mod placement;
 mod query_support;
 mod queue;
 mod security;
+mod shard_sets;
 mod slow;
 mod spaces;
 mod waits;

@@ -271,7 +271,7 @@ async fn page_tokens_of_all_spaces_belong_to_their_query() {
 }
 
 #[tokio::test]
-async fn a_random_pick_over_all_spaces_finds_all_and_a_round_robin_is_refused() {
+async fn picks_over_all_spaces_tell_resources_with_the_same_id_apart() {
     let server = spaces_with_the_same(&["a", "b", "c"]).await;
     let picked = all(&server, "locks", json!({"pick": "random", "where": {"a": {"eq": 1}}})).await;
     let mut picked: Vec<String> =
@@ -283,8 +283,12 @@ async fn a_random_pick_over_all_spaces_finds_all_and_a_round_robin_is_refused() 
     assert_eq!((one["items"].as_array().unwrap().len(), &one["count"]["total"]), (1, &json!(9)));
 
     let round_robin = json!({"pick": {"round_robin": {"cursor": "c"}}});
-    let refused = server.post("/v1/spaces/-/locks/query", &round_robin).await.problem(ErrorCode::InvalidQuery);
-    assert!(refused.detail.contains("random"), "{}", refused.detail);
+    let mut turns = Vec::new();
+    for _ in 0..10 {
+        let lock = all(&server, "locks", round_robin.clone()).await["items"][0].take();
+        turns.push(format!("{}{}", lock["id"], lock["space"]));
+    }
+    assert!(turns[..9].windows(2).all(|two| two[0] < two[1]) && turns[9] == turns[0], "{turns:?}");
 }
 
 #[tokio::test]

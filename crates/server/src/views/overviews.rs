@@ -12,7 +12,7 @@ use std::{
 };
 
 use willow_api::{
-    Consistency, ErrorCode,
+    Consistency,
     cause::{Cause, CauseKind},
     limiter::Bucket,
     overview::{LockTotals, Overview, QueueTotals, WaitingChannel},
@@ -22,6 +22,7 @@ use willow_core::{
     limiter::{BucketView, NamedBucket, QueryBuckets, Selector},
     queue::{self, GetOverview},
 };
+use willow_node::shards::gather;
 use willow_query::{Filter, Query};
 
 use super::chains;
@@ -30,7 +31,10 @@ use crate::{
     caches::CachedOverview,
     convert::{self, history::minute, limiter::bucket},
     reply::Failure,
-    space::InSpace,
+    space::{
+        InSpace,
+        shards::{CONCURRENT_QUEUES, of_isolated_queue},
+    },
 };
 
 /// A result is kept at least for this time. In tests, it is kept for so long that they can rely on it.
@@ -101,35 +105,31 @@ async fn read(
         fullest_limits: tightest(&causes, fullest?.into_iter().map(|view| seen_bucket(limits, view))),
         causes,
         deadlocks: deadlocks?,
-        missing_queues,
+        missing_queues: missing_queues?,
         age_ms: 0,
         is_restricted: [queues, locks, limits].into_iter().any(InSpace::is_restricted),
     })
 }
 
 /// Adds the isolated queues. Returns how many of them are unreachable.
-async fn add_isolated(sum: &mut queue::Overview, app: &InSpace, consistency: Consistency) -> u64 {
-    let moved = std::mem::take(&mut sum.moved).into_iter().map(|(space, queue)| {
-        let read = App::read(app, space, GetOverview { queues: Some(vec![queue]) }, consistency);
-        tokio::time::timeout(MOVED_QUEUE, read)
+async fn add_isolated(sum: &mut queue::Overview, app: &InSpace, consistency: Consistency) -> Result<u64, Failure> {
+    let isolated = std::mem::take(&mut sum.moved);
+    let replies = gather(&isolated, CONCURRENT_QUEUES, |(space, queue)| {
+        let read = App::read(app, *space, GetOverview { queues: Some(vec![*queue]) }, consistency);
+        Box::pin(of_isolated_queue(Some(MOVED_QUEUE), read))
     });
     let mut missing_queues = 0;
-    for answer in futures_util::future::join_all(moved).await {
-        match answer {
-            Ok(Ok(mut moved)) => {
-                for cause in &mut moved.causes {
-                    if let queue::CauseKind::Limit(bucket) = &mut cause.kind {
-                        bucket.isolated_queue = cause.queues.first().map(|(name, _)| name.clone());
-                    }
-                }
-                sum.add_queues(&moved);
+    for reply in replies.await? {
+        missing_queues += u64::from(reply.is_unreachable());
+        let Some(mut moved) = reply.found() else { continue };
+        for cause in &mut moved.causes {
+            if let queue::CauseKind::Limit(bucket) = &mut cause.kind {
+                bucket.isolated_queue = cause.queues.first().map(|(name, _)| name.clone());
             }
-            // It was deleted there.
-            Ok(Err(failure)) if failure.0.code == ErrorCode::SpaceNotFound => {}
-            Ok(Err(_)) | Err(_) => missing_queues += 1,
         }
+        sum.add_queues(&moved);
     }
-    missing_queues
+    Ok(missing_queues)
 }
 
 /// A bucket. It names its isolated queue only if the caller may see that queue.

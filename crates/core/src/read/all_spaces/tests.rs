@@ -103,8 +103,8 @@ impl World {
         }
     }
 
-    fn part(&self, space: SpaceNumber, part: &PartOf<QueryCounters>) -> Option<Part<CounterView>> {
-        self.machine.space(space).map(|space| space.read(part).unwrap())
+    fn part(&self, space: SpaceNumber, part: &PartOf<Query>) -> Option<Part<CounterView>> {
+        self.machine.space(space).map(|space| space.read(&part.clone().map(|query| QueryCounters { query })).unwrap())
     }
 
     /// All counters in order that were there since the start.
@@ -143,21 +143,29 @@ proptest! {
         let query: Query = text.parse().unwrap();
         let (mut found, mut after, mut changes) = (Vec::new(), None, changes.into_iter());
         for limit in limits.into_iter().cycle().take(1000) {
-            let mut merge = Merge::new(Query { limit, ..query.clone() }, after);
             let spaces: Vec<SpaceNumber> = world.counters.keys().rev().copied().collect();
-            for spaces in spaces.chunks(at_once) {
+            let mut merge = Merge::new(Query { limit, ..query.clone() }, after, spaces.len());
+            let mut unread = spaces.chunks(at_once);
+            loop {
                 // All are asked before the first one answers.
-                let parts: Vec<_> = spaces.iter().map(|space| (*space, merge.part(*space))).collect();
+                let parts = match unread.next() {
+                    Some(spaces) => spaces.iter().map(|space| (*space, merge.first_part(*space))).collect(),
+                    None => merge.further_parts(at_once),
+                };
+                if parts.is_empty() {
+                    break;
+                }
                 for (space, part) in parts {
                     changes.next().into_iter().for_each(|change| world.change(change));
-                    if let Some(part) = world.part(space, &part) {
-                        merge.add(space, part);
+                    match world.part(space, &part) {
+                        Some(part) => merge.add(space, part),
+                        None => merge.skip(space, false),
                     }
                 }
             }
             let (page, next) = merge.finish();
             prop_assert!(page.items.len() <= limit as usize);
-            found.extend(page.items.into_iter().map(|(space, counter)| (space, counter.id)));
+            found.extend(page.items.into_iter().map(|(space, counter)| (space, counter.view.id)));
             after = next;
             if after.is_none() {
                 break;
@@ -183,13 +191,14 @@ fn many_spaces() -> World {
 #[test]
 fn a_page_asks_each_space_only_for_what_it_can_need() {
     let world = many_spaces();
-    let mut merge = Merge::new("order by a limit 5 count explain".parse().unwrap(), None);
+    let mut merge = Merge::new("order by a limit 5 count explain".parse().unwrap(), None, world.counters.len());
     let mut sent = 0;
     for space in world.counters.keys() {
-        let part = world.part(*space, &merge.part(*space)).unwrap();
+        let part = world.part(*space, &merge.first_part(*space)).unwrap();
         sent += part.items.len();
         merge.add(*space, part);
     }
+    assert_eq!(merge.further_parts(8), [], "no space has more than its share");
     let page = merge.finish().0;
     assert_eq!(page.items.len(), 5);
     assert!(sent <= 20, "{sent} of 800 counters were sent for a page of 5");
@@ -207,9 +216,9 @@ fn a_key_is_unknown_only_if_no_space_has_it() {
             world.toggle(SpaceNumber(world.spaces), &KeyValues::parse(Origin::User, text).unwrap());
         }
     }
-    let mut merge = Merge::new("a = 1 or b = 1 or c = 1".parse().unwrap(), None);
+    let mut merge = Merge::new("a = 1 or b = 1 or c = 1".parse().unwrap(), None, 3);
     for space in world.counters.keys() {
-        merge.add(*space, world.part(*space, &merge.part(*space)).unwrap());
+        merge.add(*space, world.part(*space, &merge.first_part(*space)).unwrap());
     }
     let unknown = merge.finish().0.unknown_keys;
     assert_eq!(unknown.iter().map(Key::as_str).collect::<Vec<_>>(), ["c"]);
@@ -223,7 +232,7 @@ fn a_random_pick_counts_exactly_however_many_there_are() {
     (0..100).for_each(|number| world.toggle(space, &key_values(number)));
     let query: Query = "not (a < 2)".parse().unwrap();
     let query = Query { pick: Some(Pick::Random), count: true, ..query };
-    let part = PartOf { query: QueryCounters { query }, after: None, until: None };
+    let part = PartOf { query, after: None, until: None };
     let count = world.part(space, &part).unwrap().count.unwrap();
     assert_eq!((count.value, count.exact), (50, true));
 }

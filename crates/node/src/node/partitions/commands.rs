@@ -64,8 +64,9 @@ impl Router {
         }
         // A gateway retries with such an id, too.
         let is_check = matches!(command, Command::Limit(limiter::Command::Check(_)));
-        if let Some(request) =
-            call.request.filter(|id| (!id.is_unnamed() || is_check) && map.old_requests_until_ms > self.log_time_ms())
+        if let Some(request) = call
+            .request
+            .filter(|id| (!id.is_unnamed() || is_check) && map.old_requests_until_ms > self.node.log_time_ms())
             && !command.is_renewal()
             && self.is_recorded_at_home(Some(request)).await?
         {

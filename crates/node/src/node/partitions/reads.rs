@@ -1,35 +1,26 @@
-//! Decides how each read is answered. The match lists every read, so a new one cannot be forgotten.
+//! Answers each read by the route that it declares.
 
 use willow_core::{
     Listing, Read, ReadReply,
-    all_spaces::{Part, PartEnd},
+    all_spaces::{Part, PartEnd, PartOf},
     limiter::{ExplainLimits, QueryBuckets, QueryCounters, QueryHolds},
     locker::{QueryLockHistory, QueryLocks, QuerySessions},
-    partition::{HOME, MappedPartition, PageStart, PartitionError, PartitionMap, ValueHash},
+    partition::{HOME, MappedPartition, PageStart, PartByFields, PartitionError, PartitionMap, RoutedReply, ValueHash},
     queue::{
         QueryChannels, QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory, QueryItemGroups, QueryItems,
         QuerySchedules, Reason,
     },
+    read::ReadRoute,
 };
-use willow_model::{Holding, Id};
-use willow_query::{Filter, Op, Pick, Position, Query};
+use willow_query::{Filter, Op, Pick, Query};
 
 use super::{
     locate::hash_of,
     outages::Patience,
     pages::Collection,
-    router::{Result, Router, Target, owner, unexpected},
+    router::{Result, Router, Target, all, matching, owner, unexpected},
 };
-
-/// Where the answer to a read comes from.
-enum Plan {
-    Home,
-    Value(ValueHash),
-    /// The partition that has the resource with this id.
-    Owner(Id),
-    Page,
-    Sum,
-}
+use crate::shards::Merged;
 
 impl Router {
     pub(super) async fn answer(&self, read: &Read) -> Result<ReadReply> {
@@ -45,75 +36,50 @@ impl Router {
     }
 
     async fn attempt_read(&self, map: &PartitionMap, read: &Read) -> Result<ReadReply> {
-        use Read as R;
-        let plan = match read {
-            R::GetLock(it) => Plan::Owner(it.lock),
-            R::ValidateLock(it) => Plan::Owner(it.lock),
-            R::GetLockChain(it) => Plan::Owner(it.lock),
-            R::GetCounter(it) => Plan::Owner(it.counter),
-            R::CheckHold(it) => Plan::Owner(it.hold),
-            R::GetChannel(it) => Plan::Owner(it.channel),
-            R::ExplainChannel(it) => Plan::Owner(it.channel),
-            R::CountItemsAhead(it) => Plan::Owner(it.channel),
-            R::GetItem(it) => Plan::Owner(it.item),
-            R::GetItemResult(it) => Plan::Owner(it.item),
-            R::GetItemChain(it) => Plan::Owner(it.item),
-            R::GetFinishedItem(it) => Plan::Owner(it.item),
-            R::GetHoldingChain(it) => match it.holding {
-                Holding::Item(id) | Holding::Hold(id) | Holding::Lock { lock: id, .. } => Plan::Owner(id),
-            },
-            R::CheckSession(it) => {
-                self.locate_session(map, it.session, None, None).await?.map_or(Plan::Home, Plan::Value)
+        let target = match read.route() {
+            ReadRoute::Home => self.at_home(),
+            ReadRoute::Session(session) => {
+                let hash = self.locate_session(map, session, None, None).await?;
+                hash.map_or_else(|| self.at_home(), |hash| owner(map, hash))
             }
-            R::GetSchedule(it) => Plan::Value(hash_of(map, "schedule", &it.key_values)?),
-            R::GetItemGroup(it) => Plan::Value(hash_of(map, "item group", &it.key_values)?),
-            R::GetGroupResults(it) => Plan::Value(hash_of(map, "item group", &it.key_values)?),
-            R::ExplainLimits(it) => Plan::Value(value_to_explain(map, it)?),
-            R::QueryJournal(_) => {
-                Box::pin(self.copy_journals()).await?;
-                Plan::Home
+            ReadRoute::Id(id) => owner(map, self.locate(map, id, read.queue(), None).await?),
+            ReadRoute::Resource((kind, key_values)) => owner(map, hash_of(map, kind, key_values)?),
+            ReadRoute::Page => return Box::pin(self.read_page(map, read)).await,
+            ReadRoute::Sum(query, ()) => {
+                let partitions = query.map_or_else(|| all(map), |query| matching(map, &query.filter));
+                let mut replies =
+                    self.read_each_erased(&partitions, read).await?.into_iter().map(|routed| *routed.reply);
+                let mut sum = replies.next().ok_or_else(unexpected)?;
+                replies.for_each(|part| read.add_reply(&mut sum, part));
+                return Ok(sum);
             }
-            // The home refuses it.
-            R::QueryHistory(it) if matches!(it.query.pick, Some(Pick::RoundRobin { .. })) => Plan::Home,
-            R::GetRule(_) | R::QueryRules(_) | R::PartOfRules(_) | R::GetOverride(_) | R::QueryOverrides(_) => {
-                Plan::Home
-            }
-            R::GetQueue(_)
-            | R::QueryQueues(_)
-            | R::PartOfQueues(_)
-            | R::GetQueryTaints(_)
-            | R::GetIsolatedQueues(_)
-            | R::GetPageTokenKey(_) => Plan::Home,
-            R::QueryLocks(_) | R::PartOfLocks(_) | R::QueryLockHistory(_) | R::QuerySessions(_) => Plan::Page,
-            R::QueryCounters(_) | R::PartOfCounters(_) | R::QueryHolds(_) | R::QueryBuckets(_) => Plan::Page,
-            R::QueryChannels(_) | R::QueryItems(_) | R::QueryDeadLetters(_) | R::QueryFinishedItems(_) => Plan::Page,
-            R::QueryItemGroups(_) | R::QuerySchedules(_) | R::QueryConsumers(_) | R::QueryHistory(_) => Plan::Page,
-            R::GetSpace(_) | R::GetOverview(_) | R::GetActivity(_) | R::CountItems(_) | R::CountHistory(_) => Plan::Sum,
-            R::FindFacets(_) | R::FindHolders(_) | R::FindDeadlocks(_) | R::FindUnknownKeys(_) => Plan::Sum,
-            R::FindChanges(it) => return Box::pin(self.find_changes(map, it)).await.map(ReadReply::FindChanges),
-            R::WatchDeliveries(it) => {
-                return Box::pin(self.watch_deliveries(map, it)).await.map(ReadReply::WatchDeliveries);
-            }
-            R::CountStartable(it) => {
-                return Box::pin(self.count_startable(map, it)).await.map(ReadReply::CountStartable);
-            }
-            R::GetRecentConsumers(_) => return Err(no_forecasts().into()),
-            // Only isolated queues and the router itself are asked these.
-            R::BucketsAfter(_) | R::CountersAfter(_) | R::RoutedRead(_) | R::GetPartition(_) | R::Locate(_) => {
-                Plan::Home
-            }
-            R::FindWork(_) | R::GetSharedCursor(_) | R::GetLoad(_) | R::GetLoans(_) | R::PreviewCheck(_) => Plan::Home,
-            R::CheckPartitioning(_) | R::MeasureRange(_) | R::ExportRows(_) => Plan::Home,
-            R::ListBorrowed(_) | R::GetCeilings(_) => Plan::Home,
-        };
-        let target = match plan {
-            Plan::Home => self.at_home(),
-            Plan::Value(hash) => owner(map, hash),
-            Plan::Owner(id) => owner(map, self.locate(map, id, read.queue(), None).await?),
-            Plan::Page => return Box::pin(self.read_page(map, read)).await,
-            Plan::Sum => return Box::pin(self.read_sum(map, read)).await,
+            ReadRoute::Custom => return Box::pin(self.read_custom(map, read)).await,
         };
         Box::pin(self.read_and_complete(map, target, read)).await
+    }
+
+    async fn read_custom(&self, map: &PartitionMap, read: &Read) -> Result<ReadReply> {
+        use {Read as R, ReadReply as Reply};
+        Ok(match read {
+            R::ExplainLimits(it) => {
+                Box::pin(self.read_and_complete(map, owner(map, value_to_explain(map, it)?), read)).await?
+            }
+            R::QueryJournal(_) => {
+                Box::pin(self.copy_journals()).await?;
+                *self.read_routed(self.at_home(), read.clone(), None).await?.reply
+            }
+            R::FindChanges(it) => Reply::FindChanges(Box::pin(self.find_changes(map, it)).await?),
+            R::WatchDeliveries(it) => Reply::WatchDeliveries(Box::pin(self.watch_deliveries(map, it)).await?),
+            R::CountStartable(it) => Reply::CountStartable(Box::pin(self.count_startable(map, it)).await?),
+            R::GetOverview(it) => Reply::GetOverview(Box::pin(self.overview(map, it)).await?),
+            R::CountHistory(it) => Reply::CountHistory(self.count_history(map, it).await?),
+            R::FindUnknownKeys(it) => Reply::FindUnknownKeys(self.unknown_keys(map, it).await?),
+            R::FindFacets(it) => Reply::FindFacets(self.facets(map, it).await?),
+            R::FindHolders(it) => Reply::FindHolders(self.find_holders(map, it).await?),
+            R::PartByFields(it) => Reply::PartByFields(Box::pin(self.part_by_fields(map, it)).await?),
+            R::GetRecentConsumers(_) => return Err(no_forecasts().into()),
+            _ => return Err(unexpected()),
+        })
     }
 
     /// Reads one space, and adds what only the partitions together know.
@@ -150,68 +116,81 @@ impl Router {
     }
 
     async fn read_page(&self, map: &PartitionMap, read: &Read) -> Result<ReadReply> {
-        /// The collection of a read, its query in the effective order, and how the page becomes its reply.
+        /// The page of a read, given its query in the effective order.
         macro_rules! paged {
-            ($name:ident, $read:ident, $query:expr) => {{
+            ($map:expr, $name:ident, $read:ident, $query:expr) => {{
                 let with = |query| {
                     let mut read = $name::clone($read);
                     read.query = query;
                     read
                 };
-                let reply: fn(super::pages::Merged) -> ReadReply = |page| ReadReply::$name(page.views());
-                (Collection::new(stringify!($name), with), Query::clone(&$query), reply)
+                let reply: fn(Merged) -> ReadReply = |page| ReadReply::$name(page.views().map(|(_, view)| view));
+                ($map, Collection::new(stringify!($name), with), Query::clone(&$query), reply)
             }};
         }
         let mut with_home = None;
-        let (collection, query, reply) = match read {
-            Read::QueryLocks(it) => paged!(QueryLocks, it, it.query),
-            Read::QueryLockHistory(it) => paged!(QueryLockHistory, it, it.ordered()),
-            Read::QueryCounters(it) => paged!(QueryCounters, it, it.query),
-            Read::QueryHolds(it) => paged!(QueryHolds, it, it.query),
-            Read::QueryChannels(it) => paged!(QueryChannels, it, it.query),
-            Read::QueryItems(it) => paged!(QueryItems, it, it.query),
-            Read::QueryDeadLetters(it) => paged!(QueryDeadLetters, it, it.query),
-            Read::QueryFinishedItems(it) => paged!(QueryFinishedItems, it, it.ordered()),
-            Read::QueryItemGroups(it) => paged!(QueryItemGroups, it, it.ordered()),
-            Read::QuerySchedules(it) => paged!(QuerySchedules, it, it.query),
-            Read::QueryConsumers(it) => paged!(QueryConsumers, it, it.query),
-            Read::QueryHistory(it) => paged!(QueryHistory, it, it.query),
+        let (map, collection, query, reply) = match read {
+            Read::QueryLocks(it) => paged!(map, QueryLocks, it, it.query),
+            Read::QueryLockHistory(it) => paged!(map, QueryLockHistory, it, it.ordered()),
+            Read::QueryCounters(it) => paged!(map, QueryCounters, it, it.query),
+            Read::QueryHolds(it) => paged!(map, QueryHolds, it, it.query),
+            Read::QueryChannels(it) => paged!(map, QueryChannels, it, it.query),
+            Read::QueryItems(it) => paged!(map, QueryItems, it, it.query),
+            Read::QueryDeadLetters(it) => paged!(map, QueryDeadLetters, it, it.query),
+            Read::QueryFinishedItems(it) => paged!(map, QueryFinishedItems, it, it.ordered()),
+            Read::QueryItemGroups(it) => paged!(map, QueryItemGroups, it, it.ordered()),
+            Read::QuerySchedules(it) => paged!(map, QuerySchedules, it, it.query),
+            Read::QueryConsumers(it) => paged!(map, QueryConsumers, it, it.query),
+            // The home refuses it.
+            Read::QueryHistory(it) if matches!(it.query.pick, Some(Pick::RoundRobin { .. })) => {
+                return Ok(*self.read_routed(self.at_home(), read.clone(), None).await?.reply);
+            }
+            Read::QueryHistory(it) => paged!(map, QueryHistory, it, it.query),
             Read::QuerySessions(it) => {
                 // The home has the sessions that have no lock yet.
                 let home = MappedPartition { space: self.home, epoch: self.read_home(self.is_stale).await?.epoch };
-                with_home.insert(map.clone()).partitions.entry(HOME).or_insert(home);
-                paged!(QuerySessions, it, it.query)
+                let map = with_home.insert(map.clone());
+                map.partitions.entry(HOME).or_insert(home);
+                paged!(&*map, QuerySessions, it, it.query)
             }
             Read::QueryBuckets(it) => return Box::pin(self.buckets(map, it)).await,
             Read::PartOfLocks(it) => {
-                let locks = Collection::new("", |query| QueryLocks { query });
-                return Box::pin(self.part_of(map, locks, &it.query.query, it.after.clone()))
-                    .await
-                    .map(ReadReply::PartOfLocks);
+                return self.part(map, &locks(), &it.query.query, self.start_of(it)).await.map(ReadReply::PartOfLocks);
             }
             Read::PartOfCounters(it) => {
-                let counters = Collection::new("", |query| QueryCounters { query });
-                return Box::pin(self.part_of(map, counters, &it.query.query, it.after.clone()))
+                return self
+                    .part(map, &counters(), &it.query.query, self.start_of(it))
                     .await
                     .map(ReadReply::PartOfCounters);
             }
             _ => return Err(unexpected()),
         };
-        self.page(with_home.as_ref().unwrap_or(map), collection, &query).await.map(reply)
+        self.merged(map, &collection, &query, None).await.map(reply)
     }
 
-    /// This space's part of a page over all spaces.
-    async fn part_of<V: 'static>(
+    fn start_of<Q>(&self, part: &PartOf<Q>) -> PageStart {
+        PageStart { after: part.after.clone(), at_ms: self.node.log_time_ms() }
+    }
+
+    async fn part_by_fields(
         &self,
         map: &PartitionMap,
-        mut collection: Collection<'_>,
-        query: &Query,
-        after: Option<Position>,
-    ) -> Result<Part<V>> {
-        let page = self.merge(map, &mut collection, query, &PageStart { after, at_ms: self.log_time_ms() }).await?;
-        let end = page.end.clone().map_or(PartEnd::NoMore, PartEnd::At);
-        let Listing { items, count, plan, unknown_keys, .. } = page.placed();
-        Ok(Part { items, end, count, plan, unknown_keys: Some(unknown_keys) })
+        PartByFields { read, page }: &PartByFields,
+    ) -> Result<RoutedReply> {
+        Ok(match &**read {
+            Read::QueryLocks(it) => {
+                as_routed(self.part(map, &locks(), &it.query, page.clone()).await?, ReadReply::QueryLocks)
+            }
+            Read::QueryCounters(it) => {
+                as_routed(self.part(map, &counters(), &it.query, page.clone()).await?, ReadReply::QueryCounters)
+            }
+            read => {
+                let mut routed = self.read_routed(self.at_home(), read.clone(), Some(page.clone())).await?;
+                let ReadReply::QueryRules(rules) = &mut *routed.reply else { return Err(unexpected()) };
+                self.sum_rules(map, rules.items.iter_mut().collect()).await?;
+                routed
+            }
+        })
     }
 
     /// A bucket of a global limit has a part in many partitions, so the query is applied to the sums.
@@ -229,10 +208,31 @@ impl Router {
             },
             of_rules: read.of_rules.clone(),
         };
-        let mut page = self.page(map, Collection::new("QueryBuckets", local).with_rows(global), &query).await?.views();
+        let buckets = Collection::new("QueryBuckets", local).with_rows(global);
+        let mut page = self.merged(map, &buckets, &query, None).await?.views().map(|(_, view)| view);
         page.unknown_keys.retain(|unknown| !has_global && query.keys().any(|key| key == unknown));
         Ok(ReadReply::QueryBuckets(page))
     }
+}
+
+fn locks() -> Collection<'static> {
+    Collection::new("", |query| QueryLocks { query })
+}
+
+fn counters() -> Collection<'static> {
+    Collection::new("", |query| QueryCounters { query })
+}
+
+/// The reverse of [`RoutedReply::into_part`].
+fn as_routed<V>(
+    Part { items, end, count, plan, unknown_keys }: Part<V>,
+    reply: fn(Listing<V>) -> ReadReply,
+) -> RoutedReply {
+    let (positions, items) = items.into_iter().map(|placed| (placed.position, placed.view)).unzip();
+    let end = if let PartEnd::At(end) = end { Some(end) } else { None };
+    let (next_page_token, unknown_keys) = (end.as_ref().map(|_| String::new()), unknown_keys.unwrap_or_default());
+    let listing = Listing { items, next_page_token, count, plan, unknown_keys, ..Listing::default() };
+    RoutedReply { reply: Box::new(reply(listing)), positions, end }
 }
 
 /// Without the partition key, only global limits apply, and any partition can name them.

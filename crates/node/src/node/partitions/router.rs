@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use futures_util::future::{BoxFuture, try_join_all};
+use futures_util::future::BoxFuture;
 use parking_lot::{Mutex, RwLock};
 use willow_core::{
     Command, Feature, Outcome, Read, ReadOperation, ReadReply, Refusal, RequestId, SpaceNumber,
@@ -32,6 +32,7 @@ use crate::{
     group::leader::LEADER_TIMEOUT_MS,
     net::wire::SpaceRead,
     runtime::tasks::timeout,
+    shards::{ShardReply, gather},
     write::{caller::Caller, pending_outcome::Proposed, receipt::Receipt},
 };
 
@@ -205,11 +206,6 @@ pub(super) struct Retries {
 impl Router {
     pub(super) fn now_ms(&self) -> u64 {
         self.node.inner.catalogue.clock.monotonic_ms()
-    }
-
-    /// The log time of the home, or of the group that it came from.
-    pub(super) fn log_time_ms(&self) -> u64 {
-        self.node.inner.data.clock.now_ms()
     }
 
     /// Whether every node has a feature.
@@ -392,13 +388,17 @@ impl Router {
         replies.into_iter().map(|routed| R::reply(*routed.reply).ok_or_else(unexpected)).collect()
     }
 
-    pub(super) fn read_each_erased(
-        &self,
-        partitions: &[MappedPartition],
-        read: &Read,
-    ) -> BoxFuture<'_, Result<Vec<RoutedReply>>> {
-        Box::pin(try_join_all(
-            partitions.iter().map(|partition| self.read_routed(whole(*partition), read.clone(), None)),
-        ))
+    pub(super) fn read_each_erased<'a>(
+        &'a self,
+        partitions: &'a [MappedPartition],
+        read: &'a Read,
+    ) -> BoxFuture<'a, Result<Vec<RoutedReply>>> {
+        Box::pin(async move {
+            let replies = gather(partitions, partitions.len(), |partition| {
+                let reading = self.read_routed(whole(*partition), read.clone(), None);
+                Box::pin(async { reading.await.map(ShardReply::Found) })
+            });
+            Ok(replies.await?.into_iter().filter_map(ShardReply::found).collect())
+        })
     }
 }

@@ -2,21 +2,19 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use futures_util::future::try_join_all;
 use willow_core::{
-    Listing, Read, ReadOperation, ReadReply,
-    chain::Deadlocks,
-    facets::{self, FacetsOf},
+    Listing, ReadOperation,
+    facets::{self, FacetsOf, FindFacets},
     limiter::{BucketView, GetOverride, OverrideView, QueryBuckets, QueryRules, RuleView, Selector},
     limits,
     partition::{MappedPartition, PartitionMap, ValueHash},
     queue::{
-        CAUSES, Cause, CauseKind, CountHistory, Counts, GetOverview, HOLDERS_NAMED, HistoryCounts, HistoryGroup,
-        Overview, QUEUES_NAMED, QueryChannels, QueryQueues, QueueView,
+        CAUSES, Cause, CauseKind, CountHistory, Counts, FindHolders, FindUnknownKeys, GetOverview, HOLDERS_NAMED,
+        HistoryCounts, HistoryGroup, Holder, Overview, QUEUES_NAMED, QueryChannels, QueryQueues, QueueView,
     },
 };
-use willow_model::{Id, limits::PAGE_LIMIT};
-use willow_query::{Filter, Op, Position, Query};
+use willow_model::{Id, Key, limits::PAGE_LIMIT};
+use willow_query::{Facets, Filter, Op, Position, Query};
 
 use super::{
     global_limits::global_bucket,
@@ -24,49 +22,40 @@ use super::{
     pages::Collection,
     router::{Result, Router, all, matching, unexpected, whole},
 };
+use crate::shards::{ShardReply, gather};
 
 fn with_ids(ids: impl Iterator<Item = Id>) -> Query {
     Query { ids: Some(ids.collect()), ..Query::default() }
 }
 
 impl Router {
-    pub(super) async fn read_sum(&self, map: &PartitionMap, read: &Read) -> Result<ReadReply> {
-        let partitions = match read {
-            Read::GetOverview(it) => return self.overview(map, it).await.map(ReadReply::GetOverview),
-            Read::CountHistory(it) => return self.count_history(map, it).await.map(ReadReply::CountHistory),
-            Read::FindUnknownKeys(it) => {
-                let keys =
-                    self.read_each(&matching(map, &it.query.filter), it.clone()).await?.into_iter().flatten().collect();
-                let channels = Collection::new("", |query| QueryChannels { queue: it.queue.clone(), query });
-                return Ok(ReadReply::FindUnknownKeys(self.unknown_everywhere(map, &channels, keys).await));
-            }
-            Read::FindFacets(it) if matches!(it.of, FacetsOf::Rules | FacetsOf::Queues) => {
-                return self.read(self.at_home(), it.clone()).await.map(ReadReply::FindFacets);
-            }
-            Read::FindFacets(it) => {
-                let most = facets::FindFacets { values: limits::FACET_VALUES, ..it.clone() };
-                let parts = self.read_each(&matching(map, &it.query.filter), most).await?;
-                return Ok(ReadReply::FindFacets(facets::sum(parts, it.values as usize)));
-            }
-            Read::CountItems(it) => it.query.as_ref().map_or_else(|| all(map), |query| matching(map, &query.filter)),
-            Read::FindHolders(it) => ValueHash::of_resource(&map.key, &it.bucket.values)
-                .map_or_else(|| all(map), |hash| vec![map.owner(hash)]),
-            _ => all(map),
-        };
-        self.read_each_erased(&partitions, read)
-            .await?
-            .into_iter()
-            .map(|routed| *routed.reply)
-            .reduce(add)
-            .ok_or_else(unexpected)
+    pub(super) async fn unknown_keys(&self, map: &PartitionMap, read: &FindUnknownKeys) -> Result<Vec<Key>> {
+        let keys =
+            self.read_each(&matching(map, &read.query.filter), read.clone()).await?.into_iter().flatten().collect();
+        let channels = Collection::new("", |query| QueryChannels { queue: read.queue.clone(), query });
+        Ok(self.unknown_everywhere(map, &channels, keys).await)
+    }
+
+    pub(super) async fn facets(&self, map: &PartitionMap, read: &FindFacets) -> Result<Facets> {
+        if matches!(read.of, FacetsOf::Rules | FacetsOf::Queues) {
+            return self.read(self.at_home(), read.clone()).await;
+        }
+        let most = FindFacets { values: limits::FACET_VALUES, ..read.clone() };
+        Ok(facets::sum(self.read_each(&matching(map, &read.query.filter), most).await?, read.values as usize))
+    }
+
+    pub(super) async fn find_holders(&self, map: &PartitionMap, read: &FindHolders) -> Result<Vec<Holder>> {
+        let hash = ValueHash::of_resource(&map.key, &read.bucket.values);
+        let partitions = hash.map_or_else(|| all(map), |hash| vec![map.owner(hash)]);
+        Ok(self.read_each(&partitions, read.clone()).await?.into_iter().flatten().take(HOLDERS_NAMED).collect())
     }
 
     /// All matches of a query in all partitions.
-    async fn everything<V, R: ReadOperation<Reply = Listing<V>>>(
+    async fn everything<V: Send, R: ReadOperation<Reply = Listing<V>> + Send>(
         &self,
         map: &PartitionMap,
         query: Query,
-        read: impl Fn(Query) -> R,
+        read: impl Fn(Query) -> R + Sync,
     ) -> Result<Vec<V>> {
         let (query, read) = (&query, &read);
         let of_partition = |partition: MappedPartition| async move {
@@ -77,11 +66,13 @@ impl Router {
                 views.extend(page.items);
                 page_token = page.next_page_token;
                 if page_token.is_none() {
-                    return Result::Ok(views);
+                    return Result::Ok(ShardReply::Found(views));
                 }
             }
         };
-        Ok(try_join_all(all(map).into_iter().map(of_partition)).await?.into_iter().flatten().collect())
+        let partitions = all(map);
+        let parts = gather(&partitions, partitions.len(), |partition| Box::pin(of_partition(*partition))).await?;
+        Ok(parts.into_iter().filter_map(ShardReply::found).flatten().collect())
     }
 
     /// Replaces the home's own numbers by those of all partitions.
@@ -172,7 +163,7 @@ impl Router {
         Ok(rows)
     }
 
-    async fn overview(&self, map: &PartitionMap, read: &GetOverview) -> Result<Overview> {
+    pub(super) async fn overview(&self, map: &PartitionMap, read: &GetOverview) -> Result<Overview> {
         let (mut parts, mut causes) = (Box::pin(self.overviews(map, read)).await?, Vec::new());
         parts
             .iter_mut()
@@ -196,7 +187,7 @@ impl Router {
         Ok(Overview { causes, ..sum })
     }
 
-    async fn count_history(&self, map: &PartitionMap, read: &CountHistory) -> Result<HistoryCounts> {
+    pub(super) async fn count_history(&self, map: &PartitionMap, read: &CountHistory) -> Result<HistoryCounts> {
         let most = CountHistory {
             query: Query { limit: PAGE_LIMIT.max(limits::HISTORY_GROUPS as u32), ..read.query.clone() },
             ..read.clone()
@@ -215,28 +206,6 @@ impl Router {
         others += groups.drain(groups.len().min(read.query.page_limit())..).map(|group| group.count).sum::<u64>();
         Ok(HistoryCounts { groups, others })
     }
-}
-
-fn add(mut sum: ReadReply, part: ReadReply) -> ReadReply {
-    match (&mut sum, part) {
-        (ReadReply::CountItems(sum), ReadReply::CountItems(part)) => *sum += part,
-        (ReadReply::FindDeadlocks(sum), ReadReply::FindDeadlocks(part)) => Deadlocks::add(sum, part),
-        (ReadReply::FindHolders(sum), ReadReply::FindHolders(part)) => {
-            sum.extend(part.into_iter().take(HOLDERS_NAMED.saturating_sub(sum.len())))
-        }
-        (ReadReply::GetSpace(sum), ReadReply::GetSpace(part)) => {
-            sum.revision = sum.revision.max(part.revision);
-            (sum.waiting, sum.data_bytes) = (sum.waiting + part.waiting, sum.data_bytes + part.data_bytes);
-            sum.window_bytes += part.window_bytes;
-        }
-        (ReadReply::GetActivity(sum), ReadReply::GetActivity(part)) => {
-            for minute in part.minutes {
-                sum.minutes.iter_mut().filter(|own| own.number == minute.number).for_each(|own| own.add(&minute));
-            }
-        }
-        _ => {}
-    }
-    sum
 }
 
 fn add_queue(sum: &mut QueueView, part: QueueView) {

@@ -13,7 +13,7 @@ use willow_core::{
     limiter::Selector,
     queue::{
         ConfigureQueue, DeleteQueue, FindUnknownKeys, GetActivity, GetQueryTaints, GetQueue, Pause, PauseKind,
-        QueryConsumers, QueryDeadLetters, QueryQueues, QueueChange, QueueView, Resume, UpdateQueue,
+        QueryConsumers, QueryDeadLetters, QueueChange, QueueView, Resume, UpdateQueue,
     },
 };
 use willow_model::fields;
@@ -60,7 +60,14 @@ async fn configure(app: &InSpace, change: QueueChange, history_bytes: Option<u64
         (None, QueueChange::Update(update)) => app.propose(update, caller).await,
         (None, QueueChange::Patch(patch)) => app.propose(patch, caller).await,
     };
-    Ok(queue_reply(app, status, view?, Consistency::Linearizable).await)
+    Ok(queue_reply(app, status, after_write(app, view?).await, Consistency::Linearizable).await)
+}
+
+/// The response comes from a read after the write, because the replicated outcome shows only what every version of the log computes.
+/// The outcome stands in if the read fails, or shows a later change.
+async fn after_write(app: &InSpace, written: QueueView) -> QueueView {
+    let read = app.read(GetQueue { queue: Selector::Id(written.id) }, Consistency::Linearizable).await;
+    read.ok().filter(|view| view.revision == written.revision).unwrap_or(written)
 }
 
 pub(crate) async fn create_queue(app: Allowed<QueuesManage>, body: Body<CreateQueueRequest>) -> HandlerResult {
@@ -74,13 +81,7 @@ pub(crate) async fn query_queues(
     body: Body<QueryInput>,
 ) -> HandlerResult {
     let query = convert::query(&body.value, &fields::QUEUES)?;
-    let queues = match &*app {
-        InSpaces::One(app) => queue_lists::query(app, query, params.consistency).await?,
-        InSpaces::All(..) => {
-            let queues = app.query::<QueryQueues>(query, params.consistency).await?;
-            queues.map(|(space, view)| Queue { space, ..to::queue(view) })
-        }
-    };
+    let queues = queue_lists::query(&app, query, params.consistency).await?;
     Ok(paging::page(app.is_restricted(), queues, |queue| queue))
 }
 

@@ -1,7 +1,7 @@
 //! A value moves between two groups whose clocks are an hour apart.
 
 use willow_core::limiter::{CreateRule, Increment, Limit};
-use willow_core::locker::Acquire;
+use willow_core::locker::{Acquire, QueryLocks};
 use willow_core::partition::PlanChange;
 use willow_core::queue::{self, Dequeue, Enqueue, GetItem, ItemState, NewItem, Timing};
 use willow_core::{Outcome, Refusal};
@@ -103,6 +103,21 @@ fn failure_87_a_move_between_clocks_keeps_all_durations_and_due_times() {
                 && have_ended().await == [true; 7]
                 && (SPAN_MS - 500..SPAN_MS + LATE_MS).contains(&age_ms)
                 && (keyed().await, counted().await) == first
+        });
+    }
+}
+
+#[test]
+fn failure_152_ages_in_a_query_are_right_on_each_clock() {
+    for on_time in [GroupId::DATA, GroupId(2)] {
+        catches(&[], || async move {
+            let (_cluster, shop) = apart(on_time).await;
+            for tenant in [0, 1] {
+                shop.run(Acquire { ttl_ms: Some(SPAN_MS), ..lock(tenant, 0, 0) }).await;
+            }
+            sleep_ms(3_000).await;
+            let query = "@held_for_ms > 2000 and @held_for_ms < 60000".parse().expect("a query");
+            shop.read(QueryLocks { query }).await.items.len() == 2
         });
     }
 }
