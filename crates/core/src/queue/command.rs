@@ -1,6 +1,11 @@
 //! The registry of the Queue's operations. The log knows each by its position, so new ones go at the end.
 
-use crate::limiter::Renewal;
+use willow_model::Id;
+
+use crate::{
+    Context,
+    limiter::{Limiter, Renewal},
+};
 
 operations! {
     /// Queue commands.

@@ -9,8 +9,7 @@
 //! an item or a finished item, so its result can be read and it can be retried for as long as the group exists.
 
 pub(super) mod commands;
-mod cycles;
-mod members;
+pub(super) mod members;
 pub(super) mod reads;
 pub(super) mod rows;
-mod tasks;
+pub(super) mod tasks;

@@ -5,14 +5,6 @@ use super::{Queues, state::rows::QueueRow};
 use crate::{Context, context::jobs::Job, limiter::Limiter, table::Slot};
 
 impl Queues {
-    /// Starts the job of a queue, unless it is running.
-    pub(super) fn add_job(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
-        if !self.queue_row(queue).has_job {
-            self.queue_mut(queue).has_job = true;
-        }
-        cx.jobs.add(Job::Queue(queue.tag()));
-    }
-
     /// Does the next step of a queue's job.
     pub(crate) fn continue_job(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
         if self.queues.get(slot).is_none() {

@@ -23,6 +23,7 @@ pub(crate) mod admin;
 mod command;
 mod commands;
 mod dispatch;
+mod facade;
 mod item_groups;
 mod job;
 mod moved;
@@ -121,44 +122,43 @@ use std::{
 use willow_model::{Id, Kind, Revision};
 use willow_query::{Index, Options};
 
-use crate::partition_map::ValueHash;
 use crate::{
-    Context,
     access::identity::IdentityNumber,
-    context::{changes::NewChanges, jobs::Job, timer::Timer},
+    context::changes::NewChanges,
     cursor::Cursors,
-    limiter::{Limiter, Selector},
+    partition_map::ValueHash,
     shared_capacity::SharedCapacity,
-    table::{Slot, Snapshot, Table},
+    table::{Slot, Table},
 };
-use dispatch::background_search::SearchOrders;
-use dispatch::blocked_sets::BlockedSets;
-use dispatch::crash_suspects::CrashSuspects;
-use dispatch::fair_keys::FairKeys;
-use dispatch::heavy_items::HeavyChannels;
-use dispatch::oversized_items::OversizedItems;
-use dispatch::serve::Offers;
-use dispatch::waiting_claims::WaitingClaims;
 use dispatch::{
-    background_search::BackgroundSearches, consumer_groups::Groups, fair_keys::FairOrder, match_cache::MatchCache,
+    background_search::{BackgroundSearches, SearchOrders},
+    blocked_sets::BlockedSets,
+    consumer_groups::Groups,
+    crash_suspects::CrashSuspects,
+    fair_keys::{FairKeys, FairOrder},
+    heavy_items::HeavyChannels,
+    match_cache::MatchCache,
+    oversized_items::OversizedItems,
     pool::Pools,
+    serve::Offers,
+    waiting_claims::WaitingClaims,
 };
 use item_groups::rows::ItemGroups;
 use reads::recent_consumers::RecentRequests;
-use state::dead_letters::DeadLettersByChannel;
-use state::dependencies::dependents::Dependents;
-use state::directory::Directory;
-use state::finished_items::FinishedItems;
-use state::history::Histories;
-use state::idempotency_keys::IdempotencyKeys;
-use state::item_extras::ItemExtras;
-use state::item_notes::Ties;
-use state::pauses::PauseIndex;
-use state::query_taints::TaintsByQueue;
-use state::schedules::Schedules;
 use state::{
-    query_taints::CompiledTaints,
+    dead_letters::DeadLettersByChannel,
+    dependencies::dependents::Dependents,
+    directory::Directory,
+    finished_items::FinishedItems,
+    history::Histories,
+    idempotency_keys::IdempotencyKeys,
+    item_extras::ItemExtras,
+    item_notes::Ties,
+    pauses::PauseIndex,
+    query_taints::{CompiledTaints, TaintsByQueue},
+    queues::QueueStates,
     rows::{Channel, Consumer, DeadLetter, Item, LostDeliveries, QueueRow, ResultWait},
+    schedules::Schedules,
 };
 
 /// The cost of removing a row or changing its order, in rows, besides the rows that are read.
@@ -182,8 +182,8 @@ pub struct Queues {
     result_waits: Table<ResultWait>,
     /// See [`crate::command::ConfigureSpace`]. Replicated in the header of the space.
     pub(crate) max_bytes: Option<u64>,
-    /// Derived. By the slot of the queue.
-    queue_states: Vec<Option<Box<QueueState>>>,
+    /// Derived.
+    queue_states: QueueStates,
     /// Derived. The bytes of the data of all items and dead letters.
     data_bytes: u64,
 
@@ -293,93 +293,6 @@ mod tables {
     pub(super) const QUERY_TAINTS: u8 = 48;
     pub(super) const FINISHED_ITEMS: u8 = 60;
     pub(super) const ENDED_DEPENDENCIES: u8 = 61;
-}
-
-impl Queues {
-    /// Tables with their snapshot tags.
-    pub(crate) fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
-        let (fair_keys, fair_caches) = self.fair_keys.tables();
-        let (histories, history_parts) = self.histories.tables();
-        vec![
-            (tables::QUEUES, &mut self.queues),
-            (tables::CHANNELS, &mut self.channels),
-            (tables::ITEMS, &mut self.items),
-            (tables::CONSUMERS, &mut self.consumers),
-            (tables::DEAD_LETTERS, &mut self.dead_letters),
-            (tables::IDEMPOTENCY_KEYS, self.idempotency_keys.table()),
-            (tables::CURSORS, &mut self.cursors.rows),
-            (37, self.blocked_sets.table()),
-            (38, self.offers.table()),
-            (39, &mut self.match_caches),
-            (40, self.background_searches.table()),
-            (tables::LOST_DELIVERIES, &mut self.lost_deliveries),
-            (tables::ITEM_EXTRAS, self.extras.table()),
-            (tables::FAIR_KEYS, fair_keys),
-            (44, fair_caches),
-            (tables::SCHEDULES, self.schedules.table()),
-            (tables::HISTORIES, histories),
-            (tables::HISTORY_PARTS, history_parts),
-            (tables::QUERY_TAINTS, self.query_taints.table()),
-            (49, &mut self.result_waits),
-            (tables::FINISHED_ITEMS, self.finished.table()),
-            (tables::ENDED_DEPENDENCIES, self.dependents.table()),
-            (62, self.item_groups.table()),
-        ]
-    }
-
-    /// The number of items, channels, dead letters and finished items, and the bytes of data in items and dead letters.
-    pub(crate) fn size(&self) -> (usize, u64) {
-        (self.items.len() + self.channels.len() + self.dead_letters.len() + self.finished.rows().len(), self.data_bytes)
-    }
-
-    /// A queue that exists and is not being deleted.
-    fn active_queue(&self, selector: &Selector) -> Result<Slot<QueueRow>, Error> {
-        let slot = self.find_queue(selector).ok_or(Error::NoSuchQueue)?;
-        if self.queue_row(slot).deleting { Err(Error::QueueDeleting) } else { Ok(slot) }
-    }
-
-    fn find_queue(&self, selector: &Selector) -> Option<Slot<QueueRow>> {
-        match selector {
-            Selector::Id(id) => self.queues.slot(id),
-            Selector::Name(name) => self.directory.find(name),
-        }
-    }
-
-    fn queue_row(&self, slot: Slot<QueueRow>) -> &QueueRow {
-        self.queues.get(slot).expect("a channel's or consumer's queue is stored")
-    }
-
-    fn queue_of(&self, item: &Item) -> &QueueRow {
-        self.queue_row(self.channel_row(item.channel).queue)
-    }
-
-    fn queue_mut(&mut self, slot: Slot<QueueRow>) -> &mut QueueRow {
-        self.queues.get_mut(slot).expect("a channel's or consumer's queue is stored")
-    }
-
-    fn state(&self, slot: Slot<QueueRow>) -> &QueueState {
-        self.queue_states[slot.index()].as_ref().expect("a stored queue has derived state")
-    }
-
-    fn state_mut(&mut self, slot: Slot<QueueRow>) -> &mut QueueState {
-        self.queue_states[slot.index()].as_mut().expect("a stored queue has derived state")
-    }
-
-    /// Sets up what is derived from a stored queue.
-    fn link_queue(&mut self, slot: Slot<QueueRow>, cx: &mut Context) {
-        let row = self.queues.get(slot).expect("the caller's queue is stored");
-        if self.queue_states.len() <= slot.index() {
-            self.queue_states.resize_with(slot.index() + 1, || None);
-        }
-        self.queue_states[slot.index()] = Some(Box::new(QueueState::new(&row.config)));
-        self.directory.insert(slot, row);
-        if row.has_job {
-            cx.jobs.add(Job::Queue(slot.tag()));
-        }
-        cx.timers.reset(Timer::FinishedItems(slot.tag()), None, row.finished_check_ms);
-        self.link_pauses(slot, cx);
-        self.compile_query_taints(slot);
-    }
 }
 
 /// The id of an item by its channel and the revision of its creation.

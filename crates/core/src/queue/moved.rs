@@ -17,7 +17,7 @@ use serde_bytes::ByteBuf;
 use willow_model::{Id, Revision};
 
 use super::{
-    Error, Queues,
+    Queues,
     dispatch::turns::FairKey,
     state::{
         finished_items::FinishedItem,
@@ -29,10 +29,10 @@ use super::{
     tables,
 };
 use crate::{
-    Context, Refusal, SpaceNumber, WaiterId,
+    Context, SpaceNumber, WaiterId,
     answer::{Answer, Answered, Lookup, Step},
     ids::queue_id,
-    limiter::{Limiter, Selector},
+    limiter::Limiter,
     table::{self, EncodedRow, Row as _, Slot},
     types::queue::Counts,
 };
@@ -44,21 +44,6 @@ impl Queues {
             return None;
         }
         self.queues.by_key(&queue()?)?.moved_to
-    }
-
-    /// The queue that a read is about.
-    pub(super) fn queue_to_read(&self, selector: &Selector) -> Result<Slot<QueueRow>, Refusal> {
-        let slot = self.find_queue(selector).ok_or(Error::NoSuchQueue)?;
-        match self.queue_row(slot).moved_to {
-            Some(space) => Err(Refusal::QueueMoved { space }),
-            None => Ok(slot),
-        }
-    }
-
-    /// What the waiting consumers of a queue hear when its contents are removed.
-    pub(super) fn why_gone(&self, queue: Slot<QueueRow>) -> Refusal {
-        let moved_to = self.queue_row(queue).moved_to;
-        moved_to.map_or_else(|| Error::QueueDeleting.into(), |space| Refusal::QueueMoved { space })
     }
 
     /// The queue is in another space from now on. Its contents here are removed, at once or in steps. Does nothing if there
@@ -115,8 +100,8 @@ impl Queues {
         let Some(slot) = self.directory.find(name) else { return 0 };
         let state = self.state(slot);
         let Counts { waiting, delayed, in_flight } = state.counts;
-        let items =
-            usize::try_from(waiting + delayed + in_flight + self.finished_counts(slot).items).unwrap_or(usize::MAX);
+        let items = usize::try_from(waiting + delayed + in_flight + self.finished.counts(&self.queues, slot).items)
+            .unwrap_or(usize::MAX);
         items + state.index.len() + state.dead_letters_by_age.len()
     }
 

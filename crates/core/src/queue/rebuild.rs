@@ -48,7 +48,7 @@ impl Queues {
             cx.callers.add(self.consumers.get(slot).expect("its slot was just found").waiter);
         }
         for (_, set) in self.blocked_sets.table().iter() {
-            let state = self.queue_states[set.queue.index()].as_mut().expect("an open set's queue is stored");
+            let state = &mut self.queue_states[set.queue];
             state.pools.open(set.blocked_by, set.is_emptying);
         }
         for slot in slots(self.channels.iter()) {
@@ -63,17 +63,17 @@ impl Queues {
         self.channels.iter().for_each(|(slot, channel)| self.waiting_claims.insert(slot, channel));
         for (_, offer) in self.offers.table().iter() {
             let queue = self.channels.get(offer.channel).expect("an offer's channel is stored").queue;
-            let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");
+            let state = &mut self.queue_states[queue];
             state.offers.insert(offer.channel);
         }
         self.lost_deliveries.iter().for_each(|(slot, _)| cx.jobs.add(Job::LostDeliveries(slot.tag())));
         for (_, search) in self.background_searches.table().iter() {
-            let state = self.queue_states[search.queue.index()].as_mut().expect("a search's queue is stored");
+            let state = &mut self.queue_states[search.queue];
             state.searches.insert(search);
         }
         for slot in slots(self.match_caches.iter()) {
             let cache = self.match_caches.get_mut(slot).expect("its slot was just listed");
-            let state = self.queue_states[cache.queue.index()].as_mut().expect("a pool's queue is stored");
+            let state = &mut self.queue_states[cache.queue];
             cache.compile(&state.index);
             state.pools.pool_mut(cache.pool).match_cache = Some(slot);
         }
@@ -104,7 +104,7 @@ impl Queues {
     pub(super) fn share_options(&mut self, slot: Slot<Item>) {
         let item = self.items.get_mut(slot).expect("the caller's item is stored");
         let queue = self.channels.get(item.channel).expect("an item's channel is stored").queue;
-        let state = self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored");
+        let state = &mut self.queue_states[queue];
         if state.last_options == item.options {
             item.options = Arc::clone(&state.last_options);
         } else {

@@ -290,7 +290,7 @@ impl Queues {
             ..row
         });
         self.link_queue(slot, cx);
-        self.set_query_taints(slot, taints);
+        self.query_taints.set(&mut self.queue_states[slot], slot, taints);
         self.set_history_bytes(slot, history_bytes, cx);
     }
 

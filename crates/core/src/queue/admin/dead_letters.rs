@@ -4,22 +4,20 @@
 //! letter since. Each pass but the last returns at least one, so `max_items` bounds their number.
 
 use willow_model::Revision;
-use willow_query::{Compiled, Divided, Filter, Query};
+use willow_query::{Compiled, Divided, Filter};
 
-use super::purge::{Blocked, LISTED, Purged, divide};
+use super::purge_progress::{Blocked, LISTED, Purged};
 use crate::{
     Context, Feature,
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
         state::{
-            pauses::selection,
+            cancellation::divide,
             rows::{DeadLetter, PurgePosition, PurgeRow, QueueRow, RedrivePass},
         },
-        validate,
     },
     table::Slot,
-    types::queue_error::Error,
 };
 
 /// The dead letters that a purge or a redrive is for.
@@ -36,33 +34,6 @@ impl Selection<'_> {
 }
 
 impl Queues {
-    /// Starts to remove or to redrive the dead letters that match.
-    pub(in crate::queue) fn start_dead_letters(
-        &mut self,
-        queue: Slot<QueueRow>,
-        query: Option<Query>,
-        at: PurgePosition,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Purged, Error> {
-        let PurgePosition::DeadLetters { left, redrive, ignores_failures, .. } = at else {
-            return Ok(Purged::default());
-        };
-        validate::step("max_items", left)?;
-        let query = query.map_or_else(Query::default, selection);
-        validate::query(&query)?;
-        let is_same = |purge: &PurgeRow| {
-            purge.query == query
-                && matches!(purge.at, PurgePosition::DeadLetters { redrive: other, ignores_failures: ignores, .. }
-                    if (other, ignores) == (redrive, ignores_failures))
-        };
-        if self.queue_row(queue).purges.iter().any(is_same) {
-            // A caller may repeat the request until nothing is left. The first one is still doing the work.
-            return Ok(Purged { items: 0, is_done: true, more: true, blocked: None });
-        }
-        self.start_purge(queue, query, at, limiter, cx)
-    }
-
     /// Continues until enough dead letters are removed or moved back, or until only `spare` rows are left.
     pub(in crate::queue) fn continue_dead_letters(
         &mut self,

@@ -4,13 +4,16 @@ use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
 use crate::{
-    Context, Reply,
+    Context, Refusal, Reply,
     context::{jobs::Job, timer::Timer},
     ids::Selector,
     limiter::Limiter,
     queue::{
-        CHANNEL_REMOVED, Queues, ROW_CHANGED, WorkResult,
-        state::rows::{Channel, QueueRow, State},
+        CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, WorkResult,
+        state::{
+            queues::add_job,
+            rows::{Channel, QueueRow, State},
+        },
     },
     table::Slot,
     types::queue_outcome::Outcome,
@@ -70,12 +73,12 @@ impl Queues {
         row.sources.clear();
         row.receipts.clear();
         self.forget_fair_keys(slot, cx);
-        self.set_query_taints(slot, vec![]);
+        self.query_taints.set(&mut self.queue_states[slot], slot, vec![]);
         self.continue_opening(slot, limiter, cx);
         if self.delete_rows(slot, limiter, cx) {
             self.end_deletion(slot, cx);
         } else {
-            self.add_job(slot, cx);
+            add_job(&mut self.queues, slot, cx);
         }
     }
 
@@ -116,7 +119,7 @@ impl Queues {
             self.member_lost(finished.item.membership(), Some(finished.ending.result), cx);
         }
         let state = self.state(queue);
-        let is_empty = self.finished_counts(queue).items == 0
+        let is_empty = self.finished.counts(&self.queues, queue).items == 0
             && self.schedules.count_of(queue) == 0
             && state.groups.anyone().is_none()
             && state.index.is_empty()
@@ -162,6 +165,12 @@ impl Queues {
         let Some(row) = self.queues.remove(slot) else { return };
         cx.jobs.remove(Job::Queue(slot.tag()));
         self.directory.remove(slot, &row);
-        self.queue_states[slot.index()] = None;
+        self.queue_states.remove(slot);
+    }
+
+    /// What the waiting consumers of a queue hear when its contents are removed.
+    pub(in crate::queue) fn why_gone(&self, queue: Slot<QueueRow>) -> Refusal {
+        let moved_to = self.queue_row(queue).moved_to;
+        moved_to.map_or_else(|| Error::QueueDeleting.into(), |space| Refusal::QueueMoved { space })
     }
 }

@@ -38,7 +38,7 @@ declare! {
 impl Queues {
     pub(in crate::queue) fn delete_schedule(&mut self, command: &DeleteSchedule, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
-        let slot = self.schedule_of(queue, &command.key_values).ok_or(Error::NoSuchSchedule)?;
+        let slot = self.schedules.slot_of(self.queue_row(queue), &command.key_values).ok_or(Error::NoSuchSchedule)?;
         cx.next_revision();
         self.schedules.remove(slot);
         Ok(Outcome::Scheduled.into())

@@ -12,7 +12,10 @@ use crate::{
     limits,
     queue::{
         Error, Queues,
-        state::rows::{BlockedBy, Channel, Meta},
+        state::{
+            channel::index_metadata,
+            rows::{BlockedBy, Channel, Meta},
+        },
         validate,
     },
     table::Slot,
@@ -103,10 +106,10 @@ impl Queues {
         let empty = BTreeMap::new();
         let after = meta.as_ref().map_or(&empty, |meta| &meta.pairs);
         for key in before.keys().filter(|key| !after.contains_key(*key)) {
-            self.index_metadata(slot, key, None);
+            index_metadata(&self.channels, &mut self.queue_states, slot, key, None);
         }
         for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
-            self.index_metadata(slot, key, Some(value));
+            index_metadata(&self.channels, &mut self.queue_states, slot, key, Some(value));
         }
         let channel = self.channel_mut(slot);
         if matches!(channel.blocked_by, Some(BlockedBy::Pause(_))) {

@@ -123,7 +123,7 @@ impl Queues {
         }
         let (revision, due_ms) = (cx.next_revision(), self.queue_row(slot).next_pause_end_ms());
         let pauses = &mut self.queues.get_mut(slot).expect("the caller's queue is stored").pauses;
-        let state = self.queue_states[slot.index()].as_deref_mut().expect("a stored queue has derived state");
+        let state = &mut self.queue_states[slot];
         match at {
             Some(at) => state.pauses.remove(&pauses.remove(at)),
             None => pause.id = revision,
@@ -152,26 +152,5 @@ impl Queues {
                     <= limits::PAUSE_ROWS_PER_QUEUE
         };
         if fits { Ok(()) } else { Err(Error::TooManyPauses) }
-    }
-
-    /// Sets up what is derived from the pauses of a queue.
-    pub(in crate::queue) fn link_pauses(&mut self, slot: Slot<QueueRow>, cx: &mut Context) {
-        let row = self.queues.get(slot).expect("the caller's queue is stored");
-        let state = self.queue_states[slot.index()].as_deref_mut().expect("a stored queue has derived state");
-        row.pauses.iter().for_each(|pause| state.pauses.insert(pause, &state.index));
-        cx.timers.reset(Timer::PauseEnd(slot.tag()), None, row.next_pause_end_ms());
-    }
-
-    /// The ids of the pauses whose queries stop a channel, for reads.
-    pub(in crate::queue) fn pauses_of(&self, slot: Slot<Channel>) -> impl Iterator<Item = Revision> {
-        let channel = self.channel_row(slot);
-        let state = self.state(channel.queue);
-        state.pauses.of(slot, channel, &state.index, drop)
-    }
-}
-
-impl QueueRow {
-    pub(super) fn next_pause_end_ms(&self) -> Option<u64> {
-        self.pauses.iter().filter_map(|pause| pause.until_ms).min().filter(|_| !self.deleting)
     }
 }

@@ -43,7 +43,7 @@ declare! {
 impl Queues {
     pub(in crate::queue) fn pause_schedule(&mut self, command: &PauseSchedule, cx: &mut Context) -> Reply {
         let queue = self.active_queue(&command.queue)?;
-        let slot = self.schedule_of(queue, &command.key_values).ok_or(Error::NoSuchSchedule)?;
+        let slot = self.schedules.slot_of(self.queue_row(queue), &command.key_values).ok_or(Error::NoSuchSchedule)?;
         if let Some(schedule) = self.schedules.get_mut(slot).filter(|schedule| schedule.is_paused != command.is_paused)
         {
             (schedule.is_paused, schedule.revision) = (command.is_paused, cx.next_revision());

@@ -6,18 +6,18 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::{Compiled, Divided, Filter, Query};
 
+use super::purge_progress::{LISTED, Purged};
 use crate::{
-    Context, Feature, LogVersion, Reply,
+    Context, Feature, Reply,
     ids::Selector,
     limiter::Limiter,
     queue::{
         CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, RescheduleTo,
         state::{
-            changed_items::note_change,
+            cancellation::divide,
             pauses::selection,
-            rows::{
-                Channel, DeadLetter, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry,
-            },
+            queues::add_job,
+            rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry},
         },
         validate,
     },
@@ -55,16 +55,11 @@ declare! {
 
 /// Most unfinished purges on one queue.
 const PURGES_PER_QUEUE: usize = 64;
-/// Rows that are listed before they are purged, because an index cannot be read while it changes.
-pub(in crate::queue) const LISTED: usize = 256;
 
 /// The cost of a channel without items to change, in rows.
 const CHANNEL_READ: usize = 8;
 /// Items that a command cancels before a worker takes them, and that come into the history. More would push out all others.
 const REMEMBERED: u64 = 100;
-
-/// Preparing a query and testing it once costs as much as so many tests.
-const COMPILED: usize = 4;
 
 /// What a purge does with an item.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -99,36 +94,6 @@ struct Task<'a> {
     remembered: u64,
     /// The purge stops when only so many rows are left.
     spare: usize,
-}
-
-/// Divides the query of a purge into what an index can answer, and what must be tested. In the first version of the log,
-/// queries could not look at fields.
-pub(in crate::queue) fn divide(query: &Query, version: LogVersion) -> Divided {
-    if version.has(Feature::FieldQueries) {
-        query.divide()
-    } else {
-        Divided { keys: query.clone(), rest: Filter::all() }
-    }
-}
-
-/// The progress of one step of a purge.
-#[derive(Clone, Copy, Debug, Default)]
-pub(in crate::queue) struct Purged {
-    /// Number of items that were removed, moved back, or brought forward.
-    pub(in crate::queue) items: u64,
-    /// Whether the purge is complete.
-    pub(in crate::queue) is_done: bool,
-    /// Whether there are, or may be, more matching items.
-    pub(in crate::queue) more: bool,
-    /// What a redrive has skipped in its latest pass.
-    pub(in crate::queue) blocked: Option<Blocked>,
-}
-
-/// Dead letters that could not be redriven, because of a dependency.
-#[derive(Clone, Copy, Debug)]
-pub(in crate::queue) struct Blocked {
-    pub(in crate::queue) first: Slot<DeadLetter>,
-    pub(in crate::queue) count: u64,
 }
 
 impl Queues {
@@ -171,7 +136,7 @@ impl Queues {
         let purged = self.continue_purge(queue, &mut purge, 0, limiter, cx);
         if !purged.is_done {
             self.queue_mut(queue).purges.push(purge);
-            self.add_job(queue, cx);
+            add_job(&mut self.queues, queue, cx);
         }
         Ok(purged)
     }
@@ -294,36 +259,6 @@ impl Queues {
         }
     }
 
-    /// Tells the consumer of an item to stop, with its next call.
-    pub(in crate::queue) fn stop_work(&mut self, item: Slot<Item>) {
-        self.change_extra(item, |extra| extra.is_cancelled = true);
-        note_change(&mut self.changes, &self.channels, self.items.get(item).expect("the item is stored"));
-    }
-
-    /// If an unfinished command cancels this item, but has not come to it yet, this is done now. Otherwise the item could come back
-    /// into a list that the command has finished already.
-    pub(in crate::queue) fn cancel_early(&mut self, slot: Slot<Item>, cx: &mut Context) {
-        let item = self.item_row(slot);
-        let Channel { id, queue, .. } = self.channel_row(item.channel);
-        let is_cancelled = self.queue_row(*queue).purges.iter().any(|purge| {
-            let PurgePosition::AllItems { after, .. } = purge.at else { return false };
-            let is_done = item.sequence > purge.until || after.is_some_and(|after| *id <= after);
-            // A batch may end many deliveries while there are many long commands.
-            if is_done || cx.work.is_spent() {
-                return false;
-            }
-            let Divided { keys, rest } = divide(&purge.query, cx.version);
-            let index = &self.state(*queue).index;
-            let compiled = index.compile(&keys);
-            cx.work.spend(COMPILED * compiled.rows_per_test() + rest.rows_per_test());
-            let value = |key: &str| self.value_for_command(slot, key, cx);
-            index.matches(item.channel.doc(), &compiled) && rest.matches(&value)
-        });
-        if is_cancelled {
-            self.stop_work(slot);
-        }
-    }
-
     /// Returns whether the item counts as changed.
     fn purge_item(&mut self, item: Slot<Item>, action: Action, is_remembered: bool, cx: &mut Context) -> bool {
         match (action, &self.item_row(item).state) {
@@ -342,5 +277,32 @@ impl Queues {
             }
         }
         true
+    }
+
+    /// Starts to remove or to redrive the dead letters that match.
+    pub(in crate::queue) fn start_dead_letters(
+        &mut self,
+        queue: Slot<QueueRow>,
+        query: Option<Query>,
+        at: PurgePosition,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Result<Purged, Error> {
+        let PurgePosition::DeadLetters { left, redrive, ignores_failures, .. } = at else {
+            return Ok(Purged::default());
+        };
+        validate::step("max_items", left)?;
+        let query = query.map_or_else(Query::default, selection);
+        validate::query(&query)?;
+        let is_same = |purge: &PurgeRow| {
+            purge.query == query
+                && matches!(purge.at, PurgePosition::DeadLetters { redrive: other, ignores_failures: ignores, .. }
+                    if (other, ignores) == (redrive, ignores_failures))
+        };
+        if self.queue_row(queue).purges.iter().any(is_same) {
+            // A caller may repeat the request until nothing is left. The first one is still doing the work.
+            return Ok(Purged { items: 0, is_done: true, more: true, blocked: None });
+        }
+        self.start_purge(queue, query, at, limiter, cx)
     }
 }

@@ -78,7 +78,7 @@ impl Queues {
         ended.iter().for_each(|pause| self.state_mut(slot).pauses.remove(pause));
         cx.next_revision();
         for pause in ended.iter().filter(|pause| pause.kind == PauseKind::Dequeue) {
-            self.remember_pause(slot, pause, cx.now_ms);
+            self.histories.remember_pause(slot, pause, cx.now_ms);
             if pause.query.is_none() {
                 self.offers.add_queue(slot);
             } else {

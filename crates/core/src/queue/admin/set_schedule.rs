@@ -63,7 +63,7 @@ impl Queues {
         }
         let revision = cx.next_revision();
         let set_by = cx.identity;
-        if let Some(slot) = self.schedule_of(queue, &item.key_values) {
+        if let Some(slot) = self.schedules.slot_of(self.queue_row(queue), &item.key_values) {
             let due_ms =
                 if self.schedules.get(slot).timetable == timetable { self.schedules.get(slot).due_ms } else { due_ms };
             let schedule = self.schedules.get_mut(slot).expect("its slot was just found");

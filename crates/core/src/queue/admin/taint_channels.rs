@@ -60,7 +60,7 @@ impl Queues {
         }
         self.check_capacity_for_taints(queue, &all)?;
         cx.next_revision();
-        self.set_query_taints(queue, all);
+        self.query_taints.set(&mut self.queue_states[queue], queue, all);
         if old.is_some() {
             // Waiting consumers may get items now that they did not tolerate before.
             self.offers.add_queue(queue);

@@ -6,20 +6,20 @@ use willow_model::limits as model_limits;
 
 use crate::{
     Context, LogVersion, Refusal, Reply, WaiterId,
-    context::{jobs::Job, timer::Timer},
+    context::jobs::Job,
     limiter::Limiter,
     limits,
     paging::draw::mix,
     queue::{
         Error, Queues,
         dispatch::take_items::{TakeRequest, Taken},
-        state::rows::{Consumer, LostDeliveries},
+        state::rows::{Consumer, LostDeliveries, QueueRow},
         validate,
     },
     table::Slot,
     types::{
         dequeue::{Dequeue, Order, TolerationOperator},
-        queue_outcome::{Delivered, Outcome},
+        queue_outcome::{Delivered, Delivery, Outcome},
     },
 };
 
@@ -95,59 +95,15 @@ impl Queues {
         Ok(crate::Outcome::Waiting(waiter))
     }
 
-    /// Sets up what is derived from a waiting consumer.
-    pub(in crate::queue) fn link_consumer(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
-        let consumer = self.consumers.get(slot).expect("the caller's consumer is stored");
-        let state = self.queue_states[consumer.queue.index()].as_mut().expect("a consumer's queue is stored");
-        if cx.callers.is_away(consumer.waiter) {
-            state.groups.away.insert(consumer.waiter);
-        } else {
-            state.groups.insert(consumer.waiter, &consumer.dequeue, &state.index);
-            state.consumer_copies += usize::from(consumer.is_copy);
-        }
-        cx.timers.set(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
-    }
-
-    /// Sets a consumer aside whose caller has gone away. Does nothing if it is not a waiter of the Queue.
-    pub(crate) fn caller_leaves(&mut self, waiter: WaiterId) {
-        let Some(Consumer { queue, dequeue, is_copy, .. }) = self.consumers.by_key(&waiter) else { return };
-        let dequeue = Arc::clone(dequeue);
-        let state = self.queue_states[queue.index()].as_mut().expect("a consumer's queue is stored");
-        state.groups.remove(waiter, &dequeue);
-        state.groups.away.insert(waiter);
-        state.consumer_copies -= usize::from(*is_copy);
-        self.hand_on_search(waiter, &dequeue);
-    }
-
     /// Searches again for a consumer whose caller is back. It waits at its old position. Does nothing if it is not a
     /// waiter of the Queue.
     pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
         let Some(Consumer { queue, dequeue, is_copy, .. }) = self.consumers.by_key(&waiter) else { return };
-        let state = self.queue_states[queue.index()].as_mut().expect("a consumer's queue is stored");
+        let state = &mut self.queue_states[*queue];
         state.groups.away.remove(&waiter);
         state.consumer_copies += usize::from(*is_copy);
         state.groups.insert(waiter, dequeue, &state.index);
         self.serve_returned(waiter, limiter, cx);
-    }
-
-    /// Removes a waiting consumer.
-    pub(in crate::queue) fn remove_consumer(&mut self, slot: Slot<Consumer>) -> Option<Consumer> {
-        let consumer = self.consumers.remove(slot)?;
-        let state = self.state_mut(consumer.queue);
-        state.consumer_copies -= usize::from(consumer.is_copy && !state.groups.away.contains(&consumer.waiter));
-        state.groups.remove(consumer.waiter, &consumer.dequeue);
-        self.hand_on_search(consumer.waiter, &consumer.dequeue);
-        Some(consumer)
-    }
-
-    /// Ends a wait with a reply.
-    pub(crate) fn end_wait(&mut self, waiter: WaiterId, reply: Reply, cx: &mut Context) {
-        let Some(slot) = self.consumers.slot(&waiter) else { return };
-        if let Some(consumer) = self.remove_consumer(slot) {
-            cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
-            self.return_batch(consumer.queue, consumer.batch, cx);
-            cx.resolve(waiter, reply);
-        }
     }
 
     /// Ends the wait of a consumer whose deadline has come.
@@ -162,14 +118,6 @@ impl Queues {
     pub(crate) fn return_lost_deliveries(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) {
         let left = self.return_items(deliveries, limiter, cx);
         self.return_later(deliveries[..left].to_vec(), cx);
-    }
-
-    /// Leaves such items to a job.
-    pub(in crate::queue) fn return_later(&mut self, deliveries: Vec<Delivered>, cx: &mut Context) {
-        if !deliveries.is_empty() {
-            let slot = self.lost_deliveries.insert(LostDeliveries { since: cx.next_revision(), deliveries });
-            cx.jobs.add(Job::LostDeliveries(slot.tag()));
-        }
     }
 
     /// Continues to return such items.
@@ -200,6 +148,22 @@ impl Queues {
             }
         }
         0
+    }
+
+    /// Takes the next items, after consumers that were waiting for them.
+    pub(in crate::queue) fn take_next(
+        &mut self,
+        queue: Slot<QueueRow>,
+        dequeue: &Dequeue,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) -> Vec<Delivery> {
+        self.serve_consumers(limiter, cx);
+        if self.is_searching(queue) && self.is_searched_for_equals(queue, dequeue) != Some(false) {
+            return Vec::new();
+        }
+        let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
+        self.take_items(queue, request, limiter, cx).items
     }
 }
 

@@ -1,5 +1,7 @@
 //! Adds items, or updates waiting ones.
 
+mod in_order;
+
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
@@ -12,13 +14,15 @@ use crate::{
     queue::{
         Error, PauseKind, Position, Queues,
         state::{
-            dependencies::held_state,
+            dependencies::{check_deadlock_in_order, held_state},
             history::add,
             idempotency_keys::fingerprint,
             items::{due, earlier, is_due, raise_priority},
             pauses,
             positions::position_at,
             rows::{Channel, Held, Item, ItemNotes, QueueRow, State},
+            strict_order::note_strict_order,
+            waiting_items::check_waiting_items,
         },
         validate,
     },
@@ -200,7 +204,7 @@ impl Queues {
         let after = new.timing.as_ref().and_then(|timing| timing.after.as_ref());
         let held = self.hold(queue, after, updated, cx)?;
         if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
-            self.check_deadlock_in_order(updated, held.as_deref(), cx)?;
+            check_deadlock_in_order(&self.channels, &self.items, updated, held.as_deref(), cx)?;
         }
         let notes = self.notes_for(queue, &new, held.as_deref())?;
         let membership = notes.as_ref().and_then(|notes| notes.membership);
@@ -213,7 +217,7 @@ impl Queues {
         let mut enqueued = match updated {
             Some(slot) => self.update(slot, new, options, (held, notes), cx),
             None => {
-                self.check_waiting_items(queue, &new.key_values, limiter, cx)?;
+                check_waiting_items(&self.queues, queue, &new.key_values, limiter, cx)?;
                 self.add(queue, (id, channel), new, options, (held, notes), cx)?
             }
         };
@@ -289,7 +293,7 @@ impl Queues {
             cx.timers.set(at_ms, timer);
         }
         self.link_item(slot, cx);
-        self.note_strict_order(slot, cx);
+        note_strict_order(&mut self.channels, &self.items[slot], cx);
         if !is_first_version {
             self.change_extra(slot, |extra| {
                 extra.earlier_failures = extra.earlier_failures.saturating_add(failures);

@@ -8,7 +8,14 @@ use serde::{Deserialize, Serialize};
 use crate::{
     Context, Reply,
     ids::Selector,
-    queue::{Error, Queues, state::rows::QueueRow, validate},
+    queue::{
+        Error, Queues,
+        state::{
+            rows::QueueRow,
+            sources::{last_position, receipts_mut},
+        },
+        validate,
+    },
     table::Slot,
     types::{
         item::ItemSource,
@@ -51,7 +58,7 @@ impl Queues {
     }
 
     fn resolve_source(&mut self, queue: Slot<QueueRow>, source: &ItemSource) -> Resolved {
-        let last = match self.last_position(queue, &source.name) {
+        let last = match last_position(self.queue_row(queue), &source.name) {
             Ok(last) => last.map_or(source.position, |last| last.max(source.position)),
             // A queue never forgets a source, so this one can never add an item.
             Err(error) => {
@@ -59,7 +66,7 @@ impl Queues {
                 return Resolved { status: SourceStatus::NotAdded, last: source.position };
             }
         };
-        let receipts = self.receipts_mut(queue, &source.name);
+        let receipts = receipts_mut(&mut self.queues, queue, &source.name);
         receipts.is_exact = true;
         let status = receipts.status(source.position, source.id);
         self.queue_mut(queue).sources.insert(source.name.clone(), last);

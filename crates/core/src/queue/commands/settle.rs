@@ -14,13 +14,11 @@ use crate::{
     context::timer::Timer,
     ids::Selector,
     limiter::{Costs, Limiter},
-    paging::draw::mix,
     queue::{
         Error, Position, Queues, WorkResult,
-        dispatch::take_items::TakeRequest,
         state::{
             history::EndedDelivery,
-            items::Wishes,
+            items::{Wishes, is_superseded},
             rows::{Item, QueueRow, State},
         },
         validate,
@@ -31,7 +29,7 @@ use crate::{
         item::Data,
         limit::Renewal,
         payload::is_payload,
-        queue_outcome::{Delivered, Delivery, Outcome, SettleReply, Settled},
+        queue_outcome::{Delivered, Outcome, SettleReply, Settled},
     },
 };
 
@@ -273,7 +271,11 @@ impl Queues {
             How::Extend { lease_ms, progress } => match self.renew(slot, lease_ms, limiter, cx) {
                 Ok(Renewal { expires_in_ms, is_wanted_back }) => {
                     self.note_progress(slot, progress);
-                    Settled::Extended { expires_in_ms, is_superseded: self.is_superseded(slot), is_wanted_back }
+                    Settled::Extended {
+                        expires_in_ms,
+                        is_superseded: is_superseded(&self.channels, self.item_row(slot)),
+                        is_wanted_back,
+                    }
                 }
                 Err(Error::Cancelled { .. }) => Settled::Cancelled,
                 Err(error) => return Err(error),
@@ -334,22 +336,6 @@ impl Queues {
         {
             lease.progress = text;
         }
-    }
-
-    /// Takes the next items, after consumers that were waiting for them.
-    pub(super) fn take_next(
-        &mut self,
-        queue: Slot<QueueRow>,
-        dequeue: &Dequeue,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Vec<Delivery> {
-        self.serve_consumers(limiter, cx);
-        if self.is_searching(queue) && self.is_searched_for_equals(queue, dequeue) != Some(false) {
-            return Vec::new();
-        }
-        let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
-        self.take_items(queue, request, limiter, cx).items
     }
 }
 

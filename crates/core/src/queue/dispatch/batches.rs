@@ -15,11 +15,7 @@ use crate::{
     Context, WaiterId,
     context::timer::Timer,
     limiter::Limiter,
-    queue::{
-        Queues, ROW_CHANGED,
-        state::rows::{Consumer, QueueRow},
-    },
-    table::Slot,
+    queue::{Queues, ROW_CHANGED, state::rows::Consumer},
     types::{
         dequeue::Dequeue,
         queue_outcome::{Delivered, Delivery, Outcome},
@@ -99,17 +95,6 @@ impl Queues {
             consumer.batch.push(Delivered { item: delivery.item, token: delivery.token });
             consumer.batch_bytes += delivery.bytes();
         }
-    }
-
-    /// Leaves collected items to a job. Their leases start anew: after an outage, they would expire first, and cost an attempt.
-    pub(in crate::queue) fn return_batch(&mut self, queue: Slot<QueueRow>, batch: Vec<Delivered>, cx: &mut Context) {
-        for delivered in &batch {
-            cx.work.spend(ROW_CHANGED);
-            if let Ok(slot) = self.delivery(queue, delivered, cx.now_ms) {
-                self.start_clocks(slot, cx.after(0), cx);
-            }
-        }
-        self.return_later(batch, cx);
     }
 
     /// Ends the wait of a removed consumer with what it has collected, which may be nothing.

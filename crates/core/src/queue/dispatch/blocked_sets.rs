@@ -9,20 +9,23 @@
 //! ```
 //! So if a limit gets capacity, it takes one step to make all its channels available, however many there are.
 
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+
+use willow_model::Id;
+
 use super::{channel_order::ChannelOrder, pool::ChannelSet};
 use crate::{
     Context, Feature,
     limiter::Limiter,
     queue::{
-        Queues,
-        state::rows::{BlockedBy, OpenSet, QueueRow},
+        QueueState, Queues,
+        state::{
+            queues::add_job,
+            rows::{BlockedBy, OpenSet, QueueRow},
+        },
     },
     table::{Slot, Table},
 };
-use std::collections::BTreeMap;
-use std::collections::BTreeSet;
-use std::collections::VecDeque;
-use willow_model::Id;
 
 /// Open sets that are searched beside the ready channels. If there are more, the smallest is emptied. So a dequeue
 /// looks at a bounded number of pools.
@@ -91,36 +94,53 @@ impl BlockedSets {
     pub(in crate::queue) fn table(&mut self) -> &mut Table<OpenSet> {
         &mut self.open
     }
-}
 
-impl Queues {
+    fn remove_open(&mut self, state: &mut QueueState, queue: Slot<QueueRow>, blocked_by: BlockedBy) {
+        state.pools.close(blocked_by);
+        if let Some(slot) = self.open.slot(&(queue, blocked_by)) {
+            self.open.remove(slot);
+        }
+    }
+
+    fn add_open(&mut self, state: &mut QueueState, queue: Slot<QueueRow>, blocked_by: BlockedBy, is_emptying: bool) {
+        state.pools.open(blocked_by, is_emptying);
+        match self.open.slot(&(queue, blocked_by)).and_then(|slot| self.open.get_mut(slot)) {
+            Some(set) => set.is_emptying = is_emptying,
+            None => {
+                self.open.insert(OpenSet { queue, blocked_by, is_emptying });
+            }
+        }
+    }
+
     /// Forgets a set whose last channel has left.
-    pub(in crate::queue) fn forget_empty_set(
+    pub(in crate::queue) fn forget_empty(
         &mut self,
+        state: &mut QueueState,
         queue: Slot<QueueRow>,
         blocked_by: BlockedBy,
         limiter: &mut Limiter,
     ) {
-        if self.state(queue).pools.is_closed(blocked_by) {
-            self.blocked_sets.unwatch(queue, blocked_by, limiter);
+        if state.pools.is_closed(blocked_by) {
+            self.unwatch(queue, blocked_by, limiter);
         } else {
-            self.remove_open_set(queue, blocked_by);
-        }
-    }
-
-    fn remove_open_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy) {
-        self.state_mut(queue).pools.close(blocked_by);
-        if let Some(slot) = self.blocked_sets.open.slot(&(queue, blocked_by)) {
-            self.blocked_sets.open.remove(slot);
+            self.remove_open(state, queue, blocked_by);
         }
     }
 
     /// Closes an open set, because one of its channels was tried and is still blocked.
-    pub(in crate::queue) fn close_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, limiter: &mut Limiter) {
-        self.remove_open_set(queue, blocked_by);
-        self.blocked_sets.watch(queue, blocked_by, limiter);
+    pub(in crate::queue) fn close(
+        &mut self,
+        state: &mut QueueState,
+        queue: Slot<QueueRow>,
+        blocked_by: BlockedBy,
+        limiter: &mut Limiter,
+    ) {
+        self.remove_open(state, queue, blocked_by);
+        self.watch(queue, blocked_by, limiter);
     }
+}
 
+impl Queues {
     /// Opens a set, because its limit has capacity or its pause has ended.
     pub(in crate::queue) fn open_set(
         &mut self,
@@ -132,24 +152,14 @@ impl Queues {
         self.blocked_sets.unwatch(queue, blocked_by, limiter);
         let Some(len) = self.state(queue).pools.blocked_set(blocked_by).map(ChannelSet::len) else { return };
         let is_emptied = len <= SMALL_SET && !self.takes_turns(queue, blocked_by);
-        self.add_open_set(queue, blocked_by, is_emptied);
+        self.blocked_sets.add_open(&mut self.queue_states[queue], queue, blocked_by, is_emptied);
         if !is_emptied {
             self.blocked_sets.newly_open.push_back((queue, blocked_by));
         }
         if let Some(smallest) = self.state(queue).pools.smallest_open_beyond(OPEN_SETS_MAX) {
-            self.add_open_set(queue, smallest, true);
+            self.blocked_sets.add_open(&mut self.queue_states[queue], queue, smallest, true);
         }
         self.empty_sets(queue, limiter, cx);
-    }
-
-    fn add_open_set(&mut self, queue: Slot<QueueRow>, blocked_by: BlockedBy, is_emptying: bool) {
-        self.state_mut(queue).pools.open(blocked_by, is_emptying);
-        match self.blocked_sets.open.slot(&(queue, blocked_by)).and_then(|slot| self.blocked_sets.open.get_mut(slot)) {
-            Some(set) => set.is_emptying = is_emptying,
-            None => {
-                self.blocked_sets.open.insert(OpenSet { queue, blocked_by, is_emptying });
-            }
-        }
     }
 
     /// Makes the channels of small open sets ready, as long as the entry has time.
@@ -161,7 +171,7 @@ impl Queues {
             let channels: Vec<_> =
                 set.map_or_else(Vec::new, |set| set.in_order(order).take(SMALL_SET as usize).collect());
             if channels.is_empty() {
-                self.remove_open_set(queue, blocked_by);
+                self.blocked_sets.remove_open(&mut self.queue_states[queue], queue, blocked_by);
             }
             for channel in channels {
                 cx.work.spend(crate::queue::ROW_CHANGED);
@@ -173,7 +183,7 @@ impl Queues {
                 self.offer_soon(channel);
             }
             if cx.work.is_spent() && self.state(queue).pools.emptying().is_some() {
-                return self.add_job(queue, cx);
+                return add_job(&mut self.queues, queue, cx);
             }
         }
     }

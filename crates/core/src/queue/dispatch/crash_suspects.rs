@@ -82,7 +82,7 @@ impl Queues {
         self.unlink_item(slot, cx);
         self.item_mut(slot).state = due(DELAY_MS, cx);
         self.link_item(slot, cx);
-        self.cancel_waiting_claim(channel);
+        self.waiting_claims.cancel(&mut self.channels, channel);
         self.update_channel(channel, limiter, cx);
         true
     }
@@ -113,7 +113,7 @@ impl Queues {
         if self.crash_suspects.0.is_empty() {
             return None;
         }
-        let next = self.next_item(self.channel_row(channel))?;
+        let next = self.channel_row(channel).next_item(&self.items)?;
         self.crash_suspects.excludes(self.item_row(next), dequeue).then_some(next)
     }
 }

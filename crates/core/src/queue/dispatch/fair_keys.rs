@@ -24,7 +24,10 @@ use crate::{
     limits,
     queue::{
         Queues,
-        state::rows::{Channel, PoolKey, QueueRow},
+        state::{
+            queues::{QueueStates, add_job},
+            rows::{Channel, PoolKey, QueueRow},
+        },
     },
     table::{Slot, Table},
 };
@@ -98,6 +101,65 @@ impl FairKeys {
     pub(in crate::queue) fn tables(&mut self) -> (&mut Table<FairKey>, &mut Table<FairCache>) {
         (&mut self.rows, &mut self.caches)
     }
+
+    /// Adds or removes a channel that is in a pool. Changes only this order, or all that have come as far as the channel.
+    fn change_place(
+        &mut self,
+        channels: &Table<Channel>,
+        states: &mut QueueStates,
+        slot: Slot<Channel>,
+        only: Option<Slot<FairKey>>,
+        change: Change,
+    ) {
+        let channel = channels.get(slot).expect("the caller's channel is stored");
+        let state = &mut states[channel.queue];
+        let Some(entry) = channel.state.pool_entry.filter(|_| !state.fair_orders.is_empty()) else { return };
+        let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
+        for (row, order) in &mut state.fair_orders {
+            let is_sorted = || self.rows.get(*row).is_some_and(|row| row.sorted_to >= Some(channel.id));
+            if !only.map_or_else(is_sorted, |only| only == *row) {
+                continue;
+            }
+            let place = (turn_of(channel, &order.key), ChannelOrder::Priority.rank(&entry, slot));
+            let cache = order.caches.get(&pool).copied();
+            match change {
+                Change::Enter => {
+                    order.pools.entry(pool).or_default().insert(place);
+                    if let Some(cache) = cache.and_then(|cache| self.caches.get_mut(cache)) {
+                        cache.insert(place, channel.taints(), &state.index);
+                    }
+                }
+                Change::Leave => {
+                    let Some(places) = order.pools.get_mut(&pool) else { continue };
+                    places.remove(&place);
+                    if places.is_empty() {
+                        order.pools.remove(&pool);
+                        order.caches.remove(&pool).and_then(|cache| self.caches.remove(cache));
+                    }
+                }
+            }
+        }
+    }
+
+    /// A channel has come into a pool.
+    pub(in crate::queue) fn enter(
+        &mut self,
+        channels: &Table<Channel>,
+        states: &mut QueueStates,
+        channel: Slot<Channel>,
+    ) {
+        self.change_place(channels, states, channel, None, Change::Enter);
+    }
+
+    /// A channel is about to leave its pool.
+    pub(in crate::queue) fn leave(
+        &mut self,
+        channels: &Table<Channel>,
+        states: &mut QueueStates,
+        channel: Slot<Channel>,
+    ) {
+        self.change_place(channels, states, channel, None, Change::Leave);
+    }
 }
 
 impl Queues {
@@ -135,7 +197,7 @@ impl Queues {
             is_complete: row.is_sorted(),
         };
         cx.timers.set(row.check_ms, Timer::FairKey(slot.tag()));
-        self.queue_states[row.queue.index()].as_mut().expect("a key's queue is stored").fair_orders.insert(slot, order);
+        self.queue_states[row.queue].fair_orders.insert(slot, order);
     }
 
     /// Whether channels are still to be sorted.
@@ -156,7 +218,7 @@ impl Queues {
     fn sort_channels(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
         while let Some(row) = self.first_unsorted(queue) {
             if cx.work.is_spent() {
-                return self.add_job(queue, cx);
+                return add_job(&mut self.queues, queue, cx);
             }
             let most = (cx.work.left() / SORTED).clamp(1, SORTED_AT_ONCE);
             let sorted_to = self.fair_keys.rows.get(row).and_then(|row| row.sorted_to);
@@ -166,7 +228,7 @@ impl Queues {
             let is_complete = channels.len() < most;
             let last = channels.last().map(|channel| self.channel_row(*channel).id);
             for channel in channels {
-                self.change_place(channel, Some(row), Change::Enter);
+                self.fair_keys.change_place(&self.channels, &mut self.queue_states, channel, Some(row), Change::Enter);
             }
             if let Some(row) = self.fair_keys.rows.get_mut(row) {
                 row.sorted_to = if is_complete { Some(LAST_ID) } else { last };
@@ -180,48 +242,6 @@ impl Queues {
     fn first_unsorted(&self, queue: Slot<QueueRow>) -> Option<Slot<FairKey>> {
         let mut orders = self.state(queue).fair_orders.iter();
         orders.find(|(_, order)| !order.is_complete).map(|(row, _)| *row)
-    }
-
-    /// A channel has come into a pool.
-    pub(in crate::queue) fn enter_fair_orders(&mut self, channel: Slot<Channel>) {
-        self.change_place(channel, None, Change::Enter);
-    }
-
-    /// A channel is about to leave its pool.
-    pub(in crate::queue) fn leave_fair_orders(&mut self, channel: Slot<Channel>) {
-        self.change_place(channel, None, Change::Leave);
-    }
-
-    /// Adds or removes a channel that is in a pool. Changes only this order, or all that have come as far as the channel.
-    fn change_place(&mut self, slot: Slot<Channel>, only: Option<Slot<FairKey>>, change: Change) {
-        let channel = self.channels.get(slot).expect("the caller's channel is stored");
-        let state = self.queue_states[channel.queue.index()].as_deref_mut().expect("a channel's queue is stored");
-        let Some(entry) = channel.state.pool_entry.filter(|_| !state.fair_orders.is_empty()) else { return };
-        let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
-        for (row, order) in &mut state.fair_orders {
-            let is_sorted = || self.fair_keys.rows.get(*row).is_some_and(|row| row.sorted_to >= Some(channel.id));
-            if !only.map_or_else(is_sorted, |only| only == *row) {
-                continue;
-            }
-            let place = (turn_of(channel, &order.key), ChannelOrder::Priority.rank(&entry, slot));
-            let cache = order.caches.get(&pool).copied();
-            match change {
-                Change::Enter => {
-                    order.pools.entry(pool).or_default().insert(place);
-                    if let Some(cache) = cache.and_then(|cache| self.fair_keys.caches.get_mut(cache)) {
-                        cache.insert(place, channel.taints(), &state.index);
-                    }
-                }
-                Change::Leave => {
-                    let Some(places) = order.pools.get_mut(&pool) else { continue };
-                    places.remove(&place);
-                    if places.is_empty() {
-                        order.pools.remove(&pool);
-                        order.caches.remove(&pool).and_then(|cache| self.fair_keys.caches.remove(cache));
-                    }
-                }
-            }
-        }
     }
 
     /// Checks whether consumers still ask for a key. If not, the queue no longer sorts its channels by it.
@@ -259,7 +279,7 @@ impl Queues {
         for slot in slots {
             let cache = self.fair_keys.caches.get_mut(slot).expect("its slot was just listed");
             let queue = self.fair_keys.rows.get(cache.key).expect("a cache's key is stored").queue;
-            let state = self.queue_states[queue.index()].as_mut().expect("a key's queue is stored");
+            let state = &mut self.queue_states[queue];
             cache.compile(&state.index);
             let order = state.fair_orders.get_mut(&cache.key).expect("a stored key has an order");
             order.caches.insert(cache.pool, slot);

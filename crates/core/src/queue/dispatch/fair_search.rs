@@ -18,10 +18,10 @@ use willow_model::{Id, Key, Value, ValueRef};
 
 use super::{
     channel_order::{ChannelOrder, Rank},
-    consumer_groups::{self},
+    consumer_groups,
     fair_cache::{FIRST_POSITION, Gap, Gaps, LAST_POSITION, WantedInTurn},
     match_cache::is_long,
-    pick_channel::{Pick, Picker, Place},
+    picker::{Pick, Picker, Place},
     turns::{Turn, TurnPlace, turn_of},
 };
 use crate::{
@@ -111,7 +111,7 @@ impl Queues {
         most: usize,
         cx: &mut Context,
     ) -> Option<Pick> {
-        let state = self.queue_states[picker.queue.index()].as_deref_mut().expect("a stored queue has derived state");
+        let state = &mut self.queue_states[picker.queue];
         let (row, order) = state.fair_orders.iter_mut().find(|(_, order)| order.key == *key)?;
         let tolerations = &*picker.dequeue.tolerations;
         let wanted = WantedInTurn { query: &picker.query, compiled: &picker.compiled, tolerations };

@@ -75,7 +75,7 @@ impl Queues {
         let consumers = state.groups.that_wait_for(slot, (channel, &taints), &state.index, groups, work);
         let items = channel.state.waiting.iter().map(|entry| self.item_row(entry.item));
         // One that runs alone has none beside it.
-        let is_first_alone = self.next_item(channel).is_some_and(|item| self.item_row(item).runs_alone());
+        let is_first_alone = channel.next_item(&self.items).is_some_and(|item| self.item_row(item).runs_alone());
         let items = items.enumerate().take_while(move |(at, item)| *at == 0 || !(is_first_alone || item.runs_alone()));
         Waiting { items: Box::new(items.map(|(_, item)| item)), consumers }
     }

@@ -14,14 +14,17 @@ use willow_model::Id;
 
 use super::{
     channel_order::{ChannelOrder, Rank},
-    pick_channel::Picker,
+    picker::Picker,
 };
 use crate::{
     Context, Feature,
     limiter::Limiter,
     queue::{
         PauseKind, Queues,
-        state::rows::{BlockedBy, Channel, PoolEntry},
+        state::{
+            pauses::pause_of,
+            rows::{BlockedBy, Channel, PoolEntry},
+        },
     },
     table::Slot,
     types::dequeue::Order,
@@ -140,6 +143,9 @@ impl Queues {
         let channel = self.channel_row(slot);
         let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
         let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
-        channel.state.pool_entry.filter(|_| !has_claim && !is_paused && self.pause_of(slot, cx).is_none())
+        channel
+            .state
+            .pool_entry
+            .filter(|_| !has_claim && !is_paused && pause_of(&self.channels, &self.queue_states, slot, cx).is_none())
     }
 }

@@ -14,7 +14,7 @@ use willow_model::Id;
 use super::{
     channel_order::{ChannelOrder, Rank},
     fair_search::{START, first_turn},
-    pick_channel::Picker,
+    picker::Picker,
     pool::Pool,
     turns::{SortedPools, TurnPlace, turn_of},
 };

@@ -15,6 +15,7 @@ use crate::{
         Queues, ROW_CHANGED,
         state::{
             positions::OVERSIZED,
+            queues::add_job,
             rows::{Channel, Item, OversizedRecheck, QueueRow, item_list::ItemEntry},
         },
     },
@@ -65,11 +66,11 @@ impl Queues {
         limiter: &mut Limiter,
         cx: &mut Context,
     ) -> bool {
-        let next = self.next_item(self.channel_row(channel));
+        let next = self.channel_row(channel).next_item(&self.items);
         let Some(next) = next.filter(|next| !self.item_row(*next).is_oversized) else { return false };
         let is_set_aside = self.set_aside_if_oversized(next, limiter, cx).is_some();
         if is_set_aside {
-            self.cancel_waiting_claim(channel);
+            self.waiting_claims.cancel(&mut self.channels, channel);
             self.update_channel(channel, limiter, cx);
             self.unblock_channel(channel, limiter);
         }
@@ -89,7 +90,7 @@ impl Queues {
         }
         let is_next = state.pool_entry.is_some_and(|entry| entry.is_oversized);
         let candidate = if is_next {
-            self.next_item(row)
+            row.next_item(&self.items)
         } else {
             let before_all = ItemEntry { inverse_priority: i32::MAX, position: OVERSIZED, item: Slot::MIN };
             let has_some = state.waiting.last().is_some_and(|last| last > before_all);
@@ -109,7 +110,7 @@ impl Queues {
             }
             self.continue_oversized_recheck(queue, limiter, cx);
             if self.queue_row(queue).oversized_recheck.is_some() {
-                self.add_job(queue, cx);
+                add_job(&mut self.queues, queue, cx);
             }
             from = queue.next();
         }

@@ -17,7 +17,7 @@ use willow_query::{Filter, Op, Query};
 
 use super::{
     further_items::FurtherItems,
-    pick_channel::{Pick, Picker},
+    picker::{Pick, Picker},
 };
 use crate::{
     Context, Feature,
@@ -25,7 +25,10 @@ use crate::{
     limiter::Limiter,
     queue::{
         PauseKind, Queues,
-        state::rows::{Channel, Item, QueueRow, State},
+        state::{
+            pauses::pause_of,
+            rows::{Channel, Item, QueueRow, State},
+        },
     },
     table::Slot,
     types::dequeue::{Dequeue, Order},
@@ -141,7 +144,7 @@ impl Queues {
         if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
             return;
         }
-        if cx.has(Feature::PreemptionForWorkers) && self.pause_of(slot, cx).is_some() {
+        if cx.has(Feature::PreemptionForWorkers) && pause_of(&self.channels, &self.queue_states, slot, cx).is_some() {
             return;
         }
         if let Some(bucket) = limiter.is_lent_out(&self.counter_of(slot), &self.demand_of(slot), cx.now_ms) {

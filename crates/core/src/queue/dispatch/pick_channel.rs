@@ -13,30 +13,16 @@
 //! it is done, the consumer gets its answer. The match cache has remembered how far the search came, so the next
 //! dequeue for linux is quick.
 
-use std::collections::BTreeSet;
-
 use roaring::RoaringBitmap;
-use willow_query::{Compiled, Filter, Missing, OrderBy, Query};
+use willow_query::{Missing, OrderBy, Query};
 
-use super::{
-    channel_order::ChannelOrder,
-    consumer_groups::{channel_query, rows_to_tolerate},
-    turns::Turn,
-};
+use super::picker::{BestChannels, Pick, Picker, Place};
 use crate::{
     Context,
-    context::work::Work,
-    cursor::{CursorName, Stop},
     paging::draw::mix,
-    queue::{
-        QueueState, Queues,
-        state::{
-            query_taints::{CompiledTaints, tolerates},
-            rows::{Channel, ChannelScan, QueueRow},
-        },
-    },
+    queue::{Queues, state::rows::Channel},
     table::Slot,
-    types::dequeue::{Dequeue, Order},
+    types::dequeue::Order,
 };
 
 /// Channels that are looked at in the consumer's order, before another way is considered.
@@ -49,164 +35,6 @@ const NTH_CHANNEL: usize = 16;
 const KEPT_MAX: usize = 64;
 /// Slots that a scan goes through at a time.
 const SCANNED_AT_ONCE: usize = 4096;
-
-/// The result of a search.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::queue) enum Pick {
-    /// The best channel.
-    Channel(Slot<Channel>),
-    /// No channel matches.
-    Nothing,
-    /// The entry has no time left to find out.
-    Later,
-}
-
-/// The search for one dequeue.
-#[derive(Debug)]
-pub(in crate::queue) struct Picker<'a> {
-    pub(in crate::queue) queue: Slot<QueueRow>,
-    pub(in crate::queue) dequeue: &'a Dequeue,
-    /// What a channel must match, with the condition for taints.
-    pub(in crate::queue) query: Query,
-    /// See [`QueueState::without_query_taints`].
-    pub(in crate::queue) taint_condition: Option<Filter>,
-    pub(in crate::queue) compiled: Compiled,
-    /// What it costs to look at a channel, in rows.
-    pub(in crate::queue) row_cost: usize,
-    /// Random bits of this step.
-    pub(in crate::queue) entropy: u64,
-    /// Random bits of the consumer, the same in all steps of a scan.
-    pub(in crate::queue) seed: u64,
-    /// Where the cursor is, if the order has one.
-    pub(in crate::queue) cursor: Option<Stop>,
-    /// Its name, if channels also take turns under limits: see [`super::limit_turns`].
-    pub(in crate::queue) own_cursor: Option<CursorName>,
-    /// A channel that matches. It is taken if nothing better is found soon.
-    pub(in crate::queue) offered: Option<Slot<Channel>>,
-    pub(in crate::queue) scan: Option<ChannelScan>,
-    /// The turn in which the last channels were blocked, and how many.
-    pub(in crate::queue) blocked_in_turn: Option<(Turn, u32)>,
-    found: Found,
-    draws: u64,
-}
-
-/// The channels that a complete search has found, the best first.
-#[derive(Debug, Default)]
-struct Found {
-    channels: BTreeSet<(Place, Slot<Channel>)>,
-    /// There are more, but all of them come after this position.
-    more_after: Option<Place>,
-    /// Whether all channels were looked at. If not, `channels` is empty and says nothing.
-    is_complete: bool,
-}
-
-/// A channel's position in the order of one dequeue.
-pub(in crate::queue) type Place = (u64, u128);
-
-impl<'a> Picker<'a> {
-    pub(in crate::queue) fn new(
-        queue: Slot<QueueRow>,
-        dequeue: &'a Dequeue,
-        state: &QueueState,
-        work: &mut Work,
-    ) -> Self {
-        let mut query = channel_query(dequeue);
-        let taint_condition = state.without_query_taints(&dequeue.tolerations);
-        if let Some(condition) = &taint_condition {
-            query.filter = Filter::and([query.filter, condition.clone()]);
-        }
-        let compiled = state.index.compile(&query);
-        let row_cost = compiled.rows_per_test() + dequeue.tolerations.len() / 4;
-        let taints = state.query_taints.iter().map(CompiledTaints::len).sum();
-        work.spend(row_cost + rows_to_tolerate(taints, &dequeue.tolerations));
-        Self {
-            queue,
-            dequeue,
-            query,
-            taint_condition,
-            compiled,
-            row_cost,
-            entropy: 0,
-            seed: 0,
-            cursor: None,
-            own_cursor: None,
-            offered: None,
-            scan: None,
-            blocked_in_turn: None,
-            found: Found::default(),
-            draws: 0,
-        }
-    }
-
-    /// Forgets the channels that were found. They are searched again.
-    pub(in crate::queue) fn forget_found(&mut self) {
-        self.found = Found::default();
-    }
-
-    fn has_tolerations(&self) -> bool {
-        !self.dequeue.tolerations.is_empty()
-    }
-
-    fn pool_order(&self) -> Option<ChannelOrder> {
-        match &self.dequeue.order {
-            Order::Oldest => Some(ChannelOrder::Oldest),
-            Order::Priority => Some(ChannelOrder::Priority),
-            Order::LongestIdle => Some(ChannelOrder::LongestIdle),
-            Order::RoundRobin { .. } | Order::Random | Order::By(_) | Order::Fair(_) => None,
-        }
-    }
-
-    /// An item was taken from this channel. The cursor is at `stop` then. `None` if the channel went before the best one, because of a
-    /// share. Then no turn was taken.
-    pub(in crate::queue) fn took(&mut self, channel: Slot<Channel>, row: Option<&Channel>, stop: Option<Stop>) {
-        if stop.is_none() {
-            return self.forget_found();
-        }
-        self.cursor = stop;
-        self.taken_from(channel, row);
-    }
-
-    /// An item was taken from the best channel. If the channel has more items, its position in the order is another one
-    /// now.
-    fn taken_from(&mut self, channel: Slot<Channel>, row: Option<&Channel>) {
-        let Some(((again, place), _)) = self.found.channels.pop_first() else { return };
-        if let Order::Fair(_) = &self.dequeue.order {
-            // The other channels that were found have other values, and their turns come next.
-            if self.has_turns_left() {
-                self.forget_found();
-            }
-            return;
-        }
-        let Some(row) = row else { return };
-        let place = match (self.pool_order(), &self.dequeue.order) {
-            (Some(_), _) => match self.place(channel, row) {
-                Some(place) => place,
-                None => return,
-            },
-            // All others come first.
-            (None, Order::RoundRobin { .. }) => (again + 1, place),
-            (None, Order::Random) => (mix(u128::from(again), 1), place),
-            (None, _) => (again, place),
-        };
-        self.found.channels.insert((place, channel));
-    }
-
-    /// The channel's position in the order. Not for orders by keys.
-    fn place(&self, channel: Slot<Channel>, row: &Channel) -> Option<Place> {
-        let id = row.id.to_u128();
-        if let Some(order) = self.pool_order() {
-            let (first, second, _) = order.rank(&row.state.pool_entry?, channel);
-            return Some((first, second.into()));
-        }
-        Some(match &self.dequeue.order {
-            // The distance from the cursor, all the way round.
-            Order::RoundRobin { .. } => {
-                (0, self.cursor.map_or(id, |last| id.wrapping_sub(last.id.to_u128()).wrapping_sub(1)))
-            }
-            _ => (mix(id, self.seed), id),
-        })
-    }
-}
 
 impl Queues {
     /// The best channel for the consumer.
@@ -251,17 +79,6 @@ impl Queues {
         }
     }
 
-    /// Whether the channel is available and the consumer wants it.
-    pub(in crate::queue) fn may_take(&self, picker: &Picker<'_>, channel: Slot<Channel>) -> bool {
-        let Some(row) = self.channels.get(channel) else { return false };
-        let QueueState { pools, index, .. } = self.state(picker.queue);
-        row.queue == picker.queue
-            && row.state.pool_entry.is_some()
-            && row.blocked_by.is_none_or(|blocked_by| pools.is_open(blocked_by))
-            && tolerates(&picker.dequeue.tolerations, row.taints())
-            && index.matches(channel.doc(), &picker.compiled)
-    }
-
     /// The next of the channels that were found already.
     fn next_found(&self, picker: &mut Picker<'_>) -> Option<Slot<Channel>> {
         while let Some((place, channel)) = picker.found.channels.first().copied() {
@@ -274,7 +91,7 @@ impl Queues {
             picker.found.channels.pop_first();
         }
         if picker.found.more_after.is_some() {
-            picker.found = Found::default();
+            picker.found = BestChannels::default();
         }
         None
     }
@@ -434,7 +251,7 @@ impl Queues {
         // Each value has one channel here, and may have more.
         let is_cut = best.len() >= most || matches!(picker.dequeue.order, Order::Fair(_));
         let more_after = best.last().filter(|_| is_cut).map(|(place, _)| *place);
-        picker.found = Found { channels: best.into_iter().collect(), more_after, is_complete: true };
+        picker.found = BestChannels { channels: best.into_iter().collect(), more_after, is_complete: true };
     }
 }
 

@@ -31,7 +31,7 @@ use crate::{
     types::queue::Taint,
 };
 
-/// Channels that are ready, or that the same thing blocks; either all with taints or all without.
+/// Channels that are ready, or that the same limit or pause blocks; either all with taints or all without.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct Pool {
     pub(in crate::queue) channels: RoaringBitmap,
@@ -49,7 +49,7 @@ impl Pool {
     }
 }
 
-/// Channels that are ready, or that the same thing blocks.
+/// Channels that are ready, or that the same limit or pause blocks.
 #[derive(Debug, Default)]
 pub(in crate::queue) struct ChannelSet {
     untainted: Pool,

@@ -16,7 +16,7 @@ use willow_query::{Filter, Index};
 use super::{
     channel_order::{ChannelOrder, Rank},
     match_cache::{self, END, FirstMatch, MatchCache, Wanted},
-    pick_channel::{Pick, Picker},
+    picker::{Pick, Picker},
     pool::{Pool, Pools},
 };
 use crate::{
@@ -63,7 +63,7 @@ impl Queues {
         most: usize,
         cx: &mut Context,
     ) -> Option<Pick> {
-        let state = self.queue_states[picker.queue.index()].as_deref_mut().expect("a stored queue has derived state");
+        let state = &mut self.queue_states[picker.queue];
         let tolerations = &*picker.dequeue.tolerations;
         let wanted = Wanted {
             order,

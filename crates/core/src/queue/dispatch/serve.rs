@@ -9,7 +9,7 @@
 //! no wake-up is lost: after each entry, a channel that a waiting consumer could have is in an offer that has not
 //! reached this consumer yet, or the consumer is still to be searched for.
 
-use std::sync::Arc;
+use std::{collections::VecDeque, sync::Arc};
 
 use willow_model::Id;
 
@@ -17,14 +17,17 @@ use super::{consumer_groups::Taker, take_items::TakeRequest};
 use crate::{
     Context, Feature, WaiterId,
     limiter::Limiter,
+    limits,
     paging::draw::mix,
     queue::{
-        PauseKind, Queues,
-        state::rows::{BlockedBy, Channel, ChannelScan, Offer, QueueRow},
+        PauseKind, QueueState, Queues,
+        state::{
+            queues::add_job,
+            rows::{BlockedBy, Channel, ChannelScan, Offer, QueueRow},
+        },
     },
     table::{Slot, Table},
 };
-use std::collections::VecDeque;
 
 /// The oldest consumers among which a partition draws.
 const DRAWN_FROM: usize = 16;
@@ -72,6 +75,11 @@ impl Offers {
     /// For snapshots, and for the copy of a queue.
     pub(in crate::queue) fn table(&mut self) -> &mut Table<Offer> {
         &mut self.stored
+    }
+
+    pub(in crate::queue) fn remove(&mut self, state: &mut QueueState, channel: Slot<Channel>) -> Option<Offer> {
+        state.offers.remove(&channel);
+        self.stored.remove(self.stored.slot(&channel)?)
     }
 }
 
@@ -140,7 +148,7 @@ impl Queues {
             let Some(queue) = self.blocked_sets.next_watcher((bucket, weight), from) else { return };
             if !std::mem::take(&mut is_first) && cx.work.is_spent() {
                 self.queue_mut(queue).buckets_with_room.push((bucket, weight));
-                return self.add_job(queue, cx);
+                return add_job(&mut self.queues, queue, cx);
             }
             cx.work.spend(crate::queue::ROW_CHANGED);
             self.open_set(queue, BlockedBy::Limit { bucket, weight }, limiter, cx);
@@ -220,12 +228,7 @@ impl Queues {
             self.offers.stored.insert(Offer { channel, next });
             self.state_mut(queue).offers.insert(channel);
         }
-        self.add_job(queue, cx);
-    }
-
-    pub(in crate::queue) fn remove_offer(&mut self, queue: Slot<QueueRow>, channel: Slot<Channel>) -> Option<Offer> {
-        self.state_mut(queue).offers.remove(&channel);
-        self.offers.stored.remove(self.offers.stored.slot(&channel)?)
+        add_job(&mut self.queues, queue, cx);
     }
 
     /// Searches for all consumers that wait on these queues, the longest waiting first. If it is only because of an
@@ -337,5 +340,22 @@ impl Queues {
             return Served::Items;
         }
         if taken.is_done { Served::Nothing } else { Served::Later(taken.scan) }
+    }
+
+    /// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it.
+    pub(in crate::queue) fn serve_ready_claim(&mut self, claim: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
+        let Some(slot) = self.waiting_claims.channel_of(claim) else { return limiter.cancel_claim(claim, cx) };
+        cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
+        let is_taken = match self.find_taker(slot, true, WaiterId(0), cx) {
+            Taker::Consumer(consumer) => self.serve_only(consumer, slot, limiter, cx),
+            Taker::Nobody | Taker::AskFrom(_) => false,
+        };
+        if !is_taken {
+            let history = self.channel_row(slot).limit_history.as_deref().copied();
+            self.waiting_claims.cancel(&mut self.channels, slot);
+            if let Some(history) = history.filter(|_| cx.has(Feature::TurnsUnderLimits)) {
+                self.change_limit_history(slot, history.bucket, |history| history.is_owed = true);
+            }
+        }
     }
 }

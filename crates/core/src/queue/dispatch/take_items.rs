@@ -5,12 +5,12 @@
 //! leaves the ready ones, or closes its set. So it is not tried again until something has changed. Work that a limit guarantees
 //! capacity to may go first (`owners.rs`), and so may a heavier item (`heavy_items.rs`).
 
-use willow_model::{Id, KeyValues, Revision};
+use willow_model::{Id, KeyValues};
 
 use super::{
     fair_search,
     owners::request_for_lease,
-    pick_channel::{Pick, Picker},
+    picker::{Pick, Picker},
 };
 use crate::{
     Context,
@@ -21,7 +21,10 @@ use crate::{
     paging::draw::mix,
     queue::{
         PauseKind, Queues,
-        state::rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
+        state::{
+            pauses::pause_of,
+            rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
+        },
     },
     table::Slot,
     types::{
@@ -136,7 +139,7 @@ impl Queues {
                 Claim::NeedsFreeSlot => break,
             };
             cx.work.spend(DELIVERED);
-            self.forget_limits(channel);
+            self.waiting_claims.forget_limits(&mut self.channels, channel);
             self.channel_mut(channel).state.counter = Some(counter);
             let stop = takes_turn.then(|| picker.stop_from(picker.cursor, self.channel_row(picked)));
             let nonce = mix(u128::from(picker.entropy), tries);
@@ -216,7 +219,7 @@ impl Queues {
 
     /// Whether the next item of a channel has only one attempt left, or a maximum runtime that would pass while it is prefetched.
     fn must_start_at_once(&self, channel: Slot<Channel>) -> bool {
-        let next = self.next_item(self.channel_row(channel)).map(|next| self.item_row(next));
+        let next = self.channel_row(channel).next_item(&self.items).map(|next| self.item_row(next));
         next.is_some_and(|item| {
             item.is_last_attempt(item.attempts.saturating_add(1)) || item.options.max_runtime_ms.is_some()
         })
@@ -230,7 +233,7 @@ impl Queues {
         cx: &mut Context,
     ) -> Result<(KeyValues, Box<[Id]>), BlockedBy> {
         let channel = self.channel_row(slot);
-        if let Some(pause) = self.pause_of(slot, cx) {
+        if let Some(pause) = pause_of(&self.channels, &self.queue_states, slot, cx) {
             return Err(BlockedBy::Pause(pause));
         }
         let counter = channel.state.counter.clone().unwrap_or_else(|| self.counter_of(slot));
@@ -243,13 +246,6 @@ impl Queues {
                 Err(BlockedBy::Limit { bucket, weight: amount })
             }
         }
-    }
-
-    /// The first pause whose query matches the channel.
-    pub(in crate::queue) fn pause_of(&self, slot: Slot<Channel>, cx: &mut Context) -> Option<Revision> {
-        let channel = self.channel_row(slot);
-        let state = self.state(channel.queue);
-        state.pauses.of(slot, channel, &state.index, |rows| cx.work.spend(rows)).next()
     }
 
     /// The cursors that the order moves. The first one that is known says where to start.

@@ -10,21 +10,24 @@
 //! claim is cancelled: capacity is never kept without a consumer. The channel is then *owed* the next delivery. Otherwise, an order
 //! with turns would give the capacity that has just added up to whichever channel is next.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use willow_model::Id;
 
-use super::{consumer_groups::Taker, pick_channel::Picker};
+use super::picker::Picker;
 use crate::{
-    Context, Feature, WaiterId,
+    Context, WaiterId,
     limiter::Limiter,
-    limits,
     queue::{
         PauseKind, Queues,
-        state::rows::{BlockedBy, Channel, LimitHistory, QueueRow},
+        state::{
+            pauses::pause_of,
+            rows::{BlockedBy, Channel, LimitHistory, QueueRow},
+        },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::dequeue::Order,
 };
-use std::collections::{BTreeMap, BTreeSet};
 
 /// Claims that wait at the same time. Further channels are tried as usual until there are fewer.
 const WAITING_CLAIMS_MAX: usize = 1000;
@@ -63,6 +66,21 @@ impl WaitingClaims {
     pub(super) fn take_cancelled(&mut self) -> Vec<WaiterId> {
         std::mem::take(&mut self.cancelled)
     }
+
+    /// Forgets which limits have blocked a channel. Returns its waiting claim, which the caller has made or cancels.
+    pub(super) fn forget_limits(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>) -> Option<WaiterId> {
+        let queue = channels[slot].limit_history.as_ref().map(|_| channels[slot].queue)?;
+        let history = channels[slot].limit_history.take()?;
+        self.owed.remove(&(queue, slot));
+        self.channels.remove(&history.waiter?);
+        history.waiter
+    }
+
+    /// Cancels the waiting claim of a channel, if it has one. The Limiter is told when the command is done.
+    pub(in crate::queue) fn cancel(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>) {
+        let claim = self.forget_limits(channels, slot);
+        self.cancelled.extend(claim);
+    }
 }
 
 impl Queues {
@@ -71,7 +89,12 @@ impl Queues {
         self.change_limit_history(slot, bucket, |_| {});
     }
 
-    fn change_limit_history(&mut self, slot: Slot<Channel>, bucket: Id, change: impl FnOnce(&mut LimitHistory)) {
+    pub(super) fn change_limit_history(
+        &mut self,
+        slot: Slot<Channel>,
+        bucket: Id,
+        change: impl FnOnce(&mut LimitHistory),
+    ) {
         let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
         let first = || Box::new(LimitHistory { bucket, changes: 0, waiter: None, is_owed: false });
         let history = channel.limit_history.get_or_insert_with(first);
@@ -118,21 +141,6 @@ impl Queues {
         self.change_limit_history(slot, bucket, |history| history.waiter = Some(waiter));
     }
 
-    /// Forgets which limits have blocked a channel. Returns its waiting claim, which the caller has made or cancels.
-    pub(in crate::queue) fn forget_limits(&mut self, slot: Slot<Channel>) -> Option<WaiterId> {
-        let queue = self.channel_row(slot).limit_history.as_ref().map(|_| self.channel_row(slot).queue)?;
-        let history = self.channel_mut(slot).limit_history.take()?;
-        self.waiting_claims.owed.remove(&(queue, slot));
-        self.waiting_claims.channels.remove(&history.waiter?);
-        history.waiter
-    }
-
-    /// Cancels the waiting claim of a channel, if it has one. The Limiter is told when the command is done.
-    pub(in crate::queue) fn cancel_waiting_claim(&mut self, slot: Slot<Channel>) {
-        let claim = self.forget_limits(slot);
-        self.waiting_claims.cancelled.extend(claim);
-    }
-
     /// A channel that is owed a delivery, and that this consumer can take now. The other orders would not pass it anyway, or say
     /// explicitly what goes first.
     pub(super) fn owed_channel(&self, picker: &Picker<'_>, cx: &mut Context) -> Option<Slot<Channel>> {
@@ -153,25 +161,10 @@ impl Queues {
                 return;
             }
             cx.work.spend(1);
-            if self.channel_row(slot).queue == queue && (is_all || self.pause_of(slot, cx).is_some()) {
-                self.cancel_waiting_claim(slot);
-            }
-        }
-    }
-
-    /// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it.
-    pub(in crate::queue) fn serve_ready_claim(&mut self, claim: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(slot) = self.waiting_claims.channel_of(claim) else { return limiter.cancel_claim(claim, cx) };
-        cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
-        let is_taken = match self.find_taker(slot, true, WaiterId(0), cx) {
-            Taker::Consumer(consumer) => self.serve_only(consumer, slot, limiter, cx),
-            Taker::Nobody | Taker::AskFrom(_) => false,
-        };
-        if !is_taken {
-            let history = self.channel_row(slot).limit_history.as_deref().copied();
-            self.cancel_waiting_claim(slot);
-            if let Some(history) = history.filter(|_| cx.has(Feature::TurnsUnderLimits)) {
-                self.change_limit_history(slot, history.bucket, |history| history.is_owed = true);
+            if self.channel_row(slot).queue == queue
+                && (is_all || pause_of(&self.channels, &self.queue_states, slot, cx).is_some())
+            {
+                self.waiting_claims.cancel(&mut self.channels, slot);
             }
         }
     }

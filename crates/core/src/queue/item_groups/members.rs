@@ -9,7 +9,7 @@ use willow_model::{
     words::{ItemGroupState, OnFailure},
 };
 
-use super::rows::{ItemGroup, Stop, Task};
+use super::rows::{ItemGroup, ItemGroups, Stop, Task};
 use crate::{
     Context,
     payload::PayloadRef,
@@ -122,9 +122,23 @@ impl Queues {
         }
     }
 
-    pub(in crate::queue) fn member_ended(&mut self, membership: Membership, result: WorkResult, cx: &mut Context) {
-        let slot = self.item_groups.slot_of(membership);
-        let group = self.item_groups.get_mut(slot);
+    pub(super) fn end_group_if_complete(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
+        if let Some((group, result)) = self.item_groups.end_if_complete(slot, cx) {
+            self.end_dependency(group, result, cx);
+        }
+    }
+}
+
+impl ItemGroups {
+    /// Counts the end of a member. Returns the group and its result, if it has ended now.
+    pub(in crate::queue) fn end_member(
+        &mut self,
+        membership: Membership,
+        result: WorkResult,
+        cx: &mut Context,
+    ) -> Option<(Id, WorkResult)> {
+        let slot = self.slot_of(membership);
+        let group = self.get_mut(slot);
         *group.counts.of(result) += 1;
         group.used_ms = cx.now_ms;
         if result != WorkResult::Done
@@ -133,47 +147,39 @@ impl Queues {
             && !group.state().has_ended()
         {
             group.stop = Some(Stop::MemberFailed);
-            self.item_groups.set_task(slot, Some(Task::Cancel(0)), cx);
+            self.set_task(slot, Some(Task::Cancel(0)), cx);
         }
-        self.end_group_if_complete(slot, cx);
+        self.end_if_complete(slot, cx)
     }
 
-    /// An item that had ended in this way runs again.
-    pub(in crate::queue) fn member_returned(&mut self, membership: Option<Membership>, result: WorkResult) {
-        let Some(membership) = membership else { return };
-        let group = self.item_groups.get_mut(self.item_groups.slot_of(membership));
-        *group.counts.of(result) -= 1;
-        group.ended_ms = None;
-    }
-
-    /// An item is removed with its queue. It counts as cancelled, even if it had `ended` otherwise.
-    pub(in crate::queue) fn member_lost(
-        &mut self,
-        membership: Option<Membership>,
-        ended: Option<WorkResult>,
-        cx: &mut Context,
-    ) {
-        let Some(membership) = membership else { return };
-        let slot = self.item_groups.slot_of(membership);
-        self.item_groups.members.remove(&(slot, membership.index));
-        let group = self.item_groups.get_mut(slot);
+    /// Takes a member out of its group and its counts. The caller then ends it.
+    pub(in crate::queue) fn lose_member(&mut self, membership: Membership, ended: Option<WorkResult>) {
+        let slot = self.slot_of(membership);
+        self.members.remove(&(slot, membership.index));
+        let group = self.get_mut(slot);
         group.lost += 1;
         if let Some(result) = ended {
             *group.counts.of(result) -= 1;
         }
-        self.member_ended(membership, WorkResult::Cancelled, cx);
     }
 
-    pub(super) fn end_group_if_complete(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
-        let group = self.item_groups.get_mut(slot);
+    /// Returns the group and its result, if it has ended now.
+    pub(super) fn end_if_complete(&mut self, slot: Slot<ItemGroup>, cx: &Context) -> Option<(Id, WorkResult)> {
+        let group = self.get_mut(slot);
         let has_all = group.is_sealed || group.stop == Some(Stop::Requested) || bugs::is_on(Bug::GroupEndsUnsealed);
         let is_retrying = matches!(group.task, Some(Task::Retry { .. }));
         if !has_all || is_retrying || group.counts.pending() > 0 || group.state().has_ended() {
-            return;
+            return None;
         }
         group.ended_ms = Some(cx.now_ms);
-        let (id, result) =
-            (group.id, if group.state() == ItemGroupState::Done { WorkResult::Done } else { WorkResult::Dead });
-        self.end_dependency(id, result, cx);
+        Some((group.id, if group.state() == ItemGroupState::Done { WorkResult::Done } else { WorkResult::Dead }))
+    }
+
+    /// An item that had ended in this way runs again.
+    pub(in crate::queue) fn return_member(&mut self, membership: Option<Membership>, result: WorkResult) {
+        let Some(membership) = membership else { return };
+        let group = self.get_mut(self.slot_of(membership));
+        *group.counts.of(result) -= 1;
+        group.ended_ms = None;
     }
 }

@@ -24,8 +24,6 @@ use crate::{
     types::item_group::ItemGroupView,
 };
 
-/// Dependents that the view of a group names.
-const DEPENDENTS_NAMED: usize = 10;
 /// The cost of looking at a member, in rows.
 const MEMBER_ROWS: usize = 5;
 
@@ -110,21 +108,26 @@ pub struct MemberView {
     pub reason: Option<Box<str>>,
 }
 
-impl Queues {
-    pub(in crate::queue) fn group_view(&self, group: &ItemGroup, now_ms: u64) -> ItemGroupView {
-        let with_queue = |item| Some((self.queue_row(self.find_anywhere(item)?.0).name.clone(), item));
+impl ItemGroup {
+    pub(in crate::queue) fn view(&self, dependents: Vec<(Box<str>, Id)>, now_ms: u64) -> ItemGroupView {
         ItemGroupView {
-            id: group.id,
-            key_values: group.key_values.clone(),
-            state: group.state(),
-            is_sealed: group.is_sealed,
-            on_failure: group.on_failure,
-            keep_ms: group.keep_ms,
-            counts: group.counts,
-            age_ms: now_ms.saturating_sub(group.created_ms),
-            ended_ago_ms: group.ended_ms.map(|ended_ms| now_ms.saturating_sub(ended_ms)),
-            dependents: self.ties.readers_of(group.id).take(DEPENDENTS_NAMED).filter_map(with_queue).collect(),
+            id: self.id,
+            key_values: self.key_values.clone(),
+            state: self.state(),
+            is_sealed: self.is_sealed,
+            on_failure: self.on_failure,
+            keep_ms: self.keep_ms,
+            counts: self.counts,
+            age_ms: now_ms.saturating_sub(self.created_ms),
+            ended_ago_ms: self.ended_ms.map(|ended_ms| now_ms.saturating_sub(ended_ms)),
+            dependents,
         }
+    }
+}
+
+impl Queues {
+    pub(super) fn group_view(&self, group: &ItemGroup, now_ms: u64) -> ItemGroupView {
+        group.view(self.named_dependents(group.id), now_ms)
     }
 
     fn member_view(&self, index: u32, id: Id) -> MemberView {

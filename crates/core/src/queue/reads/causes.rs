@@ -17,14 +17,17 @@ use willow_model::Id;
 use willow_query::Query;
 
 use super::Services;
-use crate::answer::Lookup;
 use crate::{
+    answer::Lookup,
     limiter::{AwaitedPosition, BlockedItems, BucketId, BucketOfLimit, BucketView, Limiter},
     locker::{self, rows::Lock},
     queue::{
         PauseKind, QueueState, Queues,
         dispatch::channel_order::ChannelOrder,
-        state::rows::{Channel, QueueRow},
+        state::{
+            pauses::pauses_of,
+            rows::{Channel, QueueRow},
+        },
     },
     table::Slot,
     types::queue::Taint,
@@ -78,7 +81,7 @@ pub enum CauseKind {
 
 /// What a cause is, before it is described.
 #[derive(Clone, Debug)]
-enum Found {
+enum Blocker {
     Limit(BucketOfLimit),
     Lock(Slot<Lock>),
     /// Something of one queue.
@@ -87,7 +90,7 @@ enum Found {
 
 #[derive(Clone, Debug)]
 struct Candidate {
-    found: Found,
+    blocker: Blocker,
     waiting: u64,
     queues: Vec<(Box<str>, u64)>,
 }
@@ -127,7 +130,7 @@ impl CauseSearch {
         let (row, state) = (queues.queue_row(slot), queues.state(slot));
         let name = &row.name;
         let mut add = |kind, items| {
-            self.add(Candidate { found: Found::Queue(kind), waiting: items, queues: vec![(name.clone(), items)] });
+            self.add(Candidate { blocker: Blocker::Queue(kind), waiting: items, queues: vec![(name.clone(), items)] });
         };
         let waiting = state.counts.waiting;
         if row.paused_whole(PauseKind::Dequeue) {
@@ -145,7 +148,7 @@ impl CauseSearch {
                 self.looked_at += 1;
                 let channel = queues.channel_row(*slot);
                 let items = channel.state.waiting.len() as u64;
-                if let Some(pause) = queues.pauses_of(*slot).next() {
+                if let Some(pause) = pauses_of(&queues.channels, &queues.queue_states, *slot).next() {
                     *paused.entry(pause).or_default() += items;
                 } else if let taints = state.taints_of(*slot, channel)
                     && !taints.is_empty()
@@ -153,7 +156,7 @@ impl CauseSearch {
                     *tainted.entry(taints.into_owned()).or_default() += items;
                 } else if let Some((id, bucket)) = queues.limit_before(*slot, space.limiter, lookup) {
                     let limited = self.untried.entry(id).or_insert_with(|| Candidate {
-                        found: Found::Limit(bucket),
+                        blocker: Blocker::Limit(bucket),
                         waiting: 0,
                         queues: Vec::new(),
                     });
@@ -170,7 +173,7 @@ impl CauseSearch {
         let paused = paused.into_iter().map(|(pause, items)| (CauseKind::Pause(query_of(pause)), items));
         let tainted = tainted.into_iter().map(|(taints, items)| (CauseKind::Taints(taints), items));
         for (kind, items) in paused.chain(tainted).chain([(nobody, untried)]) {
-            self.add(Candidate { found: Found::Queue(kind), waiting: items, queues: vec![(name.clone(), items)] });
+            self.add(Candidate { blocker: Blocker::Queue(kind), waiting: items, queues: vec![(name.clone(), items)] });
         }
         (self.looked_at - first) * COST_OF_CHANNEL
     }
@@ -194,7 +197,7 @@ impl CauseSearch {
             };
             let untried = self.untried.remove(&awaited.id);
             let mut limited = untried.unwrap_or_else(|| Candidate {
-                found: Found::Limit(awaited.bucket),
+                blocker: Blocker::Limit(awaited.bucket),
                 waiting: 0,
                 queues: Vec::new(),
             });
@@ -218,7 +221,7 @@ impl CauseSearch {
             }
             *rows -= 1;
             self.next_lock = slot.next();
-            self.add(Candidate { found: Found::Lock(slot), waiting, queues: Vec::new() });
+            self.add(Candidate { blocker: Blocker::Lock(slot), waiting, queues: Vec::new() });
         }
         true
     }
@@ -226,19 +229,19 @@ impl CauseSearch {
     /// Describes what was found.
     pub(in crate::queue) fn finish(&mut self, space: Services<'_>, now_ms: u64) -> Vec<Cause> {
         let largest = std::mem::take(&mut self.largest).into_iter();
-        let describe = |Candidate { found, waiting, queues }| {
-            let kind = match found {
-                Found::Limit(bucket) => {
+        let describe = |Candidate { blocker, waiting, queues }| {
+            let kind = match blocker {
+                Blocker::Limit(bucket) => {
                     let bucket = space.limiter.describe_bucket(&bucket, space.queues, now_ms)?;
                     CauseKind::Limit(BucketView { held_back: waiting, ..bucket })
                 }
-                Found::Lock(slot) => {
+                Blocker::Lock(slot) => {
                     let mut lock = space.locker.describe(slot, now_ms)?;
                     lock.holders.truncate(NAMED_OF_LOCK);
                     lock.waiters.truncate(NAMED_OF_LOCK);
                     CauseKind::Lock(lock)
                 }
-                Found::Queue(kind) => kind,
+                Blocker::Queue(kind) => kind,
             };
             Some(Cause { kind, waiting, queues })
         };

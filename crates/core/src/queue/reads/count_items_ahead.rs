@@ -21,7 +21,7 @@ use crate::{
         Error, QueueState, Queues,
         dispatch::channel_order::{ChannelOrder, Rank},
         state::{
-            pauses::selection,
+            pauses::{pauses_of, selection},
             rows::{BlockedBy, Channel, Item, PoolKey, QueueRow, State, Turn},
         },
     },
@@ -99,7 +99,7 @@ impl Answer for CountItemsAhead {
             None => {
                 let item = match self.item {
                     Some(item) => Some(queues.item_slot(queue, item).ok_or(Error::NoSuchItem)?),
-                    None => queues.next_item(queues.channel_row(channel)),
+                    None => queues.channel_row(channel).next_item(&queues.items),
                 };
                 let Some(turn) = item.and_then(|item| queues.count_in_channel(channel, item, &mut count.ahead)) else {
                     return Ok(Step::Done(None));
@@ -167,7 +167,7 @@ impl Queues {
                 count.looked_at += rows_per_channel;
                 let is_counted = other != channel
                     && query.is_none_or(|query| index.matches(other.doc(), query))
-                    && self.pauses_of(other).next().is_none()
+                    && pauses_of(&self.channels, &self.queue_states, other).next().is_none()
                     && (is_tainted || state.query_taints_of(other).next().is_none());
                 if is_counted {
                     self.count_before(other, turn, count);

@@ -13,7 +13,10 @@ use crate::{
     limits,
     queue::{
         Error, ItemView, PauseKind, QueryTaints, Queues,
-        state::rows::{Channel, Item, PauseRow, QueueRow, State},
+        state::{
+            pauses::pauses_of,
+            rows::{Channel, Item, PauseRow, QueueRow, State},
+        },
     },
     table::Slot,
     types::{
@@ -176,14 +179,14 @@ impl Queues {
         let not_due = |due_ms: u64| Reason::NotDue { due_in_ms: due_ms.saturating_sub(now_ms) };
         let others: BTreeSet<_> = delayed().flat_map(Item::waits_for).take(NAMED).collect();
         let groups = others.iter().filter_map(|other| self.item_groups.by_id(**other));
-        let groups: Vec<_> = groups.map(|group| self.group_view(group, now_ms)).collect();
+        let groups: Vec<_> = groups.map(|group| group.view(self.named_dependents(group.id), now_ms)).collect();
         let describe =
             |other| (self.item_view(other, now_ms).only_with(false), self.queue_of(self.item_row(other)).name.clone());
         let (items, queues): (Vec<_>, _) =
             others.into_iter().filter_map(|other| self.items.slot(other)).map(describe).unzip();
         let after = (!items.is_empty() || !groups.is_empty()).then_some(Reason::After { items, queues, groups });
         // In a channel that is done in order, the first item holds back the others until it is due.
-        if let Some(first) = self.holding_back(channel).filter(|_| self.next_item(channel).is_none()) {
+        if let Some(first) = channel.holding_back(&self.items).filter(|_| channel.next_item(&self.items).is_none()) {
             let due_ms = if let State::Delayed { due_ms } = first.state { due_ms } else { now_ms };
             return vec![after.filter(|_| !first.waits_for().is_empty()).unwrap_or_else(|| not_due(due_ms))];
         }
@@ -200,7 +203,7 @@ impl Queues {
 
     /// All pauses that stop the deliveries of a channel.
     fn pauses_over(&self, queue: Slot<QueueRow>, slot: Slot<Channel>) -> impl Iterator<Item = &PauseRow> {
-        let ids: Vec<_> = self.pauses_of(slot).collect();
+        let ids: Vec<_> = pauses_of(&self.channels, &self.queue_states, slot).collect();
         let pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Dequeue);
         pauses.filter(move |pause| pause.query.is_none() || ids.contains(&pause.id))
     }

@@ -2,15 +2,15 @@
 
 use willow_model::{ValueRef, fields};
 
-use super::view::{due_ms_of, state_of};
 use crate::{
-    Context, Feature,
     queue::{
         Death, ItemState, PauseKind, Queues,
-        state::rows::{Channel, DeadLetter, Item, QueueRow, State},
+        state::{
+            item_fields::of_item,
+            rows::{Channel, DeadLetter, QueueRow},
+        },
     },
     table::Slot,
-    types::item::split_old_trace,
 };
 
 impl ItemState {
@@ -22,34 +22,6 @@ impl ItemState {
             Self::InFlight | Self::Cancelled => "in_flight",
             Self::Dead => "dead",
         }
-    }
-}
-
-/// A field of an item. `None` if the item does not have it now. Durations refer to the time `at_ms`.
-fn of_item<'a>(item: &'a Item, field: &str, at_ms: u64) -> Option<ValueRef<'a>> {
-    let number = |number: u64| Some(ValueRef::U64(number));
-    let until = |later_ms: u64| number(later_ms.saturating_sub(at_ms));
-    let lease = if let State::InFlight(lease) = &item.state { Some(lease) } else { None };
-    match field {
-        "state" => Some(ValueRef::String(state_of(item).as_str())),
-        "priority" => Some(ValueRef::I64(item.options.priority.into())),
-        "weight" => number(item.options.weight.into()),
-        "attempts" => number(item.attempts.into()),
-        "max_attempts" => {
-            item.options.max_attempts.map_or(Some(ValueRef::String("unlimited")), |most| number(most.into()))
-        }
-        "reason" => item.reason.as_deref().map(ValueRef::String),
-        "consumer" => lease?.consumer.as_deref().map(ValueRef::String),
-        "age_ms" => number(at_ms.saturating_sub(item.enqueued_ms)),
-        "due_in_ms" => until(due_ms_of(item, at_ms)?),
-        "expires_in_ms" => until(item.expires_ms?),
-        "lease_expires_in_ms" => until(lease?.expires_ms),
-        "lease_ms" => number(item.options.lease_ms),
-        "updatable" => Some(ValueRef::Bool(item.options.updatable)),
-        "revision" => number(item.revision.0),
-        "data_bytes" => number(item.data_bytes()),
-        "content_type" => Some(ValueRef::String(split_old_trace(&item.content_type).0)),
-        _ => None,
     }
 }
 
@@ -66,29 +38,6 @@ pub(in crate::queue) fn of_dead_letter<'a>(letter: &'a DeadLetter, field: &str, 
 }
 
 impl Queues {
-    /// The value of a key of an item's channel, or of a field of the item.
-    pub(in crate::queue) fn value_of_item(&self, slot: Slot<Item>, key: &str, at_ms: u64) -> Option<ValueRef<'_>> {
-        let item = self.item_row(slot);
-        match fields::field(key) {
-            Some("cancelled") => Some(ValueRef::Bool(true)).filter(|_| self.extra(slot).is_cancelled),
-            Some(field) => of_item(item, field, at_ms),
-            None => self.state(self.channel_row(item.channel).queue).index.value(item.channel.doc(), key),
-        }
-    }
-
-    /// The same for a command, which must select the same items as an older node.
-    pub(in crate::queue) fn value_for_command(
-        &self,
-        slot: Slot<Item>,
-        key: &str,
-        cx: &Context,
-    ) -> Option<ValueRef<'_>> {
-        let is_hidden = !cx.has(Feature::DueTimesOfDependents)
-            && fields::field(key) == Some("due_in_ms")
-            && !self.item_row(slot).waits_for().is_empty();
-        self.value_of_item(slot, key, cx.now_ms).filter(|_| !is_hidden)
-    }
-
     /// The value of a key or a field of a dead letter.
     pub(in crate::queue) fn value_of_dead_letter(
         &self,

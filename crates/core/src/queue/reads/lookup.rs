@@ -9,10 +9,7 @@ use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
     paging::{Listing, PageRead, indexed::Indexed, scope, with_fields::WithFields},
-    queue::{
-        Error, ItemView, OLDEST_LOOKED_AT, Queues,
-        state::rows::{Channel, QueueRow},
-    },
+    queue::{Error, ItemView, OLDEST_LOOKED_AT, Queues, state::rows::Channel},
     table::Slot,
     types::queue::{ChannelView, QueueView},
 };
@@ -238,11 +235,6 @@ impl Queues {
     /// Items that are read to find the oldest waiting one. The channel may be gone.
     pub(in crate::queue) fn rows_of_oldest(&self, channel: Slot<Channel>) -> usize {
         self.channels.get(channel).map_or(0, |channel| channel.state.waiting.len().min(OLDEST_LOOKED_AT))
-    }
-
-    /// The channel's row, if it belongs to this queue.
-    pub(in crate::queue) fn channel_of(&self, queue: Slot<QueueRow>, channel: Id) -> Option<Slot<Channel>> {
-        self.channels.slot(&channel).filter(|slot| self.channel_row(*slot).queue == queue)
     }
 }
 

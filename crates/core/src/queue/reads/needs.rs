@@ -45,7 +45,7 @@ impl Queues {
 
     /// What the next item of a channel needs of the limits.
     pub(in crate::queue) fn next_claim(&self, channel: Slot<Channel>) -> Option<Claim> {
-        Some(self.claim_of(self.item_row(self.next_item(self.channel_row(channel))?)))
+        Some(self.claim_of(self.item_row(self.channel_row(channel).next_item(&self.items)?)))
     }
 
     fn claim_of(&self, item: &Item) -> Claim {

@@ -17,6 +17,7 @@ use crate::{
         dispatch::channel_order::ChannelOrder,
         state::{
             activity::last_hour,
+            pauses::pauses_of,
             rows::{BlockedBy, Channel, PoolKey, QueueRow},
         },
     },
@@ -200,7 +201,7 @@ impl Queues {
             for (.., channel) in pool.in_order(ChannelOrder::Oldest).iter().take(CHANNELS_TRIED) {
                 *rows = rows.saturating_sub(CHANNEL_ROWS + rows_of_pauses);
                 // A search that finds a paused channel moves it to another pool. But there may have been none since.
-                if self.pauses_of(*channel).next().is_some() {
+                if pauses_of(&self.channels, &self.queue_states, *channel).next().is_some() {
                     continue;
                 }
                 found += 1;

@@ -12,9 +12,11 @@ use willow_query::{Filter, Op};
 use crate::{
     answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
-    queue::Queues,
-    types::dequeue::{Dequeue, Order, TolerationOperator},
-    types::past_pause::PastPause,
+    queue::{Queues, state::past_pauses::past_pauses},
+    types::{
+        dequeue::{Dequeue, Order, TolerationOperator},
+        past_pause::PastPause,
+    },
 };
 
 /// A space remembers between one and two times as many bytes. This is enough for a thousand consumers.
@@ -89,7 +91,7 @@ impl Answer for GetRecentConsumers {
         Ok(Step::Done(RecentConsumers {
             now_ms: lookup.now_ms,
             requests,
-            pauses: queues.past_pauses(queue, lookup.now_ms),
+            pauses: past_pauses(&queues.queues, &queues.histories, queue, lookup.now_ms),
         }))
     }
 }

@@ -22,7 +22,10 @@ impl Queues {
     pub(crate) fn find_settings(&self, queue: &Selector) -> Option<SettingsSnapshot> {
         let slot = self.active_queue(queue).ok()?;
         let (config, history_bytes) = (self.queue_row(slot).config.clone(), self.histories.max_bytes(slot));
-        Some(SettingsSnapshot { thing: self.thing_of(slot), settings: Some(Settings::Queue { config, history_bytes }) })
+        Some(SettingsSnapshot {
+            thing: self.queue_ref(slot),
+            settings: Some(Settings::Queue { config, history_bytes }),
+        })
     }
 
     /// A queue, and its taints for exactly this condition.
@@ -30,7 +33,7 @@ impl Queues {
         let slot = self.active_queue(queue).ok()?;
         let mut all = self.query_taints.of(slot).iter();
         let taints = all.find(|taints| taints.filter == *filter).map(|found| Settings::Taints(found.taints.clone()));
-        Some(SettingsSnapshot { thing: self.thing_of(slot), settings: taints })
+        Some(SettingsSnapshot { thing: self.queue_ref(slot), settings: taints })
     }
 
     /// A channel, whose metadata may be empty.
@@ -39,21 +42,24 @@ impl Queues {
         let channel = self.channel_row(self.channel_of(queue, channel)?);
         let metadata = channel.meta.as_ref().map(|meta| meta.pairs.clone()).unwrap_or_default();
         let settings = Settings::Channel { metadata, taints: channel.taints().to_vec() };
-        Some(SettingsSnapshot { thing: self.part_of(queue, channel.id, &channel.key_values), settings: Some(settings) })
+        Some(SettingsSnapshot {
+            thing: self.child_ref(queue, channel.id, &channel.key_values),
+            settings: Some(settings),
+        })
     }
 
     /// The schedule of the item with these key values.
     pub(crate) fn find_schedule(&self, queue: &Selector, key_values: &KeyValues) -> Option<SettingsSnapshot> {
         let queue = self.active_queue(queue).ok()?;
-        let schedule = self.schedules.get(self.schedule_of(queue, key_values)?);
+        let schedule = self.schedules.get(self.schedules.slot_of(self.queue_row(queue), key_values)?);
         let settings = Settings::Schedule(schedule.timetable.clone());
-        Some(SettingsSnapshot { thing: self.part_of(queue, schedule.channel, key_values), settings: Some(settings) })
+        Some(SettingsSnapshot { thing: self.child_ref(queue, schedule.channel, key_values), settings: Some(settings) })
     }
 
     /// Whether this command would change nothing.
     pub(crate) fn has_same_schedule(&self, set: &SetSchedule) -> bool {
         let queue = self.active_queue(&set.queue).ok();
-        let slot = queue.and_then(|queue| self.schedule_of(queue, &set.item.key_values));
+        let slot = queue.and_then(|queue| self.schedules.slot_of(self.queue_row(queue), &set.item.key_values));
         slot.map(|slot| self.schedules.get(slot))
             .is_some_and(|old| old.timetable == set.timetable && old.item == set.item)
     }
@@ -63,12 +69,12 @@ impl Queues {
         Id::derive(Kind::Channel, Some(id_of(queue)), key_values.as_bytes())
     }
 
-    fn thing_of(&self, slot: Slot<QueueRow>) -> Thing {
+    fn queue_ref(&self, slot: Slot<QueueRow>) -> Thing {
         let row = self.queue_row(slot);
         Thing { id: Some(row.id), name: Some(row.name.clone()), parent: None, key_values: None }
     }
 
-    fn part_of(&self, queue: Slot<QueueRow>, id: Id, key_values: &KeyValues) -> Thing {
+    fn child_ref(&self, queue: Slot<QueueRow>, id: Id, key_values: &KeyValues) -> Thing {
         let row = self.queue_row(queue);
         let parent = Some((row.id, row.name.clone()));
         Thing { id: Some(id), name: None, parent, key_values: Some(key_values.clone()) }

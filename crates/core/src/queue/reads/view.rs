@@ -9,7 +9,10 @@ use crate::{
     paging::Shown,
     queue::{
         Queues,
-        state::rows::{Channel, DeadLetter, Item, QueueRow, State},
+        state::{
+            item_fields::due_ms_of,
+            rows::{Channel, DeadLetter, Item, QueueRow, State},
+        },
     },
     table::Slot,
     types::{
@@ -131,6 +134,8 @@ impl ItemView {
 /// Items that are read to find the age of the oldest one. In longer channels, the first ones are nearly always the
 /// oldest.
 pub(crate) const OLDEST_LOOKED_AT: usize = 1000;
+/// Dependents that the view of a group names.
+const DEPENDENTS_NAMED: usize = 10;
 
 impl Queues {
     pub(in crate::queue) fn queue_view(&self, slot: Slot<QueueRow>) -> QueueView {
@@ -150,7 +155,7 @@ impl Queues {
             consumers_waiting: state.consumers_waiting(),
             data_bytes: state.data_bytes,
             pause_ends_ms: row.pauses.iter().map(|pause| pause.until_ms).collect(),
-            finished: self.finished_counts(slot),
+            finished: self.finished.counts(&self.queues, slot),
             ties: self.ties.of_queue(row.id) + self.finished.members(slot),
         }
     }
@@ -193,10 +198,6 @@ impl Queues {
         ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, is_in_front, ..view }
     }
 
-    pub(in crate::queue) fn dead_letter(&self, slot: Slot<DeadLetter>) -> &DeadLetter {
-        self.dead_letters.get(slot).expect("the caller's dead letter is stored")
-    }
-
     pub(in crate::queue) fn dead_letter_view(&self, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
         let letter = self.dead_letter(slot);
         let view = ItemView {
@@ -209,6 +210,12 @@ impl Queues {
         // The expiry has passed or no longer matters.
         ItemView { channel, key_values, state, death, due_in_ms, expires_in_ms: None, ..view }
     }
+
+    /// Some of the items that wait for a group, each with the name of its queue.
+    pub(in crate::queue) fn named_dependents(&self, group: Id) -> Vec<(Box<str>, Id)> {
+        let with_queue = |item| Some((self.queue_row(self.find_anywhere(item)?.0).name.clone(), item));
+        self.ties.readers_of(group).take(DEPENDENTS_NAMED).filter_map(with_queue).collect()
+    }
 }
 
 pub(in crate::queue) fn state_of(item: &Item) -> ItemState {
@@ -217,12 +224,6 @@ pub(in crate::queue) fn state_of(item: &Item) -> ItemState {
         State::Delayed { .. } => ItemState::Delayed,
         State::InFlight(_) => ItemState::InFlight,
     }
-}
-
-/// When a delayed item is due. `None` if it waits only for its dependencies.
-pub(super) fn due_ms_of(item: &Item, now_ms: u64) -> Option<u64> {
-    let State::Delayed { due_ms } = item.state else { return None };
-    (item.waits_for().is_empty() || due_ms > now_ms).then_some(due_ms)
 }
 
 fn without_groups(item: &Item, dependencies: &[Id]) -> Vec<Id> {

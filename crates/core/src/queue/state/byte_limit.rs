@@ -1,5 +1,5 @@
 //! The limits on the bytes of data in a queue and in a space. Dead letters count, so neither a failure nor a redrive can exceed them.
-//! So do the finished members of groups. Other finished items make room: see [`super::finished_items`].
+//! So do the finished members of groups. Other finished items are evicted: see [`super::finished_items`].
 
 use super::rows::QueueRow;
 use crate::{

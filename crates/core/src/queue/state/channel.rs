@@ -20,23 +20,31 @@ use willow_model::{Id, KeyValues, Value, ValueRef, reserved};
 
 use super::{
     positions::is_before_priorities,
-    rows::{BlockedBy, Channel, ChannelState, PoolEntry, PoolKey, QueueRow},
+    queues::QueueStates,
+    rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, PoolKey, QueueRow},
+    waiting_items::count_waiting_items_of,
 };
 use crate::{
     Context,
     limiter::{Demand, Limiter},
     queue::Queues,
-    table::Slot,
+    table::{Slot, Table},
     types::queue::Taint,
 };
 
+impl Channel {
+    fn demand_of_next(&self, items: &Table<Item>) -> Demand {
+        self.next_item(items).map_or_else(|| 1.into(), |next| items[next].demand())
+    }
+}
+
 impl Queues {
     pub(in crate::queue) fn channel_row(&self, slot: Slot<Channel>) -> &Channel {
-        self.channels.get(slot).expect("an item's or an index's channel is stored")
+        &self.channels[slot]
     }
 
     pub(in crate::queue) fn channel_mut(&mut self, slot: Slot<Channel>) -> &mut Channel {
-        self.channels.get_mut(slot).expect("an item's or an index's channel is stored")
+        &mut self.channels[slot]
     }
 
     /// Stores a new channel, without items yet.
@@ -68,7 +76,7 @@ impl Queues {
 
     /// After a change of a channel: counts the items that wait, and puts the channel where it belongs.
     pub(in crate::queue) fn update_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
-        self.count_waiting_items_of(slot, limiter, cx);
+        count_waiting_items_of(&self.queues, &self.channels, slot, limiter, cx);
         self.place_channel(slot, limiter);
     }
 
@@ -78,15 +86,15 @@ impl Queues {
         if channel.items() == 0 && channel.meta.is_none() {
             return self.remove_channel(slot, limiter);
         }
-        let entry = self.entry_of_next_item(slot);
+        let entry = entry_of_next_item(self.channel_row(slot), &self.items);
         if entry.is_none() {
-            self.cancel_waiting_claim(slot);
+            self.waiting_claims.cancel(&mut self.channels, slot);
         }
         let channel = self.channel_row(slot);
         let blocked_by = match (channel.blocked_by, entry) {
             // The next item has another weight or cost, so there may be capacity for it.
             (Some(BlockedBy::Limit { weight, .. }), Some(_))
-                if weight != self.demand_of_next(channel).of(channel.blocking_unit.as_deref()) =>
+                if weight != channel.demand_of_next(&self.items).of(channel.blocking_unit.as_deref()) =>
             {
                 None
             }
@@ -100,53 +108,17 @@ impl Queues {
                 self.offer_soon(slot);
             }
         } else {
-            self.count_pooled_items(slot);
+            count_pooled_items(&mut self.channels, &mut self.queue_states, slot);
         }
-    }
-
-    /// Tells the pool of a channel how many items wait in it now.
-    fn count_pooled_items(&mut self, slot: Slot<Channel>) {
-        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
-        let items = if channel.state.pool_entry.is_some() { channel.state.waiting.len() as u32 } else { 0 };
-        let before = std::mem::replace(&mut channel.state.pooled_items, items);
-        if before != items {
-            let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
-            let queue = channel.queue;
-            self.state_mut(queue).pools.count_items(pool, before, items);
-        }
-    }
-
-    fn demand_of_next(&self, channel: &Channel) -> Demand {
-        self.next_item(channel).map_or_else(|| 1.into(), |next| self.item_row(next).demand())
     }
 
     /// What the next item of a channel in a pool counts.
     pub(in crate::queue) fn demand_of(&self, slot: Slot<Channel>) -> Demand {
         let channel = self.channel_row(slot);
-        channel
-            .state
-            .pool_entry
-            .map_or_else(|| 1.into(), |entry| Demand { weight: entry.weight.into(), ..self.demand_of_next(channel) })
-    }
-
-    /// How the channel stands in a pool; `None` if it has no item that may be delivered.
-    fn entry_of_next_item(&self, slot: Slot<Channel>) -> Option<PoolEntry> {
-        let channel = self.channel_row(slot);
-        let next = self.item_row(self.next_item(channel)?);
-        if let Some(in_flight) = channel.state.in_flight.first()
-            && (next.runs_alone() || self.item_row(in_flight.item).runs_alone())
-        {
-            return None;
-        }
-        let is_before_priorities = is_before_priorities(next.position_in(Some(channel)));
-        Some(PoolEntry {
-            priority: if is_before_priorities { i32::MAX } else { next.options.priority },
-            place: next.place(Some(channel)),
-            delivered: channel.delivered,
-            weight: next.options.weight,
-            is_before_priorities,
-            is_oversized: next.is_oversized,
-        })
+        channel.state.pool_entry.map_or_else(
+            || 1.into(),
+            |entry| Demand { weight: entry.weight.into(), ..channel.demand_of_next(&self.items) },
+        )
     }
 
     /// Moves a channel into the pool for its state, or out of all pools if it has no `entry`.
@@ -165,7 +137,7 @@ impl Queues {
         let Some(entry) = entry else { return };
         self.heavy_channels.insert(slot, &entry, blocked_by);
         let taints: Vec<Taint> = channel.taints().to_vec();
-        let state = self.queue_states[queue.index()].as_deref_mut().expect("a channel's queue is stored");
+        let state = &mut self.queue_states[queue];
         let crate::queue::QueueState { pools, index, .. } = state;
         pools.insert(slot, &entry, &taints, blocked_by, (&mut self.match_caches, index));
         if let Some(blocked_by) = blocked_by
@@ -173,23 +145,23 @@ impl Queues {
         {
             self.blocked_sets.watch(queue, blocked_by, limiter);
         }
-        self.count_pooled_items(slot);
-        self.enter_fair_orders(slot);
+        count_pooled_items(&mut self.channels, &mut self.queue_states, slot);
+        self.fair_keys.enter(&self.channels, &mut self.queue_states, slot);
     }
 
     /// Takes a channel out of its pool. Its taints and `blocked_by` must not change while it is in one. They may change
     /// now, until the channel is moved into a pool again.
     pub(in crate::queue) fn leave_pool(&mut self, slot: Slot<Channel>, limiter: &mut Limiter) {
-        self.leave_fair_orders(slot);
+        self.fair_keys.leave(&self.channels, &mut self.queue_states, slot);
         let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
         let (queue, blocked_by) = (channel.queue, channel.blocked_by);
         let Some(entry) = channel.state.pool_entry.take() else { return };
         self.heavy_channels.remove(slot, &entry, blocked_by);
-        self.count_pooled_items(slot);
+        count_pooled_items(&mut self.channels, &mut self.queue_states, slot);
         let channel = self.channels.get(slot).expect("the caller's channel is stored");
-        let pools = &mut self.queue_states[queue.index()].as_mut().expect("a channel's queue is stored").pools;
+        let pools = &mut self.queue_states[queue].pools;
         if let Some(emptied) = pools.remove(slot, &entry, channel.taints(), blocked_by, &mut self.match_caches) {
-            self.forget_empty_set(queue, emptied, limiter);
+            self.blocked_sets.forget_empty(&mut self.queue_states[queue], queue, emptied, limiter);
         }
     }
 
@@ -203,7 +175,7 @@ impl Queues {
         let channel = self.channel_row(slot);
         let (queue, entry) = (channel.queue, channel.state.pool_entry);
         if !self.state(queue).pools.is_closed(blocked_by) {
-            self.close_set(queue, blocked_by, limiter);
+            self.blocked_sets.close(&mut self.queue_states[queue], queue, blocked_by, limiter);
         }
         if self.channel_row(slot).blocked_by == Some(blocked_by) {
             return;
@@ -229,20 +201,14 @@ impl Queues {
     }
 
     fn remove_channel(&mut self, slot: Slot<Channel>, limiter: &mut Limiter) {
-        self.cancel_waiting_claim(slot);
+        self.waiting_claims.cancel(&mut self.channels, slot);
         self.leave_pool(slot, limiter);
         if let Some(channel) = self.channels.remove(slot) {
             self.state_mut(channel.queue).index.remove(slot.doc());
             if self.offers.has_stored() {
-                self.remove_offer(channel.queue, slot);
+                self.offers.remove(&mut self.queue_states[channel.queue], slot);
             }
         }
-    }
-
-    /// Indexes one changed pair of metadata.
-    pub(in crate::queue) fn index_metadata(&mut self, slot: Slot<Channel>, key: &str, value: Option<&Value>) {
-        let queue = self.channel_row(slot).queue;
-        self.state_mut(queue).index.set_extra(slot.doc(), &metadata_key(key), value.map(Value::as_ref));
     }
 
     /// The key values of the counter that counts the channel's items in flight.
@@ -252,8 +218,56 @@ impl Queues {
         channel
             .key_values
             .with_reserved(reserved::QUEUE_NAME, name)
-            .expect("a channel's key values leave room for the queue's name")
+            .expect("a channel's key values leave space for the queue's name")
     }
+
+    /// The channel's row, if it belongs to this queue.
+    pub(in crate::queue) fn channel_of(&self, queue: Slot<QueueRow>, channel: Id) -> Option<Slot<Channel>> {
+        self.channels.slot(&channel).filter(|slot| self.channel_row(*slot).queue == queue)
+    }
+}
+
+/// Tells the pool of a channel how many items wait in it now.
+fn count_pooled_items(channels: &mut Table<Channel>, states: &mut QueueStates, slot: Slot<Channel>) {
+    let channel = channels.get_mut(slot).expect("the caller's channel is stored");
+    let items = if channel.state.pool_entry.is_some() { channel.state.waiting.len() as u32 } else { 0 };
+    let before = std::mem::replace(&mut channel.state.pooled_items, items);
+    if before != items {
+        let pool = PoolKey { blocked_by: channel.blocked_by, tainted: !channel.taints().is_empty() };
+        let queue = channel.queue;
+        states[queue].pools.count_items(pool, before, items);
+    }
+}
+
+/// How the channel stands in a pool; `None` if it has no item that may be delivered.
+fn entry_of_next_item(channel: &Channel, items: &Table<Item>) -> Option<PoolEntry> {
+    let next = &items[channel.next_item(items)?];
+    if let Some(in_flight) = channel.state.in_flight.first()
+        && (next.runs_alone() || items[in_flight.item].runs_alone())
+    {
+        return None;
+    }
+    let is_before_priorities = is_before_priorities(next.position_in(Some(channel)));
+    Some(PoolEntry {
+        priority: if is_before_priorities { i32::MAX } else { next.options.priority },
+        place: next.place(Some(channel)),
+        delivered: channel.delivered,
+        weight: next.options.weight,
+        is_before_priorities,
+        is_oversized: next.is_oversized,
+    })
+}
+
+/// Indexes one changed pair of metadata.
+pub(in crate::queue) fn index_metadata(
+    channels: &Table<Channel>,
+    states: &mut QueueStates,
+    slot: Slot<Channel>,
+    key: &str,
+    value: Option<&Value>,
+) {
+    let queue = channels[slot].queue;
+    states[queue].index.set_extra(slot.doc(), &metadata_key(key), value.map(Value::as_ref));
 }
 
 /// A channel's value for a key of a query.

@@ -58,7 +58,7 @@ impl Queues {
     pub(in crate::queue) fn link_dead_letter(&mut self, slot: Slot<DeadLetter>) {
         let letter = self.dead_letters.get(slot).expect("the caller's dead letter is stored");
         let added_by = self.extras.get(letter.item.id).added_by;
-        let state = self.queue_states[letter.queue.index()].as_mut().expect("a dead letter's queue is stored");
+        let state = &mut self.queue_states[letter.queue];
         state.dead_letter_index.insert(slot.doc(), letter.item.id, &letter.key_values, &[]);
         self.data_bytes += letter.item.data_bytes();
         state.data_bytes += letter.item.data_bytes();
@@ -74,8 +74,8 @@ impl Queues {
     pub(in crate::queue) fn trim_dead_letters(&mut self, queue: Slot<QueueRow>, max: u64, cx: &mut Context) {
         let mut removed = 0;
         while removed < 2 || !cx.work.is_spent() {
-            let room = &self.state(queue).dead_letter_capacity;
-            let next = room.next_to_go(cx.version).filter(|_| room.len() as u64 > max);
+            let capacity = &self.state(queue).dead_letter_capacity;
+            let next = capacity.next_to_go(cx.version).filter(|_| capacity.len() as u64 > max);
             let Some((_, letter)) = next else { return };
             self.remove_dead_letter(letter);
             cx.work.spend(ROW_CHANGED);
@@ -97,5 +97,9 @@ impl Queues {
         state.dead_letters_by_age.remove(&(letter.died, slot));
         state.dead_letter_capacity.remove(added_by, (letter.died, slot), 1);
         Some(letter)
+    }
+
+    pub(in crate::queue) fn dead_letter(&self, slot: Slot<DeadLetter>) -> &DeadLetter {
+        &self.dead_letters[slot]
     }
 }

@@ -10,7 +10,7 @@
 //!
 //! A new item can only wait for items that are there already. So items could wait for each other only if an updatable one
 //! gets newer data that waits for others. This is checked. [`ended`] checks those that are gone, and
-//! [`crate::queue::item_groups`] the cycles through groups.
+//! [`super::group_cycles`] the cycles through groups.
 
 pub(in crate::queue) mod dependents;
 pub(in crate::queue) mod ended;
@@ -23,7 +23,10 @@ use willow_model::{
     words::ItemGroupState,
 };
 
-use super::rows::{Held, Item, QueueRow, State};
+use super::{
+    rows::{Channel, Held, Item, QueueRow, State},
+    strict_order::delayed_before,
+};
 use crate::{
     Context, Feature,
     limiter::Limiter,
@@ -32,9 +35,10 @@ use crate::{
         Death, Error, Queues, WorkResult,
         validate::{length, out_of_bounds},
     },
-    table::Slot,
+    table::{Slot, Table},
     types::item::{After, Other},
 };
+use dependents::Dependents;
 
 /// Items that are checked at most to find out whether an item would wait for itself.
 const CHECKED: usize = 1000;
@@ -118,12 +122,12 @@ impl Queues {
         }
         if let Some(updated) = updated {
             found.remove(&self.item_row(updated).id);
-            self.check_deadlock(updated, false, &found, cx)?;
+            check_deadlock(&self.channels, &self.items, updated, false, &found, cx)?;
         }
         cx.work.spend(found.len());
         let most = if cx.has(Feature::ItemGroups) { limits::WAITING_FOR_ONE } else { limits::WAITING_FOR_ONE_AT_ONCE };
         for id in &found {
-            if self.count_dependents(*id, cx) >= most {
+            if count_dependents(&self.items, &self.dependents, *id, cx) >= most {
                 let name = self.name_of_dependency(*id);
                 return Err(out_of_bounds("after", format!("{most} items wait for {name} already")));
             }
@@ -136,15 +140,6 @@ impl Queues {
         Ok((!held.others.is_empty()).then(|| held.into()))
     }
 
-    /// Dead letters count, because they wait again after a redrive.
-    fn count_dependents(&self, id: Id, cx: &Context) -> usize {
-        if cx.has(Feature::VerifiedDependencies) {
-            self.dependents.count(id)
-        } else {
-            self.dependents.of(id).filter(|slot| !self.item_row(*slot).waits_for().is_empty()).count()
-        }
-    }
-
     /// The items of a channel, one more than an item may wait for at most.
     fn items_of(&self, queue: Slot<QueueRow>, key_values: &KeyValues) -> Vec<Id> {
         let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
@@ -152,53 +147,6 @@ impl Queues {
         let state = &self.channel_row(channel).state;
         let items = [&state.in_flight, &state.waiting, &state.delayed].into_iter().flat_map(|list| list.iter());
         items.take(limits::WAITED_FOR + 1).map(|entry| self.item_row(entry.item).id).collect()
-    }
-
-    /// Refuses an update after which an item in strict order would wait for itself: through one behind it that it depends on, or
-    /// through one ahead of it that depends on it.
-    pub(in crate::queue) fn check_deadlock_in_order(
-        &self,
-        updated: Slot<Item>,
-        held: Option<&Held>,
-        cx: &mut Context,
-    ) -> Result<(), Error> {
-        let item = self.item_row(updated);
-        let mut others: BTreeSet<Id> = held.iter().flat_map(|held| &held.others).copied().collect();
-        if !item.options.in_order {
-            // It joins the order at its end.
-            let ahead = self.channel_row(item.channel).state.delayed_in_order.iter().take(CHECKED);
-            others.extend(ahead.map(|entry| self.item_row(entry.item).id));
-        }
-        self.check_deadlock(updated, item.options.in_order, &others, cx)
-    }
-
-    /// Refuses that an item waits for others that wait for it. If it `holds_back` the strict items behind it, these wait for it, too.
-    fn check_deadlock(
-        &self,
-        updated: Slot<Item>,
-        holds_back: bool,
-        others: &BTreeSet<Id>,
-        cx: &mut Context,
-    ) -> Result<(), Error> {
-        let own = self.item_row(updated);
-        let has_order = cx.has(Feature::UnbrokenOrder);
-        let mut found = others.clone();
-        let mut unread: Vec<Id> = others.iter().copied().collect();
-        while let Some(other) = unread.pop() {
-            cx.work.spend(1);
-            let Some(slot) = self.items.slot(&other) else { continue };
-            let item = self.item_row(slot);
-            let is_behind = item.channel == own.channel && item.options.in_order && item.position > own.position;
-            if item.waits_for().contains(&own.id) || (holds_back && is_behind) {
-                return Err(out_of_bounds("after", format!("item {other} waits for this one")));
-            }
-            let ahead = self.delayed_before(slot).take(if has_order { CHECKED } else { 0 });
-            let ahead = ahead.inspect(|_| cx.work.spend(1)).filter(|item| item.after.is_some() && item.id != own.id);
-            let next = item.waits_for().iter().copied().chain(ahead.map(|item| item.id));
-            unread.extend(next.filter(|next| found.insert(*next)));
-            length("items that wait for each other", found.len(), CHECKED)?;
-        }
-        Ok(())
     }
 
     /// Says for people what has become of an item that another one has waited for.
@@ -261,6 +209,64 @@ impl Queues {
         }
         self.update_channel(channel, limiter, cx);
     }
+}
+
+/// Dead letters count, because they wait again after a redrive.
+fn count_dependents(items: &Table<Item>, dependents: &Dependents, id: Id, cx: &Context) -> usize {
+    if cx.has(Feature::VerifiedDependencies) {
+        dependents.count(id)
+    } else {
+        dependents.of(id).filter(|slot| !items[*slot].waits_for().is_empty()).count()
+    }
+}
+
+/// Refuses an update after which an item in strict order would wait for itself: through one behind it that it depends on, or
+/// through one ahead of it that depends on it.
+pub(in crate::queue) fn check_deadlock_in_order(
+    channels: &Table<Channel>,
+    items: &Table<Item>,
+    updated: Slot<Item>,
+    held: Option<&Held>,
+    cx: &mut Context,
+) -> Result<(), Error> {
+    let item = &items[updated];
+    let mut others: BTreeSet<Id> = held.iter().flat_map(|held| &held.others).copied().collect();
+    if !item.options.in_order {
+        // It joins the order at its end.
+        let ahead = channels[item.channel].state.delayed_in_order.iter().take(CHECKED);
+        others.extend(ahead.map(|entry| items[entry.item].id));
+    }
+    check_deadlock(channels, items, updated, item.options.in_order, &others, cx)
+}
+
+/// Refuses that an item waits for others that wait for it. If it `holds_back` the strict items behind it, these wait for it, too.
+fn check_deadlock(
+    channels: &Table<Channel>,
+    items: &Table<Item>,
+    updated: Slot<Item>,
+    holds_back: bool,
+    others: &BTreeSet<Id>,
+    cx: &mut Context,
+) -> Result<(), Error> {
+    let own = &items[updated];
+    let has_order = cx.has(Feature::UnbrokenOrder);
+    let mut found = others.clone();
+    let mut unread: Vec<Id> = others.iter().copied().collect();
+    while let Some(other) = unread.pop() {
+        cx.work.spend(1);
+        let Some(slot) = items.slot(&other) else { continue };
+        let item = &items[slot];
+        let is_behind = item.channel == own.channel && item.options.in_order && item.position > own.position;
+        if item.waits_for().contains(&own.id) || (holds_back && is_behind) {
+            return Err(out_of_bounds("after", format!("item {other} waits for this one")));
+        }
+        let ahead = delayed_before(channels, items, slot).take(if has_order { CHECKED } else { 0 });
+        let ahead = ahead.inspect(|_| cx.work.spend(1)).filter(|item| item.after.is_some() && item.id != own.id);
+        let next = item.waits_for().iter().copied().chain(ahead.map(|item| item.id));
+        unread.extend(next.filter(|next| found.insert(*next)));
+        length("items that wait for each other", found.len(), CHECKED)?;
+    }
+    Ok(())
 }
 
 /// The state of an item that is held back.

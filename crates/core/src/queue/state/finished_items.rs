@@ -13,7 +13,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 
-use super::rows::{Item, QueueRow};
+use super::{
+    queues::add_job,
+    rows::{Item, QueueRow},
+};
 use crate::{
     Context,
     access::identity::IdentityNumber,
@@ -188,20 +191,32 @@ impl FinishedItems {
     pub(super) fn pinned_bytes(&self, queue: Slot<QueueRow>) -> (u64, u64) {
         (self.of(queue, Class::Member).map_or(0, |members| members.bytes), self.classes[Class::Member as usize].bytes)
     }
+
+    /// One that has expired, or is no longer among the latest.
+    fn outdated(&self, row: &QueueRow, queue: Slot<QueueRow>, now_ms: u64) -> Option<Slot<FinishedItem>> {
+        let keep_ms = row.config.keep_results_ms.unwrap_or(0);
+        let is_crowded = self.classes[Class::Recent as usize].items > limits::RECENT_ITEMS_OF_SPACE;
+        let most = if is_crowded { 1 } else { limits::RECENT_ITEMS };
+        let too_many = self
+            .of(queue, Class::Recent)
+            .filter(|recent| recent.items.len() > most || recent.bytes > limits::RECENT_ITEM_BYTES);
+        let expired = || self.oldest(queue).find(|(ended_ms, _)| ended_ms.saturating_add(keep_ms) <= now_ms);
+        too_many.and_then(ByAge::oldest).or_else(expired).map(|(_, slot)| slot)
+    }
+
+    pub(in crate::queue) fn counts(&self, queue_rows: &Table<QueueRow>, queue: Slot<QueueRow>) -> FinishedCounts {
+        FinishedCounts {
+            items: self.all_of(queue).map(|class| class.items.len() as u64).sum(),
+            bytes: self.all_of(queue).map(|class| class.bytes).sum(),
+            evicted: queue_rows[queue].evicted_results,
+        }
+    }
 }
 
 impl Queues {
     /// The bytes of all finished items.
     pub(crate) fn finished_bytes(&self) -> u64 {
         self.finished.classes.iter().map(|class| class.bytes).sum()
-    }
-
-    pub(in crate::queue) fn finished_counts(&self, queue: Slot<QueueRow>) -> FinishedCounts {
-        FinishedCounts {
-            items: self.finished.all_of(queue).map(|class| class.items.len() as u64).sum(),
-            bytes: self.finished.all_of(queue).map(|class| class.bytes).sum(),
-            evicted: self.queue_row(queue).evicted_results,
-        }
     }
 
     /// Whether an item that ends in this way must be passed to [`Queues::keep_finished`].
@@ -233,7 +248,7 @@ impl Queues {
         self.trim_finished(queue, cx);
     }
 
-    /// Whether evicting all others would make enough room for it.
+    /// Whether evicting all others would free enough capacity for it.
     fn could_keep(&self, row: &FinishedItem) -> bool {
         let (pinned, pinned_in_space) = self.finished.pinned_bytes(row.queue);
         let fits = |max: Option<u64>, stored: u64| max.is_none_or(|max| stored + row.bytes() <= max);
@@ -278,7 +293,7 @@ impl Queues {
         }
         let mut removed = 0;
         let is_done = loop {
-            let outdated = self.outdated_finished(queue, cx.now_ms);
+            let outdated = self.finished.outdated(self.queue_row(queue), queue, cx.now_ms);
             let Some(slot) = outdated.or_else(|| self.finished_to_evict(queue)) else { break true };
             // Each new item may push out an old one, whatever the entry has left.
             if removed > 0 {
@@ -294,7 +309,7 @@ impl Queues {
             }
         };
         if !is_done {
-            self.add_job(queue, cx);
+            add_job(&mut self.queues, queue, cx);
         }
         self.schedule_expiry(queue, cx);
         is_done
@@ -310,22 +325,9 @@ impl Queues {
         }
     }
 
-    /// One that has expired, or is no longer among the latest.
-    fn outdated_finished(&self, queue: Slot<QueueRow>, now_ms: u64) -> Option<Slot<FinishedItem>> {
-        let keep_ms = self.queue_row(queue).config.keep_results_ms.unwrap_or(0);
-        let is_crowded = self.finished.classes[Class::Recent as usize].items > limits::RECENT_ITEMS_OF_SPACE;
-        let most = if is_crowded { 1 } else { limits::RECENT_ITEMS };
-        let too_many = self
-            .finished
-            .of(queue, Class::Recent)
-            .filter(|recent| recent.items.len() > most || recent.bytes > limits::RECENT_ITEM_BYTES);
-        let expired = || self.finished.oldest(queue).find(|(ended_ms, _)| ended_ms.saturating_add(keep_ms) <= now_ms);
-        too_many.and_then(ByAge::oldest).or_else(expired).map(|(_, slot)| slot)
-    }
-
-    /// One that must make room under `max_bytes`. For that of the space, a queue gives up its own before those of others.
+    /// One that must be evicted to stay under `max_bytes`. For that of the space, a queue gives up its own before those of others.
     fn finished_to_evict(&self, queue: Slot<QueueRow>) -> Option<Slot<FinishedItem>> {
-        let of_queue = || self.state(queue).data_bytes + self.finished_counts(queue).bytes;
+        let of_queue = || self.state(queue).data_bytes + self.finished.counts(&self.queues, queue).bytes;
         let is_queue_full = self.queue_row(queue).config.max_bytes.is_some_and(|max| of_queue() > max);
         let is_space_full = self.max_bytes.is_some_and(|max| self.data_bytes + self.finished_bytes() > max);
         if !is_queue_full && !is_space_full {

@@ -18,6 +18,7 @@ use willow_model::{Id, KeyValues, Revision, ValueRef, fields, reserved};
 
 use super::{
     finished_items::Ending,
+    queues::add_job,
     rows::{Item, QueueRow, State},
 };
 use crate::{
@@ -457,6 +458,24 @@ impl Histories {
     pub(in crate::queue) fn tables(&mut self) -> (&mut Table<QueueHistory>, &mut Table<HistoryPart>) {
         (&mut self.rows, &mut self.parts)
     }
+
+    fn append(&mut self, queue: Slot<QueueRow>, mut entry: HistoryEntry, cx: &mut Context) {
+        if entry.bytes() as u64 > self.max_bytes(queue) {
+            let has_output = entry.payload.take().is_some() || entry.output.is_some();
+            let why = "it is larger than the history of the queue";
+            entry.output = (has_output && cx.has(Feature::DroppedResults)).then(|| dropped_output(why));
+        }
+        let bytes = entry.bytes();
+        let Some(max_bytes) = self.max_bytes(queue).checked_sub(bytes as u64) else { return };
+        self.forget_entries(queue, max_bytes, bytes, cx);
+        if let Some((inline, payload)) = entry.output.take().map(|output| cx.store(output)) {
+            (entry.output, entry.payload) = (payload.is_none().then_some(inline), payload);
+        }
+        let row = self.row_mut(queue);
+        entry.number = row.next;
+        row.next += 1;
+        self.add_entry(queue, entry);
+    }
 }
 
 impl Queues {
@@ -478,7 +497,7 @@ impl Queues {
             (row.minutes, row.pauses) = Default::default();
         }
         if !self.histories.trim(queue, cx) {
-            self.add_job(queue, cx);
+            add_job(&mut self.queues, queue, cx);
         }
     }
 
@@ -538,25 +557,7 @@ impl Queues {
             let ending = entry.ending(cx);
             self.keep_finished(slot, ending, cx);
         }
-        self.add_to_history(queue, entry, cx);
-    }
-
-    fn add_to_history(&mut self, queue: Slot<QueueRow>, mut entry: HistoryEntry, cx: &mut Context) {
-        if entry.bytes() as u64 > self.histories.max_bytes(queue) {
-            let has_output = entry.payload.take().is_some() || entry.output.is_some();
-            let why = "it is larger than the history of the queue";
-            entry.output = (has_output && cx.has(Feature::DroppedResults)).then(|| dropped_output(why));
-        }
-        let bytes = entry.bytes();
-        let Some(max_bytes) = self.histories.max_bytes(queue).checked_sub(bytes as u64) else { return };
-        self.histories.forget_entries(queue, max_bytes, bytes, cx);
-        if let Some((inline, payload)) = entry.output.take().map(|output| cx.store(output)) {
-            (entry.output, entry.payload) = (payload.is_none().then_some(inline), payload);
-        }
-        let row = self.histories.row_mut(queue);
-        entry.number = row.next;
-        row.next += 1;
-        self.histories.add_entry(queue, entry);
+        self.histories.append(queue, entry, cx);
     }
 
     /// An item is cancelled while no worker is processing it. It is still stored.

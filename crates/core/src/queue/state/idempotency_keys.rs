@@ -142,43 +142,43 @@ struct KeyAges {
     all: BTreeSet<Age>,
     bytes: usize,
     /// The keys of each queue, given by the revision at which it was created. Its identities share the capacity.
-    by_queue: Rooms<Revision, Option<IdentityNumber>>,
+    by_queue: Quotas<Revision, Option<IdentityNumber>>,
     /// The keys of each identity. Its queues share the capacity.
-    by_identity: Rooms<Option<IdentityNumber>, Revision>,
+    by_identity: Quotas<Option<IdentityNumber>, Revision>,
     /// How many keys of periods there are, and how many of them each queue has. They do not count toward a shared capacity.
     of_periods: usize,
     of_periods_by_queue: BTreeMap<Revision, usize>,
 }
 
 #[derive(Debug)]
-struct Rooms<K, O> {
-    rooms: BTreeMap<K, SharedCapacity<O, Age>>,
+struct Quotas<K, O> {
+    by_scope: BTreeMap<K, SharedCapacity<O, Age>>,
     sizes: Sizes<K>,
 }
 
-impl<K, O> Default for Rooms<K, O> {
+impl<K, O> Default for Quotas<K, O> {
     fn default() -> Self {
-        Self { rooms: BTreeMap::new(), sizes: Sizes::default() }
+        Self { by_scope: BTreeMap::new(), sizes: Sizes::default() }
     }
 }
 
-impl<K: Copy + Ord, O: Copy + Ord> Rooms<K, O> {
-    fn insert(&mut self, room: K, owner: O, age: Age, bytes: usize) {
-        self.rooms.entry(room).or_default().insert(owner, age, bytes);
-        self.sizes.add(room, bytes);
+impl<K: Copy + Ord, O: Copy + Ord> Quotas<K, O> {
+    fn insert(&mut self, scope: K, owner: O, age: Age, bytes: usize) {
+        self.by_scope.entry(scope).or_default().insert(owner, age, bytes);
+        self.sizes.add(scope, bytes);
     }
 
-    fn remove(&mut self, room: K, owner: O, age: Age, bytes: usize) {
-        let Some(keys) = self.rooms.get_mut(&room) else { return };
+    fn remove(&mut self, scope: K, owner: O, age: Age, bytes: usize) {
+        let Some(keys) = self.by_scope.get_mut(&scope) else { return };
         keys.remove(owner, age, bytes);
         if keys.len() == 0 {
-            self.rooms.remove(&room);
+            self.by_scope.remove(&scope);
         }
-        self.sizes.subtract(room, bytes);
+        self.sizes.subtract(scope, bytes);
     }
 
     fn largest(&self) -> Option<&SharedCapacity<O, Age>> {
-        self.rooms.get(&self.sizes.largest()?)
+        self.by_scope.get(&self.sizes.largest()?)
     }
 }
 
@@ -219,7 +219,7 @@ impl KeyAges {
         let is_full = |keys: &&SharedCapacity<_, _>| {
             keys.len() >= limits::IDEMPOTENCY_KEYS_OF_QUEUE || keys.size() >= limits::IDEMPOTENCY_BYTES_OF_QUEUE
         };
-        let next = match self.by_queue.rooms.get(&queue).filter(is_full) {
+        let next = match self.by_queue.by_scope.get(&queue).filter(is_full) {
             Some(keys) => keys.next_to_go(version),
             None if self.all.len() - self.of_periods < limits::IDEMPOTENCY_KEYS
                 && self.bytes < limits::IDEMPOTENCY_BYTES =>

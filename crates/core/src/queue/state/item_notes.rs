@@ -6,7 +6,8 @@ use willow_model::Id;
 
 use super::rows::{Item, ItemNotes, Membership};
 use crate::{
-    queue::Queues,
+    Context,
+    queue::{Queues, WorkResult},
     types::{
         attempt::ItemDetails,
         item_group::{GroupTies, Member},
@@ -89,5 +90,23 @@ impl Queues {
         });
         let after_groups = notes.awaited_groups.iter().map(|(_, key_values)| key_values.clone()).collect();
         Some(Box::new(ItemDetails { member, after_groups, past: notes.past.clone() }))
+    }
+
+    pub(super) fn member_ended(&mut self, membership: Membership, result: WorkResult, cx: &mut Context) {
+        if let Some((group, result)) = self.item_groups.end_member(membership, result, cx) {
+            self.end_dependency(group, result, cx);
+        }
+    }
+
+    /// An item is removed with its queue. It counts as cancelled, even if it had `ended` otherwise.
+    pub(in crate::queue) fn member_lost(
+        &mut self,
+        membership: Option<Membership>,
+        ended: Option<WorkResult>,
+        cx: &mut Context,
+    ) {
+        let Some(membership) = membership else { return };
+        self.item_groups.lose_member(membership, ended);
+        self.member_ended(membership, WorkResult::Cancelled, cx);
     }
 }

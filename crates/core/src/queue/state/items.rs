@@ -20,7 +20,6 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
-use self::backoff::backoff_ms;
 use super::{
     changed_items::note_change,
     dependencies::held_state,
@@ -28,6 +27,7 @@ use super::{
     item_extras::ItemExtra,
     positions::position_at,
     rows::{Channel, Item, Lease, QueueRow, State},
+    strict_order::note_strict_order,
 };
 use crate::{
     Context, Feature,
@@ -35,13 +35,14 @@ use crate::{
     limiter::Limiter,
     paging::draw::mix,
     queue::{Death, Error, Queues, WorkResult},
-    table::Slot,
+    table::{Slot, Table},
     types::{
         dequeue::Dequeue,
         item::ItemOptions,
         queue_outcome::{Delivered, LeaseToken, Nacked, Settled},
     },
 };
+use backoff::backoff_ms;
 
 pub use willow_model::words::Position;
 
@@ -64,7 +65,7 @@ impl Item {
 
 impl Queues {
     pub(in crate::queue) fn item_row(&self, slot: Slot<Item>) -> &Item {
-        self.items.get(slot).expect("an item in a list is stored")
+        &self.items[slot]
     }
 
     pub(in crate::queue) fn item_mut(&mut self, slot: Slot<Item>) -> &mut Item {
@@ -81,7 +82,7 @@ impl Queues {
         note_change(&mut self.changes, &self.channels, &item);
         let slot = self.items.insert(item);
         self.link_item(slot, cx);
-        self.note_strict_order(slot, cx);
+        note_strict_order(&mut self.channels, &self.items[slot], cx);
         slot
     }
 
@@ -101,7 +102,7 @@ impl Queues {
     pub(in crate::queue) fn link_item(&mut self, slot: Slot<Item>, cx: &mut Context) {
         let item = self.items.get(slot).expect("the caller's item is stored");
         let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
-        let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
+        let state = &mut self.queue_states[channel.queue];
         let entry = item.entry(slot);
         self.data_bytes += item.data_bytes();
         state.data_bytes += item.data_bytes();
@@ -148,7 +149,7 @@ impl Queues {
     pub(in crate::queue) fn unlink_fired_item(&mut self, slot: Slot<Item>, cx: &mut Context, fired: bool) {
         let item = self.items.get(slot).expect("the caller's item is stored");
         let channel = self.channels.get_mut(item.channel).expect("an item's channel is stored");
-        let state = self.queue_states[channel.queue.index()].as_mut().expect("a channel's queue is stored");
+        let state = &mut self.queue_states[channel.queue];
         let entry = item.entry(slot);
         self.data_bytes -= item.data_bytes();
         state.data_bytes -= item.data_bytes();
@@ -278,8 +279,10 @@ impl Queues {
         let failures = item.attempts.saturating_add(extra.earlier_failures);
         let delay_ms = delay_ms
             .unwrap_or_else(|| backoff_ms(&item.options.backoff, failures, mix(cx.entropy, id.to_u128() as u64)));
-        let (is_cancelled, is_superseded) =
-            (extra.is_cancelled && !bugs::is_on(Bug::CancelledWorkRetried), self.is_superseded(slot));
+        let (is_cancelled, is_superseded) = (
+            extra.is_cancelled && !bugs::is_on(Bug::CancelledWorkRetried),
+            is_superseded(&self.channels, self.item_row(slot)),
+        );
         let (is_expired, is_last) = (item.expired, item.expired || exhausted || gives_up);
         let result = match () {
             () if is_cancelled => WorkResult::Cancelled,
@@ -337,7 +340,7 @@ impl Queues {
         cx: &mut Context,
         limiter: &mut Limiter,
     ) -> Settled {
-        let (is_superseded, extra) = (self.is_superseded(slot), self.extra(slot));
+        let (is_superseded, extra) = (is_superseded(&self.channels, self.item_row(slot)), self.extra(slot));
         if extra.is_cancelled {
             self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
         } else if is_superseded {
@@ -385,12 +388,12 @@ impl Queues {
         let (channel, expired) = (self.item_row(slot).channel, self.item_row(slot).expired);
         let is_cancelled = self.extra(slot).is_cancelled;
         let result = if is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
-        let runs_again = !(is_cancelled || self.is_superseded(slot) || expired);
+        let runs_again = !(is_cancelled || is_superseded(&self.channels, self.item_row(slot)) || expired);
         self.remember_work(slot, EndedDelivery { runs_again, ..delivery }, result, cx);
         let settled = if is_cancelled {
             self.remove_ended_item(slot, cx);
             Settled::Cancelled
-        } else if self.is_superseded(slot) {
+        } else if is_superseded(&self.channels, self.item_row(slot)) {
             self.hand_over(slot, delay_ms, 0, cx);
             self.remove_ended_item(slot, cx);
             Settled::Superseded
@@ -475,14 +478,6 @@ impl Queues {
         }
     }
 
-    /// Whether a newer item waits in the channel. Then an updatable item must not come back, because its data is out of
-    /// date.
-    pub(in crate::queue) fn is_superseded(&self, slot: Slot<Item>) -> bool {
-        let item = self.item_row(slot);
-        let state = &self.channel_row(item.channel).state;
-        item.options.updatable && state.waiting.newest().max(state.delayed.newest()) > Some(item.revision)
-    }
-
     /// Delivers the next item of a channel, for which capacity was claimed. The caller then calls
     /// [`Queues::update_channel`].
     pub(in crate::queue) fn deliver_next_item(
@@ -493,7 +488,7 @@ impl Queues {
         nonce: u64,
         cx: &mut Context,
     ) -> Option<Slot<Item>> {
-        let slot = self.next_item(self.channel_row(channel))?;
+        let slot = self.channel_row(channel).next_item(&self.items)?;
         self.unlink_item(slot, cx);
         let waited_ms = cx.now_ms.saturating_sub(self.due_since_ms(slot));
         self.histories.count(self.channel_row(channel).queue, cx, |minute| {
@@ -530,6 +525,13 @@ impl Queues {
         let slot = self.items.slot(&id)?;
         (self.channel_row(self.item_row(slot).channel).queue == queue).then_some(slot)
     }
+}
+
+/// Whether a newer item waits in the channel. Then an updatable item must not come back, because its data is out of
+/// date.
+pub(in crate::queue) fn is_superseded(channels: &Table<Channel>, item: &Item) -> bool {
+    let state = &channels[item.channel].state;
+    item.options.updatable && state.waiting.newest().max(state.delayed.newest()) > Some(item.revision)
 }
 
 /// The state of an item that can be delivered after `delay_ms`.

@@ -2,10 +2,13 @@
 
 use willow_encoding::Layout;
 
-use super::rows::{PauseRow, QueueRow};
+use super::{
+    history::Histories,
+    rows::{PauseRow, QueueRow},
+};
 use crate::{
-    queue::{PauseKind, Queues},
-    table::Slot,
+    queue::PauseKind,
+    table::{Slot, Table},
     types::past_pause::PastPause,
 };
 
@@ -21,22 +24,27 @@ impl PauseRow {
     }
 }
 
-impl Queues {
+/// The remembered pauses, and the current ones.
+pub(in crate::queue) fn past_pauses(
+    queue_rows: &Table<QueueRow>,
+    histories: &Histories,
+    queue: Slot<QueueRow>,
+    now_ms: u64,
+) -> Vec<PastPause> {
+    let ended = histories.row(queue).into_iter().flat_map(|row| &row.pauses).cloned();
+    ended.chain(queue_rows[queue].pauses.iter().filter_map(|pause| pause.until(now_ms))).collect()
+}
+
+impl Histories {
     pub(in crate::queue) fn remember_pause(&mut self, queue: Slot<QueueRow>, ended: &PauseRow, now_ms: u64) {
         let is_small = willow_encoding::to_vec(Layout::Growing, &ended.query).len() <= QUERY_BYTES;
-        let Some(pause) = ended.until(now_ms).filter(|_| is_small && self.histories.max_bytes(queue) > 0) else {
+        let Some(pause) = ended.until(now_ms).filter(|_| is_small && self.max_bytes(queue) > 0) else {
             return;
         };
-        let pauses = &mut self.histories.row_mut(queue).pauses;
+        let pauses = &mut self.row_mut(queue).pauses;
         if pauses.len() == KEPT {
             pauses.pop_front();
         }
         pauses.push_back(pause);
-    }
-
-    /// The remembered pauses, and the current ones.
-    pub(in crate::queue) fn past_pauses(&self, queue: Slot<QueueRow>, now_ms: u64) -> Vec<PastPause> {
-        let ended = self.histories.row(queue).into_iter().flat_map(|row| &row.pauses).cloned();
-        ended.chain(self.queue_row(queue).pauses.iter().filter_map(|pause| pause.until(now_ms))).collect()
     }
 }

@@ -7,9 +7,16 @@ use willow_query::{Compiled, Filter, Index, Op, Query, eval::pattern_matches};
 
 use super::{
     channel::{Term, term, terms_of, value_of},
-    rows::{Channel, PauseRow},
+    queues::QueueStates,
+    rows::{Channel, PauseRow, QueueRow},
 };
-use crate::{limits, queue::PauseKind, table::Slot};
+use crate::{
+    Context,
+    context::timer::Timer,
+    limits,
+    queue::{PauseKind, QueueState},
+    table::{Slot, Table},
+};
 
 /// The part of a query that selects resources.
 pub(crate) fn selection(query: Query) -> Query {
@@ -89,5 +96,46 @@ impl PauseIndex {
         let terms = (!self.terms.is_empty()).then(|| terms_of(channel)).into_iter().flatten();
         let listed = terms.flat_map(|term| self.terms.range((term.clone(), Revision(0))..=(term, Revision(u64::MAX))));
         tested.chain(listed.map(|(_, id)| *id))
+    }
+}
+
+/// Sets up what is derived from the pauses of a queue.
+pub(super) fn link_pauses(
+    queue_rows: &Table<QueueRow>,
+    state: &mut QueueState,
+    slot: Slot<QueueRow>,
+    cx: &mut Context,
+) {
+    let row = queue_rows.get(slot).expect("the caller's queue is stored");
+    row.pauses.iter().for_each(|pause| state.pauses.insert(pause, &state.index));
+    cx.timers.reset(Timer::PauseEnd(slot.tag()), None, row.next_pause_end_ms());
+}
+
+/// The ids of the pauses whose queries stop a channel, for reads.
+pub(in crate::queue) fn pauses_of(
+    channels: &Table<Channel>,
+    states: &QueueStates,
+    slot: Slot<Channel>,
+) -> impl Iterator<Item = Revision> {
+    let channel = &channels[slot];
+    let state = &states[channel.queue];
+    state.pauses.of(slot, channel, &state.index, drop)
+}
+
+/// The first pause whose query matches the channel.
+pub(in crate::queue) fn pause_of(
+    channels: &Table<Channel>,
+    states: &QueueStates,
+    slot: Slot<Channel>,
+    cx: &mut Context,
+) -> Option<Revision> {
+    let channel = &channels[slot];
+    let state = &states[channel.queue];
+    state.pauses.of(slot, channel, &state.index, |rows| cx.work.spend(rows)).next()
+}
+
+impl QueueRow {
+    pub(in crate::queue) fn next_pause_end_ms(&self) -> Option<u64> {
+        self.pauses.iter().filter_map(|pause| pause.until_ms).min().filter(|_| !self.deleting)
     }
 }

@@ -116,24 +116,22 @@ impl TaintsByQueue {
     pub(in crate::queue) fn table(&mut self) -> &mut Table<QueueTaints> {
         &mut self.0
     }
-}
-
-impl Queues {
-    /// Replaces all taints that a queue has for queries.
-    pub(in crate::queue) fn set_query_taints(&mut self, queue: Slot<QueueRow>, by_query: Vec<QueryTaints>) {
-        self.query_taints.replace(queue, by_query);
-        self.compile_query_taints(queue);
-    }
 
     /// Sets up what is derived from these taints.
-    pub(in crate::queue) fn compile_query_taints(&mut self, queue: Slot<QueueRow>) {
-        let all = self.query_taints.of(queue);
-        let index = &self.state(queue).index;
+    pub(super) fn compile(&self, state: &mut QueueState, queue: Slot<QueueRow>) {
+        let all = self.of(queue);
+        let index = &state.index;
         let compile = |by_query: &QueryTaints| CompiledTaints {
             by_query: by_query.clone(),
             compiled: index.compile(&Query::of(by_query.filter.clone())),
         };
-        self.state_mut(queue).query_taints = all.iter().map(compile).collect();
+        state.query_taints = all.iter().map(compile).collect();
+    }
+
+    /// Replaces all taints that a queue has for queries.
+    pub(in crate::queue) fn set(&mut self, state: &mut QueueState, queue: Slot<QueueRow>, by_query: Vec<QueryTaints>) {
+        self.replace(queue, by_query);
+        self.compile(state, queue);
     }
 }
 

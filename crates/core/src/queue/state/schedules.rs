@@ -109,7 +109,7 @@ impl Answer for GetSchedule {
 
     fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<ScheduleView> {
         let queue = queues.queue_to_read(&self.queue)?;
-        let slot = queues.schedule_of(queue, &self.key_values).ok_or(Error::NoSuchSchedule)?;
+        let slot = queues.schedules.slot_of(queues.queue_row(queue), &self.key_values).ok_or(Error::NoSuchSchedule)?;
         Ok(Step::Done(queues.schedules.view(slot)))
     }
 }
@@ -256,6 +256,11 @@ impl Schedules {
         let slots: Vec<_> = self.rows.iter().map(|(slot, _)| slot).collect();
         slots.into_iter().for_each(|slot| self.link(slot));
     }
+
+    /// The schedule for the channel with these key values.
+    pub(in crate::queue) fn slot_of(&self, row: &QueueRow, key_values: &KeyValues) -> Option<Slot<Schedule>> {
+        self.of_channel(Id::derive(Kind::Channel, Some(row.id), key_values.as_bytes()))
+    }
 }
 
 impl Queues {
@@ -266,14 +271,5 @@ impl Queues {
             let (queue, timetable) = (self.queue_row(*queue).id, timetable.clone());
             DueSchedule { space, queue, channel: *channel, revision: *revision, due_ms, timetable }
         })
-    }
-
-    /// The schedule for the channel with these key values.
-    pub(in crate::queue) fn schedule_of(
-        &self,
-        queue: Slot<QueueRow>,
-        key_values: &KeyValues,
-    ) -> Option<Slot<Schedule>> {
-        self.schedules.of_channel(Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes()))
     }
 }

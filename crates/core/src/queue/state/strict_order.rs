@@ -7,46 +7,52 @@
 use willow_model::bugs::{self, Bug};
 
 use super::rows::{Channel, Item};
-use crate::{Context, Feature, queue::Queues, table::Slot};
+use crate::{
+    Context, Feature,
+    table::{Slot, Table},
+};
 
 /// The items at the head of a channel among which one that may pass is looked for, besides the oldest item.
 pub(in crate::queue) const LOOKED_AT: usize = 32;
 
-impl Queues {
-    /// See [`Channel::is_strict`].
-    pub(in crate::queue) fn note_strict_order(&mut self, slot: Slot<Item>, cx: &Context) {
-        let item = self.item_row(slot);
-        if item.options.in_order && cx.has(Feature::UnbrokenOrder) {
-            self.channel_mut(item.channel).is_strict = true;
-        }
-    }
-
-    /// The next item of a channel. `None` if none is due, or if one that is not due yet holds back the others.
-    pub(in crate::queue) fn next_item(&self, channel: &Channel) -> Option<Slot<Item>> {
-        let waiting = &channel.state.waiting;
-        let next = waiting.first()?;
-        let Some(holder) = self.holding_back(channel) else { return Some(next.item) };
-        if !channel.is_strict || holder.after.is_none() {
-            return None;
-        }
-        let mut candidates = waiting.iter().take(LOOKED_AT).map(|entry| entry.item).chain(waiting.oldest_item());
-        candidates.find(|slot| !self.item_row(*slot).options.in_order)
-    }
-
+impl Channel {
     /// An item that is not due yet, and that those behind it may not overtake, because it is in strict order.
-    pub(in crate::queue) fn holding_back(&self, channel: &Channel) -> Option<&Item> {
-        let delayed = if channel.is_strict { &channel.state.delayed_in_order } else { &channel.state.delayed };
-        let (next, first) = (channel.state.waiting.first()?, delayed.first()?);
-        let item = self.item_row(first.item);
+    pub(in crate::queue) fn holding_back<'a>(&self, items: &'a Table<Item>) -> Option<&'a Item> {
+        let delayed = if self.is_strict { &self.state.delayed_in_order } else { &self.state.delayed };
+        let (next, first) = (self.state.waiting.first()?, delayed.first()?);
+        let item = &items[first.item];
         let is_first = first < next && !bugs::is_on(Bug::FailedItemOvertaken);
         (item.options.in_order && is_first).then_some(item)
     }
 
-    /// The delayed items that an item in strict order must let go first.
-    pub(in crate::queue) fn delayed_before(&self, slot: Slot<Item>) -> impl Iterator<Item = &Item> {
-        let item = self.item_row(slot);
-        let delayed = self.channel_row(item.channel).state.delayed_in_order.iter();
-        let before = delayed.take_while(move |other| item.options.in_order && *other < item.entry(slot));
-        before.map(|other| self.item_row(other.item))
+    /// The next item of a channel. `None` if none is due, or if one that is not due yet holds back the others.
+    pub(in crate::queue) fn next_item(&self, items: &Table<Item>) -> Option<Slot<Item>> {
+        let waiting = &self.state.waiting;
+        let next = waiting.first()?;
+        let Some(holder) = self.holding_back(items) else { return Some(next.item) };
+        if !self.is_strict || holder.after.is_none() {
+            return None;
+        }
+        let mut candidates = waiting.iter().take(LOOKED_AT).map(|entry| entry.item).chain(waiting.oldest_item());
+        candidates.find(|slot| !items[*slot].options.in_order)
     }
+}
+
+/// See [`Channel::is_strict`].
+pub(in crate::queue) fn note_strict_order(channels: &mut Table<Channel>, item: &Item, cx: &Context) {
+    if item.options.in_order && cx.has(Feature::UnbrokenOrder) {
+        channels[item.channel].is_strict = true;
+    }
+}
+
+/// The delayed items that an item in strict order must let go first.
+pub(super) fn delayed_before<'a>(
+    channels: &'a Table<Channel>,
+    items: &'a Table<Item>,
+    slot: Slot<Item>,
+) -> impl Iterator<Item = &'a Item> {
+    let item = &items[slot];
+    let delayed = channels[item.channel].state.delayed_in_order.iter();
+    let before = delayed.take_while(move |other| item.options.in_order && *other < item.entry(slot));
+    before.map(|other| &items[other.item])
 }

@@ -6,14 +6,16 @@ use proptest::prelude::*;
 use willow_model::{Id, KeyValues, Origin, Revision, visits};
 use willow_query::{Compiled, Index, Options, Query};
 
-use super::{
-    super::{pick_channel::Pick, pool::Pools, pool_search::PoolContext},
-    END, FirstMatch, MatchCache, Wanted, common_conditions, matches_max, queries_max,
-};
+use super::{END, FirstMatch, MatchCache, Wanted, common_conditions, matches_max, queries_max};
 use crate::{
     queue::{
         TaintEffect,
-        dispatch::channel_order::{ChannelOrder, Rank},
+        dispatch::{
+            channel_order::{ChannelOrder, Rank},
+            picker::Pick,
+            pool::Pools,
+            pool_search::PoolContext,
+        },
         state::rows::{BlockedBy, Channel, PoolEntry, PoolKey},
     },
     table::{Slot, Table},

@@ -13,7 +13,7 @@ use crate::{
     queue::{
         Queues,
         reads::Services,
-        state::{rows::Channel, strict_order::LOOKED_AT},
+        state::{pauses::pauses_of, rows::Channel, strict_order::LOOKED_AT},
     },
     table::Slot,
 };
@@ -74,7 +74,7 @@ impl Tally {
         let channel = queues.channel_row(slot);
         channel.state.pool_entry?;
         self.rows += CHANNEL_ROWS + queues.state(channel.queue).pauses.rows_per_test();
-        if let Some(id) = queues.pauses_of(slot).next() {
+        if let Some(id) = pauses_of(&queues.channels, &queues.queue_states, slot).next() {
             let pauses = &queues.queue_row(channel.queue).pauses;
             self.rows += pauses.len() / 32;
             return pauses.iter().find(|pause| pause.id == id)?.query.as_ref().map(Obstacle::Pause);
@@ -86,7 +86,7 @@ impl Tally {
         full.map(Obstacle::Limit)
     }
 
-    /// Takes the items in the order of [`Queues::next_item`].
+    /// Takes the items in the order of [`Channel::next_item`].
     fn add_items<'a>(
         &mut self,
         channel: &Channel,
@@ -113,7 +113,7 @@ impl Tally {
                 }
                 if passed == LOOKED_AT {
                     // From here on, only the oldest item of the channel may pass.
-                    item = queues.item_row(queues.next_item(channel).filter(|_| last_taken.is_none())?);
+                    item = queues.item_row(channel.next_item(&queues.items).filter(|_| last_taken.is_none())?);
                 } else if item.options.in_order {
                     passed += 1;
                     continue;

@@ -6,13 +6,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 
-use crate::queue::state::rows::{DeadLetter, Held, Item, State};
 use crate::{
     Context, Feature,
     context::{jobs::Job, timer::Timer},
     limiter::Limiter,
     limits,
-    queue::{Queues, ROW_CHANGED, WorkResult},
+    queue::{
+        Queues, ROW_CHANGED, WorkResult,
+        state::{
+            rows::{DeadLetter, Held, Item, State},
+            strict_order::delayed_before,
+        },
+    },
     table::{Row, Slot, Table},
 };
 
@@ -215,7 +220,9 @@ impl Queues {
     pub(in crate::queue) fn wait_for_newer(&mut self, old: Id, newer: Slot<Item>, cx: &mut Context) {
         let item = self.item_row(newer);
         let is_held_back = cx.has(Feature::UnbrokenOrder)
-            && self.delayed_before(newer).take(limits::WAITED_FOR).any(|ahead| ahead.after.is_some());
+            && delayed_before(&self.channels, &self.items, newer)
+                .take(limits::WAITED_FOR)
+                .any(|ahead| ahead.after.is_some());
         let (id, has_others) = (item.id, is_held_back || item.waits_for().iter().any(|other| *other != old));
         self.change_held(old, Some(id), cx.revision(), cx, |slot, held| {
             // If the newer one waits for others, these could be the same.

@@ -8,14 +8,14 @@ use std::collections::BTreeSet;
 
 use willow_model::Id;
 
+use super::{
+    rows::{Channel, Held, Item, Membership, State},
+    strict_order::delayed_before,
+};
 use crate::{
     Context,
-    queue::{
-        Error, Queues, ROW_CHANGED,
-        state::rows::{Channel, Held, Item, Membership, State},
-        validate::out_of_bounds,
-    },
-    table::Slot,
+    queue::{Error, Queues, ROW_CHANGED, validate::out_of_bounds},
+    table::{Slot, Table},
 };
 
 /// The items and groups that a search finds at most, and at least if the entry has no time left. Longer cycles are not found.
@@ -33,7 +33,7 @@ impl Queues {
     ) -> Result<(), Error> {
         let (awaited, strict_in) =
             (held.map_or(&[][..], |held| &held.others), strict_in.filter(|_| membership.is_some()));
-        if self.item_groups.rows.is_empty() || (awaited.is_empty() && strict_in.is_none()) {
+        if self.item_groups.rows().is_empty() || (awaited.is_empty() && strict_in.is_none()) {
             return Ok(());
         }
         let own = updated.map(|slot| self.item_row(slot).id);
@@ -56,7 +56,10 @@ impl Queues {
                 );
                 return Err(out_of_bounds("group", why));
             }
-            let items = slot.into_iter().flat_map(|slot| self.next_in_strict_order(slot)).chain(self.dependents.of(id));
+            let items = slot
+                .into_iter()
+                .flat_map(|slot| next_in_strict_order(&self.channels, &self.items, slot))
+                .chain(self.dependents.of(id));
             let next = item
                 .and_then(Item::membership)
                 .map(|of| of.group)
@@ -82,8 +85,9 @@ impl Queues {
 
     /// A group on a cycle through this item, and the item on the cycle that waits for it.
     fn group_cycle_through(&self, start: Slot<Item>, cx: &mut Context) -> Option<(Id, Slot<Item>)> {
-        if self.item_groups.rows.is_empty()
-            || (self.item_row(start).waits_for().is_empty() && self.delayed_before(start).next().is_none())
+        if self.item_groups.rows().is_empty()
+            || (self.item_row(start).waits_for().is_empty()
+                && delayed_before(&self.channels, &self.items, start).next().is_none())
         {
             return None;
         }
@@ -94,7 +98,9 @@ impl Queues {
             let item = self.item_row(slot);
             let group = item.membership().map(|of| of.group).filter(|group| found.insert(*group));
             let readers = group.into_iter().flat_map(|group| waiting_for(group).map(move |it| (it, Some((group, it)))));
-            let others = self.next_in_strict_order(slot).chain(waiting_for(item.id)).map(|next| (next, link));
+            let others = next_in_strict_order(&self.channels, &self.items, slot)
+                .chain(waiting_for(item.id))
+                .map(|next| (next, link));
             for (next, link) in others.chain(readers) {
                 if next == start {
                     return link;
@@ -106,15 +112,19 @@ impl Queues {
         }
         None
     }
+}
 
-    /// The items right behind this one, if they must wait for it.
-    fn next_in_strict_order(&self, slot: Slot<Item>) -> impl Iterator<Item = Slot<Item>> {
-        let item = self.item_row(slot);
-        let state = &self.channel_row(item.channel).state;
-        let lists = [&state.waiting, &state.delayed_in_order].into_iter().filter(|_| item.options.in_order);
-        lists.filter_map(move |list| {
-            let mut behind = list.after(Some(item.entry(slot))).take(*SEARCHED.start()).map(|entry| entry.item);
-            behind.find(|next| self.item_row(*next).options.in_order)
-        })
-    }
+/// The items right behind this one, if they must wait for it.
+fn next_in_strict_order(
+    channels: &Table<Channel>,
+    items: &Table<Item>,
+    slot: Slot<Item>,
+) -> impl Iterator<Item = Slot<Item>> {
+    let item = &items[slot];
+    let state = &channels[item.channel].state;
+    let lists = [&state.waiting, &state.delayed_in_order].into_iter().filter(|_| item.options.in_order);
+    lists.filter_map(move |list| {
+        let mut behind = list.after(Some(item.entry(slot))).take(*SEARCHED.start()).map(|entry| entry.item);
+        behind.find(|next| items[*next].options.in_order)
+    })
 }
