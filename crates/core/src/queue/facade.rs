@@ -2,8 +2,33 @@
 //!
 //! The modules of the Queue call those functions directly, so that their imports show what they depend on.
 
-use super::{Queues, tables};
-use crate::table::Snapshot;
+use willow_model::{Id, KeyValues, Kind};
+use willow_query::{Facets, Filter};
+
+use super::{
+    Queues, SetSchedule,
+    reads::{
+        demand::{self, WorkerDemand},
+        facets, lookup, lookup_items, needs, settings,
+    },
+    tables,
+};
+use crate::{
+    Refusal, WaiterId,
+    answer::Lookup,
+    ids::{Selector, id_of},
+    limiter::{Demand, LimitNeed, Limiter},
+    paging::{
+        facets::{FacetRead, FindFacets},
+        indexed::Indexed,
+    },
+    table::Snapshot,
+    types::{
+        chain::{AwaitedItem, Need, Party},
+        journal::SettingsSnapshot,
+        queue::QueueView,
+    },
+};
 
 impl Queues {
     /// Tables with their snapshot tags.
@@ -40,5 +65,114 @@ impl Queues {
     /// The number of items, channels, dead letters and finished items, and the bytes of data in items and dead letters.
     pub(crate) fn size(&self) -> (usize, u64) {
         (self.items.len() + self.channels.len() + self.dead_letters.len() + self.finished.rows().len(), self.data_bytes)
+    }
+
+    /// The id of the channel with these key values, whether it exists or not.
+    pub(crate) fn channel_id(queue: &Selector, key_values: &KeyValues) -> Id {
+        Id::derive(Kind::Channel, Some(id_of(queue)), key_values.as_bytes())
+    }
+
+    /// Whether any client has declared a wait for a result.
+    pub(crate) fn has_result_waits(&self) -> bool {
+        !self.result_waits.is_empty()
+    }
+
+    pub(crate) fn worker_demand(&self, now_ms: u64) -> WorkerDemand<'_> {
+        demand::worker_demand(self, now_ms)
+    }
+
+    pub(crate) fn has_backlog(&self) -> bool {
+        demand::has_backlog(&self.queues, &self.queue_states)
+    }
+
+    pub(crate) fn facets_of_queues(
+        &self,
+        find: &FindFacets,
+        read: &mut FacetRead,
+        lookup: Lookup<'_>,
+    ) -> Option<Facets> {
+        facets::facets_of_queues(self, find, read, lookup)
+    }
+
+    pub(crate) fn facets_of_channels(
+        &self,
+        find: &FindFacets,
+        queue: &Selector,
+        read: &mut FacetRead,
+        lookup: Lookup<'_>,
+    ) -> Result<Option<Facets>, Refusal> {
+        facets::facets_of_channels(self, find, queue, read, lookup)
+    }
+
+    pub(crate) fn facets_of_dead_letters(
+        &self,
+        find: &FindFacets,
+        queue: &Selector,
+        read: &mut FacetRead,
+        lookup: Lookup<'_>,
+    ) -> Result<Option<Facets>, Refusal> {
+        facets::facets_of_dead_letters(self, find, queue, read, lookup)
+    }
+
+    pub(crate) fn collection(&self) -> Indexed<'_, impl Fn(u32) -> QueueView> {
+        lookup::collection(self)
+    }
+
+    pub(crate) fn facets_of_items(
+        &self,
+        find: &FindFacets,
+        queue: &Selector,
+        read: &mut FacetRead,
+        lookup: Lookup<'_>,
+    ) -> Result<Option<Facets>, Refusal> {
+        lookup_items::facets::facets_of_items(self, find, queue, read, lookup)
+    }
+
+    pub(crate) fn check_item(&self, queue: &Selector, item: Id) -> Result<(), Refusal> {
+        needs::check_item(self, queue, item)
+    }
+
+    pub(crate) fn needs_of(&self, item: Id, limiter: &Limiter, now_ms: u64) -> Option<(Vec<Need<LimitNeed>>, usize)> {
+        needs::needs_of(self, item, limiter, now_ms)
+    }
+
+    pub(crate) fn awaited_by(&self, waiter: WaiterId) -> Option<AwaitedItem> {
+        needs::awaited_by(self, waiter)
+    }
+
+    pub(crate) fn counted(&self, item: Id) -> Option<(Id, Demand)> {
+        needs::counted(self, item)
+    }
+
+    pub(crate) fn items_under(&self, counter: &KeyValues, unit: Option<&str>) -> impl Iterator<Item = Id> {
+        needs::items_under(&self.channels, &self.items, counter, unit)
+    }
+
+    pub(crate) fn worker_of(&self, item: Id, now_ms: u64) -> Option<Party> {
+        needs::worker_of(self, item, now_ms)
+    }
+
+    pub(crate) fn check_is_here(&self, queue: &Selector) -> Result<(), Refusal> {
+        settings::check_is_here(self, queue)
+    }
+
+    pub(crate) fn find_settings(&self, queue: &Selector) -> Option<SettingsSnapshot> {
+        settings::find_settings(self, queue)
+    }
+
+    pub(crate) fn find_query_taints(&self, queue: &Selector, filter: &Filter) -> Option<SettingsSnapshot> {
+        settings::find_query_taints(self, queue, filter)
+    }
+
+    pub(crate) fn find_channel(&self, queue: &Selector, channel: Id) -> Option<SettingsSnapshot> {
+        settings::find_channel(self, queue, channel)
+    }
+
+    pub(crate) fn find_schedule(&self, queue: &Selector, key_values: &KeyValues) -> Option<SettingsSnapshot> {
+        settings::find_schedule(self, queue, key_values)
+    }
+
+    pub(crate) fn has_same_schedule(&self, set: &SetSchedule) -> bool {
+        settings::has_same_schedule(self, set)
     }
 }

@@ -2,7 +2,11 @@
 
 use willow_model::Id;
 
-use super::{ChannelView, Delivered, Delivery, Error, Extend, QueueView, Queues, Settle, Settled, state::rows::State};
+use super::{
+    ChannelView, Delivered, Delivery, Error, Extend, QueueView, Queues, Settle, Settled,
+    reads::view::{channel_view, queue_view},
+    state::rows::State,
+};
 use crate::{Context, ids::Selector};
 
 impl Queues {
@@ -52,12 +56,13 @@ impl Queues {
     /// # Errors
     /// [`Error::NoSuchQueue`] if the queue has been deleted since.
     pub(crate) fn queue_now(&self, queue: Id) -> Result<QueueView, Error> {
-        self.queues.slot(&queue).map(|slot| self.queue_view(slot)).ok_or(Error::NoSuchQueue)
+        self.queues.slot(&queue).map(|slot| queue_view(self, slot)).ok_or(Error::NoSuchQueue)
     }
 
     /// The channel whose metadata a command changed. `None` if the channel no longer exists.
     pub(crate) fn channel_now(&self, queue: &Selector, channel: Id, cx: &Context) -> Option<ChannelView> {
         let (queue, channel) = (self.find_queue(queue)?, self.channels.slot(&channel)?);
-        (self.channel_row(channel).queue == queue).then(|| self.channel_view(channel, cx.now_ms))
+        (self.channel_row(channel).queue == queue)
+            .then(|| channel_view(self.channel_row(channel), &self.items, cx.now_ms))
     }
 }

@@ -9,7 +9,7 @@ use crate::{
     Context, Feature, Reply,
     ids::queue_id,
     limits,
-    queue::{Error, Queues, state::rows::QueueRow, validate},
+    queue::{Error, Queues, reads::view::queue_view, state::rows::QueueRow, validate},
     types::{queue::QueueConfig, queue_outcome::Outcome},
 };
 
@@ -81,6 +81,6 @@ impl Queues {
             evicted_results: 0,
         });
         self.link_queue(slot, cx);
-        Ok(Outcome::Queue(Box::new(self.queue_view(slot))).into())
+        Ok(Outcome::Queue(Box::new(queue_view(self, slot))).into())
     }
 }

@@ -12,6 +12,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Queues, ROW_CHANGED,
+        reads::fields::value_of_dead_letter,
         state::{
             cancellation::divide,
             rows::{DeadLetter, PurgePosition, PurgeRow, QueueRow, RedrivePass},
@@ -99,7 +100,7 @@ impl Queues {
 
     fn is_selected(&self, letter: Slot<DeadLetter>, selection: &Selection<'_>, now_ms: u64) -> bool {
         self.state(self.dead_letter(letter).queue).dead_letter_index.matches(letter.doc(), selection.keys)
-            && selection.rest.matches(&|key: &str| self.value_of_dead_letter(letter, key, now_ms))
+            && selection.rest.matches(&|key: &str| value_of_dead_letter(self.dead_letter(letter), key, now_ms))
     }
 
     /// Whether a redrive must skip a dead letter, for now or for good.

@@ -12,6 +12,7 @@ use crate::{
     limits,
     queue::{
         Error, Queues,
+        reads::view::channel_view,
         state::{
             channel::index_metadata,
             rows::{BlockedBy, Channel, Meta},
@@ -92,7 +93,7 @@ impl Queues {
         let revision = cx.next_revision();
         self.channel_mut(slot).revision = revision;
         self.set_metadata(slot, Some(meta), limiter);
-        let view = self.channel_view(slot, cx.now_ms);
+        let view = channel_view(self.channel_row(slot), &self.items, cx.now_ms);
         self.update_channel(slot, limiter, cx);
         let view = self.channels.slot(&command.channel).map(|_| view);
         Ok(Outcome::Channel(view).into())

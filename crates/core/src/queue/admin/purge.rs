@@ -228,21 +228,21 @@ impl Queues {
         &mut self,
         channel: Slot<Channel>,
         task: &Task<'_>,
-        (line, after): &mut (PurgedList, Option<ItemEntry>),
+        (list, after): &mut (PurgedList, Option<ItemEntry>),
         items: &mut u64,
         cx: &mut Context,
     ) -> bool {
         loop {
             let state = &self.channel_row(channel).state;
-            let entries = match line {
+            let entries = match list {
                 PurgedList::Delayed => state.delayed.after(*after),
                 PurgedList::Waiting => state.waiting.after(*after),
                 PurgedList::InFlight => state.in_flight.after(*after),
             };
             let entries: Vec<ItemEntry> = entries.take(LISTED).collect();
             if entries.is_empty() {
-                let Some(next) = task.action.list_after(*line) else { return true };
-                (*line, *after) = (next, None);
+                let Some(next) = task.action.list_after(*list) else { return true };
+                (*list, *after) = (next, None);
             }
             for entry in entries {
                 if cx.work.left() <= task.spare {

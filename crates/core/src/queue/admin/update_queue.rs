@@ -6,7 +6,7 @@ use willow_model::Revision;
 use crate::{
     Context, Reply,
     ids::Selector,
-    queue::{Error, Queues, state::rows::QueueRow, validate},
+    queue::{Error, Queues, reads::view::queue_view, state::rows::QueueRow, validate},
     table::Slot,
     types::{
         queue::{NO_MAX_BYTES, QueueConfig},
@@ -68,7 +68,7 @@ impl Queues {
         row.revision = revision;
         self.trim_dead_letters(slot, max_dead_letters, cx);
         self.trim_finished(slot, cx);
-        Ok(Outcome::Queue(Box::new(self.queue_view(slot))).into())
+        Ok(Outcome::Queue(Box::new(queue_view(self, slot))).into())
     }
 
     pub(in crate::queue) fn check_revision(

@@ -17,7 +17,10 @@ use crate::{
     payload::Blob,
     queue::{
         GroupConflict, ItemState, Queues, WorkResult,
-        reads::{finished_items::or_ordered_by, view::state_of},
+        reads::{
+            finished_items::or_ordered_by,
+            view::{named_dependents, state_of},
+        },
         validate,
     },
     table::Slot,
@@ -127,7 +130,7 @@ impl ItemGroup {
 
 impl Queues {
     pub(super) fn group_view(&self, group: &ItemGroup, now_ms: u64) -> ItemGroupView {
-        group.view(self.named_dependents(group.id), now_ms)
+        group.view(named_dependents(self, group.id), now_ms)
     }
 
     fn member_view(&self, index: u32, id: Id) -> MemberView {

@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
-use super::Services;
+use super::{Services, needs::next_claim};
 use crate::{
     answer::Lookup,
     limiter::{AwaitedPosition, BlockedItems, BucketId, BucketOfLimit, BucketView, Limiter},
@@ -154,7 +154,7 @@ impl CauseSearch {
                     && !taints.is_empty()
                 {
                     *tainted.entry(taints.into_owned()).or_default() += items;
-                } else if let Some((id, bucket)) = queues.limit_before(*slot, space.limiter, lookup) {
+                } else if let Some((id, bucket)) = limit_before(queues, *slot, space.limiter, lookup) {
                     let limited = self.untried.entry(id).or_insert_with(|| Candidate {
                         blocker: Blocker::Limit(bucket),
                         waiting: 0,
@@ -201,7 +201,7 @@ impl CauseSearch {
                 waiting: 0,
                 queues: Vec::new(),
             });
-            let blocked = space.queues.blocked_by(awaited.id);
+            let blocked = blocked_channels(space.queues, awaited.id);
             let mut sets = 0;
             for (queue, items) in blocked {
                 sets += 1;
@@ -259,18 +259,21 @@ impl Candidate {
     }
 }
 
-impl Queues {
-    /// The queues with channels that a limit has blocked, and how many items wait in them.
-    pub(crate) fn blocked_by(&self, bucket: Id) -> impl Iterator<Item = (&QueueRow, u64)> {
-        self.blocked_sets.closed_by(bucket).map(|(queue, blocked_by)| {
-            (self.queue_row(queue), self.state(queue).pools.blocked_set(blocked_by).map_or(0, |set| set.items()))
-        })
-    }
+/// The queues with channels that a limit has blocked, and how many items wait in them.
+fn blocked_channels(queues: &Queues, bucket: Id) -> impl Iterator<Item = (&QueueRow, u64)> {
+    queues.blocked_sets.closed_by(bucket).map(|(queue, blocked_by)| {
+        (queues.queue_row(queue), queues.state(queue).pools.blocked_set(blocked_by).map_or(0, |set| set.items()))
+    })
+}
 
-    /// The limit that has no capacity for the next item of a channel.
-    fn limit_before(&self, slot: Slot<Channel>, limiter: &Limiter, lookup: Lookup<'_>) -> Option<(Id, BucketOfLimit)> {
-        limiter.limit_in_the_way(&self.next_claim(slot)?, lookup)
-    }
+/// The limit that has no capacity for the next item of a channel.
+fn limit_before(
+    queues: &Queues,
+    slot: Slot<Channel>,
+    limiter: &Limiter,
+    lookup: Lookup<'_>,
+) -> Option<(Id, BucketOfLimit)> {
+    limiter.limit_in_the_way(&next_claim(queues, slot)?, lookup)
 }
 
 /// Joins the causes of several spaces.
@@ -282,6 +285,6 @@ pub(in crate::queue) fn join(causes: &mut Vec<Cause>, others: &[Cause]) {
 
 impl BlockedItems for Queues {
     fn items_blocked_by(&self, bucket: BucketId) -> u64 {
-        self.blocked_by(bucket).map(|(_, items)| items).sum()
+        blocked_channels(self, bucket).map(|(_, items)| items).sum()
     }
 }

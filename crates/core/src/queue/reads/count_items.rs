@@ -16,7 +16,7 @@ use crate::{
             },
         },
     },
-    table::Slot,
+    table::{Slot, Table},
 };
 
 /// Asks how many items that match are in these states.
@@ -81,7 +81,7 @@ impl Answer for CountItems {
                 (*state, *after) = (0, None);
                 continue;
             };
-            let entries = queues.line(channel, *of).map(|line| line.after(*after));
+            let entries = list_in_state(&queues.channels, channel, *of).map(|list| list.after(*after));
             for entry in entries.into_iter().flatten() {
                 if rows == 0 {
                     return Ok(Step::Continue);
@@ -100,19 +100,21 @@ impl Answer for CountItems {
 impl CountItems {
     /// The number of items in a channel. No item need be read for this.
     fn count_in(&self, queues: &Queues, channel: u32) -> u64 {
-        self.states.iter().filter_map(|of| queues.line(channel, *of)).map(|line| line.len() as u64).sum()
+        self.states
+            .iter()
+            .filter_map(|of| list_in_state(&queues.channels, channel, *of))
+            .map(|list| list.len() as u64)
+            .sum()
     }
 }
 
-impl Queues {
-    /// The items of a channel that are in this state.
-    pub(in crate::queue) fn line(&self, channel: u32, state: ItemState) -> Option<&ItemList> {
-        let lines = &self.channel_row(Slot::<Channel>::of_doc(channel)).state;
-        match state {
-            ItemState::Waiting => Some(&lines.waiting),
-            ItemState::Delayed => Some(&lines.delayed),
-            ItemState::InFlight => Some(&lines.in_flight),
-            ItemState::Dead | ItemState::Cancelled => None,
-        }
+/// The items of a channel that are in this state.
+pub(super) fn list_in_state(channels: &Table<Channel>, channel: u32, state: ItemState) -> Option<&ItemList> {
+    let lists = &channels[Slot::<Channel>::of_doc(channel)].state;
+    match state {
+        ItemState::Waiting => Some(&lists.waiting),
+        ItemState::Delayed => Some(&lists.delayed),
+        ItemState::InFlight => Some(&lists.in_flight),
+        ItemState::Dead | ItemState::Cancelled => None,
     }
 }

@@ -25,7 +25,7 @@ use crate::{
             rows::{BlockedBy, Channel, Item, PoolKey, QueueRow, State, Turn},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
 };
 
 /// Asks how many waiting items are delivered before an item, if consumers take the most urgent first, and then the oldest.
@@ -101,7 +101,9 @@ impl Answer for CountItemsAhead {
                     Some(item) => Some(queues.item_slot(queue, item).ok_or(Error::NoSuchItem)?),
                     None => queues.channel_row(channel).next_item(&queues.items),
                 };
-                let Some(turn) = item.and_then(|item| queues.count_in_channel(channel, item, &mut count.ahead)) else {
+                let Some(turn) = item.and_then(|item| {
+                    count_in_channel(&queues.channels, &queues.items, channel, item, &mut count.ahead)
+                }) else {
                     return Ok(Step::Done(None));
                 };
                 count.turn = Some(turn);
@@ -109,91 +111,101 @@ impl Answer for CountItemsAhead {
             }
         };
         let query = self.query.clone().map(selection).map(|query| queues.state(queue).index.compile(&query));
-        let is_done = queues.count_in_queue(queue, channel, (turn, query.as_ref()), count, lookup.rows);
+        let is_done = count_in_queue(queues, queue, channel, (turn, query.as_ref()), count, lookup.rows);
         Ok(if is_done { Step::Done(Some(count.ahead)) } else { Step::Continue })
     }
 }
 
-impl Queues {
-    /// Counts the items before this one in its channel. Returns the turn up to which those of other channels come before it, or
-    /// `None` if it does not wait.
-    fn count_in_channel(&self, channel: Slot<Channel>, item: Slot<Item>, ahead: &mut ItemsAhead) -> Option<Turn> {
-        let row = self.item_row(item);
-        if !matches!(row.state, State::Waiting) || row.channel != channel {
-            return None;
+/// Counts the items before this one in its channel. Returns the turn up to which those of other channels come before it, or
+/// `None` if it does not wait.
+fn count_in_channel(
+    channels: &Table<Channel>,
+    items: &Table<Item>,
+    channel: Slot<Channel>,
+    item: Slot<Item>,
+    ahead: &mut ItemsAhead,
+) -> Option<Turn> {
+    let row = &items[item];
+    if !matches!(row.state, State::Waiting) || row.channel != channel {
+        return None;
+    }
+    // If a newer item goes first in the channel, this one has to wait for the turn of that one.
+    let channel = &channels[channel];
+    let mut turn = row.turn(Some(channel));
+    for entry in channel.state.waiting.iter().take_while(|entry| entry.item != item) {
+        if ahead.in_channel == COUNTED_MAX {
+            ahead.more = true;
+            break;
         }
-        // If a newer item goes first in the channel, this one has to wait for the turn of that one.
-        let channel = self.channel_row(channel);
-        let mut turn = row.turn(Some(channel));
-        for entry in channel.state.waiting.iter().take_while(|entry| entry.item != item) {
-            if ahead.in_channel == COUNTED_MAX {
-                ahead.more = true;
+        ahead.in_channel += 1;
+        turn = turn.max(items[entry.item].turn(Some(channel)));
+    }
+    ahead.in_queue = ahead.in_channel;
+    Some(turn)
+}
+
+/// Continues with the items of other channels. Returns whether the count is complete.
+fn count_in_queue(
+    queues: &Queues,
+    queue: Slot<QueueRow>,
+    channel: Slot<Channel>,
+    (turn, query): (Turn, Option<&Compiled>),
+    count: &mut AheadCount,
+    rows: usize,
+) -> bool {
+    let state @ QueueState { pools, index, pauses, .. } = queues.state(queue);
+    let is_tainted = !state.taints_of(channel, queues.channel_row(channel)).is_empty();
+    let rows_of_pauses = pauses.rows_per_test();
+    let rows_per_channel = 1 + rows_of_pauses + state.rows_of_query_taints();
+    let stop_at = count.looked_at + rows;
+    // Paused channels are in the last pools.
+    let pools = pools.from(count.at.0).take_while(|(key, _)| !matches!(key.blocked_by, Some(BlockedBy::Pause(_))));
+    for (key, pool) in pools {
+        if key > count.at.0 {
+            count.at = (key, START);
+        }
+        count.looked_at += 1;
+        let (from, to) = (count.at.1, (turn.0, turn.1, Slot::MIN));
+        let is_read = from < to && (is_tainted || !key.tainted);
+        let channels = is_read.then(|| pool.in_order(ChannelOrder::Priority).range((Excluded(from), Excluded(to))));
+        for rank in channels.into_iter().flatten() {
+            let other = rank.2;
+            count.at.1 = *rank;
+            count.looked_at += rows_per_channel;
+            let is_counted = other != channel
+                && query.is_none_or(|query| index.matches(other.doc(), query))
+                && pauses_of(&queues.channels, &queues.queue_states, other).next().is_none()
+                && (is_tainted || state.query_taints_of(other).next().is_none());
+            if is_counted {
+                count_before(&queues.channels, &queues.items, other, turn, count);
+            }
+            if count.is_full() || count.looked_at >= stop_at {
                 break;
             }
-            ahead.in_channel += 1;
-            turn = turn.max(self.item_row(entry.item).turn(Some(channel)));
         }
-        ahead.in_queue = ahead.in_channel;
-        Some(turn)
-    }
-
-    /// Continues with the items of other channels. Returns whether the count is complete.
-    fn count_in_queue(
-        &self,
-        queue: Slot<QueueRow>,
-        channel: Slot<Channel>,
-        (turn, query): (Turn, Option<&Compiled>),
-        count: &mut AheadCount,
-        rows: usize,
-    ) -> bool {
-        let state @ QueueState { pools, index, pauses, .. } = self.state(queue);
-        let is_tainted = !state.taints_of(channel, self.channel_row(channel)).is_empty();
-        let rows_of_pauses = pauses.rows_per_test();
-        let rows_per_channel = 1 + rows_of_pauses + state.rows_of_query_taints();
-        let stop_at = count.looked_at + rows;
-        // Paused channels are in the last pools.
-        let pools = pools.from(count.at.0).take_while(|(key, _)| !matches!(key.blocked_by, Some(BlockedBy::Pause(_))));
-        for (key, pool) in pools {
-            if key > count.at.0 {
-                count.at = (key, START);
-            }
-            count.looked_at += 1;
-            let (from, to) = (count.at.1, (turn.0, turn.1, Slot::MIN));
-            let is_read = from < to && (is_tainted || !key.tainted);
-            let channels = is_read.then(|| pool.in_order(ChannelOrder::Priority).range((Excluded(from), Excluded(to))));
-            for rank in channels.into_iter().flatten() {
-                let other = rank.2;
-                count.at.1 = *rank;
-                count.looked_at += rows_per_channel;
-                let is_counted = other != channel
-                    && query.is_none_or(|query| index.matches(other.doc(), query))
-                    && pauses_of(&self.channels, &self.queue_states, other).next().is_none()
-                    && (is_tainted || state.query_taints_of(other).next().is_none());
-                if is_counted {
-                    self.count_before(other, turn, count);
-                }
-                if count.is_full() || count.looked_at >= stop_at {
-                    break;
-                }
-            }
-            if count.is_full() {
-                count.ahead.more = true;
-                return true;
-            }
-            if count.looked_at >= stop_at {
-                return false;
-            }
+        if count.is_full() {
+            count.ahead.more = true;
+            return true;
         }
-        true
+        if count.looked_at >= stop_at {
+            return false;
+        }
     }
+    true
+}
 
-    /// Counts the items of a channel that are delivered before this turn comes.
-    fn count_before(&self, channel: Slot<Channel>, turn: Turn, count: &mut AheadCount) {
-        let channel = self.channel_row(channel);
-        let items = channel.state.waiting.iter().map(|entry| self.item_row(entry.item));
-        let left = usize::try_from(COUNTED_MAX - count.ahead.in_queue).unwrap_or(usize::MAX);
-        let items = items.take(left).take_while(|item| item.turn(Some(channel)) < turn).count();
-        count.looked_at += items;
-        count.ahead.in_queue += items as u64;
-    }
+/// Counts the items of a channel that are delivered before this turn comes.
+fn count_before(
+    channels: &Table<Channel>,
+    item_table: &Table<Item>,
+    channel: Slot<Channel>,
+    turn: Turn,
+    count: &mut AheadCount,
+) {
+    let channel = &channels[channel];
+    let items = channel.state.waiting.iter().map(|entry| &item_table[entry.item]);
+    let left = usize::try_from(COUNTED_MAX - count.ahead.in_queue).unwrap_or(usize::MAX);
+    let items = items.take(left).take_while(|item| item.turn(Some(channel)) < turn).count();
+    count.looked_at += items;
+    count.ahead.in_queue += items as u64;
 }

@@ -17,10 +17,11 @@ use crate::{
         },
         state::{
             query_taints::tolerates,
+            queues::QueueStates,
             rows::{BlockedBy, Channel, QueueRow},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::dequeue::Toleration,
 };
 
@@ -37,17 +38,15 @@ pub(crate) struct WorkerDemand<'a> {
     recent: BTreeMap<Slot<QueueRow>, Vec<(Compiled, &'a [Toleration])>>,
 }
 
-impl Queues {
-    pub(crate) fn worker_demand(&self, now_ms: u64) -> WorkerDemand<'_> {
-        let mut work = Work::default();
-        work.allow(limits::READ_ROWS);
-        WorkerDemand { queues: self, now_ms, work, recent: BTreeMap::new() }
-    }
+pub(in crate::queue) fn worker_demand(queues: &Queues, now_ms: u64) -> WorkerDemand<'_> {
+    let mut work = Work::default();
+    work.allow(limits::READ_ROWS);
+    WorkerDemand { queues, now_ms, work, recent: BTreeMap::new() }
+}
 
-    /// Whether some queue has a channel that is neither empty nor known to be blocked.
-    pub(crate) fn has_backlog(&self) -> bool {
-        self.queues.iter().take(SAMPLE).any(|(slot, _)| self.state(slot).pools.has_candidates())
-    }
+/// Whether some queue has a channel that is neither empty nor known to be blocked.
+pub(in crate::queue) fn has_backlog(queue_rows: &Table<QueueRow>, states: &QueueStates) -> bool {
+    queue_rows.iter().take(SAMPLE).any(|(slot, _)| states[slot].pools.has_candidates())
 }
 
 impl WorkerDemand<'_> {

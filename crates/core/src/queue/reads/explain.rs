@@ -6,7 +6,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::Query;
 
-use super::Services;
+use super::{
+    Services,
+    needs::next_claim,
+    view::{channel_view, item_view, named_dependents},
+};
 use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::{Claim, Limiter, Selector},
@@ -130,14 +134,14 @@ impl Answer for ExplainChannel {
         let queues = space.queues;
         let queue = queues.queue_to_read(&self.queue)?;
         let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
-        let mut reasons = queues.line_reasons(slot, lookup.now_ms);
+        let mut reasons = item_reasons(queues, slot, lookup.now_ms);
         let before = reasons.len();
         let (queries, ends_ms): (Vec<_>, Vec<_>) =
-            queues.pauses_over(queue, slot).map(|pause| (pause.query.clone(), pause.until_ms)).unzip();
+            pauses_over(queues, queue, slot).map(|pause| (pause.query.clone(), pause.until_ms)).unzip();
         reasons.extend((!queries.is_empty()).then_some(Reason::Paused(queries)));
         let last_end_ms = ends_ms.iter().flatten().max().filter(|_| !ends_ms.contains(&None));
         let pause_ends_in_ms = last_end_ms.map(|end_ms| end_ms.saturating_sub(lookup.now_ms));
-        reasons.extend(queues.limit_reason(slot, space.limiter, lookup.now_ms));
+        reasons.extend(limit_reason(queues, slot, space.limiter, lookup.now_ms));
         // The following reasons only exclude some consumers.
         let eligible = before == 0 && reasons.is_empty();
         let (row, state) = (queues.channel_row(slot), queues.state(queue));
@@ -153,7 +157,7 @@ impl Answer for ExplainChannel {
         if matching_consumers == 0 {
             reasons.push(Reason::NoConsumerMatches { waiting: state.groups.waiting() as u64 });
         }
-        let channel = queues.channel_view(slot, lookup.now_ms);
+        let channel = channel_view(queues.channel_row(slot), &queues.items, lookup.now_ms);
         let revision = lookup.revision;
         Ok(Step::Done(ChannelExplanation {
             revision,
@@ -166,51 +170,50 @@ impl Answer for ExplainChannel {
     }
 }
 
-impl Queues {
-    /// Reasons that come from the channel's own items.
-    fn line_reasons(&self, slot: Slot<Channel>, now_ms: u64) -> Vec<Reason> {
-        let channel = self.channel_row(slot);
-        let state = &channel.state;
-        let delayed = || state.delayed.iter().take(limits::READ_ROWS).map(|entry| self.item_row(entry.item));
-        let due_ms = delayed().filter(|item| item.waits_for().is_empty()).filter_map(|item| match item.state {
-            State::Delayed { due_ms } => Some(due_ms),
-            State::Waiting | State::InFlight(_) => None,
-        });
-        let not_due = |due_ms: u64| Reason::NotDue { due_in_ms: due_ms.saturating_sub(now_ms) };
-        let others: BTreeSet<_> = delayed().flat_map(Item::waits_for).take(NAMED).collect();
-        let groups = others.iter().filter_map(|other| self.item_groups.by_id(**other));
-        let groups: Vec<_> = groups.map(|group| group.view(self.named_dependents(group.id), now_ms)).collect();
-        let describe =
-            |other| (self.item_view(other, now_ms).only_with(false), self.queue_of(self.item_row(other)).name.clone());
-        let (items, queues): (Vec<_>, _) =
-            others.into_iter().filter_map(|other| self.items.slot(other)).map(describe).unzip();
-        let after = (!items.is_empty() || !groups.is_empty()).then_some(Reason::After { items, queues, groups });
-        // In a channel that is done in order, the first item holds back the others until it is due.
-        if let Some(first) = channel.holding_back(&self.items).filter(|_| channel.next_item(&self.items).is_none()) {
-            let due_ms = if let State::Delayed { due_ms } = first.state { due_ms } else { now_ms };
-            return vec![after.filter(|_| !first.waits_for().is_empty()).unwrap_or_else(|| not_due(due_ms))];
-        }
-        let idle = match due_ms.min() {
-            Some(due_ms) => Some(not_due(due_ms)),
-            None => after.is_none().then_some(Reason::Empty),
-        };
-        let idle = idle.filter(|_| state.waiting.is_empty());
-        // An item that is due, in a channel that is in no pool, waits until the one in flight is done.
-        let serial = (!state.waiting.is_empty() && state.pool_entry.is_none())
-            .then(|| Reason::InFlight { items: state.in_flight.len() as u64 });
-        idle.into_iter().chain(after.filter(|_| state.waiting.is_empty())).chain(serial).collect()
+/// Reasons that come from the channel's own items.
+fn item_reasons(queues: &Queues, slot: Slot<Channel>, now_ms: u64) -> Vec<Reason> {
+    let channel = queues.channel_row(slot);
+    let state = &channel.state;
+    let delayed = || state.delayed.iter().take(limits::READ_ROWS).map(|entry| queues.item_row(entry.item));
+    let due_ms = delayed().filter(|item| item.waits_for().is_empty()).filter_map(|item| match item.state {
+        State::Delayed { due_ms } => Some(due_ms),
+        State::Waiting | State::InFlight(_) => None,
+    });
+    let not_due = |due_ms: u64| Reason::NotDue { due_in_ms: due_ms.saturating_sub(now_ms) };
+    let others: BTreeSet<_> = delayed().flat_map(Item::waits_for).take(NAMED).collect();
+    let groups = others.iter().filter_map(|other| queues.item_groups.by_id(**other));
+    let groups: Vec<_> = groups.map(|group| group.view(named_dependents(queues, group.id), now_ms)).collect();
+    let describe = |other| {
+        (item_view(queues, other, now_ms).only_with(false), queues.queue_of(queues.item_row(other)).name.clone())
+    };
+    let (items, names): (Vec<_>, _) =
+        others.into_iter().filter_map(|other| queues.items.slot(other)).map(describe).unzip();
+    let after = (!items.is_empty() || !groups.is_empty()).then_some(Reason::After { items, queues: names, groups });
+    // In a channel that is done in order, the first item holds back the others until it is due.
+    if let Some(first) = channel.holding_back(&queues.items).filter(|_| channel.next_item(&queues.items).is_none()) {
+        let due_ms = if let State::Delayed { due_ms } = first.state { due_ms } else { now_ms };
+        return vec![after.filter(|_| !first.waits_for().is_empty()).unwrap_or_else(|| not_due(due_ms))];
     }
+    let idle = match due_ms.min() {
+        Some(due_ms) => Some(not_due(due_ms)),
+        None => after.is_none().then_some(Reason::Empty),
+    };
+    let idle = idle.filter(|_| state.waiting.is_empty());
+    // An item that is due, in a channel that is in no pool, waits until the one in flight is done.
+    let serial = (!state.waiting.is_empty() && state.pool_entry.is_none())
+        .then(|| Reason::InFlight { items: state.in_flight.len() as u64 });
+    idle.into_iter().chain(after.filter(|_| state.waiting.is_empty())).chain(serial).collect()
+}
 
-    /// All pauses that stop the deliveries of a channel.
-    fn pauses_over(&self, queue: Slot<QueueRow>, slot: Slot<Channel>) -> impl Iterator<Item = &PauseRow> {
-        let ids: Vec<_> = pauses_of(&self.channels, &self.queue_states, slot).collect();
-        let pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Dequeue);
-        pauses.filter(move |pause| pause.query.is_none() || ids.contains(&pause.id))
-    }
+/// All pauses that stop the deliveries of a channel.
+fn pauses_over(queues: &Queues, queue: Slot<QueueRow>, slot: Slot<Channel>) -> impl Iterator<Item = &PauseRow> {
+    let ids: Vec<_> = pauses_of(&queues.channels, &queues.queue_states, slot).collect();
+    let pauses = queues.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Dequeue);
+    pauses.filter(move |pause| pause.query.is_none() || ids.contains(&pause.id))
+}
 
-    fn limit_reason(&self, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<Reason> {
-        let Claim { counter, demand, waiter } = self.next_claim(slot)?;
-        let blocking = limiter.explain_claim(&counter, &demand, waiter, now_ms);
-        (!blocking.is_empty()).then_some(Reason::Limited(blocking))
-    }
+fn limit_reason(queues: &Queues, slot: Slot<Channel>, limiter: &Limiter, now_ms: u64) -> Option<Reason> {
+    let Claim { counter, demand, waiter } = next_claim(queues, slot)?;
+    let blocking = limiter.explain_claim(&counter, &demand, waiter, now_ms);
+    (!blocking.is_empty()).then_some(Reason::Limited(blocking))
 }

@@ -2,15 +2,16 @@
 
 use willow_model::{ValueRef, fields};
 
+use super::view::oldest_waiting;
 use crate::{
     queue::{
-        Death, ItemState, PauseKind, Queues,
+        Death, ItemState, PauseKind, QueueState,
         state::{
             item_fields::of_item,
-            rows::{Channel, DeadLetter, QueueRow},
+            rows::{Channel, DeadLetter, Item, QueueRow},
         },
     },
-    table::Slot,
+    table::Table,
 };
 
 impl ItemState {
@@ -37,65 +38,59 @@ pub(in crate::queue) fn of_dead_letter<'a>(letter: &'a DeadLetter, field: &str, 
     }
 }
 
-impl Queues {
-    /// The value of a key or a field of a dead letter.
-    pub(in crate::queue) fn value_of_dead_letter(
-        &self,
-        slot: Slot<DeadLetter>,
-        key: &str,
-        at_ms: u64,
-    ) -> Option<ValueRef<'_>> {
-        let letter = self.dead_letter(slot);
-        match fields::field(key) {
-            Some(field) => of_dead_letter(letter, field, at_ms),
-            None => letter.key_values.get(key),
+/// The value of a key or a field of a dead letter.
+pub(in crate::queue) fn value_of_dead_letter<'a>(
+    letter: &'a DeadLetter,
+    key: &str,
+    at_ms: u64,
+) -> Option<ValueRef<'a>> {
+    match fields::field(key) {
+        Some(field) => of_dead_letter(letter, field, at_ms),
+        None => letter.key_values.get(key),
+    }
+}
+
+/// A field of a channel.
+pub(super) fn field_of_channel<'a>(
+    channel: &'a Channel,
+    items: &'a Table<Item>,
+    field: &str,
+    at_ms: u64,
+) -> Option<ValueRef<'a>> {
+    let since = |then_ms: u64| at_ms.saturating_sub(then_ms);
+    let number = match field {
+        "waiting" => channel.state.waiting.len() as u64,
+        "delayed" => channel.state.delayed.len() as u64,
+        "in_flight" => channel.state.in_flight.len() as u64,
+        "oldest_waiting_ms" => since(oldest_waiting(items, channel)?),
+        "idle_ms" => since(channel.last_delivery()?),
+        "revision" => channel.revision.0,
+        _ => return None,
+    };
+    Some(ValueRef::U64(number))
+}
+
+/// A field of a queue.
+pub(super) fn field_of_queue<'a>(row: &'a QueueRow, state: &'a QueueState, field: &str) -> Option<ValueRef<'a>> {
+    let number = match field {
+        "state" => {
+            let state = match () {
+                () if row.deleting && row.moved_to.is_none() => "deleting",
+                () if row.paused_whole(PauseKind::Dequeue) => "paused",
+                () if row.paused_whole(PauseKind::Enqueue) => "draining",
+                () => "active",
+            };
+            return Some(ValueRef::String(state));
         }
-    }
-
-    /// A field of a channel.
-    pub(in crate::queue) fn field_of_channel(
-        &self,
-        slot: Slot<Channel>,
-        field: &str,
-        at_ms: u64,
-    ) -> Option<ValueRef<'_>> {
-        let channel = self.channel_row(slot);
-        let since = |then_ms: u64| at_ms.saturating_sub(then_ms);
-        let number = match field {
-            "waiting" => channel.state.waiting.len() as u64,
-            "delayed" => channel.state.delayed.len() as u64,
-            "in_flight" => channel.state.in_flight.len() as u64,
-            "oldest_waiting_ms" => since(self.oldest_waiting(channel)?),
-            "idle_ms" => since(channel.last_delivery()?),
-            "revision" => channel.revision.0,
-            _ => return None,
-        };
-        Some(ValueRef::U64(number))
-    }
-
-    /// A field of a queue.
-    pub(in crate::queue) fn field_of_queue(&self, slot: Slot<QueueRow>, field: &str) -> Option<ValueRef<'_>> {
-        let (row, state) = (self.queue_row(slot), self.state(slot));
-        let number = match field {
-            "state" => {
-                let state = match () {
-                    () if row.deleting && row.moved_to.is_none() => "deleting",
-                    () if row.paused_whole(PauseKind::Dequeue) => "paused",
-                    () if row.paused_whole(PauseKind::Enqueue) => "draining",
-                    () => "active",
-                };
-                return Some(ValueRef::String(state));
-            }
-            "waiting" => state.counts.waiting,
-            "delayed" => state.counts.delayed,
-            "in_flight" => state.counts.in_flight,
-            "channels" => state.index.len() as u64,
-            "data_bytes" => state.data_bytes,
-            "dead_letters" => state.dead_letters_by_age.len() as u64,
-            "consumers_waiting" => state.consumers_waiting(),
-            "revision" => row.revision.0,
-            _ => return None,
-        };
-        Some(ValueRef::U64(number))
-    }
+        "waiting" => state.counts.waiting,
+        "delayed" => state.counts.delayed,
+        "in_flight" => state.counts.in_flight,
+        "channels" => state.index.len() as u64,
+        "data_bytes" => state.data_bytes,
+        "dead_letters" => state.dead_letters_by_age.len() as u64,
+        "consumers_waiting" => state.consumers_waiting(),
+        "revision" => row.revision.0,
+        _ => return None,
+    };
+    Some(ValueRef::U64(number))
 }

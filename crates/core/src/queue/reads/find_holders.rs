@@ -12,6 +12,7 @@ use crate::{
         Queues,
         state::rows::{Channel, State},
     },
+    table::Table,
 };
 
 /// Asks who uses up a limit.
@@ -94,7 +95,7 @@ impl Answer for FindHolders {
         let users = space.limiter.users_of(&self.bucket, search.next, lookup.rows, HOLDERS_NAMED);
         for user in users.found {
             let held = |amount, kind| Holder { key_values: user.key_values.clone(), amount, kind };
-            search.holders.extend(space.queues.in_flight_under(&user.key_values, user.unit.as_deref(), lookup.now_ms));
+            search.holders.extend(in_flight_under(space.queues, &user.key_values, user.unit.as_deref(), lookup.now_ms));
             let expires_in_ms = |ends_ms: u64| ends_ms.saturating_sub(lookup.now_ms);
             let hold = |UsersHold { amount, since_ms, expires_ms, owner, .. }| {
                 let held_for_ms = since_ms.map(|since_ms| lookup.now_ms.saturating_sub(since_ms));
@@ -120,33 +121,31 @@ impl Answer for FindHolders {
     }
 }
 
-impl Queues {
-    /// The channel whose items in flight a counter counts.
-    pub(in crate::queue) fn channel_of_counter(&self, counter: &KeyValues) -> Option<&Channel> {
-        let ValueRef::String(queue) = counter.get(reserved::QUEUE_NAME)? else { return None };
-        let pairs = counter.iter().filter(|(key, _)| *key != reserved::QUEUE_NAME);
-        let key_values = KeyValues::collect(Origin::Willow, pairs.map(|(key, value)| (key, value.to_value()))).ok()?;
-        self.channels.by_key(&Id::derive(Kind::Channel, Some(queue_id(queue)), key_values.as_bytes()))
-    }
+/// The channel whose items in flight a counter counts.
+pub(super) fn channel_of_counter<'a>(channels: &'a Table<Channel>, counter: &KeyValues) -> Option<&'a Channel> {
+    let ValueRef::String(queue) = counter.get(reserved::QUEUE_NAME)? else { return None };
+    let pairs = counter.iter().filter(|(key, _)| *key != reserved::QUEUE_NAME);
+    let key_values = KeyValues::collect(Origin::Willow, pairs.map(|(key, value)| (key, value.to_value()))).ok()?;
+    channels.by_key(&Id::derive(Kind::Channel, Some(queue_id(queue)), key_values.as_bytes()))
+}
 
-    /// The first items in flight that this counter counts.
-    fn in_flight_under(&self, counter: &KeyValues, unit: Option<&str>, now_ms: u64) -> Vec<Holder> {
-        let Some(channel) = self.channel_of_counter(counter) else { return Vec::new() };
-        let (queue, key_values) = (&*self.queue_row(channel.queue).name, &channel.key_values);
-        let holder = |item: &crate::queue::state::rows::Item| {
-            let State::InFlight(lease) = &item.state else { return None };
-            let is_last = lease.token.revision == channel.delivered;
-            let kind = HolderKind::Item {
-                queue: queue.into(),
-                item: item.id,
-                consumer: lease.consumer.clone(),
-                held_for_ms: is_last.then(|| now_ms.saturating_sub(channel.delivered_ms)),
-                expires_in_ms: lease.expires_ms.saturating_sub(now_ms),
-            };
-            let amount = item.demand().of(unit);
-            (amount > 0).then(|| Holder { key_values: key_values.clone(), amount, kind })
+/// The first items in flight that this counter counts.
+fn in_flight_under(queues: &Queues, counter: &KeyValues, unit: Option<&str>, now_ms: u64) -> Vec<Holder> {
+    let Some(channel) = channel_of_counter(&queues.channels, counter) else { return Vec::new() };
+    let (queue, key_values) = (&*queues.queue_row(channel.queue).name, &channel.key_values);
+    let holder = |item: &crate::queue::state::rows::Item| {
+        let State::InFlight(lease) = &item.state else { return None };
+        let is_last = lease.token.revision == channel.delivered;
+        let kind = HolderKind::Item {
+            queue: queue.into(),
+            item: item.id,
+            consumer: lease.consumer.clone(),
+            held_for_ms: is_last.then(|| now_ms.saturating_sub(channel.delivered_ms)),
+            expires_in_ms: lease.expires_ms.saturating_sub(now_ms),
         };
-        let items = channel.state.in_flight.iter().take(HOLDERS_NAMED);
-        items.filter_map(|entry| holder(self.item_row(entry.item))).collect()
-    }
+        let amount = item.demand().of(unit);
+        (amount > 0).then(|| Holder { key_values: key_values.clone(), amount, kind })
+    };
+    let items = channel.state.in_flight.iter().take(HOLDERS_NAMED);
+    items.filter_map(|entry| holder(queues.item_row(entry.item))).collect()
 }

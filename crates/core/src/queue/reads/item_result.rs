@@ -13,6 +13,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues, Revision};
 use willow_query::{Filter, Query};
 
+use super::{query_history::read_history, view::item_view};
 use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
@@ -107,7 +108,7 @@ impl Answer for GetItemResult {
             if self.wait_ms > 0 && !lookup.waits_no_longer {
                 return Ok(Step::Wait { ms: self.wait_ms });
             }
-            let view = queues.item_view(slot, lookup.now_ms);
+            let view = item_view(queues, slot, lookup.now_ms);
             return Ok(Step::Done(ItemResult::Unfinished { state: view.state, progress: view.progress }));
         }
         if let Some(row) =
@@ -131,13 +132,21 @@ impl Answer for GetItemResult {
         // The newest entries come first, so the last attempt is found, and soon if it has just ended.
         let query = Query { ids: Some(vec![self.item]), ..Query::of(self.within.clone()) };
         let mut found = None;
-        let is_complete = queues.read_history(queue, &query, before, lookup.rows, |entry, is_match| {
-            if is_match {
-                found = Some(entry.into());
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
-        });
+        let is_complete = read_history(
+            queues.state(queue),
+            &queues.histories,
+            queue,
+            &query,
+            before,
+            lookup.rows,
+            |entry, is_match| {
+                if is_match {
+                    found = Some(entry.into());
+                    return ControlFlow::Break(());
+                }
+                ControlFlow::Continue(())
+            },
+        );
         match found {
             Some(found) => Ok(Step::Done(found)),
             None if is_complete => Ok(Step::Done(dead.ok_or(Error::NoSuchItem)?)),

@@ -4,13 +4,16 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key};
 use willow_query::Query;
 
-use super::fields::of_dead_letter;
+use super::{
+    fields::{field_of_channel, field_of_queue, of_dead_letter},
+    view::{channel_view, dead_letter_view, item_view, queue_view},
+};
 use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
     paging::{Listing, PageRead, indexed::Indexed, scope, with_fields::WithFields},
     queue::{Error, ItemView, OLDEST_LOOKED_AT, Queues, state::rows::Channel},
-    table::Slot,
+    table::{Slot, Table},
     types::queue::{ChannelView, QueueView},
 };
 
@@ -36,7 +39,7 @@ impl Answer for GetQueue {
 
     fn answer(&self, (): &mut (), queues: &Queues, _: Lookup<'_>) -> Answered<QueueView> {
         let queue = queues.queue_to_read(&self.queue)?;
-        Ok(Step::Done(queues.queue_view(queue)))
+        Ok(Step::Done(queue_view(queues, queue)))
     }
 }
 
@@ -62,8 +65,10 @@ impl Answer for QueryQueues {
 
     fn answer(&self, page: &mut PageRead<QueueView>, queues: &Queues, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         // A queue that has moved is listed here, too, because it can be used from here.
-        let rows = Indexed { within: None, ..queues.collection() };
-        let field = |doc, field: &str, _| queues.field_of_queue(Slot::of_doc(doc), field);
+        let rows = Indexed { within: None, ..collection(queues) };
+        let field = |doc, field: &str, _| {
+            field_of_queue(queues.queue_row(Slot::of_doc(doc)), queues.state(Slot::of_doc(doc)), field)
+        };
         page.step(&self.query, &WithFields::new(rows, field, |_| 0), lookup)
     }
 }
@@ -93,7 +98,7 @@ impl Answer for GetChannel {
     fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<ChannelView> {
         let queue = queues.queue_to_read(&self.queue)?;
         let slot = queues.channel_of(queue, self.channel).ok_or(Error::NoSuchChannel)?;
-        Ok(Step::Done(queues.channel_view(slot, lookup.now_ms)))
+        Ok(Step::Done(channel_view(queues.channel_row(slot), &queues.items, lookup.now_ms)))
     }
 }
 
@@ -125,11 +130,13 @@ impl Answer for QueryChannels {
             scope: &scope(b"channels", queues.queue_row(queue).id),
             index: &queues.state(queue).index,
             within: None,
-            view: |doc| queues.channel_view(Slot::of_doc(doc), lookup.now_ms),
+            view: |doc| channel_view(queues.channel_row(Slot::of_doc(doc)), &queues.items, lookup.now_ms),
         };
-        let field = |doc, field: &str, at_ms| queues.field_of_channel(Slot::of_doc(doc), field, at_ms);
+        let field = |doc, field: &str, at_ms| {
+            field_of_channel(queues.channel_row(Slot::of_doc(doc)), &queues.items, field, at_ms)
+        };
         let looks_at_items = self.query.fields().any(|field| field == "oldest_waiting_ms");
-        let cost = |doc| if looks_at_items { queues.rows_of_oldest(Slot::of_doc(doc)) } else { 0 };
+        let cost = |doc| if looks_at_items { rows_of_oldest(&queues.channels, Slot::of_doc(doc)) } else { 0 };
         page.step(&self.query, &WithFields::new(channels, field, cost), lookup)
     }
 }
@@ -187,10 +194,10 @@ impl Answer for GetItem {
     fn answer(&self, (): &mut (), queues: &Queues, lookup: Lookup<'_>) -> Answered<ItemView> {
         let queue = queues.queue_to_read(&self.queue)?;
         if let Some(slot) = queues.item_slot(queue, self.item) {
-            return Ok(Step::Done(queues.item_view(slot, lookup.now_ms)));
+            return Ok(Step::Done(item_view(queues, slot, lookup.now_ms)));
         }
         let slot = queues.dead_letters.slot(&self.item).filter(|slot| queues.dead_letter(*slot).queue == queue);
-        Ok(Step::Done(queues.dead_letter_view(slot.ok_or(Error::NoSuchItem)?, lookup.now_ms)))
+        Ok(Step::Done(dead_letter_view(queues, slot.ok_or(Error::NoSuchItem)?, lookup.now_ms)))
     }
 }
 
@@ -224,18 +231,16 @@ impl Answer for QueryDeadLetters {
             scope: &scope(b"dead letters", queues.queue_row(queue).id),
             index: &queues.state(queue).dead_letter_index,
             within: None,
-            view: |doc| queues.dead_letter_view(Slot::of_doc(doc), lookup.now_ms).only_with(self.with_data),
+            view: |doc| dead_letter_view(queues, Slot::of_doc(doc), lookup.now_ms).only_with(self.with_data),
         };
         let field = |doc, field: &str, at_ms| of_dead_letter(queues.dead_letter(Slot::of_doc(doc)), field, at_ms);
         page.step(&self.query, &WithFields::new(dead_letters, field, |_| 0), lookup)
     }
 }
 
-impl Queues {
-    /// Items that are read to find the oldest waiting one. The channel may be gone.
-    pub(in crate::queue) fn rows_of_oldest(&self, channel: Slot<Channel>) -> usize {
-        self.channels.get(channel).map_or(0, |channel| channel.state.waiting.len().min(OLDEST_LOOKED_AT))
-    }
+/// Items that are read to find the oldest waiting one. The channel may be gone.
+pub(super) fn rows_of_oldest(channels: &Table<Channel>, channel: Slot<Channel>) -> usize {
+    channels.get(channel).map_or(0, |channel| channel.state.waiting.len().min(OLDEST_LOOKED_AT))
 }
 
 impl QueryQueues {
@@ -243,10 +248,8 @@ impl QueryQueues {
     pub(crate) const SCOPE: &[u8] = b"queues";
 }
 
-impl Queues {
-    /// The queues, as a source of pages.
-    pub(crate) fn collection(&self) -> Indexed<'_, impl Fn(u32) -> QueueView> {
-        let view = |doc| self.queue_view(Slot::of_doc(doc));
-        Indexed { scope: QueryQueues::SCOPE, index: self.directory.index(), within: self.directory.only_here(), view }
-    }
+/// The queues, as a source of pages.
+pub(in crate::queue) fn collection(queues: &Queues) -> Indexed<'_, impl Fn(u32) -> QueueView> {
+    let view = |doc| queue_view(queues, Slot::of_doc(doc));
+    Indexed { scope: QueryQueues::SCOPE, index: queues.directory.index(), within: queues.directory.only_here(), view }
 }

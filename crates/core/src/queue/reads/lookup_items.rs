@@ -8,7 +8,7 @@
 //! values of the item and its id instead.
 
 mod count;
-mod facets;
+pub(in crate::queue) mod facets;
 mod pick;
 mod scan;
 mod selection;
@@ -37,9 +37,9 @@ use crate::{
     },
     table::Slot,
 };
-use count::ItemCount;
-use pick::ItemPick;
-use scan::ItemScan;
+use count::{ItemCount, count_on};
+use pick::{ItemPick, begin_pick, items_after, pick_on};
+use scan::{ItemScan, scan_for_page, scan_items_on, scan_to_count, show_found, walk_or_scan};
 use selection::{Places, Selection};
 
 /// Items and channels that may be read for a page or a count. After that, the page ends early, and the count is an
@@ -144,21 +144,21 @@ impl Source<ItemView> for LiveItems<'_> {
         let mut rows = lookup.rows;
         let mut search = match page.take_search() {
             Some(search) => Some(*search),
-            None => queues.begin_items(&mut selection, page, lookup)?,
+            None => begin_items(&mut selection, page, lookup)?,
         };
         page.at_ms = Some(selection.at_ms);
         while let Some(going) = search {
             if rows == 0 {
-                let search = queues.walk_or_scan(&selection, going, page);
+                let search = walk_or_scan(&selection, going, page);
                 page.keep_search(Box::new(search));
                 return Ok(Step::Continue);
             }
             search = match going {
-                ItemSearch::Walk(walk) => queues.walk_on(&selection, walk, page, lookup, &mut rows),
-                ItemSearch::Pick(pick) => queues.pick_on(&selection, pick, page, lookup, &mut rows),
-                ItemSearch::Count(count) => queues.count_on(&selection, count, page, &mut rows),
-                ItemSearch::Scan(scan) => queues.scan_items_on(&selection, scan, page, &mut rows),
-                ItemSearch::Show(found) => queues.show_found(&selection, found, page, lookup, &mut rows),
+                ItemSearch::Walk(walk) => walk_on(&selection, walk, page, lookup, &mut rows),
+                ItemSearch::Pick(pick) => pick_on(&selection, pick, page, lookup, &mut rows),
+                ItemSearch::Count(count) => count_on(&selection, count, page, &mut rows),
+                ItemSearch::Scan(scan) => scan_items_on(&selection, scan, page, &mut rows),
+                ItemSearch::Show(found) => show_found(&selection, found, page, lookup, &mut rows),
             };
         }
         page.listing.unknown_keys = queues.state(self.queue).index.unknown_keys(query, None);
@@ -170,219 +170,216 @@ impl Source<ItemView> for LiveItems<'_> {
 
     /// A round robin tests no fields: see [`Query::check_fields`].
     fn matches_after(&self, query: &Query, after: Option<cursor::Stop>, rows: usize) -> Matches {
-        self.queues.items_after(&Selection::new(self, query, 0), after, rows)
+        items_after(&Selection::new(self, query, 0), after, rows)
     }
 }
 
-impl Queues {
-    /// Starts a page. `None` if there is nothing left.
-    fn begin_items(
-        &self,
-        selection: &mut Selection<'_>,
-        page: &mut PageRead<ItemView>,
-        lookup: Lookup<'_>,
-    ) -> Result<Option<ItemSearch>, Refusal> {
-        if selection.query.pick.is_some() {
-            return Ok(Some(self.begin_pick(selection, lookup.seed)));
-        }
-        let (mut after, places) = selection.open_token(lookup)?;
-        if let Some(positions) = &page.positions {
-            (after, selection.at_ms) = (positions.after.clone(), positions.at_ms.unwrap_or(selection.at_ms));
-        }
-        if places == Places::OfItems {
-            return Ok(Some(self.scan_for_page(selection, after)));
-        }
-        let mut after = after.and_then(split);
-        if let Some((_, entry)) = &mut after
-            && bugs::is_on(Bug::PageForgetsPlace)
-        {
-            *entry = PAST;
-        }
-        if let Some(ids) = &selection.ids {
-            let next = self.show_named(selection, ids, after, page, lookup);
-            return Ok(self.end_page(selection, next, page, lookup));
-        }
-        let channels = self.channels_from(selection, after.as_ref().map(|(position, _)| position.clone()));
-        Ok(Some(ItemSearch::Walk(Walk { channels, here: after, looked_at: 0, steps: 0 })))
+/// Starts a page. `None` if there is nothing left.
+fn begin_items(
+    selection: &mut Selection<'_>,
+    page: &mut PageRead<ItemView>,
+    lookup: Lookup<'_>,
+) -> Result<Option<ItemSearch>, Refusal> {
+    if selection.query.pick.is_some() {
+        return Ok(Some(begin_pick(selection, lookup.seed)));
     }
-
-    /// The next channels after a position.
-    fn channels_from(&self, selection: &Selection<'_>, after: Option<Position>) -> Box<PageSearch> {
-        let channels = Query { limit: selection.channels_at_once(), ..selection.channels.clone() };
-        Box::new(self.state(selection.queue).index.search_after(&channels, after, selection.budget()))
+    let (mut after, places) = selection.open_token(lookup)?;
+    if let Some(positions) = &page.positions {
+        (after, selection.at_ms) = (positions.after.clone(), positions.at_ms.unwrap_or(selection.at_ms));
     }
-
-    /// Completes the page, and counts the matches if requested.
-    fn end_page(
-        &self,
-        selection: &Selection<'_>,
-        next: Option<Place>,
-        page: &mut PageRead<ItemView>,
-        lookup: Lookup<'_>,
-    ) -> Option<ItemSearch> {
-        let seal = |(position, entry)| selection.seal(&join(position, entry), Places::InChannels, lookup);
-        page.note_end(|| next.clone().map(|(position, entry)| join(position, entry)));
-        page.listing.next_page_token = next.map(seal);
-        let count = || match selection.is_by_channel() {
-            true => ItemSearch::Count(ItemCount::default()),
-            false => self.scan_to_count(selection),
-        };
-        selection.query.count.then(count)
+    if places == Places::OfItems {
+        return Ok(Some(scan_for_page(selection, after)));
     }
-
-    /// Shows items of the next channels.
-    fn walk_on(
-        &self,
-        selection: &Selection<'_>,
-        mut walk: Walk,
-        page: &mut PageRead<ItemView>,
-        lookup: Lookup<'_>,
-        rows: &mut usize,
-    ) -> Option<ItemSearch> {
-        let index = &self.state(selection.queue).index;
-        if let Some((position, entry)) = walk.here.take() {
-            // The channel may be gone, or may no longer match.
-            let compiled = index.compile(&selection.channels);
-            let here =
-                self.channel_of(selection.queue, position.id).filter(|slot| index.matches(slot.doc(), &compiled));
-            match here.map_or(Stop::End, |slot| self.show_items(slot, Some(entry), selection, page, lookup, rows)) {
-                Stop::End => {}
-                Stop::Full(entry) => return self.end_page(selection, Some((position, entry)), page, lookup),
-                Stop::Pause(entry) => {
-                    walk.here = Some((position, entry));
-                    return Some(ItemSearch::Walk(walk));
-                }
-            }
-        }
-        if walk.channels.is_done() {
-            match walk.channels.next().cloned() {
-                Some(next) if walk.looked_at < selection.budget() => {
-                    walk.channels = self.channels_from(selection, Some(next));
-                }
-                next => return self.end_page(selection, next.map(|next| (next, PAST)), page, lookup),
-            }
-        }
-        let (channels, looked_at) = index.search_on(&mut walk.channels, None, *rows);
-        walk.looked_at += looked_at + channels.len();
-        *rows = rows.saturating_sub(looked_at.max(1));
-        for (used, &channel) in (1..).zip(&channels) {
-            let place = |entry| (index.position(channel, &selection.channels.order_by), entry);
-            match self.show_items(Slot::of_doc(channel), None, selection, page, lookup, rows) {
-                Stop::End => {}
-                Stop::Full(entry) => return self.end_page(selection, Some(place(entry)), page, lookup),
-                Stop::Pause(entry) => {
-                    walk.here = Some(place(entry));
-                    index.give_back(&mut walk.channels, &channels, used);
-                    break;
-                }
-            }
-        }
-        Some(ItemSearch::Walk(walk))
+    let mut after = after.and_then(split);
+    if let Some((_, entry)) = &mut after
+        && bugs::is_on(Bug::PageForgetsPlace)
+    {
+        *entry = PAST;
     }
-
-    /// Shows the items of a channel, starting with this one.
-    fn show_items(
-        &self,
-        channel: Slot<Channel>,
-        after: Option<ItemEntry>,
-        selection: &Selection<'_>,
-        page: &mut PageRead<ItemView>,
-        lookup: Lookup<'_>,
-        rows: &mut usize,
-    ) -> Stop {
-        let mut last = after.unwrap_or(BEFORE);
-        for entry in self.entries_after(channel, after, selection) {
-            if *rows == 0 {
-                return Stop::Pause(last);
-            }
-            let mut looked_at = if selection.is_by_channel() { 1 } else { selection.rows_per_test() };
-            if selection.holds(entry.item) {
-                if selection.is_full(page) {
-                    return Stop::Full(last);
-                }
-                page.note_position(|| {
-                    join(self.state(selection.queue).index.position(channel.doc(), &selection.channels.order_by), entry)
-                });
-                looked_at += page.show(selection.show(entry.item, lookup));
-            }
-            *rows = rows.saturating_sub(looked_at);
-            last = entry;
-        }
-        Stop::End
+    if let Some(ids) = &selection.ids {
+        let next = show_named(selection, ids, after, page, lookup);
+        return Ok(end_page(selection, next, page, lookup));
     }
+    let channels = channels_from(selection, after.as_ref().map(|(position, _)| position.clone()));
+    Ok(Some(ItemSearch::Walk(Walk { channels, here: after, looked_at: 0, steps: 0 })))
+}
 
-    /// Shows the items with these ids. They are few, so all are read. Returns where the next page starts.
-    fn show_named(
-        &self,
-        selection: &Selection<'_>,
-        ids: &BTreeSet<Id>,
-        after: Option<Place>,
-        page: &mut PageRead<ItemView>,
-        lookup: Lookup<'_>,
-    ) -> Option<Place> {
-        let order_by = &selection.channels.order_by;
-        let index = &self.state(selection.queue).index;
-        let place = |slot: Slot<Item>| {
-            let item = self.item_row(slot);
-            (index.position(item.channel.doc(), order_by), item.entry(slot))
-        };
-        let mut places: Vec<Place> = self.named(selection, ids).map(place).collect();
-        let compare = |one: &Place, other: &Place| one.0.compare(&other.0, order_by).then(one.1.cmp(&other.1));
-        places.sort_by(compare);
-        if let Some(after) = after {
-            places.retain(|place| compare(place, &after).is_gt());
-        }
-        let mut last = None;
-        for place in places {
-            if selection.is_full(page) {
-                return last;
-            }
-            page.note_position(|| join(place.0.clone(), place.1));
-            page.show(selection.show(place.1.item, lookup));
-            last = Some(place);
-        }
-        None
-    }
+/// The next channels after a position.
+fn channels_from(selection: &Selection<'_>, after: Option<Position>) -> Box<PageSearch> {
+    let channels = Query { limit: selection.channels_at_once(), ..selection.channels.clone() };
+    Box::new(selection.queues.state(selection.queue).index.search_after(&channels, after, selection.budget()))
+}
 
-    /// The items with these ids that exist and match.
-    fn named(&self, selection: &Selection<'_>, ids: &BTreeSet<Id>) -> impl Iterator<Item = Slot<Item>> {
-        let index = &self.state(selection.queue).index;
+/// Completes the page, and counts the matches if requested.
+fn end_page(
+    selection: &Selection<'_>,
+    next: Option<Place>,
+    page: &mut PageRead<ItemView>,
+    lookup: Lookup<'_>,
+) -> Option<ItemSearch> {
+    let seal = |(position, entry)| selection.seal(&join(position, entry), Places::InChannels, lookup);
+    page.note_end(|| next.clone().map(|(position, entry)| join(position, entry)));
+    page.listing.next_page_token = next.map(seal);
+    let count = || match selection.is_by_channel() {
+        true => ItemSearch::Count(ItemCount::default()),
+        false => scan_to_count(selection),
+    };
+    selection.query.count.then(count)
+}
+
+/// Shows items of the next channels.
+fn walk_on(
+    selection: &Selection<'_>,
+    mut walk: Walk,
+    page: &mut PageRead<ItemView>,
+    lookup: Lookup<'_>,
+    rows: &mut usize,
+) -> Option<ItemSearch> {
+    let index = &selection.queues.state(selection.queue).index;
+    if let Some((position, entry)) = walk.here.take() {
+        // The channel may be gone, or may no longer match.
         let compiled = index.compile(&selection.channels);
-        ids.iter()
-            .filter_map(|id| self.item_slot(selection.queue, *id))
-            .filter(move |slot| index.matches(self.item_row(*slot).channel.doc(), &compiled) && selection.holds(*slot))
+        let here = selection
+            .queues
+            .channel_of(selection.queue, position.id)
+            .filter(|slot| index.matches(slot.doc(), &compiled));
+        match here.map_or(Stop::End, |slot| show_items(slot, Some(entry), selection, page, lookup, rows)) {
+            Stop::End => {}
+            Stop::Full(entry) => return end_page(selection, Some((position, entry)), page, lookup),
+            Stop::Pause(entry) => {
+                walk.here = Some((position, entry));
+                return Some(ItemSearch::Walk(walk));
+            }
+        }
     }
+    if walk.channels.is_done() {
+        match walk.channels.next().cloned() {
+            Some(next) if walk.looked_at < selection.budget() => {
+                walk.channels = channels_from(selection, Some(next));
+            }
+            next => return end_page(selection, next.map(|next| (next, PAST)), page, lookup),
+        }
+    }
+    let (channels, looked_at) = index.search_on(&mut walk.channels, None, *rows);
+    walk.looked_at += looked_at + channels.len();
+    *rows = rows.saturating_sub(looked_at.max(1));
+    for (used, &channel) in (1..).zip(&channels) {
+        let place = |entry| (index.position(channel, &selection.channels.order_by), entry);
+        match show_items(Slot::of_doc(channel), None, selection, page, lookup, rows) {
+            Stop::End => {}
+            Stop::Full(entry) => return end_page(selection, Some(place(entry)), page, lookup),
+            Stop::Pause(entry) => {
+                walk.here = Some(place(entry));
+                index.give_back(&mut walk.channels, &channels, used);
+                break;
+            }
+        }
+    }
+    Some(ItemSearch::Walk(walk))
+}
 
-    /// The lists of a channel that contain selected items.
-    fn lines(&self, channel: Slot<Channel>, selection: &Selection<'_>) -> impl Iterator<Item = &ItemList> {
-        let state = &self.channel_row(channel).state;
-        let lines = [
-            (ItemState::InFlight, &state.in_flight),
-            (ItemState::Waiting, &state.waiting),
-            (ItemState::Delayed, &state.delayed),
-        ];
-        lines.into_iter().filter(|(state, line)| selection.takes(*state) && !line.is_empty()).map(|(_, line)| line)
+/// Shows the items of a channel, starting with this one.
+fn show_items(
+    channel: Slot<Channel>,
+    after: Option<ItemEntry>,
+    selection: &Selection<'_>,
+    page: &mut PageRead<ItemView>,
+    lookup: Lookup<'_>,
+    rows: &mut usize,
+) -> Stop {
+    let mut last = after.unwrap_or(BEFORE);
+    for entry in entries_after(channel, after, selection) {
+        if *rows == 0 {
+            return Stop::Pause(last);
+        }
+        let mut looked_at = if selection.is_by_channel() { 1 } else { selection.rows_per_test() };
+        if selection.holds(entry.item) {
+            if selection.is_full(page) {
+                return Stop::Full(last);
+            }
+            page.note_position(|| {
+                join(
+                    selection.queues.state(selection.queue).index.position(channel.doc(), &selection.channels.order_by),
+                    entry,
+                )
+            });
+            looked_at += page.show(selection.show(entry.item, lookup));
+        }
+        *rows = rows.saturating_sub(looked_at);
+        last = entry;
     }
+    Stop::End
+}
 
-    /// The selected items of a channel, by position.
-    fn entries_after(
-        &self,
-        channel: Slot<Channel>,
-        after: Option<ItemEntry>,
-        selection: &Selection<'_>,
-    ) -> impl Iterator<Item = ItemEntry> {
-        let by_doc_id = bugs::is_on(Bug::PageByDocId);
-        let is_next =
-            move |entry: &ItemEntry| !by_doc_id || after.is_none_or(|last| i64::from(entry.item.doc()) > last.position);
-        let after = after.filter(|_| !by_doc_id);
-        let lines = self.lines(channel, selection).map(|line| line.after(after).filter(is_next).peekable());
-        let mut lines: Vec<_> = lines.collect();
-        std::iter::from_fn(move || {
-            let heads = lines.iter_mut().enumerate().filter_map(|(line, entries)| Some((*entries.peek()?, line)));
-            let (_, first) = heads.min()?;
-            lines[first].next()
-        })
+/// Shows the items with these ids. They are few, so all are read. Returns where the next page starts.
+fn show_named(
+    selection: &Selection<'_>,
+    ids: &BTreeSet<Id>,
+    after: Option<Place>,
+    page: &mut PageRead<ItemView>,
+    lookup: Lookup<'_>,
+) -> Option<Place> {
+    let order_by = &selection.channels.order_by;
+    let index = &selection.queues.state(selection.queue).index;
+    let place = |slot: Slot<Item>| {
+        let item = selection.queues.item_row(slot);
+        (index.position(item.channel.doc(), order_by), item.entry(slot))
+    };
+    let mut places: Vec<Place> = named_items(selection, ids).map(place).collect();
+    let compare = |one: &Place, other: &Place| one.0.compare(&other.0, order_by).then(one.1.cmp(&other.1));
+    places.sort_by(compare);
+    if let Some(after) = after {
+        places.retain(|place| compare(place, &after).is_gt());
     }
+    let mut last = None;
+    for place in places {
+        if selection.is_full(page) {
+            return last;
+        }
+        page.note_position(|| join(place.0.clone(), place.1));
+        page.show(selection.show(place.1.item, lookup));
+        last = Some(place);
+    }
+    None
+}
+
+/// The items with these ids that exist and match.
+fn named_items(selection: &Selection<'_>, ids: &BTreeSet<Id>) -> impl Iterator<Item = Slot<Item>> {
+    let index = &selection.queues.state(selection.queue).index;
+    let compiled = index.compile(&selection.channels);
+    ids.iter().filter_map(|id| selection.queues.item_slot(selection.queue, *id)).filter(move |slot| {
+        index.matches(selection.queues.item_row(*slot).channel.doc(), &compiled) && selection.holds(*slot)
+    })
+}
+
+/// The lists of a channel that contain selected items.
+fn selected_lists<'a>(channel: Slot<Channel>, selection: &Selection<'a>) -> impl Iterator<Item = &'a ItemList> {
+    let state = &selection.queues.channel_row(channel).state;
+    let lists = [
+        (ItemState::InFlight, &state.in_flight),
+        (ItemState::Waiting, &state.waiting),
+        (ItemState::Delayed, &state.delayed),
+    ];
+    lists.into_iter().filter(|(state, list)| selection.takes(*state) && !list.is_empty()).map(|(_, list)| list)
+}
+
+/// The selected items of a channel, by position.
+fn entries_after(
+    channel: Slot<Channel>,
+    after: Option<ItemEntry>,
+    selection: &Selection<'_>,
+) -> impl Iterator<Item = ItemEntry> {
+    let by_doc_id = bugs::is_on(Bug::PageByDocId);
+    let is_next =
+        move |entry: &ItemEntry| !by_doc_id || after.is_none_or(|last| i64::from(entry.item.doc()) > last.position);
+    let after = after.filter(|_| !by_doc_id);
+    let lists = selected_lists(channel, selection).map(|list| list.after(after).filter(is_next).peekable());
+    let mut lists: Vec<_> = lists.collect();
+    std::iter::from_fn(move || {
+        let heads = lists.iter_mut().enumerate().filter_map(|(list, entries)| Some((*entries.peek()?, list)));
+        let (_, first) = heads.min()?;
+        lists[first].next()
+    })
 }
 
 /// The query with one more key in its order, so that page tokens can include the position of the item.

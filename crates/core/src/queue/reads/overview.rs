@@ -21,7 +21,7 @@ use crate::{
             rows::{BlockedBy, Channel, PoolKey, QueueRow},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::queue::Counts,
 };
 
@@ -133,14 +133,14 @@ impl Answer for GetOverview {
             if let Some(queue) = queue.filter(|queue| self.queues.as_ref().is_none_or(|ids| ids.contains(&queue.id))) {
                 if sum.pool.is_none() {
                     rows = rows.saturating_sub(QUEUE_ROWS);
-                    queues.add_to(&mut sum.overview, slot);
+                    add_to(queues, &mut sum.overview, slot);
                     if queue.moved_to.is_none() {
                         rows = rows.saturating_sub(sum.causes.look_at_queue(space, slot, Lookup { now_ms, ..lookup }));
                     }
                     sum.pool = Some(PoolKey::default());
                 }
                 let is_skipped = queue.moved_to.is_some() || queue.paused_whole(PauseKind::Dequeue);
-                if !is_skipped && queues.find_oldest(slot, sum, now_ms, &mut rows).is_break() {
+                if !is_skipped && find_oldest(queues, slot, sum, now_ms, &mut rows).is_break() {
                     return Ok(Step::Continue);
                 }
                 sum.pool = None;
@@ -158,77 +158,87 @@ impl Answer for GetOverview {
     }
 }
 
-impl Queues {
-    fn add_to(&self, overview: &mut Overview, slot: Slot<QueueRow>) {
-        let (row, state) = (self.queue_row(slot), self.state(slot));
-        if let Some(space) = row.moved_to {
-            if overview.moved.len() < MOVED {
-                overview.moved.push((space, row.id));
-            }
-            return;
+fn add_to(queues: &Queues, overview: &mut Overview, slot: Slot<QueueRow>) {
+    let (row, state) = (queues.queue_row(slot), queues.state(slot));
+    if let Some(space) = row.moved_to {
+        if overview.moved.len() < MOVED {
+            overview.moved.push((space, row.id));
         }
-        overview.queues.add(&OverviewTotals {
-            queues: 1,
-            counts: state.counts,
-            dead_letters: state.dead_letters_by_age.len() as u64,
-            consumers_waiting: state.consumers_waiting(),
-        });
-        let minutes = self.histories.row(slot).into_iter().flat_map(|row| &row.minutes);
-        minutes.for_each(|minute| overview.add_minute(minute));
+        return;
     }
+    overview.queues.add(&OverviewTotals {
+        queues: 1,
+        counts: state.counts,
+        dead_letters: state.dead_letters_by_age.len() as u64,
+        consumers_waiting: state.consumers_waiting(),
+    });
+    let minutes = queues.histories.row(slot).into_iter().flat_map(|row| &row.minutes);
+    minutes.for_each(|minute| overview.add_minute(minute));
+}
 
-    /// Finds the channels of a queue that have waited longest. Each pool has its channels in the order of their next items. Breaks if
-    /// another step has to continue.
-    fn find_oldest(
-        &self,
-        queue: Slot<QueueRow>,
-        sum: &mut SumOfQueues,
-        now_ms: u64,
-        rows: &mut usize,
-    ) -> ControlFlow<()> {
-        let QueueState { pools, pauses, .. } = self.state(queue);
-        let rows_of_pauses = pauses.rows_per_test();
-        for (key, pool) in pools.from(sum.pool.unwrap_or_default()) {
-            if *rows == 0 {
-                sum.pool = Some(key);
-                return ControlFlow::Break(());
-            }
-            *rows -= 1;
-            if matches!(key.blocked_by, Some(BlockedBy::Pause(_))) {
+/// Finds the channels of a queue that have waited longest. Each pool has its channels in the order of their next items. Breaks if
+/// another step has to continue.
+fn find_oldest(
+    queues: &Queues,
+    queue: Slot<QueueRow>,
+    sum: &mut SumOfQueues,
+    now_ms: u64,
+    rows: &mut usize,
+) -> ControlFlow<()> {
+    let QueueState { pools, pauses, .. } = queues.state(queue);
+    let rows_of_pauses = pauses.rows_per_test();
+    for (key, pool) in pools.from(sum.pool.unwrap_or_default()) {
+        if *rows == 0 {
+            sum.pool = Some(key);
+            return ControlFlow::Break(());
+        }
+        *rows -= 1;
+        if matches!(key.blocked_by, Some(BlockedBy::Pause(_))) {
+            continue;
+        }
+        let mut found = 0;
+        for (.., channel) in pool.in_order(ChannelOrder::Oldest).iter().take(CHANNELS_TRIED) {
+            *rows = rows.saturating_sub(CHANNEL_ROWS + rows_of_pauses);
+            // A search that finds a paused channel moves it to another pool. But there may have been none since.
+            if pauses_of(&queues.channels, &queues.queue_states, *channel).next().is_some() {
                 continue;
             }
-            let mut found = 0;
-            for (.., channel) in pool.in_order(ChannelOrder::Oldest).iter().take(CHANNELS_TRIED) {
-                *rows = rows.saturating_sub(CHANNEL_ROWS + rows_of_pauses);
-                // A search that finds a paused channel moves it to another pool. But there may have been none since.
-                if pauses_of(&self.channels, &self.queue_states, *channel).next().is_some() {
-                    continue;
-                }
-                found += 1;
-                if found > OLDEST_CHANNELS {
-                    break;
-                }
-                if let Some(since_ms) = self.waiting_since_ms(*channel) {
-                    self.note_oldest(&mut sum.overview.oldest_waiting, *channel, now_ms.saturating_sub(since_ms));
-                }
+            found += 1;
+            if found > OLDEST_CHANNELS {
+                break;
+            }
+            if let Some(since_ms) = waiting_since_ms(queues, *channel) {
+                note_oldest(
+                    &queues.queues,
+                    &queues.channels,
+                    &mut sum.overview.oldest_waiting,
+                    *channel,
+                    now_ms.saturating_sub(since_ms),
+                );
             }
         }
-        ControlFlow::Continue(())
     }
+    ControlFlow::Continue(())
+}
 
-    /// Since when the next item of a channel could be delivered.
-    fn waiting_since_ms(&self, channel: Slot<Channel>) -> Option<u64> {
-        Some(self.due_since_ms(self.channel_row(channel).state.waiting.first()?.item))
-    }
+/// Since when the next item of a channel could be delivered.
+fn waiting_since_ms(queues: &Queues, channel: Slot<Channel>) -> Option<u64> {
+    Some(queues.due_since_ms(queues.channel_row(channel).state.waiting.first()?.item))
+}
 
-    fn note_oldest(&self, oldest: &mut Vec<WaitingChannel>, channel: Slot<Channel>, waits_ms: u64) {
-        let at = oldest.partition_point(|other| other.waits_ms >= waits_ms);
-        if at < OLDEST_CHANNELS {
-            let Channel { id, queue, key_values, .. } = self.channel_row(channel);
-            let queue = self.queue_row(*queue).name.clone();
-            oldest.insert(at, WaitingChannel { queue, channel: *id, key_values: key_values.clone(), waits_ms });
-            oldest.truncate(OLDEST_CHANNELS);
-        }
+fn note_oldest(
+    queue_rows: &Table<QueueRow>,
+    channels: &Table<Channel>,
+    oldest: &mut Vec<WaitingChannel>,
+    channel: Slot<Channel>,
+    waits_ms: u64,
+) {
+    let at = oldest.partition_point(|other| other.waits_ms >= waits_ms);
+    if at < OLDEST_CHANNELS {
+        let Channel { id, queue, key_values, .. } = &channels[channel];
+        let queue = queue_rows[*queue].name.clone();
+        oldest.insert(at, WaitingChannel { queue, channel: *id, key_values: key_values.clone(), waits_ms });
+        oldest.truncate(OLDEST_CHANNELS);
     }
 }
 

@@ -12,14 +12,17 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, Value, ValueRef, fields};
 use willow_query::{Count, Missing, PageTokens, Pick, Position, Query, eval::pattern_matches};
 
-use crate::paging::Positions;
 use crate::{
     Refusal,
     answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
     limits,
-    paging::{Listing, Shown, draw::Draw, first_positions::position_of, scope},
-    queue::{Error, HistoryEntry, Queues, state::rows::QueueRow, validate},
+    paging::{Listing, Positions, Shown, draw::Draw, first_positions::position_of, scope},
+    queue::{
+        Error, HistoryEntry, QueueState, Queues,
+        state::{history::Histories, rows::QueueRow},
+        validate,
+    },
     table::Slot,
 };
 
@@ -154,27 +157,35 @@ impl Answer for QueryHistory {
         let limit = query.page_limit();
         let HistorySearch { before, after, found, count, draw, unknown_keys, positions } = search;
         let is_part = positions.is_some();
-        let is_complete = queues.read_history(queue, query, before, lookup.rows, |entry, is_match| {
-            unknown_keys.iter_mut().for_each(|keys| keys.retain(|key| entry.value(key).is_none()));
-            let Some(position) = position(query, entry, is_part).filter(|_| is_match) else {
-                return ControlFlow::Continue(());
-            };
-            *count += 1;
-            if let Some(draw) = draw {
-                draw.sample(found, limit, *count, || (position, entry.clone()));
-                return ControlFlow::Continue(());
-            }
-            // Without an order, the entries come in the order of the page.
-            let is_full = query.order_by.is_empty() && !is_part && found.len() > limit;
-            if !is_full && after.as_ref().is_none_or(|after| position.compare(after, &query.order_by).is_gt()) {
-                found.push((position, entry.clone()));
-                if found.len() > 2 * limit + 1 {
-                    sort(found, query);
-                    found.truncate(limit + 1);
+        let is_complete = read_history(
+            queues.state(queue),
+            &queues.histories,
+            queue,
+            query,
+            before,
+            lookup.rows,
+            |entry, is_match| {
+                unknown_keys.iter_mut().for_each(|keys| keys.retain(|key| entry.value(key).is_none()));
+                let Some(position) = position(query, entry, is_part).filter(|_| is_match) else {
+                    return ControlFlow::Continue(());
+                };
+                *count += 1;
+                if let Some(draw) = draw {
+                    draw.sample(found, limit, *count, || (position, entry.clone()));
+                    return ControlFlow::Continue(());
                 }
-            }
-            if is_full && !query.count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-        });
+                // Without an order, the entries come in the order of the page.
+                let is_full = query.order_by.is_empty() && !is_part && found.len() > limit;
+                if !is_full && after.as_ref().is_none_or(|after| position.compare(after, &query.order_by).is_gt()) {
+                    found.push((position, entry.clone()));
+                    if found.len() > 2 * limit + 1 {
+                        sort(found, query);
+                        found.truncate(limit + 1);
+                    }
+                }
+                if is_full && !query.count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+            },
+        );
         if !is_complete {
             return Ok(Step::Continue);
         }
@@ -220,25 +231,33 @@ impl Answer for CountHistory {
         }
         validate::range("group_by", self.group_by.len() as u64, 1, limits::HISTORY_GROUP_KEYS as u64)?;
         let HistoryCount { before, groups, bytes, others } = progress;
-        let is_complete = queues.read_history(queue, query, before, lookup.rows, |entry, is_match| {
-            if is_match {
-                let encoded = |key: &Key| entry.value(key).map(|value| value.encode().into());
-                let values: EncodedValues = self.group_by.iter().map(encoded).collect();
-                let is_full = groups.len() >= limits::HISTORY_GROUPS || *bytes >= limits::PAGE_BYTES;
-                if is_full && !groups.contains_key(&values) {
-                    *others += 1;
-                    return ControlFlow::Continue(());
+        let is_complete = read_history(
+            queues.state(queue),
+            &queues.histories,
+            queue,
+            query,
+            before,
+            lookup.rows,
+            |entry, is_match| {
+                if is_match {
+                    let encoded = |key: &Key| entry.value(key).map(|value| value.encode().into());
+                    let values: EncodedValues = self.group_by.iter().map(encoded).collect();
+                    let is_full = groups.len() >= limits::HISTORY_GROUPS || *bytes >= limits::PAGE_BYTES;
+                    if is_full && !groups.contains_key(&values) {
+                        *others += 1;
+                        return ControlFlow::Continue(());
+                    }
+                    let size = values.iter().flatten().map(|value| value.len()).sum::<usize>();
+                    let (count, worked_ms) = groups.entry(values).or_insert_with(|| {
+                        *bytes += size;
+                        (0, 0)
+                    });
+                    *count += 1;
+                    *worked_ms = worked_ms.saturating_add(entry.worked_ms);
                 }
-                let size = values.iter().flatten().map(|value| value.len()).sum::<usize>();
-                let (count, worked_ms) = groups.entry(values).or_insert_with(|| {
-                    *bytes += size;
-                    (0, 0)
-                });
-                *count += 1;
-                *worked_ms = worked_ms.saturating_add(entry.worked_ms);
-            }
-            ControlFlow::Continue(())
-        });
+                ControlFlow::Continue(())
+            },
+        );
         if !is_complete {
             return Ok(Step::Continue);
         }
@@ -256,31 +275,30 @@ impl Answer for CountHistory {
     }
 }
 
-impl Queues {
-    /// Shows `visit` the next entries, and whether they match. Returns true after the last one, or if `visit` breaks.
-    pub(in crate::queue) fn read_history(
-        &self,
-        queue: Slot<QueueRow>,
-        query: &Query,
-        before: &mut Option<u64>,
-        mut rows: usize,
-        mut visit: impl FnMut(&HistoryEntry, bool) -> ControlFlow<()>,
-    ) -> bool {
-        let cost = ENTRY_ROWS + self.state(queue).index.compile(query).rows_per_test();
-        let ids = query.ids.as_ref().map(|ids| ids.iter().collect::<BTreeSet<&Id>>());
-        for entry in self.histories.entries_before(queue, before.unwrap_or(u64::MAX)) {
-            if rows == 0 {
-                *before = Some(entry.number + 1);
-                return false;
-            }
-            rows = rows.saturating_sub(cost);
-            let is_match = ids.as_ref().is_none_or(|ids| ids.contains(&entry.item)) && matches(query, entry);
-            if visit(entry, is_match).is_break() {
-                return true;
-            }
+/// Shows `visit` the next entries, and whether they match. Returns true after the last one, or if `visit` breaks.
+pub(super) fn read_history(
+    state: &QueueState,
+    histories: &Histories,
+    queue: Slot<QueueRow>,
+    query: &Query,
+    before: &mut Option<u64>,
+    mut rows: usize,
+    mut visit: impl FnMut(&HistoryEntry, bool) -> ControlFlow<()>,
+) -> bool {
+    let cost = ENTRY_ROWS + state.index.compile(query).rows_per_test();
+    let ids = query.ids.as_ref().map(|ids| ids.iter().collect::<BTreeSet<&Id>>());
+    for entry in histories.entries_before(queue, before.unwrap_or(u64::MAX)) {
+        if rows == 0 {
+            *before = Some(entry.number + 1);
+            return false;
         }
-        true
+        rows = rows.saturating_sub(cost);
+        let is_match = ids.as_ref().is_none_or(|ids| ids.contains(&entry.item)) && matches(query, entry);
+        if visit(entry, is_match).is_break() {
+            return true;
+        }
     }
+    true
 }
 
 fn bad_query(reason: &str) -> Refusal {

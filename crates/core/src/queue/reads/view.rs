@@ -14,7 +14,7 @@ use crate::{
             rows::{Channel, DeadLetter, Item, QueueRow, State},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::{
         attempt::ItemDetails,
         item::{Data, ItemOptions},
@@ -137,85 +137,82 @@ pub(crate) const OLDEST_LOOKED_AT: usize = 1000;
 /// Dependents that the view of a group names.
 const DEPENDENTS_NAMED: usize = 10;
 
-impl Queues {
-    pub(in crate::queue) fn queue_view(&self, slot: Slot<QueueRow>) -> QueueView {
-        let (row, state) = (self.queue_row(slot), self.state(slot));
-        QueueView {
-            id: row.id,
-            name: row.name.clone(),
-            key_values: row.key_values.clone(),
-            config: row.config.clone(),
-            revision: row.revision,
-            deleting: row.deleting && row.moved_to.is_none(),
-            moved_to: row.moved_to,
-            pauses: row.pauses.iter().map(|pause| (pause.kind, pause.query.clone())).collect(),
-            counts: state.counts,
-            channels: state.index.len() as u64,
-            dead_letters: state.dead_letters_by_age.len() as u64,
-            consumers_waiting: state.consumers_waiting(),
-            data_bytes: state.data_bytes,
-            pause_ends_ms: row.pauses.iter().map(|pause| pause.until_ms).collect(),
-            finished: self.finished.counts(&self.queues, slot),
-            ties: self.ties.of_queue(row.id) + self.finished.members(slot),
-        }
+pub(in crate::queue) fn queue_view(queues: &Queues, slot: Slot<QueueRow>) -> QueueView {
+    let (row, state) = (queues.queue_row(slot), queues.state(slot));
+    QueueView {
+        id: row.id,
+        name: row.name.clone(),
+        key_values: row.key_values.clone(),
+        config: row.config.clone(),
+        revision: row.revision,
+        deleting: row.deleting && row.moved_to.is_none(),
+        moved_to: row.moved_to,
+        pauses: row.pauses.iter().map(|pause| (pause.kind, pause.query.clone())).collect(),
+        counts: state.counts,
+        channels: state.index.len() as u64,
+        dead_letters: state.dead_letters_by_age.len() as u64,
+        consumers_waiting: state.consumers_waiting(),
+        data_bytes: state.data_bytes,
+        pause_ends_ms: row.pauses.iter().map(|pause| pause.until_ms).collect(),
+        finished: queues.finished.counts(&queues.queues, slot),
+        ties: queues.ties.of_queue(row.id) + queues.finished.members(slot),
     }
+}
 
-    pub(in crate::queue) fn channel_view(&self, slot: Slot<Channel>, now_ms: u64) -> ChannelView {
-        let channel = self.channel_row(slot);
-        let state = &channel.state;
-        ChannelView {
-            id: channel.id,
-            key_values: channel.key_values.clone(),
-            metadata: channel.metadata(),
-            taints: channel.taints().to_vec(),
-            revision: channel.revision,
-            counts: Counts {
-                waiting: state.waiting.len() as u64,
-                delayed: state.delayed.len() as u64,
-                in_flight: state.in_flight.len() as u64,
-            },
-            oldest_waiting_ms: self.oldest_waiting(channel).map(|at_ms| now_ms.saturating_sub(at_ms)),
-            idle_ms: channel.last_delivery().map(|at_ms| now_ms.saturating_sub(at_ms)),
-        }
+pub(in crate::queue) fn channel_view(channel: &Channel, items: &Table<Item>, now_ms: u64) -> ChannelView {
+    let state = &channel.state;
+    ChannelView {
+        id: channel.id,
+        key_values: channel.key_values.clone(),
+        metadata: channel.metadata(),
+        taints: channel.taints().to_vec(),
+        revision: channel.revision,
+        counts: Counts {
+            waiting: state.waiting.len() as u64,
+            delayed: state.delayed.len() as u64,
+            in_flight: state.in_flight.len() as u64,
+        },
+        oldest_waiting_ms: oldest_waiting(items, channel).map(|at_ms| now_ms.saturating_sub(at_ms)),
+        idle_ms: channel.last_delivery().map(|at_ms| now_ms.saturating_sub(at_ms)),
     }
+}
 
-    /// When the oldest waiting item of a channel was enqueued.
-    pub(in crate::queue) fn oldest_waiting(&self, channel: &Channel) -> Option<u64> {
-        let waiting = channel.state.waiting.iter().take(OLDEST_LOOKED_AT);
-        waiting.map(|entry| self.item_row(entry.item).enqueued_ms).min()
-    }
+/// When the oldest waiting item of a channel was enqueued.
+pub(super) fn oldest_waiting(items: &Table<Item>, channel: &Channel) -> Option<u64> {
+    let waiting = channel.state.waiting.iter().take(OLDEST_LOOKED_AT);
+    waiting.map(|entry| items[entry.item].enqueued_ms).min()
+}
 
-    pub(in crate::queue) fn item_view(&self, slot: Slot<Item>, now_ms: u64) -> ItemView {
-        let item = self.item_row(slot);
-        let channel @ Channel { id, key_values, .. } = self.channel_row(item.channel);
-        let view = ItemView { turn: item.turn(Some(channel)), ..show(self, item, now_ms) };
-        let state = if self.extra(slot).is_cancelled { ItemState::Cancelled } else { view.state };
-        let started_ms = self.started_ms(slot);
-        let is_due = !matches!(item.state, State::Delayed { .. });
-        let waited_ms = is_due.then(|| started_ms.unwrap_or(now_ms).saturating_sub(self.due_since_ms(slot)));
-        let worked_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
-        let is_in_front = item.is_in_front() && !matches!(item.state, State::InFlight(_));
-        ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, is_in_front, ..view }
-    }
+pub(super) fn item_view(queues: &Queues, slot: Slot<Item>, now_ms: u64) -> ItemView {
+    let item = queues.item_row(slot);
+    let channel @ Channel { id, key_values, .. } = queues.channel_row(item.channel);
+    let view = ItemView { turn: item.turn(Some(channel)), ..show(queues, item, now_ms) };
+    let state = if queues.extra(slot).is_cancelled { ItemState::Cancelled } else { view.state };
+    let started_ms = queues.started_ms(slot);
+    let is_due = !matches!(item.state, State::Delayed { .. });
+    let waited_ms = is_due.then(|| started_ms.unwrap_or(now_ms).saturating_sub(queues.due_since_ms(slot)));
+    let worked_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
+    let is_in_front = item.is_in_front() && !matches!(item.state, State::InFlight(_));
+    ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, is_in_front, ..view }
+}
 
-    pub(in crate::queue) fn dead_letter_view(&self, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
-        let letter = self.dead_letter(slot);
-        let view = ItemView {
-            after: without_groups(&letter.item, letter.item.dependencies()),
-            ..show(self, &letter.item, now_ms)
-        };
-        let (channel, key_values) = (letter.channel, letter.key_values.clone());
-        let due_in_ms = letter.item.due_ms_after_redrive(now_ms).map(|due_ms| due_ms - now_ms);
-        let (state, death) = (ItemState::Dead, Some(letter.death));
-        // The expiry has passed or no longer matters.
-        ItemView { channel, key_values, state, death, due_in_ms, expires_in_ms: None, ..view }
-    }
+pub(super) fn dead_letter_view(queues: &Queues, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
+    let letter = queues.dead_letter(slot);
+    let view = ItemView {
+        after: without_groups(&letter.item, letter.item.dependencies()),
+        ..show(queues, &letter.item, now_ms)
+    };
+    let (channel, key_values) = (letter.channel, letter.key_values.clone());
+    let due_in_ms = letter.item.due_ms_after_redrive(now_ms).map(|due_ms| due_ms - now_ms);
+    let (state, death) = (ItemState::Dead, Some(letter.death));
+    // The expiry has passed or no longer matters.
+    ItemView { channel, key_values, state, death, due_in_ms, expires_in_ms: None, ..view }
+}
 
-    /// Some of the items that wait for a group, each with the name of its queue.
-    pub(in crate::queue) fn named_dependents(&self, group: Id) -> Vec<(Box<str>, Id)> {
-        let with_queue = |item| Some((self.queue_row(self.find_anywhere(item)?.0).name.clone(), item));
-        self.ties.readers_of(group).take(DEPENDENTS_NAMED).filter_map(with_queue).collect()
-    }
+/// Some of the items that wait for a group, each with the name of its queue.
+pub(in crate::queue) fn named_dependents(queues: &Queues, group: Id) -> Vec<(Box<str>, Id)> {
+    let with_queue = |item| Some((queues.queue_row(queues.find_anywhere(item)?.0).name.clone(), item));
+    queues.ties.readers_of(group).take(DEPENDENTS_NAMED).filter_map(with_queue).collect()
 }
 
 pub(in crate::queue) fn state_of(item: &Item) -> ItemState {

@@ -12,7 +12,7 @@ use crate::{
     },
     queue::{
         Queues,
-        reads::Services,
+        reads::{Services, needs::next_claim},
         state::{pauses::pauses_of, rows::Channel, strict_order::LOOKED_AT},
     },
     table::Slot,
@@ -79,7 +79,7 @@ impl Tally {
             self.rows += pauses.len() / 32;
             return pauses.iter().find(|pause| pause.id == id)?.query.as_ref().map(Obstacle::Pause);
         }
-        let mut headroom = self.dry_run.headroom(limiter, &queues.next_claim(slot)?, totals, now_ms);
+        let mut headroom = self.dry_run.headroom(limiter, &next_claim(queues, slot)?, totals, now_ms);
         self.rows += headroom.limits() * LIMIT_ROWS;
         let full = self.add_items(channel, queues, &mut headroom);
         self.dry_run.record(headroom);

@@ -11,8 +11,8 @@ use crate::{
     answer::Lookup,
     paging::{PageRead, Source as _, first_positions::rows_per_test},
     queue::{
-        ItemState, ItemView,
-        reads::view::state_of,
+        ItemState, ItemView, Queues,
+        reads::view::{item_view, state_of},
         state::rows::{Item, QueueRow},
     },
     table::Slot,
@@ -33,7 +33,8 @@ pub(super) enum Places {
 /// The items that a query selects.
 #[derive(Debug)]
 pub(super) struct Selection<'a> {
-    pub(super) items: &'a LiveItems<'a>,
+    items: &'a LiveItems<'a>,
+    pub(super) queues: &'a Queues,
     pub(super) queue: Slot<QueueRow>,
     pub(super) query: &'a Query,
     /// The conditions for their channels, and the order of the channels.
@@ -58,11 +59,11 @@ impl<'a> Selection<'a> {
             some => some.to_vec(),
         };
         let rest = select_states(divided.rest, &mut states);
-        Self { items, queue: items.queue, query, channels, ids, states, rest, at_ms }
+        Self { items, queues: items.queues, queue: items.queue, query, channels, ids, states, rest, at_ms }
     }
 
     pub(super) fn show(&self, item: Slot<Item>, lookup: Lookup<'_>) -> ItemView {
-        self.items.queues.item_view(item, lookup.now_ms).only_with(self.items.with_data)
+        item_view(self.queues, item, lookup.now_ms).only_with(self.items.with_data)
     }
 
     /// Whether the page has no space for more items.
@@ -92,13 +93,13 @@ impl<'a> Selection<'a> {
 
     /// Whether an item is selected if its channel matches.
     pub(super) fn holds(&self, slot: Slot<Item>) -> bool {
-        let state = state_of(self.items.queues.item_row(slot));
+        let state = state_of(self.queues.item_row(slot));
         self.takes(state) && (self.is_by_channel() || self.rest.matches(&|key: &str| self.value(slot, key)))
     }
 
     /// The value of a key of the item's channel, or of a field of the item.
     pub(super) fn value(&self, item: Slot<Item>, key: &str) -> Option<ValueRef<'_>> {
-        self.items.queues.value_of_item(item, key, self.at_ms)
+        self.queues.value_of_item(item, key, self.at_ms)
     }
 
     /// The position in the page token, if there is one, and its kind. Also takes the time of the first page from it.
