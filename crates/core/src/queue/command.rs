@@ -12,16 +12,16 @@ operations! {
     Queue, Queues::apply(queues, limiter: Limiter, cx: Context);
 
     /// Adds a queue.
-    CreateQueue(it) => queues.create_queue(it, cx),
+    CreateQueue(it) => it.apply(queues, cx),
         QueueView = Outcome::Queue(queue) => *queue;
     /// Replaces a queue's settings.
-    UpdateQueue(it) => queues.update_queue(it, cx),
+    UpdateQueue(it) => it.apply(queues, cx),
         QueueView = Outcome::Queue(queue) => *queue;
     /// Changes some settings of a queue.
-    PatchQueue(it) => queues.patch_queue(&it, cx),
+    PatchQueue(it) => it.apply(queues, cx),
         QueueView = Outcome::Queue(queue) => *queue;
     /// Deletes a queue. Callers no longer see it at once; its rows are removed in steps.
-    DeleteQueue(it) => queues.delete_queue(&it, limiter, cx),
+    DeleteQueue(it) => it.apply(queues, limiter, cx),
         () = Outcome::Deleting => ();
     /// Adds items, or updates waiting ones.
     Enqueue(it) => queues.enqueue(it, limiter, cx),
@@ -42,55 +42,55 @@ operations! {
     Extend(it) => queues.extend(&it, limiter, cx),
         Renewal = Outcome::Extended { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back };
     /// Changes a channel's metadata and taints.
-    PatchMetadata(it) => queues.patch_metadata(it, limiter, cx),
+    PatchMetadata(it) => it.apply(queues, limiter, cx),
         Option<ChannelView> = Outcome::Channel(channel) => channel;
     /// Removes a channel's waiting items and its metadata.
-    DeleteChannel(it) => queues.delete_channel(&it, limiter, cx),
+    DeleteChannel(it) => it.apply(queues, limiter, cx),
         Removed = Outcome::Removed(removed) => removed;
     /// Stops delivering items, or stops accepting new ones.
-    Pause(it) => queues.pause(it, cx),
+    Pause(it) => it.apply(queues, cx),
         () = Outcome::Paused => ();
     /// Ends a pause.
-    Resume(it) => queues.resume(&it, limiter, cx),
+    Resume(it) => it.apply(queues, limiter, cx),
         () = Outcome::Paused => ();
     /// Removes waiting and delayed items by query.
-    Purge(it) => queues.purge(it, limiter, cx),
+    Purge(it) => it.apply(queues, limiter, cx),
         Removed = Outcome::Removed(removed) => removed;
     /// Moves dead letters back to their channels.
-    Redrive(it) => queues.redrive(&it, limiter, cx),
+    Redrive(it) => it.apply(queues, limiter, cx),
         Redriven = Outcome::Redriven(redriven) => redriven;
     /// Removes dead letters.
-    PurgeDeadLetters(it) => queues.purge_dead_letters(&it, limiter, cx),
+    PurgeDeadLetters(it) => it.apply(queues, limiter, cx),
         Removed = Outcome::Removed(removed) => removed;
     /// Settles deliveries, and takes the next items.
     Settle(it) => queues.settle(it, limiter, cx),
         SettleReply = Outcome::Settled(reply) => reply;
     /// Removes an item, or stops the work on it.
-    CancelItem(it) => queues.cancel_item(&it, limiter, cx),
+    CancelItem(it) => it.apply(queues, limiter, cx),
         ItemCancelled = Outcome::ItemCancelled(cancelled) => cancelled;
     /// Removes items by query, and stops the work on them.
-    Cancel(it) => queues.cancel(it, limiter, cx),
+    Cancel(it) => it.apply(queues, limiter, cx),
         Removed = Outcome::Removed(removed) => removed;
     /// Changes the metadata and taints of a channel, which may not exist yet.
-    PrepareChannel(it) => queues.prepare_channel(it, limiter, cx),
+    PrepareChannel(it) => it.apply(queues, limiter, cx),
         Option<ChannelView> = Outcome::Channel(channel) => channel;
     /// Adds an item again and again.
-    SetSchedule(it) => queues.set_schedule(it, cx),
+    SetSchedule(it) => it.apply(queues, cx),
         () = Outcome::Scheduled => ();
     /// Ends this.
-    DeleteSchedule(it) => queues.delete_schedule(&it, cx),
+    DeleteSchedule(it) => it.apply(queues, cx),
         () = Outcome::Scheduled => ();
     /// Adds a recurring item that is due.
     AddDueItem(it) => queues.add_due_item(&it, limiter, cx),
         () = Outcome::Scheduled => ();
     /// Brings items forward.
-    Reschedule(it) => queues.reschedule(it, limiter, cx),
+    Reschedule(it) => it.apply(queues, limiter, cx),
         Rescheduled = Outcome::Rescheduled(rescheduled) => rescheduled;
     /// Creates or changes a queue, and the size of its history.
-    ConfigureQueue(it) => queues.configure_queue(it, cx),
+    ConfigureQueue(it) => it.apply(queues, cx),
         QueueView = Outcome::Queue(queue) => *queue;
     /// Taints all channels that match a query.
-    TaintChannels(it) => queues.taint_channels(it, cx),
+    TaintChannels(it) => it.apply(queues, cx),
         () = Outcome::ChannelsTainted => ();
     /// Settles positions of a source that are in doubt.
     ResolveSources(it) => queues.resolve_sources(it, cx),
@@ -99,7 +99,7 @@ operations! {
     AwaitResult(it) => queues.await_result(it, cx),
         () = Outcome::Awaited => ();
     /// Pauses or resumes a schedule.
-    PauseSchedule(it) => queues.pause_schedule(&it, cx),
+    PauseSchedule(it) => it.apply(queues, cx),
         () = Outcome::Scheduled => ();
     /// Creates an item group.
     CreateItemGroup(it) => queues.create_group(it, cx),

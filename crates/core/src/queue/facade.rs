@@ -7,14 +7,16 @@ use willow_query::{Facets, Filter};
 
 use super::{
     Queues, SetSchedule,
+    admin::{change_item, resume},
     reads::{
         demand::{self, WorkerDemand},
         facets, lookup, lookup_items, needs, settings,
     },
+    state::rows::QueueRow,
     tables,
 };
 use crate::{
-    Refusal, WaiterId,
+    Context, Refusal, WaiterId,
     answer::Lookup,
     ids::{Selector, id_of},
     limiter::{Demand, LimitNeed, Limiter},
@@ -22,7 +24,7 @@ use crate::{
         facets::{FacetRead, FindFacets},
         indexed::Indexed,
     },
-    table::Snapshot,
+    table::{Slot, Snapshot},
     types::{
         chain::{AwaitedItem, Need, Party},
         journal::SettingsSnapshot,
@@ -174,5 +176,18 @@ impl Queues {
 
     pub(crate) fn has_same_schedule(&self, set: &SetSchedule) -> bool {
         settings::has_same_schedule(self, set)
+    }
+
+    /// Whether the wall clock has reached the `due_at` of an item.
+    pub(crate) fn has_due_at(&self, wall_ms: u64) -> bool {
+        self.extras.first_due_at(wall_ms).is_some()
+    }
+
+    pub(crate) fn release_due_item(&mut self, wall_ms: u64, limiter: &mut Limiter, cx: &mut Context) -> bool {
+        change_item::release_due_item(self, wall_ms, limiter, cx)
+    }
+
+    pub(crate) fn end_due_pause(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
+        resume::end_due_pause(self, slot, limiter, cx)
     }
 }

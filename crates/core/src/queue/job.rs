@@ -1,7 +1,14 @@
 //! The background job of a queue. Work that one log entry has no time for continues in the next entries, one step in
 //! each.
 
-use super::{Queues, state::rows::QueueRow};
+use super::{
+    Queues,
+    admin::{
+        delete_queue::{delete_rows, end_deletion},
+        purge::continue_purges,
+    },
+    state::rows::QueueRow,
+};
 use crate::{Context, context::jobs::Job, limiter::Limiter, table::Slot};
 
 impl Queues {
@@ -12,12 +19,12 @@ impl Queues {
         }
         self.continue_opening(slot, limiter, cx);
         if self.queue_row(slot).deleting {
-            if self.delete_rows(slot, limiter, cx) {
-                self.end_deletion(slot, cx);
+            if delete_rows(self, slot, limiter, cx) {
+                end_deletion(self, slot, cx);
             }
             return;
         }
-        self.continue_purges(slot, limiter, cx);
+        continue_purges(self, slot, limiter, cx);
         self.continue_oversized_recheck(slot, limiter, cx);
         self.hold_back_behind_released(limiter);
         self.continue_sorting(slot, cx);

@@ -18,6 +18,7 @@ use willow_model::{Id, Revision};
 
 use super::{
     Queues,
+    admin::delete_queue::{begin_deletion, remove_queue},
     dispatch::turns::FairKey,
     state::{
         finished_items::FinishedItem,
@@ -52,7 +53,7 @@ impl Queues {
         let slot = self.directory.find(name).filter(|slot| !self.queue_row(*slot).deleting);
         let Some(slot) = slot else { return };
         self.set_moved_to(slot, Some(to));
-        self.begin_deletion(slot, limiter, cx);
+        begin_deletion(self, slot, limiter, cx);
     }
 
     pub(crate) fn free_name(&mut self, queue: Id, moved_to: SpaceNumber, cx: &mut Context) {
@@ -63,7 +64,7 @@ impl Queues {
         self.set_moved_to(slot, None);
         // If there is a job, it removes the queue at its end.
         if !self.queue_row(slot).has_job {
-            self.remove_queue(slot, cx);
+            remove_queue(self, slot, cx);
         }
     }
 
@@ -91,7 +92,7 @@ impl Queues {
         self.moved().collect::<Vec<_>>().into_iter().for_each(|(queue, to)| self.free_name(queue, to, cx));
         let others = self.queues.iter().filter(|(_, row)| row.id != kept && !row.deleting);
         for slot in others.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            self.begin_deletion(slot, limiter, cx);
+            begin_deletion(self, slot, limiter, cx);
         }
     }
 

@@ -8,6 +8,7 @@ use willow_model::{Id, Key, KeyValues};
 
 use super::{
     Command, HistoryEntry, NO_MAX_BYTES, PauseKind, QueryTaints, QueueChange, QueueConfig, Queues,
+    admin::pause::set_pause,
     state::{
         finished_items::FinishedItem,
         idempotency_keys::IdempotencyKey,
@@ -16,11 +17,10 @@ use super::{
         schedules::Schedule,
     },
 };
-use crate::{Feature, limiter::Charge};
 use crate::{
-    WaiterId,
+    Feature, WaiterId,
     context::Context,
-    limiter::Limiter,
+    limiter::{Charge, Limiter},
     partition_map::ValueHash,
     table::{Row as _, Slot},
     time_shift::{Count, TimeShift},
@@ -270,7 +270,8 @@ impl Queues {
         if let Some(slot) = self.queues.slot(&row.id) {
             for pause in row.pauses.into_iter().filter(|pause| pause.until_ms.is_some()) {
                 // As for a worker's own request, there may be too many pauses.
-                let _full = self.set_pause(
+                let _full = set_pause(
+                    self,
                     slot,
                     pause.kind,
                     pause.query,

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
+use super::purge::purge_items;
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -75,36 +76,33 @@ declare! {
     journal: Some(Change::of_query(Action::ItemsCancelled, &it.queue, it.query.as_ref())),
 }
 
-impl Queues {
-    pub(in crate::queue) fn cancel_item(
-        &mut self,
-        command: &CancelItem,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
+impl CancelItem {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
         cx.next_revision();
-        let Some(slot) = self.item_slot(queue, command.item) else {
-            let letter = self.dead_letters.slot(&command.item).filter(|slot| self.dead_letter(*slot).queue == queue);
-            self.remove_dead_letter(letter.ok_or(Error::NoSuchItem)?);
+        let Some(slot) = queues.item_slot(queue, self.item) else {
+            let letter = queues.dead_letters.slot(&self.item).filter(|slot| queues.dead_letter(*slot).queue == queue);
+            queues.remove_dead_letter(letter.ok_or(Error::NoSuchItem)?);
             return Ok(Outcome::ItemCancelled(ItemCancelled::Removed).into());
         };
-        if matches!(self.item_row(slot).state, State::InFlight(_)) {
-            self.stop_work(slot);
+        if matches!(queues.item_row(slot).state, State::InFlight(_)) {
+            queues.stop_work(slot);
             return Ok(Outcome::ItemCancelled(ItemCancelled::Stopping).into());
         }
-        self.remember_cancelled(slot, cx);
-        if let Some(item) = self.remove_item(slot, cx) {
-            self.update_channel(item.channel, limiter, cx);
+        queues.remember_cancelled(slot, cx);
+        if let Some(item) = queues.remove_item(slot, cx) {
+            queues.update_channel(item.channel, limiter, cx);
         }
         Ok(Outcome::ItemCancelled(ItemCancelled::Removed).into())
     }
+}
 
-    pub(in crate::queue) fn cancel(&mut self, command: Cancel, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let query = command.query.map_or_else(Query::default, selection);
+impl Cancel {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let query = self.query.map_or_else(Query::default, selection);
         validate::query(&query)?;
         let at = PurgePosition::AllItems { after: None, within: (PurgedList::Delayed, None) };
-        self.purge_items(queue, query, at, limiter, cx)
+        purge_items(queues, queue, query, at, limiter, cx)
     }
 }

@@ -62,17 +62,17 @@ impl QueueChange {
     }
 }
 
-impl Queues {
-    pub(in crate::queue) fn configure_queue(&mut self, command: ConfigureQueue, cx: &mut Context) -> Reply {
-        let (queue, history_bytes) = (command.queue(), command.history_bytes);
+impl ConfigureQueue {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let (queue, history_bytes) = (self.queue(), self.history_bytes);
         validate::range("history_bytes", history_bytes, 0, limits::HISTORY_BYTES_OF_QUEUE)?;
-        let reply = match command.change {
-            QueueChange::Create(create) => self.create_queue(create, cx),
-            QueueChange::Update(update) => self.update_queue(update, cx),
-            QueueChange::Patch(patch) => self.patch_queue(&patch, cx),
+        let reply = match self.change {
+            QueueChange::Create(create) => create.apply(queues, cx),
+            QueueChange::Update(update) => update.apply(queues, cx),
+            QueueChange::Patch(patch) => patch.apply(queues, cx),
         }?;
-        if let Some(slot) = queue.and_then(|queue| self.queues.slot(&queue)) {
-            self.set_history_bytes(slot, history_bytes, cx);
+        if let Some(slot) = queue.and_then(|queue| queues.queues.slot(&queue)) {
+            queues.set_history_bytes(slot, history_bytes, cx);
         }
         Ok(reply)
     }

@@ -40,9 +40,9 @@ declare! {
     journal: Some(Change::new(Action::Created, Target::Queue(Selector::Name(it.name.clone())))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn create_queue(&mut self, command: CreateQueue, cx: &mut Context) -> Reply {
-        let CreateQueue { name, key_values, mut config } = command;
+impl CreateQueue {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let Self { name, key_values, mut config } = self;
         config.defaults.max_runtime_ms.take_if(|ms| *ms == 0);
         if cx.has(Feature::KeptResults) {
             config.keep_results_ms.get_or_insert(limits::KEEP_RESULTS_DEFAULT_MS);
@@ -50,17 +50,17 @@ impl Queues {
         willow_model::check_name(&name).map_err(|error| validate::out_of_bounds("name", error.to_string()))?;
         validate::config(&config, cx.version)?;
         let id = queue_id(&name);
-        if let Some(slot) = self.queues.slot(&id) {
-            let deleting = self.queue_row(slot).deleting;
+        if let Some(slot) = queues.queues.slot(&id) {
+            let deleting = queues.queue_row(slot).deleting;
             return Err(
                 if deleting { Error::QueueDeleting } else { Error::AlreadyExists { existing: id, name } }.into()
             );
         }
-        if self.queues.len() >= limits::QUEUES {
+        if queues.queues.len() >= limits::QUEUES {
             return Err(Error::TooManyQueues.into());
         }
         let revision = cx.next_revision();
-        let slot = self.queues.insert(QueueRow {
+        let slot = queues.queues.insert(QueueRow {
             oversized_recheck: None,
             id,
             name,
@@ -80,7 +80,7 @@ impl Queues {
             finished_check_ms: None,
             evicted_results: 0,
         });
-        self.link_queue(slot, cx);
-        Ok(Outcome::Queue(Box::new(queue_view(self, slot))).into())
+        queues.link_queue(slot, cx);
+        Ok(Outcome::Queue(Box::new(queue_view(queues, slot))).into())
     }
 }

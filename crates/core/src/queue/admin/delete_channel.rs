@@ -4,6 +4,10 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
+use super::{
+    patch_metadata::set_metadata,
+    purge::{check_purges, purge_items},
+};
 use crate::{
     Context, Feature, Reply,
     ids::Selector,
@@ -39,28 +43,23 @@ declare! {
     journal: Some(Change::new(Action::Deleted, Target::Channel(it.queue.clone(), it.channel))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn delete_channel(
-        &mut self,
-        command: &DeleteChannel,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let slot = self.channels.slot(&command.channel).filter(|slot| self.channel_row(*slot).queue == queue);
+impl DeleteChannel {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let slot = queues.channels.slot(&self.channel).filter(|slot| queues.channel_row(*slot).queue == queue);
         let slot = slot.ok_or(Error::NoSuchChannel)?;
-        let query = Query { ids: Some(vec![command.channel]), ..Query::default() };
-        self.check_purges(queue)?;
-        self.set_metadata(slot, None, limiter);
+        let query = Query { ids: Some(vec![self.channel]), ..Query::default() };
+        check_purges(queues.queue_row(queue))?;
+        set_metadata(queues, slot, None, limiter);
         let revision = cx.next_revision();
-        self.channel_mut(slot).revision = revision;
-        self.update_channel(slot, limiter, cx);
+        queues.channel_mut(slot).revision = revision;
+        queues.update_channel(slot, limiter, cx);
         let (after, within) = (None, (PurgedList::Delayed, None));
         let at = if !cx.has(Feature::FieldQueries) {
             PurgePosition::Items { after, within }
         } else {
             PurgePosition::AllItems { after, within }
         };
-        self.purge_items(queue, query, at, limiter, cx)
+        purge_items(queues, queue, query, at, limiter, cx)
     }
 }

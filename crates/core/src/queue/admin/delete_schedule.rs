@@ -35,12 +35,12 @@ declare! {
     journal: Some(Change::new(Action::Deleted, Target::Schedule(it.queue.clone(), it.key_values.clone()))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn delete_schedule(&mut self, command: &DeleteSchedule, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let slot = self.schedules.slot_of(self.queue_row(queue), &command.key_values).ok_or(Error::NoSuchSchedule)?;
+impl DeleteSchedule {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let slot = queues.schedules.slot_of(queues.queue_row(queue), &self.key_values).ok_or(Error::NoSuchSchedule)?;
         cx.next_revision();
-        self.schedules.remove(slot);
+        queues.schedules.remove(slot);
         Ok(Outcome::Scheduled.into())
     }
 }

@@ -56,22 +56,17 @@ declare! {
     journal: Some(Change::new(Action::Updated, Target::Channel(it.queue.clone(), it.channel))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn patch_metadata(
-        &mut self,
-        command: PatchMetadata,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let slot = self.channels.slot(&command.channel).filter(|slot| self.channel_row(*slot).queue == queue);
+impl PatchMetadata {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let slot = queues.channels.slot(&self.channel).filter(|slot| queues.channel_row(*slot).queue == queue);
         let slot = slot.ok_or(Error::NoSuchChannel)?;
-        let channel = self.channel_row(slot);
-        if command.if_match.is_some_and(|revision| revision != channel.revision) {
+        let channel = queues.channel_row(slot);
+        if self.if_match.is_some_and(|revision| revision != channel.revision) {
             return Err(Error::RevisionMismatch { current: channel.revision }.into());
         }
         let mut pairs = channel.meta.as_ref().map_or_else(BTreeMap::new, |meta| meta.pairs.clone());
-        for (key, value) in command.set {
+        for (key, value) in self.set {
             match value {
                 Some(value) => {
                     check_pair(&key, &value)?;
@@ -82,7 +77,7 @@ impl Queues {
                 }
             }
         }
-        let taints = match command.taints {
+        let taints = match self.taints {
             Some(taints) => check_taints(taints)?,
             None => channel.taints().to_vec(),
         };
@@ -91,33 +86,33 @@ impl Queues {
         }
         let meta = Meta { pairs, taints };
         let revision = cx.next_revision();
-        self.channel_mut(slot).revision = revision;
-        self.set_metadata(slot, Some(meta), limiter);
-        let view = channel_view(self.channel_row(slot), &self.items, cx.now_ms);
-        self.update_channel(slot, limiter, cx);
-        let view = self.channels.slot(&command.channel).map(|_| view);
+        queues.channel_mut(slot).revision = revision;
+        set_metadata(queues, slot, Some(meta), limiter);
+        let view = channel_view(queues.channel_row(slot), &queues.items, cx.now_ms);
+        queues.update_channel(slot, limiter, cx);
+        let view = queues.channels.slot(&self.channel).map(|_| view);
         Ok(Outcome::Channel(view).into())
     }
+}
 
-    /// Replaces the metadata of a channel and takes it out of its pool. The caller then calls
-    /// [`Queues::update_channel`]. A pause that blocks the channel may not match it any more, so it is tried again.
-    pub(in crate::queue) fn set_metadata(&mut self, slot: Slot<Channel>, meta: Option<Meta>, limiter: &mut Limiter) {
-        self.leave_pool(slot, limiter);
-        let before = self.channel_row(slot).meta.as_ref().map_or_else(BTreeMap::new, |meta| meta.pairs.clone());
-        let empty = BTreeMap::new();
-        let after = meta.as_ref().map_or(&empty, |meta| &meta.pairs);
-        for key in before.keys().filter(|key| !after.contains_key(*key)) {
-            index_metadata(&self.channels, &mut self.queue_states, slot, key, None);
-        }
-        for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
-            index_metadata(&self.channels, &mut self.queue_states, slot, key, Some(value));
-        }
-        let channel = self.channel_mut(slot);
-        if matches!(channel.blocked_by, Some(BlockedBy::Pause(_))) {
-            channel.blocked_by = None;
-        }
-        channel.meta = meta.filter(|meta| !meta.pairs.is_empty() || !meta.taints.is_empty()).map(Box::new);
+/// Replaces the metadata of a channel and takes it out of its pool. The caller then calls
+/// [`Queues::update_channel`]. A pause that blocks the channel may not match it any more, so it is tried again.
+pub(super) fn set_metadata(queues: &mut Queues, slot: Slot<Channel>, meta: Option<Meta>, limiter: &mut Limiter) {
+    queues.leave_pool(slot, limiter);
+    let before = queues.channel_row(slot).meta.as_ref().map_or_else(BTreeMap::new, |meta| meta.pairs.clone());
+    let empty = BTreeMap::new();
+    let after = meta.as_ref().map_or(&empty, |meta| &meta.pairs);
+    for key in before.keys().filter(|key| !after.contains_key(*key)) {
+        index_metadata(&queues.channels, &mut queues.queue_states, slot, key, None);
     }
+    for (key, value) in after.iter().filter(|(key, value)| before.get(*key) != Some(value)) {
+        index_metadata(&queues.channels, &mut queues.queue_states, slot, key, Some(value));
+    }
+    let channel = queues.channel_mut(slot);
+    if matches!(channel.blocked_by, Some(BlockedBy::Pause(_))) {
+        channel.blocked_by = None;
+    }
+    channel.meta = meta.filter(|meta| !meta.pairs.is_empty() || !meta.taints.is_empty()).map(Box::new);
 }
 
 fn check_pair(key: &Key, value: &Value) -> Result<(), Error> {

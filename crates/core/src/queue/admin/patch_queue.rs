@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
+use super::update_queue::configure;
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -48,17 +49,17 @@ declare! {
     journal: Some(Change::new(Action::Updated, Target::Queue(it.queue.clone()))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn patch_queue(&mut self, command: &PatchQueue, cx: &mut Context) -> Reply {
-        let slot = self.active_queue(&command.queue)?;
-        let config = &self.queue_row(slot).config;
+impl PatchQueue {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let slot = queues.active_queue(&self.queue)?;
+        let config = &queues.queue_row(slot).config;
         let config = QueueConfig {
-            max_items: command.max_items.unwrap_or(config.max_items),
-            max_dead_letters: command.max_dead_letters.unwrap_or(config.max_dead_letters),
-            defaults: config.defaults.with(&command.defaults),
-            max_bytes: command.max_bytes,
-            keep_results_ms: command.keep_results_ms,
+            max_items: self.max_items.unwrap_or(config.max_items),
+            max_dead_letters: self.max_dead_letters.unwrap_or(config.max_dead_letters),
+            defaults: config.defaults.with(&self.defaults),
+            max_bytes: self.max_bytes,
+            keep_results_ms: self.keep_results_ms,
         };
-        self.configure(slot, config, command.if_match, cx)
+        configure(queues, slot, config, self.if_match, cx)
     }
 }

@@ -40,13 +40,12 @@ declare! {
     },
 }
 
-impl Queues {
-    pub(in crate::queue) fn pause_schedule(&mut self, command: &PauseSchedule, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let slot = self.schedules.slot_of(self.queue_row(queue), &command.key_values).ok_or(Error::NoSuchSchedule)?;
-        if let Some(schedule) = self.schedules.get_mut(slot).filter(|schedule| schedule.is_paused != command.is_paused)
-        {
-            (schedule.is_paused, schedule.revision) = (command.is_paused, cx.next_revision());
+impl PauseSchedule {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let slot = queues.schedules.slot_of(queues.queue_row(queue), &self.key_values).ok_or(Error::NoSuchSchedule)?;
+        if let Some(schedule) = queues.schedules.get_mut(slot).filter(|schedule| schedule.is_paused != self.is_paused) {
+            (schedule.is_paused, schedule.revision) = (self.is_paused, cx.next_revision());
         }
         Ok(Outcome::Scheduled.into())
     }

@@ -40,26 +40,21 @@ declare! {
     journal: Some(Change::new(Action::Updated, Target::ChannelWith(it.queue.clone(), it.key_values.clone()))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn prepare_channel(
-        &mut self,
-        command: PrepareChannel,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let PrepareChannel { queue: selector, key_values, set, taints } = command;
+impl PrepareChannel {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let Self { queue: selector, key_values, set, taints } = self;
         validate::key_values(&key_values)?;
-        let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
-        let slot = match self.channels.slot(&id) {
+        let id = Id::derive(Kind::Channel, Some(queues.queue_row(queue).id), key_values.as_bytes());
+        let slot = match queues.channels.slot(&id) {
             Some(slot) => slot,
-            None => self.create_channel(queue, id, key_values, cx),
+            None => queues.create_channel(queue, id, key_values, cx),
         };
         let patch = PatchMetadata { queue: selector, channel: id, set, taints, if_match: None };
-        let reply = self.patch_metadata(patch, limiter, cx);
+        let reply = patch.apply(queues, limiter, cx);
         if reply.is_err() {
             // A new channel goes again, because it has nothing.
-            self.update_channel(slot, limiter, cx);
+            queues.update_channel(slot, limiter, cx);
         }
         reply
     }

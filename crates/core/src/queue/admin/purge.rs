@@ -6,13 +6,17 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::{Compiled, Divided, Filter, Query};
 
-use super::purge_progress::{LISTED, Purged};
+use super::{
+    change_item::{change_item, reschedule_item},
+    dead_letters::continue_dead_letters,
+    purge_progress::{LISTED, Purged},
+};
 use crate::{
     Context, Feature, Reply,
     ids::Selector,
     limiter::Limiter,
     queue::{
-        CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, RescheduleTo,
+        CHANNEL_REMOVED, Error, QueueState, Queues, ROW_CHANGED, RescheduleTo,
         state::{
             cancellation::divide,
             pauses::selection,
@@ -21,7 +25,7 @@ use crate::{
         },
         validate,
     },
-    table::Slot,
+    table::{Slot, Table},
     types::{
         item::ItemChange,
         queue_outcome::{Outcome, Removed},
@@ -96,213 +100,221 @@ struct Task<'a> {
     spare: usize,
 }
 
-impl Queues {
-    pub(in crate::queue) fn purge(&mut self, command: Purge, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let query = command.query.map_or_else(Query::default, selection);
+impl Purge {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let query = self.query.map_or_else(Query::default, selection);
         validate::query(&query)?;
         let at = PurgePosition::Items { after: None, within: (PurgedList::Delayed, None) };
-        self.purge_items(queue, query, at, limiter, cx)
+        purge_items(queues, queue, query, at, limiter, cx)
     }
+}
 
-    pub(in crate::queue) fn check_purges(&self, queue: Slot<QueueRow>) -> Result<(), Error> {
-        validate::length("purges under way", self.queue_row(queue).purges.len() + 1, PURGES_PER_QUEUE)
+pub(super) fn check_purges(row: &QueueRow) -> Result<(), Error> {
+    validate::length("purges under way", row.purges.len() + 1, PURGES_PER_QUEUE)
+}
+
+pub(super) fn purge_items(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    query: Query,
+    at: PurgePosition,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Reply {
+    let purged = start_purge(queues, queue, query, at, limiter, cx)?;
+    Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
+}
+
+/// Does as much of a purge as the entry has time for, and leaves the rest to the queue's job.
+pub(super) fn start_purge(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    query: Query,
+    at: PurgePosition,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Purged, Error> {
+    check_purges(queues.queue_row(queue))?;
+    let mut purge = PurgeRow { query, until: cx.revision(), at };
+    cx.next_revision();
+    let purged = continue_purge(queues, queue, &mut purge, 0, limiter, cx);
+    if !purged.is_done {
+        queues.queue_mut(queue).purges.push(purge);
+        add_job(&mut queues.queues, queue, cx);
     }
+    Ok(purged)
+}
 
-    pub(in crate::queue) fn purge_items(
-        &mut self,
-        queue: Slot<QueueRow>,
-        query: Query,
-        at: PurgePosition,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let purged = self.start_purge(queue, query, at, limiter, cx)?;
-        Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
+/// Continues the oldest purge. If consumers are waiting for a search, half of the entry's rows are left for them.
+pub(in crate::queue) fn continue_purges(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let Some(mut purge) = queues.queue_row(queue).purges.first().cloned() else { return };
+    let spare = if queues.is_searching(queue) { cx.work.left() / 2 } else { 0 };
+    let purged = continue_purge(queues, queue, &mut purge, spare, limiter, cx);
+    let purges = &mut queues.queue_mut(queue).purges;
+    if purged.is_done {
+        purges.remove(0);
+    } else {
+        purges[0] = purge;
     }
+}
 
-    /// Does as much of a purge as the entry has time for, and leaves the rest to the queue's job.
-    pub(in crate::queue) fn start_purge(
-        &mut self,
-        queue: Slot<QueueRow>,
-        query: Query,
-        at: PurgePosition,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Purged, Error> {
-        self.check_purges(queue)?;
-        let mut purge = PurgeRow { query, until: cx.revision(), at };
-        cx.next_revision();
-        let purged = self.continue_purge(queue, &mut purge, 0, limiter, cx);
-        if !purged.is_done {
-            self.queue_mut(queue).purges.push(purge);
-            add_job(&mut self.queues, queue, cx);
+/// Continues until the purge is done, or until only `spare` rows are left.
+fn continue_purge(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    purge: &mut PurgeRow,
+    spare: usize,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Purged {
+    let PurgeRow { query, until, at } = purge;
+    let (after, within, action) = match at {
+        PurgePosition::DeadLetters { .. } => {
+            return continue_dead_letters(queues, queue, purge, spare, limiter, cx);
         }
-        Ok(purged)
-    }
-
-    /// Continues the oldest purge. If consumers are waiting for a search, half of the entry's rows are left for them.
-    pub(in crate::queue) fn continue_purges(&mut self, queue: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(mut purge) = self.queue_row(queue).purges.first().cloned() else { return };
-        let spare = if self.is_searching(queue) { cx.work.left() / 2 } else { 0 };
-        let purged = self.continue_purge(queue, &mut purge, spare, limiter, cx);
-        let purges = &mut self.queue_mut(queue).purges;
-        if purged.is_done {
-            purges.remove(0);
-        } else {
-            purges[0] = purge;
+        PurgePosition::Items { after, within } => (after, within, Action::Remove),
+        PurgePosition::AllItems { after, within } => (after, within, Action::Cancel),
+        PurgePosition::Rescheduled { after, within, to, change } => (after, within, Action::Reschedule(*to, *change)),
+    };
+    let Divided { keys, rest } = divide(query, cx.version);
+    let is_first_step = after.is_none() && within.1.is_none();
+    let is_cancel = action == Action::Cancel || (action == Action::Remove && cx.has(Feature::PurgesInHistory));
+    let remembered = if is_cancel && is_first_step { REMEMBERED } else { 0 };
+    let task = Task { action, until: *until, rest: &rest, remembered, spare };
+    let compiled = queues.state(queue).index.compile(&keys);
+    let mut items = 0;
+    loop {
+        let channels = channels_after(&queues.channels, queues.state(queue), &compiled, *after);
+        if channels.is_empty() {
+            return Purged { items, is_done: true, more: false, blocked: None };
         }
-    }
-
-    /// Continues until the purge is done, or until only `spare` rows are left.
-    fn continue_purge(
-        &mut self,
-        queue: Slot<QueueRow>,
-        purge: &mut PurgeRow,
-        spare: usize,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Purged {
-        let PurgeRow { query, until, at } = purge;
-        let (after, within, action) = match at {
-            PurgePosition::DeadLetters { .. } => {
-                return self.continue_dead_letters(queue, purge, spare, limiter, cx);
+        for channel in channels {
+            if cx.work.left() <= spare {
+                return Purged { items, is_done: false, more: true, blocked: None };
             }
-            PurgePosition::Items { after, within } => (after, within, Action::Remove),
-            PurgePosition::AllItems { after, within } => (after, within, Action::Cancel),
-            PurgePosition::Rescheduled { after, within, to, change } => {
-                (after, within, Action::Reschedule(*to, *change))
-            }
-        };
-        let Divided { keys, rest } = divide(query, cx.version);
-        let is_first_step = after.is_none() && within.1.is_none();
-        let is_cancel = action == Action::Cancel || (action == Action::Remove && cx.has(Feature::PurgesInHistory));
-        let remembered = if is_cancel && is_first_step { REMEMBERED } else { 0 };
-        let task = Task { action, until: *until, rest: &rest, remembered, spare };
-        let compiled = self.state(queue).index.compile(&keys);
-        let mut items = 0;
-        loop {
-            let channels = self.channels_after(queue, &compiled, *after);
-            if channels.is_empty() {
-                return Purged { items, is_done: true, more: false, blocked: None };
-            }
-            for channel in channels {
-                if cx.work.left() <= spare {
+            cx.work.spend(compiled.rows_per_test());
+            let id = queues.channel_row(channel).id;
+            if queues.state(queue).index.matches(channel.doc(), &compiled) {
+                let is_done = purge_channel(queues, channel, &task, within, &mut items, cx);
+                queues.update_channel(channel, limiter, cx);
+                if queues.channels.get(channel).is_none() {
+                    cx.work.spend(CHANNEL_REMOVED);
+                } else if matches!(action, Action::Reschedule(..)) || !rest.is_all() {
+                    // Many channels may have nothing to change.
+                    cx.work.spend(CHANNEL_READ);
+                }
+                if !is_done {
                     return Purged { items, is_done: false, more: true, blocked: None };
                 }
-                cx.work.spend(compiled.rows_per_test());
-                let id = self.channel_row(channel).id;
-                if self.state(queue).index.matches(channel.doc(), &compiled) {
-                    let is_done = self.purge_channel(channel, &task, within, &mut items, cx);
-                    self.update_channel(channel, limiter, cx);
-                    if self.channels.get(channel).is_none() {
-                        cx.work.spend(CHANNEL_REMOVED);
-                    } else if matches!(action, Action::Reschedule(..)) || !rest.is_all() {
-                        // Many channels may have nothing to change.
-                        cx.work.spend(CHANNEL_READ);
-                    }
-                    if !is_done {
-                        return Purged { items, is_done: false, more: true, blocked: None };
-                    }
-                }
-                (*after, *within) = (Some(id), (PurgedList::Delayed, None));
             }
+            (*after, *within) = (Some(id), (PurgedList::Delayed, None));
         }
     }
+}
 
-    /// The next channels by id, among them all that match.
-    fn channels_after(&self, queue: Slot<QueueRow>, compiled: &Compiled, after: Option<Id>) -> Vec<Slot<Channel>> {
-        let index = &self.state(queue).index;
-        if index.exact_candidate_count(compiled).is_none_or(|few| few > LISTED) {
-            return index.by_id(after).take(LISTED).map(Slot::of_doc).collect();
-        }
-        let id = |channel: &Slot<Channel>| self.channel_row(*channel).id;
-        let mut few: Vec<_> = index.exact_candidates(compiled).into_iter().map(Slot::of_doc).collect();
-        few.retain(|channel| after.is_none_or(|after| id(channel) > after));
-        few.sort_unstable_by_key(id);
-        few
+/// The next channels by id, among them all that match.
+fn channels_after(
+    channels: &Table<Channel>,
+    state: &QueueState,
+    compiled: &Compiled,
+    after: Option<Id>,
+) -> Vec<Slot<Channel>> {
+    let index = &state.index;
+    if index.exact_candidate_count(compiled).is_none_or(|few| few > LISTED) {
+        return index.by_id(after).take(LISTED).map(Slot::of_doc).collect();
     }
+    let id = |channel: &Slot<Channel>| channels[*channel].id;
+    let mut few: Vec<_> = index.exact_candidates(compiled).into_iter().map(Slot::of_doc).collect();
+    few.retain(|channel| after.is_none_or(|after| id(channel) > after));
+    few.sort_unstable_by_key(id);
+    few
+}
 
-    /// Does this with the channel's old items. Returns whether this is done.
-    fn purge_channel(
-        &mut self,
-        channel: Slot<Channel>,
-        task: &Task<'_>,
-        (list, after): &mut (PurgedList, Option<ItemEntry>),
-        items: &mut u64,
-        cx: &mut Context,
-    ) -> bool {
-        loop {
-            let state = &self.channel_row(channel).state;
-            let entries = match list {
-                PurgedList::Delayed => state.delayed.after(*after),
-                PurgedList::Waiting => state.waiting.after(*after),
-                PurgedList::InFlight => state.in_flight.after(*after),
-            };
-            let entries: Vec<ItemEntry> = entries.take(LISTED).collect();
-            if entries.is_empty() {
-                let Some(next) = task.action.list_after(*list) else { return true };
-                (*list, *after) = (next, None);
-            }
-            for entry in entries {
-                if cx.work.left() <= task.spare {
-                    return false;
-                }
-                cx.work.spend(1 + task.rest.rows_per_test());
-                let passes = || task.rest.matches(&|key: &str| self.value_for_command(entry.item, key, cx));
-                if self.item_row(entry.item).sequence <= task.until && passes() {
-                    cx.work.spend(ROW_CHANGED);
-                    *items += u64::from(self.purge_item(entry.item, task.action, *items < task.remembered, cx));
-                }
-                *after = Some(entry);
-            }
-        }
-    }
-
-    /// Returns whether the item counts as changed.
-    fn purge_item(&mut self, item: Slot<Item>, action: Action, is_remembered: bool, cx: &mut Context) -> bool {
-        match (action, &self.item_row(item).state) {
-            (Action::Reschedule(_, Some(change)), _) => return self.change_item(item, &change, cx),
-            (Action::Reschedule(to, None), _) => drop(self.reschedule_item(item, to, cx)),
-            (Action::Remove | Action::Cancel, State::InFlight(_)) => {
-                self.stop_work(item);
-            }
-            (Action::Remove | Action::Cancel, _) => {
-                if is_remembered {
-                    self.remember_cancelled(item, cx);
-                } else {
-                    self.note_cancelled(item, cx);
-                }
-                self.remove_item(item, cx);
-            }
-        }
-        true
-    }
-
-    /// Starts to remove or to redrive the dead letters that match.
-    pub(in crate::queue) fn start_dead_letters(
-        &mut self,
-        queue: Slot<QueueRow>,
-        query: Option<Query>,
-        at: PurgePosition,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Purged, Error> {
-        let PurgePosition::DeadLetters { left, redrive, ignores_failures, .. } = at else {
-            return Ok(Purged::default());
+/// Does this with the channel's old items. Returns whether this is done.
+fn purge_channel(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    task: &Task<'_>,
+    (list, after): &mut (PurgedList, Option<ItemEntry>),
+    items: &mut u64,
+    cx: &mut Context,
+) -> bool {
+    loop {
+        let state = &queues.channel_row(channel).state;
+        let entries = match list {
+            PurgedList::Delayed => state.delayed.after(*after),
+            PurgedList::Waiting => state.waiting.after(*after),
+            PurgedList::InFlight => state.in_flight.after(*after),
         };
-        validate::step("max_items", left)?;
-        let query = query.map_or_else(Query::default, selection);
-        validate::query(&query)?;
-        let is_same = |purge: &PurgeRow| {
-            purge.query == query
-                && matches!(purge.at, PurgePosition::DeadLetters { redrive: other, ignores_failures: ignores, .. }
-                    if (other, ignores) == (redrive, ignores_failures))
-        };
-        if self.queue_row(queue).purges.iter().any(is_same) {
-            // A caller may repeat the request until nothing is left. The first one is still doing the work.
-            return Ok(Purged { items: 0, is_done: true, more: true, blocked: None });
+        let entries: Vec<ItemEntry> = entries.take(LISTED).collect();
+        if entries.is_empty() {
+            let Some(next) = task.action.list_after(*list) else { return true };
+            (*list, *after) = (next, None);
         }
-        self.start_purge(queue, query, at, limiter, cx)
+        for entry in entries {
+            if cx.work.left() <= task.spare {
+                return false;
+            }
+            cx.work.spend(1 + task.rest.rows_per_test());
+            let passes = || task.rest.matches(&|key: &str| queues.value_for_command(entry.item, key, cx));
+            if queues.item_row(entry.item).sequence <= task.until && passes() {
+                cx.work.spend(ROW_CHANGED);
+                *items += u64::from(purge_item(queues, entry.item, task.action, *items < task.remembered, cx));
+            }
+            *after = Some(entry);
+        }
     }
+}
+
+/// Returns whether the item counts as changed.
+fn purge_item(queues: &mut Queues, item: Slot<Item>, action: Action, is_remembered: bool, cx: &mut Context) -> bool {
+    match (action, &queues.item_row(item).state) {
+        (Action::Reschedule(_, Some(change)), _) => return change_item(queues, item, &change, cx),
+        (Action::Reschedule(to, None), _) => drop(reschedule_item(queues, item, to, cx)),
+        (Action::Remove | Action::Cancel, State::InFlight(_)) => {
+            queues.stop_work(item);
+        }
+        (Action::Remove | Action::Cancel, _) => {
+            if is_remembered {
+                queues.remember_cancelled(item, cx);
+            } else {
+                queues.note_cancelled(item, cx);
+            }
+            queues.remove_item(item, cx);
+        }
+    }
+    true
+}
+
+/// Starts to remove or to redrive the dead letters that match.
+pub(super) fn start_dead_letters(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    query: Option<Query>,
+    at: PurgePosition,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Purged, Error> {
+    let PurgePosition::DeadLetters { left, redrive, ignores_failures, .. } = at else {
+        return Ok(Purged::default());
+    };
+    validate::step("max_items", left)?;
+    let query = query.map_or_else(Query::default, selection);
+    validate::query(&query)?;
+    let is_same = |purge: &PurgeRow| {
+        purge.query == query
+            && matches!(purge.at, PurgePosition::DeadLetters { redrive: other, ignores_failures: ignores, .. }
+                if (other, ignores) == (redrive, ignores_failures))
+    };
+    if queues.queue_row(queue).purges.iter().any(is_same) {
+        // A caller may repeat the request until nothing is left. The first one is still doing the work.
+        return Ok(Purged { items: 0, is_done: true, more: true, blocked: None });
+    }
+    start_purge(queues, queue, query, at, limiter, cx)
 }

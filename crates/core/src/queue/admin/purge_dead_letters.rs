@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 use willow_query::Query;
 
+use super::purge::start_dead_letters;
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -42,17 +43,12 @@ declare! {
     journal: Some(Change::of_query(Action::DeadLettersPurged, &it.queue, it.query.as_ref())),
 }
 
-impl Queues {
-    pub(in crate::queue) fn purge_dead_letters(
-        &mut self,
-        command: &PurgeDeadLetters,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let (left, pass) = (command.max_items, RedrivePass::default());
+impl PurgeDeadLetters {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let (left, pass) = (self.max_items, RedrivePass::default());
         let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: false, ignores_failures: false, pass };
-        let purged = self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
+        let purged = start_dead_letters(queues, queue, self.query.clone(), at, limiter, cx)?;
         Ok(Outcome::Removed(Removed { items: purged.items, continuing: purged.more }).into())
     }
 }

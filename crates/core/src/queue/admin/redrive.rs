@@ -6,7 +6,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::Query;
 
-use super::purge_progress::Purged;
+use super::{
+    purge::start_dead_letters,
+    purge_progress::Purged,
+    return_dead_letter::{is_outdated, is_queue_full, return_dead_letter},
+};
 use crate::{
     Context, Feature, Reply,
     ids::Selector,
@@ -70,6 +74,32 @@ impl Redrive {
     pub const fn new(queue: Selector, query: Option<Query>, max_items: u32) -> Self {
         Self { queue, query, max_items, corrected: None, ignores_failures: false }
     }
+
+    /// Moves dead letters back, oldest first, as if they were enqueued now. Resets their attempts and age, and an
+    /// expiry that has passed. If the channel has a newer item, an updatable one is dropped instead.
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        if let Some(corrected) = &self.corrected {
+            redrive_corrected(queues, queue, corrected, limiter, cx)?;
+            return Ok(Outcome::Redriven(Redriven { items: 1, more: false, blocked: 0 }).into());
+        }
+        let Self { max_items: left, ignores_failures, .. } = *self;
+        let pass = RedrivePass::default();
+        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: true, ignores_failures, pass };
+        let Purged { items, more, blocked, .. } =
+            start_dead_letters(queues, queue, self.query.clone(), at, limiter, cx)?;
+        if let Some(blocked) = blocked.filter(|_| items == 0 && !more) {
+            queues.check_dependencies_of_dead_letter(blocked.first, cx)?;
+        }
+        let redriven = if cx.has(Feature::OrderedRedrives) {
+            // Before the last pass has ended, a skipped dead letter may only be waiting for its turn.
+            Redriven { items, more, blocked: blocked.filter(|_| !more).map_or(0, |blocked| blocked.count) }
+        } else {
+            // A dependency that has died later than its dependent has come back later, too.
+            Redriven { items, more: more || blocked.is_some(), blocked: 0 }
+        };
+        Ok(Outcome::Redriven(redriven).into())
+    }
 }
 
 /// Other data for a dead letter.
@@ -83,62 +113,37 @@ pub struct Corrected {
     pub content_type: Box<str>,
 }
 
-impl Queues {
-    /// Moves dead letters back, oldest first, as if they were enqueued now. Resets their attempts and age, and an
-    /// expiry that has passed. If the channel has a newer item, an updatable one is dropped instead.
-    pub(in crate::queue) fn redrive(&mut self, command: &Redrive, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        if let Some(corrected) = &command.corrected {
-            self.redrive_corrected(queue, corrected, limiter, cx)?;
-            return Ok(Outcome::Redriven(Redriven { items: 1, more: false, blocked: 0 }).into());
-        }
-        let Redrive { max_items: left, ignores_failures, .. } = *command;
-        let pass = RedrivePass::default();
-        let at = PurgePosition::DeadLetters { after: Revision(0), left, redrive: true, ignores_failures, pass };
-        let Purged { items, more, blocked, .. } =
-            self.start_dead_letters(queue, command.query.clone(), at, limiter, cx)?;
-        if let Some(blocked) = blocked.filter(|_| items == 0 && !more) {
-            self.check_dependencies_of_dead_letter(blocked.first, cx)?;
-        }
-        let redriven = if cx.has(Feature::OrderedRedrives) {
-            // Before the last pass has ended, a skipped dead letter may only be waiting for its turn.
-            Redriven { items, more, blocked: blocked.filter(|_| !more).map_or(0, |blocked| blocked.count) }
-        } else {
-            // A dependency that has died later than its dependent has come back later, too.
-            Redriven { items, more: more || blocked.is_some(), blocked: 0 }
-        };
-        Ok(Outcome::Redriven(redriven).into())
+fn redrive_corrected(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    Corrected { item, data, content_type }: &Corrected,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<(), Error> {
+    validate::data(data, content_type)?;
+    let slot = queues.dead_letters.slot(item).filter(|slot| queues.dead_letter(*slot).queue == queue);
+    let slot = slot.ok_or(Error::NoSuchItem)?;
+    if let Some(max_items) =
+        queues.queue_row(queue).config.max_items.filter(|_| is_queue_full(queues.queue_row(queue), queues.state(queue)))
+    {
+        return Err(Error::QueueFull { max_items });
     }
-
-    fn redrive_corrected(
-        &mut self,
-        queue: Slot<QueueRow>,
-        Corrected { item, data, content_type }: &Corrected,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<(), Error> {
-        validate::data(data, content_type)?;
-        let slot = self.dead_letters.slot(item).filter(|slot| self.dead_letter(*slot).queue == queue);
-        let slot = slot.ok_or(Error::NoSuchItem)?;
-        if let Some(max_items) = self.queue_row(queue).config.max_items.filter(|_| self.is_full(queue)) {
-            return Err(Error::QueueFull { max_items });
-        }
-        self.check_dependencies_of_dead_letter(slot, cx)?;
-        let letter = self.dead_letter(slot);
-        self.check_bytes(queue, data.len() as u64, letter.item.data_bytes())?;
-        let newer = self.channels.slot(&letter.channel).filter(|channel| self.is_outdated(*channel, &letter.item));
-        if letter.item.options.updatable && newer.is_some() {
-            return Err(validate::out_of_bounds("item", "one without newer data in its channel"));
-        }
-        let added_by = self.extras.get(*item).added_by;
-        if let Some(mut letter) = self.remove_dead_letter(slot) {
-            letter.item.revision = cx.next_revision();
-            // The checkpoint is for the old data.
-            letter.item.forget_attempts();
-            (letter.item.data, letter.item.payload) = cx.store(data.clone());
-            letter.item.content_type = Arc::from(&**content_type);
-            self.return_dead_letter(letter, added_by, false, limiter, cx);
-        }
-        Ok(())
+    queues.check_dependencies_of_dead_letter(slot, cx)?;
+    let letter = queues.dead_letter(slot);
+    queues.check_bytes(queue, data.len() as u64, letter.item.data_bytes())?;
+    let newer =
+        queues.channels.slot(&letter.channel).filter(|channel| is_outdated(queues.channel_row(*channel), &letter.item));
+    if letter.item.options.updatable && newer.is_some() {
+        return Err(validate::out_of_bounds("item", "one without newer data in its channel"));
     }
+    let added_by = queues.extras.get(*item).added_by;
+    if let Some(mut letter) = queues.remove_dead_letter(slot) {
+        letter.item.revision = cx.next_revision();
+        // The checkpoint is for the old data.
+        letter.item.forget_attempts();
+        (letter.item.data, letter.item.payload) = cx.store(data.clone());
+        letter.item.content_type = Arc::from(&**content_type);
+        return_dead_letter(queues, letter, added_by, false, limiter, cx);
+    }
+    Ok(())
 }

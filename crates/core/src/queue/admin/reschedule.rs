@@ -4,6 +4,10 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 use willow_query::Query;
 
+use super::{
+    change_item::{change_item, expires_before, reschedule_item},
+    purge::start_purge,
+};
 use crate::{
     Context, Feature, Reply,
     ids::Selector,
@@ -57,33 +61,27 @@ declare! {
     journal: it.item.is_none().then(|| Change::of_query(Action::ItemsRescheduled, &it.queue, it.query.as_ref())),
 }
 
-impl Queues {
-    pub(in crate::queue) fn reschedule(
-        &mut self,
-        command: Reschedule,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let change = command.change.map(|change| checked(change, cx)).transpose()?;
-        if let Some(item) = command.item {
-            let slot = self.item_slot(queue, item).ok_or(Error::NoSuchItem)?;
+impl Reschedule {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let change = self.change.map(|change| checked(change, cx)).transpose()?;
+        if let Some(item) = self.item {
+            let slot = queues.item_slot(queue, item).ok_or(Error::NoSuchItem)?;
             let items = match &change {
-                Some(change) if self.expires_before(slot, change) => {
+                Some(change) if expires_before(queues.item_row(slot), change) => {
                     return Err(validate::out_of_bounds("delay_ms", "less than the time until the item expires").into());
                 }
-                Some(change) => self.change_item(slot, change, cx),
-                None => self.reschedule_item(slot, command.to, cx),
+                Some(change) => change_item(queues, slot, change, cx),
+                None => reschedule_item(queues, slot, self.to, cx),
             };
             let items = u64::from(items);
-            self.update_channel(self.item_row(slot).channel, limiter, cx);
+            queues.update_channel(queues.item_row(slot).channel, limiter, cx);
             return Ok(Outcome::Rescheduled(Rescheduled { items, continuing: false }).into());
         }
-        let query = command.query.map_or_else(Query::default, selection);
+        let query = self.query.map_or_else(Query::default, selection);
         validate::query(&query)?;
-        let at =
-            PurgePosition::Rescheduled { after: None, within: (PurgedList::Delayed, None), to: command.to, change };
-        let done = self.start_purge(queue, query, at, limiter, cx)?;
+        let at = PurgePosition::Rescheduled { after: None, within: (PurgedList::Delayed, None), to: self.to, change };
+        let done = start_purge(queues, queue, query, at, limiter, cx)?;
         Ok(Outcome::Rescheduled(Rescheduled { items: done.items, continuing: done.more }).into())
     }
 }

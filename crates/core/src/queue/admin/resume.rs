@@ -44,46 +44,51 @@ declare! {
     journal: Some(Change::of_query(Action::Resumed, &it.queue, it.query.as_ref())),
 }
 
-impl Queues {
-    pub(in crate::queue) fn resume(&mut self, command: &Resume, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let slot = self.active_queue(&command.queue)?;
-        let query = command.query.clone().map(selection);
-        if !self.queue_row(slot).pauses.iter().any(|pause| pause.query == query) {
+impl Resume {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let slot = queues.active_queue(&self.queue)?;
+        let query = self.query.clone().map(selection);
+        if !queues.queue_row(slot).pauses.iter().any(|pause| pause.query == query) {
             return Err(Error::NoSuchPause.into());
         }
-        self.end_pauses(slot, |pause| pause.query == query, limiter, cx);
+        end_pauses(queues, slot, |pause| pause.query == query, limiter, cx);
         Ok(Outcome::Paused.into())
     }
+}
 
-    /// Ends one timed pause. If more are due, the timer fires again.
-    pub(crate) fn end_due_pause(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
-        let pauses = &self.queue_row(slot).pauses;
-        cx.work.spend(pauses.len() / 8);
-        if let Some((_, id)) = pauses.iter().filter_map(|pause| Some((pause.until_ms?, pause.id))).min() {
-            self.end_pauses(slot, |pause| pause.id == id, limiter, cx);
-        }
+/// Ends one timed pause. If more are due, the timer fires again.
+pub(in crate::queue) fn end_due_pause(
+    queues: &mut Queues,
+    slot: Slot<QueueRow>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let pauses = &queues.queue_row(slot).pauses;
+    cx.work.spend(pauses.len() / 8);
+    if let Some((_, id)) = pauses.iter().filter_map(|pause| Some((pause.until_ms?, pause.id))).min() {
+        end_pauses(queues, slot, |pause| pause.id == id, limiter, cx);
     }
+}
 
-    fn end_pauses(
-        &mut self,
-        slot: Slot<QueueRow>,
-        ends: impl Fn(&PauseRow) -> bool,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let row = self.queue_mut(slot);
-        let due_ms = row.next_pause_end_ms();
-        let ended: Vec<PauseRow> = row.pauses.extract_if(.., |pause| ends(pause)).collect();
-        cx.timers.reset(Timer::PauseEnd(slot.tag()), due_ms, row.next_pause_end_ms());
-        ended.iter().for_each(|pause| self.state_mut(slot).pauses.remove(pause));
-        cx.next_revision();
-        for pause in ended.iter().filter(|pause| pause.kind == PauseKind::Dequeue) {
-            self.histories.remember_pause(slot, pause, cx.now_ms);
-            if pause.query.is_none() {
-                self.offers.add_queue(slot);
-            } else {
-                self.open_set(slot, BlockedBy::Pause(pause.id), limiter, cx);
-            }
+fn end_pauses(
+    queues: &mut Queues,
+    slot: Slot<QueueRow>,
+    ends: impl Fn(&PauseRow) -> bool,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let row = queues.queue_mut(slot);
+    let due_ms = row.next_pause_end_ms();
+    let ended: Vec<PauseRow> = row.pauses.extract_if(.., |pause| ends(pause)).collect();
+    cx.timers.reset(Timer::PauseEnd(slot.tag()), due_ms, row.next_pause_end_ms());
+    ended.iter().for_each(|pause| queues.state_mut(slot).pauses.remove(pause));
+    cx.next_revision();
+    for pause in ended.iter().filter(|pause| pause.kind == PauseKind::Dequeue) {
+        queues.histories.remember_pause(slot, pause, cx.now_ms);
+        if pause.query.is_none() {
+            queues.offers.add_queue(slot);
+        } else {
+            queues.open_set(slot, BlockedBy::Pause(pause.id), limiter, cx);
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     access::identity::IdentityNumber,
     limiter::Limiter,
     queue::{
-        Position, Queues,
+        Position, QueueState, Queues,
         state::{
             dependencies::held_state,
             positions::position_at,
@@ -17,81 +17,79 @@ use crate::{
     table::Slot,
 };
 
-impl Queues {
-    pub(in crate::queue) fn is_full(&self, queue: Slot<QueueRow>) -> bool {
-        let counts = self.state(queue).counts;
-        let max_items = self.queue_row(queue).config.max_items;
-        max_items.is_some_and(|max| counts.waiting + counts.delayed + counts.in_flight >= max)
-    }
+pub(in crate::queue) fn is_queue_full(row: &QueueRow, state: &QueueState) -> bool {
+    let counts = state.counts;
+    let max_items = row.config.max_items;
+    max_items.is_some_and(|max| counts.waiting + counts.delayed + counts.in_flight >= max)
+}
 
-    /// Puts a dead letter back into its channel.
-    pub(in crate::queue) fn return_dead_letter(
-        &mut self,
-        letter: DeadLetter,
-        added_by: Option<IdentityNumber>,
-        ignores_failures: bool,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let DeadLetter { queue, channel: id, key_values, mut item, .. } = letter;
-        let channel = match self.channels.slot(&id) {
-            Some(channel) => channel,
-            None => self.create_channel(queue, id, key_values, cx),
-        };
-        if item.options.updatable && self.is_outdated(channel, &item) {
-            return self.update_channel(channel, limiter, cx);
-        }
-        if let Some(finished) = self.finished.take(item.id) {
-            self.item_groups.return_member(item.membership(), finished.ending.result);
-        }
-        let older = self.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
-        let older = older.map(|older| self.displace(older, cx));
-        let due_ms = item.due_ms_after_redrive(cx.now_ms);
-        let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
-        let after = self.hold_again(queue, item.after.take(), ignores_later_failures, cx);
-        let sequence = cx.next_revision();
-        let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
-        let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);
-        let item = Item {
-            channel,
-            attempts: 0,
-            sequence,
-            position: if keeps_position { item.position } else { position_at(Position::Back, sequence) },
-            enqueued_ms: cx.now_ms,
-            expires_ms,
-            expired: false,
-            state: held_state(due_ms.map_or(State::Waiting, |due_ms| State::Delayed { due_ms }), after.is_some(), cx),
-            after,
-            is_oversized: false,
-            ..item
-        };
-        let slot = self.insert_item(item, cx);
-        if let Some((id, stored)) = older {
-            // The newer item takes over the dependents first, because the entry would fail them.
-            self.wait_for_newer(id, slot, cx);
-            if let Some(older) = stored {
-                self.remember_cancelled(older, cx);
-                self.remove_ended_item(older, cx);
-            }
-        }
-        self.change_extra(slot, |extra| extra.added_by = added_by);
-        self.break_group_cycles(slot, cx);
-        self.update_channel(channel, limiter, cx);
+/// Puts a dead letter back into its channel.
+pub(in crate::queue) fn return_dead_letter(
+    queues: &mut Queues,
+    letter: DeadLetter,
+    added_by: Option<IdentityNumber>,
+    ignores_failures: bool,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let DeadLetter { queue, channel: id, key_values, mut item, .. } = letter;
+    let channel = match queues.channels.slot(&id) {
+        Some(channel) => channel,
+        None => queues.create_channel(queue, id, key_values, cx),
+    };
+    if item.options.updatable && is_outdated(queues.channel_row(channel), &item) {
+        return queues.update_channel(channel, limiter, cx);
     }
+    if let Some(finished) = queues.finished.take(item.id) {
+        queues.item_groups.return_member(item.membership(), finished.ending.result);
+    }
+    let older = queues.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
+    let older = older.map(|older| displace(queues, older, cx));
+    let due_ms = item.due_ms_after_redrive(cx.now_ms);
+    let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
+    let after = queues.hold_again(queue, item.after.take(), ignores_later_failures, cx);
+    let sequence = cx.next_revision();
+    let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
+    let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);
+    let item = Item {
+        channel,
+        attempts: 0,
+        sequence,
+        position: if keeps_position { item.position } else { position_at(Position::Back, sequence) },
+        enqueued_ms: cx.now_ms,
+        expires_ms,
+        expired: false,
+        state: held_state(due_ms.map_or(State::Waiting, |due_ms| State::Delayed { due_ms }), after.is_some(), cx),
+        after,
+        is_oversized: false,
+        ..item
+    };
+    let slot = queues.insert_item(item, cx);
+    if let Some((id, stored)) = older {
+        // The newer item takes over the dependents first, because the entry would fail them.
+        queues.wait_for_newer(id, slot, cx);
+        if let Some(older) = stored {
+            queues.remember_cancelled(older, cx);
+            queues.remove_ended_item(older, cx);
+        }
+    }
+    queues.change_extra(slot, |extra| extra.added_by = added_by);
+    queues.break_group_cycles(slot, cx);
+    queues.update_channel(channel, limiter, cx);
+}
 
-    /// Takes an updatable item out of its channel. Returns its id, and its slot if it stays stored for its entry in the history.
-    pub(in crate::queue) fn displace(&mut self, slot: Slot<Item>, cx: &mut Context) -> (Id, Option<Slot<Item>>) {
-        let id = self.item_row(slot).id;
-        if cx.has(Feature::SupersededInHistory) {
-            self.unlink_item(slot, cx);
-            return (id, Some(slot));
-        }
-        self.remove_item(slot, cx);
-        (id, None)
+/// Takes an updatable item out of its channel. Returns its id, and its slot if it stays stored for its entry in the history.
+fn displace(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) -> (Id, Option<Slot<Item>>) {
+    let id = queues.item_row(slot).id;
+    if cx.has(Feature::SupersededInHistory) {
+        queues.unlink_item(slot, cx);
+        return (id, Some(slot));
     }
+    queues.remove_item(slot, cx);
+    (id, None)
+}
 
-    /// Whether the channel has a newer item, in any state.
-    pub(in crate::queue) fn is_outdated(&self, channel: Slot<Channel>, item: &Item) -> bool {
-        self.channel_row(channel).newest() > Some(item.revision)
-    }
+/// Whether the channel has a newer item, in any state.
+pub(super) fn is_outdated(channel: &Channel, item: &Item) -> bool {
+    channel.newest() > Some(item.revision)
 }

@@ -41,13 +41,13 @@ declare! {
     journal: Some(Change::new(Action::Updated, Target::Schedule(it.queue.clone(), it.item.key_values.clone()))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn set_schedule(&mut self, command: SetSchedule, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let SetSchedule { item, timetable, due_ms, .. } = command;
+impl SetSchedule {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let Self { item, timetable, due_ms, .. } = self;
         validate::item(&item, cx)?;
         validate::key_values(&item.key_values)?;
-        validate::options(&self.queue_row(queue).config.defaults.with(&item.options), cx.version)?;
+        validate::options(&queues.queue_row(queue).config.defaults.with(&item.options), cx.version)?;
         validate::timetable(&timetable)?;
         if item.idempotency_key.is_some() {
             let bounds = "a recurring item has none, because only the first one would be added".to_owned();
@@ -63,23 +63,26 @@ impl Queues {
         }
         let revision = cx.next_revision();
         let set_by = cx.identity;
-        if let Some(slot) = self.schedules.slot_of(self.queue_row(queue), &item.key_values) {
-            let due_ms =
-                if self.schedules.get(slot).timetable == timetable { self.schedules.get(slot).due_ms } else { due_ms };
-            let schedule = self.schedules.get_mut(slot).expect("its slot was just found");
+        if let Some(slot) = queues.schedules.slot_of(queues.queue_row(queue), &item.key_values) {
+            let due_ms = if queues.schedules.get(slot).timetable == timetable {
+                queues.schedules.get(slot).due_ms
+            } else {
+                due_ms
+            };
+            let schedule = queues.schedules.get_mut(slot).expect("its slot was just found");
             schedule.item = item;
             schedule.timetable = timetable;
             schedule.revision = revision;
             schedule.set_by = set_by;
-            self.schedules.set_due(slot, due_ms);
+            queues.schedules.set_due(slot, due_ms);
             return Ok(Outcome::Scheduled.into());
         }
-        if self.schedules.count_of(queue) >= limits::SCHEDULES_PER_QUEUE as u64 {
+        if queues.schedules.count_of(queue) >= limits::SCHEDULES_PER_QUEUE as u64 {
             return Err(Error::TooManySchedules.into());
         }
-        let channel = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), item.key_values.as_bytes());
+        let channel = Id::derive(Kind::Channel, Some(queues.queue_row(queue).id), item.key_values.as_bytes());
         let last = None;
-        self.schedules.insert(Schedule {
+        queues.schedules.insert(Schedule {
             channel,
             queue,
             item,

@@ -8,8 +8,7 @@ use crate::{
     Context, Reply,
     ids::Selector,
     limits,
-    queue::{Error, QueryTaints, Queues, state::rows::QueueRow, validate},
-    table::Slot,
+    queue::{Error, QueryTaints, QueueState, Queues, validate},
     types::{queue::Taint, queue_outcome::Outcome},
 };
 
@@ -43,14 +42,14 @@ declare! {
     }),
 }
 
-impl Queues {
-    pub(in crate::queue) fn taint_channels(&mut self, command: TaintChannels, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let TaintChannels { filter, taints, .. } = command;
+impl TaintChannels {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let Self { filter, taints, .. } = self;
         validate::query(&Query::of(filter.clone()))?;
         validate::length("taints", taints.len(), limits::TAINTS)?;
         let taints = check_taints(taints)?;
-        let mut all = self.query_taints.of(queue).to_vec();
+        let mut all = queues.query_taints.of(queue).to_vec();
         let old = all.iter().position(|old| old.filter == filter);
         match old {
             None if taints.is_empty() => return Err(Error::NoSuchQueryTaints.into()),
@@ -58,24 +57,24 @@ impl Queues {
             Some(old) => all[old].taints = taints,
             None => all.push(QueryTaints { filter, taints }),
         }
-        self.check_capacity_for_taints(queue, &all)?;
+        check_capacity_for_taints(queues.state(queue), &all)?;
         cx.next_revision();
-        self.query_taints.set(&mut self.queue_states[queue], queue, all);
+        queues.query_taints.set(&mut queues.queue_states[queue], queue, all);
         if old.is_some() {
             // Waiting consumers may get items now that they did not tolerate before.
-            self.offers.add_queue(queue);
+            queues.offers.add_queue(queue);
         }
         Ok(Outcome::ChannelsTainted.into())
     }
+}
 
-    fn check_capacity_for_taints(&self, queue: Slot<QueueRow>, all: &[QueryTaints]) -> Result<(), Error> {
-        let joined = Query::of(Filter::or(all.iter().map(|taints| taints.filter.clone())));
-        let rows = self.state(queue).index.compile(&joined).rows_per_test();
-        let is_small = willow_encoding::fixed_len(&joined.filter) <= limits::QUERY_TAINT_BYTES_PER_QUEUE;
-        let taints: usize = all.iter().map(|taints| taints.taints.len()).sum();
-        if taints > limits::QUERY_TAINTS_PER_QUEUE || rows > limits::QUERY_TAINT_ROWS_PER_QUEUE || !is_small {
-            return Err(Error::TooManyQueryTaints);
-        }
-        Ok(())
+fn check_capacity_for_taints(state: &QueueState, all: &[QueryTaints]) -> Result<(), Error> {
+    let joined = Query::of(Filter::or(all.iter().map(|taints| taints.filter.clone())));
+    let rows = state.index.compile(&joined).rows_per_test();
+    let is_small = willow_encoding::fixed_len(&joined.filter) <= limits::QUERY_TAINT_BYTES_PER_QUEUE;
+    let taints: usize = all.iter().map(|taints| taints.taints.len()).sum();
+    if taints > limits::QUERY_TAINTS_PER_QUEUE || rows > limits::QUERY_TAINT_ROWS_PER_QUEUE || !is_small {
+        return Err(Error::TooManyQueryTaints);
     }
+    Ok(())
 }

@@ -41,45 +41,41 @@ declare! {
     journal: Some(Change::new(Action::Updated, Target::Queue(it.queue.clone()))),
 }
 
-impl Queues {
-    pub(in crate::queue) fn update_queue(&mut self, command: UpdateQueue, cx: &mut Context) -> Reply {
-        let slot = self.active_queue(&command.queue)?;
-        self.configure(slot, command.config, command.if_match, cx)
+impl UpdateQueue {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let slot = queues.active_queue(&self.queue)?;
+        configure(queues, slot, self.config, self.if_match, cx)
     }
+}
 
-    /// Changes the settings for new items. Existing items keep theirs.
-    pub(in crate::queue) fn configure(
-        &mut self,
-        slot: Slot<QueueRow>,
-        config: QueueConfig,
-        if_match: Option<Revision>,
-        cx: &mut Context,
-    ) -> Reply {
-        validate::config(&config, cx.version)?;
-        self.check_revision(slot, if_match)?;
-        let max_dead_letters = config.max_dead_letters;
-        let revision = cx.next_revision();
-        let row = self.queue_mut(slot);
-        let max_bytes = config.max_bytes.or(row.config.max_bytes).filter(|max| *max != NO_MAX_BYTES);
-        let keep_results_ms = config.keep_results_ms.or(row.config.keep_results_ms);
-        let max_runtime_ms = config.defaults.max_runtime_ms.or(row.config.defaults.max_runtime_ms).filter(|ms| *ms > 0);
-        row.config = QueueConfig { max_bytes, keep_results_ms, ..config };
-        row.config.defaults.max_runtime_ms = max_runtime_ms;
-        row.revision = revision;
-        self.trim_dead_letters(slot, max_dead_letters, cx);
-        self.trim_finished(slot, cx);
-        Ok(Outcome::Queue(Box::new(queue_view(self, slot))).into())
-    }
+/// Changes the settings for new items. Existing items keep theirs.
+pub(super) fn configure(
+    queues: &mut Queues,
+    slot: Slot<QueueRow>,
+    config: QueueConfig,
+    if_match: Option<Revision>,
+    cx: &mut Context,
+) -> Reply {
+    validate::config(&config, cx.version)?;
+    check_revision(queues.queue_row(slot), if_match)?;
+    let max_dead_letters = config.max_dead_letters;
+    let revision = cx.next_revision();
+    let row = queues.queue_mut(slot);
+    let max_bytes = config.max_bytes.or(row.config.max_bytes).filter(|max| *max != NO_MAX_BYTES);
+    let keep_results_ms = config.keep_results_ms.or(row.config.keep_results_ms);
+    let max_runtime_ms = config.defaults.max_runtime_ms.or(row.config.defaults.max_runtime_ms).filter(|ms| *ms > 0);
+    row.config = QueueConfig { max_bytes, keep_results_ms, ..config };
+    row.config.defaults.max_runtime_ms = max_runtime_ms;
+    row.revision = revision;
+    queues.trim_dead_letters(slot, max_dead_letters, cx);
+    queues.trim_finished(slot, cx);
+    Ok(Outcome::Queue(Box::new(queue_view(queues, slot))).into())
+}
 
-    pub(in crate::queue) fn check_revision(
-        &self,
-        slot: Slot<QueueRow>,
-        if_match: Option<Revision>,
-    ) -> Result<(), Error> {
-        let current = self.queue_row(slot).revision;
-        match if_match {
-            Some(revision) if revision != current => Err(Error::RevisionMismatch { current }),
-            _ => Ok(()),
-        }
+pub(super) fn check_revision(row: &QueueRow, if_match: Option<Revision>) -> Result<(), Error> {
+    let current = row.revision;
+    match if_match {
+        Some(revision) if revision != current => Err(Error::RevisionMismatch { current }),
+        _ => Ok(()),
     }
 }

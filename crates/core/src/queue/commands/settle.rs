@@ -16,6 +16,7 @@ use crate::{
     limiter::{Costs, Limiter},
     queue::{
         Error, Position, Queues, WorkResult,
+        admin::pause::pause_like,
         state::{
             history::EndedDelivery,
             items::{Wishes, is_superseded},
@@ -229,7 +230,7 @@ impl Queues {
         let slot = self.delivery(queue, &delivered, cx.now_ms)?;
         let is_paused = match &how {
             How::Snooze { delay_ms, pause: Some(pause) } => {
-                self.pause_like(slot, (&pause.key, &pause.within), *delay_ms, cx)?
+                pause_like(self, slot, (&pause.key, &pause.within), *delay_ms, cx)?
             }
             _ => false,
         };

@@ -11,6 +11,7 @@ use crate::{
     limits,
     queue::{
         CHANNEL_REMOVED, Death, Queues, ROW_CHANGED, WorkResult,
+        admin::return_dead_letter::{is_queue_full, return_dead_letter},
         state::{
             finished_items::FinishedItem,
             rows::{DeadLetter, QueueRow, State},
@@ -99,12 +100,12 @@ impl Queues {
         }
         letter.and_then(|letter| self.remove_dead_letter(letter));
         let letter = DeadLetter { queue, channel, key_values, item, death: Death::GivenUp, died: cx.revision() };
-        self.return_dead_letter(letter, added_by, false, limiter, cx);
+        return_dead_letter(self, letter, added_by, false, limiter, cx);
         Some(true)
     }
 
     fn takes_back(&self, queue: Slot<QueueRow>) -> bool {
-        !self.queue_row(queue).deleting && !self.is_full(queue)
+        !self.queue_row(queue).deleting && !is_queue_full(self.queue_row(queue), self.state(queue))
     }
 
     /// Redrives the dead letters that have failed because of a group which runs again, and then those that failed because of them.
@@ -142,7 +143,7 @@ impl Queues {
         let running = item.membership().map(|of| of.group).into_iter().chain([item.id]).collect();
         let added_by = self.extras.get(item.id).added_by;
         if let Some(letter) = self.remove_dead_letter(slot) {
-            self.return_dead_letter(letter, added_by, false, limiter, cx);
+            return_dead_letter(self, letter, added_by, false, limiter, cx);
         }
         running
     }
