@@ -24,22 +24,22 @@ operations! {
     DeleteQueue(it) => it.apply(queues, limiter, cx),
         () = Outcome::Deleting => ();
     /// Adds items, or updates waiting ones.
-    Enqueue(it) => queues.enqueue(it, limiter, cx),
+    Enqueue(it) => it.apply(queues, limiter, cx),
         Vec<Result<Enqueued, Error>> = Outcome::Enqueued(answers) => answers;
     /// Takes items.
-    Dequeue(it) => queues.dequeue(it, limiter, cx),
+    Dequeue(it) => it.apply(queues, limiter, cx),
         Vec<Delivery> = Outcome::Dequeued(deliveries) => deliveries;
     /// Acknowledges items.
-    Ack(it) => queues.ack(&it, limiter, cx),
+    Ack(it) => it.apply(queues, limiter, cx),
         Vec<Result<(), Error>> = Outcome::Acked(answers) => answers;
     /// Reports that an item failed. It is tried again or becomes a dead letter.
-    Nack(it) => queues.nack(it, limiter, cx),
+    Nack(it) => it.apply(queues, limiter, cx),
         Nacked = Outcome::Nacked(nacked) => nacked;
     /// Returns an item without counting the attempt.
-    Release(it) => queues.release(&it, limiter, cx),
+    Release(it) => it.apply(queues, limiter, cx),
         () = Outcome::Released => ();
     /// Renews an item's lease.
-    Extend(it) => queues.extend(&it, limiter, cx),
+    Extend(it) => it.apply(queues, limiter, cx),
         Renewal = Outcome::Extended { expires_in_ms, is_wanted_back } => Renewal { expires_in_ms, is_wanted_back };
     /// Changes a channel's metadata and taints.
     PatchMetadata(it) => it.apply(queues, limiter, cx),
@@ -63,7 +63,7 @@ operations! {
     PurgeDeadLetters(it) => it.apply(queues, limiter, cx),
         Removed = Outcome::Removed(removed) => removed;
     /// Settles deliveries, and takes the next items.
-    Settle(it) => queues.settle(it, limiter, cx),
+    Settle(it) => it.apply(queues, limiter, cx),
         SettleReply = Outcome::Settled(reply) => reply;
     /// Removes an item, or stops the work on it.
     CancelItem(it) => it.apply(queues, limiter, cx),
@@ -81,7 +81,7 @@ operations! {
     DeleteSchedule(it) => it.apply(queues, cx),
         () = Outcome::Scheduled => ();
     /// Adds a recurring item that is due.
-    AddDueItem(it) => queues.add_due_item(&it, limiter, cx),
+    AddDueItem(it) => it.apply(queues, limiter, cx),
         () = Outcome::Scheduled => ();
     /// Brings items forward.
     Reschedule(it) => it.apply(queues, limiter, cx),
@@ -93,19 +93,19 @@ operations! {
     TaintChannels(it) => it.apply(queues, cx),
         () = Outcome::ChannelsTainted => ();
     /// Settles positions of a source that are in doubt.
-    ResolveSources(it) => queues.resolve_sources(it, cx),
+    ResolveSources(it) => it.apply(queues, cx),
         Vec<Resolved> = Outcome::SourcesResolved(answers) => answers;
     /// Records a wait for the result of an item.
-    AwaitResult(it) => queues.await_result(it, cx),
+    AwaitResult(it) => it.apply(queues, cx),
         () = Outcome::Awaited => ();
     /// Pauses or resumes a schedule.
     PauseSchedule(it) => it.apply(queues, cx),
         () = Outcome::Scheduled => ();
     /// Creates an item group.
-    CreateItemGroup(it) => queues.create_group(it, cx),
+    CreateItemGroup(it) => it.apply(queues, cx),
         ItemGroupView = Outcome::ItemGroup(group) => group;
     /// Seals, cancels, retries or deletes an item group.
-    ChangeItemGroup(it) => queues.change_group(&it, limiter, cx),
+    ChangeItemGroup(it) => it.apply(queues, limiter, cx),
         ItemGroupView = Outcome::ItemGroup(group) => group;
 }
 

@@ -8,11 +8,13 @@ use willow_query::{Facets, Filter};
 use super::{
     Queues, SetSchedule,
     admin::{change_item, resume},
+    commands::{await_result, dequeue},
+    item_groups::{rows::ItemGroup, tasks},
     reads::{
         demand::{self, WorkerDemand},
         facets, lookup, lookup_items, needs, settings,
     },
-    state::rows::QueueRow,
+    state::rows::{Consumer, LostDeliveries, QueueRow, ResultWait},
     tables,
 };
 use crate::{
@@ -29,6 +31,7 @@ use crate::{
         chain::{AwaitedItem, Need, Party},
         journal::SettingsSnapshot,
         queue::QueueView,
+        queue_outcome::Delivered,
     },
 };
 
@@ -189,5 +192,41 @@ impl Queues {
 
     pub(crate) fn end_due_pause(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
         resume::end_due_pause(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn cancel_result_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
+        await_result::cancel_result_wait(&mut self.result_waits, waiter, cx)
+    }
+
+    pub(crate) fn result_wait_expired(&mut self, slot: Slot<ResultWait>, cx: &mut Context) {
+        await_result::result_wait_expired(&mut self.result_waits, slot, cx)
+    }
+
+    pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
+        dequeue::caller_is_back(self, waiter, limiter, cx)
+    }
+
+    pub(crate) fn wait_expired(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
+        dequeue::wait_expired(self, slot, cx)
+    }
+
+    pub(crate) fn return_lost_deliveries(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) {
+        dequeue::return_lost_deliveries(self, deliveries, limiter, cx)
+    }
+
+    pub(crate) fn continue_returning(&mut self, slot: Slot<LostDeliveries>, limiter: &mut Limiter, cx: &mut Context) {
+        dequeue::continue_returning(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn continue_group_task(&mut self, slot: Slot<ItemGroup>, limiter: &mut Limiter, cx: &mut Context) {
+        tasks::continue_group_task(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn delete_groups(&mut self, cx: &mut Context) {
+        tasks::delete_groups(self, cx)
+    }
+
+    pub(crate) fn expire_group(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
+        tasks::expire_group(self, slot, cx)
     }
 }

@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use willow_model::Value;
 
-use super::state::{
-    channel::metadata_key,
-    rows::{BlockedBy, Channel, Item},
+use super::{
+    commands::await_result::link_result_wait,
+    state::{
+        channel::metadata_key,
+        rows::{BlockedBy, Channel, Item},
+    },
 };
 use crate::{
     Context,
@@ -41,7 +44,7 @@ impl Queues {
             self.link_dead_letter(slot);
         }
         for slot in slots(self.result_waits.iter()) {
-            self.link_result_wait(slot, cx);
+            link_result_wait(&self.result_waits, slot, cx);
         }
         for slot in slots(self.consumers.iter()) {
             self.link_consumer(slot, cx);

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::settle::finish;
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -36,23 +37,23 @@ declare! {
     journal: None,
 }
 
-impl Queues {
-    pub(in crate::queue) fn ack(&mut self, command: &Ack, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        validate::batch("items", command.items.len())?;
-        let answers = command.items.iter().map(|delivered| self.ack_one(queue, delivered, limiter, cx));
+impl Ack {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        validate::batch("items", self.items.len())?;
+        let answers = self.items.iter().map(|delivered| ack_one(queues, queue, delivered, limiter, cx));
         Ok(Outcome::Acked(answers.collect()).into())
     }
+}
 
-    fn ack_one(
-        &mut self,
-        queue: Slot<QueueRow>,
-        delivered: &Delivered,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<(), Error> {
-        let slot = self.delivery(queue, delivered, cx.now_ms)?;
-        self.finish(slot, (None, Costs::NONE), limiter, cx);
-        Ok(())
-    }
+fn ack_one(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    delivered: &Delivered,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<(), Error> {
+    let slot = queues.delivery(queue, delivered, cx.now_ms)?;
+    finish(queues, slot, (None, Costs::NONE), limiter, cx);
+    Ok(())
 }

@@ -6,6 +6,7 @@ use willow_model::{
     bugs::{self, Bug},
 };
 
+use super::enqueue::enqueue_one;
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -48,30 +49,25 @@ declare! {
     journal: None,
 }
 
-impl Queues {
-    pub(in crate::queue) fn add_due_item(
-        &mut self,
-        command: &AddDueItem,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let Some(slot) = self.schedules.of_channel(command.channel) else { return Ok(Outcome::Scheduled.into()) };
-        let schedule = self.schedules.get(slot);
-        let is_due = schedule.due_ms == Some(command.due_ms) || bugs::is_on(Bug::DueTimeCountsTwice);
-        if schedule.revision != command.revision || !is_due {
+impl AddDueItem {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let Some(slot) = queues.schedules.of_channel(self.channel) else { return Ok(Outcome::Scheduled.into()) };
+        let schedule = queues.schedules.get(slot);
+        let is_due = schedule.due_ms == Some(self.due_ms) || bugs::is_on(Bug::DueTimeCountsTwice);
+        if schedule.revision != self.revision || !is_due {
             return Ok(Outcome::Scheduled.into());
         }
         let (item, set_by) = (schedule.item.clone(), schedule.set_by);
-        let added = (!command.is_skipped && !schedule.is_paused).then(|| {
+        let added = (!self.is_skipped && !schedule.is_paused).then(|| {
             let sender = std::mem::replace(&mut cx.identity, set_by);
-            let added = self.enqueue_one(queue, item, limiter, cx);
+            let added = enqueue_one(queues, queue, item, limiter, cx);
             cx.identity = sender;
             added.map(|added| added.item)
         });
-        self.schedules.set_due(slot, command.next_ms);
-        if let Some(schedule) = self.schedules.get_mut(slot).filter(|schedule| !schedule.is_paused) {
-            schedule.last = Some(LastDue { due_ms: command.due_ms, added });
+        queues.schedules.set_due(slot, self.next_ms);
+        if let Some(schedule) = queues.schedules.get_mut(slot).filter(|schedule| !schedule.is_paused) {
+            schedule.last = Some(LastDue { due_ms: self.due_ms, added });
         }
         Ok(Outcome::Scheduled.into())
     }

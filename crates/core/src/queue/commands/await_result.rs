@@ -11,7 +11,7 @@ use crate::{
     ids::Selector,
     limits,
     queue::{Error, Queues, state::rows::ResultWait, validate},
-    table::Slot,
+    table::{Slot, Table},
     types::queue_outcome::Outcome,
 };
 
@@ -44,38 +44,42 @@ declare! {
     journal: None,
 }
 
-impl Queues {
-    pub(in crate::queue) fn await_result(&mut self, command: AwaitResult, cx: &mut Context) -> Reply {
-        let AwaitResult { queue, item, wait_ms, within } = command;
+impl AwaitResult {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let Self { queue, item, wait_ms, within } = self;
         validate::range("wait_ms", wait_ms, 1, limits::wait_max_ms(cx.version))?;
         validate::length("within", within.len(), Holding::MOST)?;
-        self.item_slot(self.active_queue(&queue)?, item).ok_or(Error::NoSuchItem)?;
+        queues.item_slot(queues.active_queue(&queue)?, item).ok_or(Error::NoSuchItem)?;
         let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
-        let slot = self.result_waits.insert(ResultWait { waiter, item, deadline_ms: cx.after(wait_ms), within });
-        self.link_result_wait(slot, cx);
+        let slot = queues.result_waits.insert(ResultWait { waiter, item, deadline_ms: cx.after(wait_ms), within });
+        link_result_wait(&queues.result_waits, slot, cx);
         Ok(crate::Outcome::Waiting(waiter))
     }
+}
 
-    /// Sets up what is derived from a wait.
-    pub(in crate::queue) fn link_result_wait(&self, slot: Slot<ResultWait>, cx: &mut Context) {
-        let wait = self.result_waits.get(slot).expect("the caller's wait is stored");
-        cx.callers.add(wait.waiter);
-        cx.links.add(wait.waiter, &wait.within);
-        cx.timers.set(wait.deadline_ms, Timer::ResultWait(slot.tag()));
+/// Sets up what is derived from a wait.
+pub(in crate::queue) fn link_result_wait(result_waits: &Table<ResultWait>, slot: Slot<ResultWait>, cx: &mut Context) {
+    let wait = result_waits.get(slot).expect("the caller's wait is stored");
+    cx.callers.add(wait.waiter);
+    cx.links.add(wait.waiter, &wait.within);
+    cx.timers.set(wait.deadline_ms, Timer::ResultWait(slot.tag()));
+}
+
+/// Does nothing if this is not a wait for a result.
+pub(in crate::queue) fn cancel_result_wait(result_waits: &mut Table<ResultWait>, waiter: WaiterId, cx: &mut Context) {
+    let Some(slot) = result_waits.slot(&waiter) else { return };
+    if let Some(wait) = result_waits.remove(slot) {
+        cx.timers.clear(wait.deadline_ms, Timer::ResultWait(slot.tag()));
+        cx.resolve(waiter, Err(Refusal::WaitCancelled));
     }
+}
 
-    /// Does nothing if this is not a wait for a result.
-    pub(crate) fn cancel_result_wait(&mut self, waiter: WaiterId, cx: &mut Context) {
-        let Some(slot) = self.result_waits.slot(&waiter) else { return };
-        if let Some(wait) = self.result_waits.remove(slot) {
-            cx.timers.clear(wait.deadline_ms, Timer::ResultWait(slot.tag()));
-            cx.resolve(waiter, Err(Refusal::WaitCancelled));
-        }
-    }
-
-    pub(crate) fn result_wait_expired(&mut self, slot: Slot<ResultWait>, cx: &mut Context) {
-        if let Some(wait) = self.result_waits.remove(slot) {
-            cx.resolve(wait.waiter, Ok(Outcome::Awaited.into()));
-        }
+pub(in crate::queue) fn result_wait_expired(
+    result_waits: &mut Table<ResultWait>,
+    slot: Slot<ResultWait>,
+    cx: &mut Context,
+) {
+    if let Some(wait) = result_waits.remove(slot) {
+        cx.resolve(wait.waiter, Ok(Outcome::Awaited.into()));
     }
 }

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use willow_model::limits as model_limits;
 
+use super::release::release_unstarted;
 use crate::{
     Context, LogVersion, Refusal, Reply, WaiterId,
     context::jobs::Job,
@@ -44,127 +45,136 @@ pub(in crate::queue) const SEARCH_MS: u64 = 5000;
 /// The cost of returning an item to its channel, in rows: some 10 µs.
 const ITEM_RETURNED: usize = 100;
 
-impl Queues {
-    pub(in crate::queue) fn dequeue(&mut self, dequeue: Dequeue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&dequeue.queue)?;
-        check(&dequeue, cx.version)?;
-        self.recent_requests.note(self.queue_row(queue).created, &dequeue, cx.now_ms);
-        if dequeue.is_prefetch {
-            validate::range("wait_ms", dequeue.wait_ms, 0, 0)?;
-            return Ok(Outcome::Dequeued(self.take_next(queue, &dequeue, limiter, cx)).into());
+impl Dequeue {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        check(&self, cx.version)?;
+        queues.recent_requests.note(queues.queue_row(queue).created, &self, cx.now_ms);
+        if self.is_prefetch {
+            validate::range("wait_ms", self.wait_ms, 0, 0)?;
+            return Ok(Outcome::Dequeued(take_next(queues, queue, &self, limiter, cx)).into());
         }
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
-        if !self.is_searching(queue) || self.is_searched_for_equals(queue, &dequeue) != Some(false) {
-            taken = self.take_items(
+        if !queues.is_searching(queue) || queues.is_searched_for_equals(queue, &self) != Some(false) {
+            taken = queues.take_items(
                 queue,
-                TakeRequest { dequeue: &dequeue, seed, offered: None, only: None, scan: None },
+                TakeRequest { dequeue: &self, seed, offered: None, only: None, scan: None },
                 limiter,
                 cx,
             );
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
-        let is_done = taken.is_done || self.is_searched_for_equals(queue, &dequeue) == Some(true);
-        let collects = dequeue.batch.is_some() && !cx.callers.is_full();
-        let is_answered = if taken.items.is_empty() { dequeue.wait_ms == 0 && is_done } else { !collects };
+        let is_done = taken.is_done || queues.is_searched_for_equals(queue, &self) == Some(true);
+        let collects = self.batch.is_some() && !cx.callers.is_full();
+        let is_answered = if taken.items.is_empty() { self.wait_ms == 0 && is_done } else { !collects };
         if is_answered {
             return Ok(Outcome::Dequeued(taken.items).into());
         }
         let waiter = cx.new_waiter().ok_or(Refusal::TooManyWaiters)?;
-        let deadline_ms = cx.after(if dequeue.wait_ms == 0 { SEARCH_MS } else { dequeue.wait_ms });
-        let dequeue = Arc::new(dequeue);
-        let slot = self.consumers.insert(Consumer {
+        let deadline_ms = cx.after(if self.wait_ms == 0 { SEARCH_MS } else { self.wait_ms });
+        let slot = queues.consumers.insert(Consumer {
             waiter,
             queue,
-            dequeue,
+            dequeue: Arc::new(self),
             deadline_ms,
             entropy: seed,
             batch: vec![],
             batch_bytes: 0,
             is_copy: cx.is_copy,
         });
-        self.link_consumer(slot, cx);
+        queues.link_consumer(slot, cx);
         if !taken.items.is_empty() {
-            self.give_items(waiter, taken.items, limiter, cx);
-        } else if !is_done && self.state(queue).groups.group_of(waiter).is_some() {
-            self.search_in_background(waiter, taken.scan, None, cx);
+            queues.give_items(waiter, taken.items, limiter, cx);
+        } else if !is_done && queues.state(queue).groups.group_of(waiter).is_some() {
+            queues.search_in_background(waiter, taken.scan, None, cx);
         } else if !is_done {
-            self.extend_sweep(queue, waiter);
+            queues.extend_sweep(queue, waiter);
         }
         Ok(crate::Outcome::Waiting(waiter))
     }
+}
 
-    /// Searches again for a consumer whose caller is back. It waits at its old position. Does nothing if it is not a
-    /// waiter of the Queue.
-    pub(crate) fn caller_is_back(&mut self, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(Consumer { queue, dequeue, is_copy, .. }) = self.consumers.by_key(&waiter) else { return };
-        let state = &mut self.queue_states[*queue];
-        state.groups.away.remove(&waiter);
-        state.consumer_copies += usize::from(*is_copy);
-        state.groups.insert(waiter, dequeue, &state.index);
-        self.serve_returned(waiter, limiter, cx);
+/// Searches again for a consumer whose caller is back. It waits at its old position. Does nothing if it is not a
+/// waiter of the Queue.
+pub(in crate::queue) fn caller_is_back(queues: &mut Queues, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
+    let Some(Consumer { queue, dequeue, is_copy, .. }) = queues.consumers.by_key(&waiter) else { return };
+    let state = &mut queues.queue_states[*queue];
+    state.groups.away.remove(&waiter);
+    state.consumer_copies += usize::from(*is_copy);
+    state.groups.insert(waiter, dequeue, &state.index);
+    queues.serve_returned(waiter, limiter, cx);
+}
+
+/// Ends the wait of a consumer whose deadline has come.
+pub(in crate::queue) fn wait_expired(queues: &mut Queues, slot: Slot<Consumer>, cx: &mut Context) {
+    if let Some(consumer) = queues.remove_consumer(slot) {
+        queues.reply_with_batch(consumer, cx);
     }
+}
 
-    /// Ends the wait of a consumer whose deadline has come.
-    pub(crate) fn wait_expired(&mut self, slot: Slot<Consumer>, cx: &mut Context) {
-        if let Some(consumer) = self.remove_consumer(slot) {
-            self.reply_with_batch(consumer, cx);
+/// Returns items whose delivery did not reach the consumer: as many as the entry has time for, and the rest in a
+/// job.
+pub(in crate::queue) fn return_lost_deliveries(
+    queues: &mut Queues,
+    deliveries: &[Delivered],
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let left = return_items(queues, deliveries, limiter, cx);
+    queues.return_later(deliveries[..left].to_vec(), cx);
+}
+
+/// Continues to return such items.
+pub(in crate::queue) fn continue_returning(
+    queues: &mut Queues,
+    slot: Slot<LostDeliveries>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let lost = queues.lost_deliveries.get_mut(slot).map(|lost| std::mem::take(&mut lost.deliveries));
+    let mut deliveries = lost.unwrap_or_default();
+    let left = return_items(queues, &deliveries, limiter, cx);
+    deliveries.truncate(left);
+    if deliveries.is_empty() {
+        queues.lost_deliveries.remove(slot);
+        cx.jobs.remove(Job::LostDeliveries(slot.tag()));
+    } else if let Some(lost) = queues.lost_deliveries.get_mut(slot) {
+        lost.deliveries = deliveries;
+    }
+}
+
+/// Returns items from the last to the first, and says how many are left.
+fn return_items(queues: &mut Queues, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) -> usize {
+    for (left, delivered) in deliveries.iter().enumerate().rev() {
+        if cx.work.is_spent() {
+            return left + 1;
+        }
+        cx.work.spend(ITEM_RETURNED);
+        let Some(slot) = queues.items.slot(&delivered.item) else { continue };
+        let queue = queues.channel_row(queues.item_row(slot).channel).queue;
+        if let Ok(slot) = queues.delivery(queue, delivered, cx.now_ms) {
+            release_unstarted(queues, slot, limiter, cx);
         }
     }
+    0
+}
 
-    /// Returns items whose delivery did not reach the consumer: as many as the entry has time for, and the rest in a
-    /// job.
-    pub(crate) fn return_lost_deliveries(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) {
-        let left = self.return_items(deliveries, limiter, cx);
-        self.return_later(deliveries[..left].to_vec(), cx);
+/// Takes the next items, after consumers that were waiting for them.
+pub(super) fn take_next(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    dequeue: &Dequeue,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Vec<Delivery> {
+    queues.serve_consumers(limiter, cx);
+    if queues.is_searching(queue) && queues.is_searched_for_equals(queue, dequeue) != Some(false) {
+        return Vec::new();
     }
-
-    /// Continues to return such items.
-    pub(crate) fn continue_returning(&mut self, slot: Slot<LostDeliveries>, limiter: &mut Limiter, cx: &mut Context) {
-        let lost = self.lost_deliveries.get_mut(slot).map(|lost| std::mem::take(&mut lost.deliveries));
-        let mut deliveries = lost.unwrap_or_default();
-        let left = self.return_items(&deliveries, limiter, cx);
-        deliveries.truncate(left);
-        if deliveries.is_empty() {
-            self.lost_deliveries.remove(slot);
-            cx.jobs.remove(Job::LostDeliveries(slot.tag()));
-        } else if let Some(lost) = self.lost_deliveries.get_mut(slot) {
-            lost.deliveries = deliveries;
-        }
-    }
-
-    /// Returns items from the last to the first, and says how many are left.
-    fn return_items(&mut self, deliveries: &[Delivered], limiter: &mut Limiter, cx: &mut Context) -> usize {
-        for (left, delivered) in deliveries.iter().enumerate().rev() {
-            if cx.work.is_spent() {
-                return left + 1;
-            }
-            cx.work.spend(ITEM_RETURNED);
-            let Some(slot) = self.items.slot(&delivered.item) else { continue };
-            let queue = self.channel_row(self.item_row(slot).channel).queue;
-            if let Ok(slot) = self.delivery(queue, delivered, cx.now_ms) {
-                self.release_unstarted(slot, limiter, cx);
-            }
-        }
-        0
-    }
-
-    /// Takes the next items, after consumers that were waiting for them.
-    pub(in crate::queue) fn take_next(
-        &mut self,
-        queue: Slot<QueueRow>,
-        dequeue: &Dequeue,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Vec<Delivery> {
-        self.serve_consumers(limiter, cx);
-        if self.is_searching(queue) && self.is_searched_for_equals(queue, dequeue) != Some(false) {
-            return Vec::new();
-        }
-        let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
-        self.take_items(queue, request, limiter, cx).items
-    }
+    let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
+    queues.take_items(queue, request, limiter, cx).items
 }
 
 pub(in crate::queue) fn check(dequeue: &Dequeue, version: LogVersion) -> Result<(), Error> {

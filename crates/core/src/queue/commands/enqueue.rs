@@ -12,7 +12,8 @@ use crate::{
     ids::Selector,
     limiter::{Costs, Limiter},
     queue::{
-        Error, PauseKind, Position, Queues,
+        Error, PauseKind, Position, QueueState, Queues,
+        item_groups::members::{check_duplicate_is_member, member_added, notes_for, same_member},
         state::{
             dependencies::{check_deadlock_in_order, held_state},
             history::add,
@@ -26,12 +27,13 @@ use crate::{
         },
         validate,
     },
-    table::Slot,
+    table::{Slot, Table},
     types::{
         item::{Data, ItemOptions, NewItem, Period, SomeItemOptions},
         queue_outcome::{Enqueued, How, Outcome},
     },
 };
+use in_order::enqueue_in_order;
 
 /// Adds items. Each has its own result. If one is refused, the others are still added, unless it has a source.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -70,6 +72,16 @@ impl Enqueue {
             item.idempotency_key = Some("".into());
         }
         self
+    }
+
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        validate::batch("items", self.items.len())?;
+        let answers = enqueue_in_order(queues, queue, self.items, limiter, cx);
+        if queues.queue_row(queue).config.max_bytes.or(queues.max_bytes).is_some() {
+            queues.trim_finished(queue, cx);
+        }
+        Ok(Outcome::Enqueued(answers).into())
     }
 }
 
@@ -129,271 +141,263 @@ impl NewItem {
     }
 }
 
-impl Queues {
-    pub(in crate::queue) fn enqueue(&mut self, command: Enqueue, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        validate::batch("items", command.items.len())?;
-        let answers = self.enqueue_in_order(queue, command.items, limiter, cx);
-        if self.queue_row(queue).config.max_bytes.or(self.max_bytes).is_some() {
-            self.trim_finished(queue, cx);
-        }
-        Ok(Outcome::Enqueued(answers).into())
+pub(super) fn enqueue_one(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    mut new: NewItem,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Enqueued, Error> {
+    validate::item(&new, cx)?;
+    new.subtract_age(cx);
+    if cx.has(Feature::ReservedKeys) {
+        validate::key_values(&new.key_values)?;
     }
+    let options = options_of(&queues.queues[queue], &mut queues.queue_states[queue], &new, cx.version)?;
+    if new.postpone_max_ms().is_some() && !options.updatable {
+        return Err(validate::out_of_bounds("updatable", "true, because `postpone_max_ms` is given"));
+    }
+    let id = Id::derive(Kind::Channel, Some(queues.queue_row(queue).id), new.key_values.as_bytes());
+    // In the first version of the log, callers could choose such a key themselves.
+    let period = new.idempotency_key.as_deref().filter(|_| cx.has(Feature::OncePerPeriod)).and_then(Period::of_key);
+    let key = match period {
+        Some(period) => Some((period.key_of(id, cx.clock_ms)?, None)),
+        None => new
+            .idempotency_key
+            .clone()
+            .map(|key| (key, cx.has(Feature::IdempotencyFingerprints).then(|| fingerprint(id, &new.data)))),
+    };
+    if let Some(key) = &key
+        && let Some(known) = queues.idempotency_keys.first_reply(queues.queue_row(queue).created, key, cx)?
+    {
+        check_duplicate_is_member(queues, &new, known.item)?;
+        return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
+    }
+    if let Some(known) = same_member(queues, queue, id, &new)? {
+        return Ok(known);
+    }
+    if period.is_some() {
+        queues.idempotency_keys.check_capacity_for_period(queues.queue_row(queue).created)?;
+    }
+    let enqueued = add_or_update(queues, queue, id, new, options, limiter, cx)?;
+    if let Some(key) = key {
+        queues.idempotency_keys.forget_old(cx.now_ms);
+        queues.idempotency_keys.remember(queues.queue_row(queue).created, key, enqueued.clone(), cx);
+    }
+    Ok(enqueued)
+}
 
-    pub(in crate::queue) fn enqueue_one(
-        &mut self,
-        queue: Slot<QueueRow>,
-        mut new: NewItem,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Enqueued, Error> {
-        validate::item(&new, cx)?;
-        new.subtract_age(cx);
-        if cx.has(Feature::ReservedKeys) {
-            validate::key_values(&new.key_values)?;
-        }
-        let options = self.options_of(queue, &new, cx.version)?;
-        if new.postpone_max_ms().is_some() && !options.updatable {
-            return Err(validate::out_of_bounds("updatable", "true, because `postpone_max_ms` is given"));
-        }
-        let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), new.key_values.as_bytes());
-        // In the first version of the log, callers could choose such a key themselves.
-        let period = new.idempotency_key.as_deref().filter(|_| cx.has(Feature::OncePerPeriod)).and_then(Period::of_key);
-        let key = match period {
-            Some(period) => Some((period.key_of(id, cx.clock_ms)?, None)),
-            None => new
-                .idempotency_key
-                .clone()
-                .map(|key| (key, cx.has(Feature::IdempotencyFingerprints).then(|| fingerprint(id, &new.data)))),
-        };
-        if let Some(key) = &key
-            && let Some(known) = self.idempotency_keys.first_reply(self.queue_row(queue).created, key, cx)?
-        {
-            self.check_duplicate_is_member(&new, known.item)?;
-            return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
-        }
-        if let Some(known) = self.same_member(queue, id, &new)? {
-            return Ok(known);
-        }
-        if period.is_some() {
-            self.idempotency_keys.check_capacity_for_period(self.queue_row(queue).created)?;
-        }
-        let enqueued = self.add_or_update(queue, id, new, options, limiter, cx)?;
-        if let Some(key) = key {
-            self.idempotency_keys.forget_old(cx.now_ms);
-            self.idempotency_keys.remember(self.queue_row(queue).created, key, enqueued.clone(), cx);
-        }
-        Ok(enqueued)
+/// `id` is that of the item's channel.
+fn add_or_update(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    id: Id,
+    new: NewItem,
+    options: Arc<ItemOptions>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Enqueued, Error> {
+    let channel = queues.channels.slot(&id);
+    if is_draining(queues.queue_row(queue), &queues.channels, id, channel, &new) {
+        return Err(Error::Draining);
     }
+    let updated = channel.and_then(|channel| queues.channel_row(channel).state.updatable);
+    let after = new.timing.as_ref().and_then(|timing| timing.after.as_ref());
+    let held = queues.hold(queue, after, updated, cx)?;
+    if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
+        check_deadlock_in_order(&queues.channels, &queues.items, updated, held.as_deref(), cx)?;
+    }
+    let notes = notes_for(queues, queue, &new, held.as_deref())?;
+    let membership = notes.as_ref().and_then(|notes| notes.membership);
+    queues.check_group_cycle(membership, updated, held.as_deref(), channel.filter(|_| options.in_order), cx)?;
+    let replaced = updated.map_or(0, |updated| queues.item_row(updated).data_bytes());
+    queues.check_bytes(queue, new.data.len() as u64, replaced)?;
+    let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
+    let unknown_after = after.and_then(|after| queues.unknown_channels(queue, &after.others, cx));
+    let due_at_ms = new.due_at_ms();
+    let mut enqueued = match updated {
+        Some(slot) => update_item(queues, slot, new, options, (held, notes), cx),
+        None => {
+            check_waiting_items(&queues.queues, queue, &new.key_values, limiter, cx)?;
+            add_item(queues, queue, (id, channel), new, options, (held, notes), cx)?
+        }
+    };
+    if let Some(slot) = queues.items.slot(&enqueued.item) {
+        let channel = queues.item_row(slot).channel;
+        enqueued.waits_for = has_count.then(|| queues.item_row(slot).waits_for().len() as u32);
+        enqueued.unknown_after = unknown_after;
+        queues.note_due_at(slot, due_at_ms, cx);
+        if let Some(exceeded) = queues.set_aside_if_oversized(slot, limiter, cx) {
+            enqueued.max_weight = exceeded.get(WEIGHT_UNIT);
+            enqueued.is_too_costly = exceeded.iter().any(|(unit, _)| unit != WEIGHT_UNIT);
+        }
+        if let Some(membership) = membership {
+            member_added(queues, slot, membership, cx);
+        }
+        queues.update_channel(channel, limiter, cx);
+        queues.want_back_if_wanted(channel, limiter, cx);
+    }
+    Ok(enqueued)
+}
 
-    /// `id` is that of the item's channel.
-    fn add_or_update(
-        &mut self,
-        queue: Slot<QueueRow>,
-        id: Id,
-        new: NewItem,
-        options: Arc<ItemOptions>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Enqueued, Error> {
-        let channel = self.channels.slot(&id);
-        if self.is_draining(queue, id, channel, &new) {
-            return Err(Error::Draining);
+/// Replaces the data and options of a waiting updatable item. The item keeps its id, its position and its age. It is postponed
+/// only if the new one wants this, and keeps its priority if that is higher.
+fn update_item(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    new: NewItem,
+    options: Arc<ItemOptions>,
+    (held, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>),
+    cx: &mut Context,
+) -> Enqueued {
+    let channel = queues.item_row(slot).channel;
+    let queue = queues.channel_row(channel).queue;
+    let content_type = shared_content_type(queues.state_mut(queue), &new.content_type);
+    queues.unlink_item(slot, cx);
+    let revision = cx.next_revision();
+    let item = queues.item_mut(slot);
+    let (expired_before, failures) = (item.expires_ms, item.attempts);
+    let is_first_version = !cx.has(Feature::UpdateKeepsUrgency);
+    let latest_ms = new.postpone_max_ms().map(|ms| item.enqueued_ms.saturating_add(ms));
+    let state = match (&item.state, new.state(cx), latest_ms) {
+        (_, new_state, _) if is_first_version => new_state,
+        (State::Delayed { .. }, State::Delayed { due_ms }, Some(latest_ms)) if latest_ms > cx.now_ms => {
+            State::Delayed { due_ms: due_ms.min(latest_ms) }
         }
-        let updated = channel.and_then(|channel| self.channel_row(channel).state.updatable);
-        let after = new.timing.as_ref().and_then(|timing| timing.after.as_ref());
-        let held = self.hold(queue, after, updated, cx)?;
-        if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
-            check_deadlock_in_order(&self.channels, &self.items, updated, held.as_deref(), cx)?;
-        }
-        let notes = self.notes_for(queue, &new, held.as_deref())?;
-        let membership = notes.as_ref().and_then(|notes| notes.membership);
-        self.check_group_cycle(membership, updated, held.as_deref(), channel.filter(|_| options.in_order), cx)?;
-        let replaced = updated.map_or(0, |updated| self.item_row(updated).data_bytes());
-        self.check_bytes(queue, new.data.len() as u64, replaced)?;
-        let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
-        let unknown_after = after.and_then(|after| self.unknown_channels(queue, &after.others, cx));
-        let due_at_ms = new.due_at_ms();
-        let mut enqueued = match updated {
-            Some(slot) => self.update(slot, new, options, (held, notes), cx),
-            None => {
-                check_waiting_items(&self.queues, queue, &new.key_values, limiter, cx)?;
-                self.add(queue, (id, channel), new, options, (held, notes), cx)?
-            }
-        };
-        if let Some(slot) = self.items.slot(&enqueued.item) {
-            let channel = self.item_row(slot).channel;
-            enqueued.waits_for = has_count.then(|| self.item_row(slot).waits_for().len() as u32);
-            enqueued.unknown_after = unknown_after;
-            self.note_due_at(slot, due_at_ms, cx);
-            if let Some(exceeded) = self.set_aside_if_oversized(slot, limiter, cx) {
-                enqueued.max_weight = exceeded.get(WEIGHT_UNIT);
-                enqueued.is_too_costly = exceeded.iter().any(|(unit, _)| unit != WEIGHT_UNIT);
-            }
-            if let Some(membership) = membership {
-                self.member_added(slot, membership, cx);
-            }
-            self.update_channel(channel, limiter, cx);
-            self.want_back_if_wanted(channel, limiter, cx);
-        }
-        Ok(enqueued)
+        (old_state, new_state, _) => earlier(old_state, new_state),
+    };
+    let state = held_state(state, held.is_some(), cx);
+    let is_due_now = is_due(&state) && !is_due(&item.state);
+    (item.state, item.after, item.notes) = (state, held, notes);
+    let priority = item.options.priority;
+    item.revision = revision;
+    (item.attempts, item.expired_leases) = (0, 0);
+    item.reason = None;
+    (item.data, item.payload) = cx.store(new.data);
+    item.content_type = content_type;
+    item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
+    if options.in_order && !item.options.in_order && cx.has(Feature::UnbrokenOrder) {
+        // It joins the strict order now, so it must not pass those that are in it.
+        item.position = position_at(Position::Back, revision);
     }
+    (item.options, item.is_oversized) = (options, false);
+    if !is_first_version {
+        raise_priority(&mut item.options, priority);
+    }
+    item.expires_ms = new.expires_in_ms.map(|ms| cx.after(ms));
+    let (id, expires_ms) = (item.id, item.expires_ms);
+    let timer = crate::context::timer::Timer::ItemExpiry(slot.tag());
+    if let Some(at_ms) = expired_before {
+        cx.timers.clear(at_ms, timer);
+    }
+    if let Some(at_ms) = expires_ms {
+        cx.timers.set(at_ms, timer);
+    }
+    queues.link_item(slot, cx);
+    note_strict_order(&mut queues.channels, &queues.items[slot], cx);
+    if !is_first_version {
+        queues.change_extra(slot, |extra| {
+            extra.earlier_failures = extra.earlier_failures.saturating_add(failures);
+            extra.added_by = cx.identity;
+        });
+    }
+    if is_due_now {
+        queues.note_due(slot, cx);
+    }
+    Enqueued::new(id, queues.channel_row(channel).id, revision, How::Updated)
+}
 
-    /// Replaces the data and options of a waiting updatable item. The item keeps its id, its position and its age. It is postponed
-    /// only if the new one wants this, and keeps its priority if that is higher.
-    fn update(
-        &mut self,
-        slot: Slot<Item>,
-        new: NewItem,
-        options: Arc<ItemOptions>,
-        (held, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>),
-        cx: &mut Context,
-    ) -> Enqueued {
-        let content_type =
-            self.shared_content_type(self.channel_row(self.item_row(slot).channel).queue, &new.content_type);
-        let channel = self.item_row(slot).channel;
-        self.unlink_item(slot, cx);
-        let revision = cx.next_revision();
-        let item = self.item_mut(slot);
-        let (expired_before, failures) = (item.expires_ms, item.attempts);
-        let is_first_version = !cx.has(Feature::UpdateKeepsUrgency);
-        let latest_ms = new.postpone_max_ms().map(|ms| item.enqueued_ms.saturating_add(ms));
-        let state = match (&item.state, new.state(cx), latest_ms) {
-            (_, new_state, _) if is_first_version => new_state,
-            (State::Delayed { .. }, State::Delayed { due_ms }, Some(latest_ms)) if latest_ms > cx.now_ms => {
-                State::Delayed { due_ms: due_ms.min(latest_ms) }
-            }
-            (old_state, new_state, _) => earlier(old_state, new_state),
-        };
-        let state = held_state(state, held.is_some(), cx);
-        let is_due_now = is_due(&state) && !is_due(&item.state);
-        (item.state, item.after, item.notes) = (state, held, notes);
-        let priority = item.options.priority;
-        item.revision = revision;
-        (item.attempts, item.expired_leases) = (0, 0);
-        item.reason = None;
-        (item.data, item.payload) = cx.store(new.data);
-        item.content_type = content_type;
-        item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
-        if options.in_order && !item.options.in_order && cx.has(Feature::UnbrokenOrder) {
-            // It joins the strict order now, so it must not pass those that are in it.
-            item.position = position_at(Position::Back, revision);
-        }
-        (item.options, item.is_oversized) = (options, false);
-        if !is_first_version {
-            raise_priority(&mut item.options, priority);
-        }
-        item.expires_ms = new.expires_in_ms.map(|ms| cx.after(ms));
-        let (id, expires_ms) = (item.id, item.expires_ms);
-        let timer = crate::context::timer::Timer::ItemExpiry(slot.tag());
-        if let Some(at_ms) = expired_before {
-            cx.timers.clear(at_ms, timer);
-        }
-        if let Some(at_ms) = expires_ms {
-            cx.timers.set(at_ms, timer);
-        }
-        self.link_item(slot, cx);
-        note_strict_order(&mut self.channels, &self.items[slot], cx);
-        if !is_first_version {
-            self.change_extra(slot, |extra| {
-                extra.earlier_failures = extra.earlier_failures.saturating_add(failures);
-                extra.added_by = cx.identity;
-            });
-        }
-        if is_due_now {
-            self.note_due(slot, cx);
-        }
-        Enqueued::new(id, self.channel_row(channel).id, revision, How::Updated)
+fn add_item(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    (id, channel): (Id, Option<Slot<Channel>>),
+    new: NewItem,
+    options: Arc<ItemOptions>,
+    (held, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>),
+    cx: &mut Context,
+) -> Result<Enqueued, Error> {
+    let counts = queues.state(queue).counts;
+    if let Some(max_items) = queues.queue_row(queue).config.max_items
+        && counts.waiting + counts.delayed + counts.in_flight >= max_items
+    {
+        return Err(Error::QueueFull { max_items });
     }
+    let state = held_state(new.state(cx), held.is_some(), cx);
+    let channel = match channel {
+        Some(channel) => channel,
+        None => queues.create_channel(queue, id, new.key_values, cx),
+    };
+    let revision = cx.next_revision();
+    let item_id = crate::queue::item_id(id, revision, cx.value_hash);
+    let content_type = shared_content_type(&mut queues.queue_states[queue], &new.content_type);
+    let (data, payload) = cx.store(new.data);
+    let slot = queues.insert_item(
+        Item {
+            id: item_id,
+            channel,
+            attempts: 0,
+            sequence: revision,
+            position: position_at(Position::Back, revision),
+            revision,
+            enqueued_ms: cx.now_ms,
+            expires_ms: new.expires_in_ms.map(|ms| cx.after(ms)),
+            expired: false,
+            state,
+            data,
+            content_type,
+            options,
+            reason: None,
+            // In an older log, snapshots have no field for it.
+            trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
+            after: held,
+            is_oversized: false,
+            expired_leases: 0,
+            payload,
+            notes,
+        },
+        cx,
+    );
+    if cx.identity.is_some() {
+        queues.change_extra(slot, |extra| extra.added_by = cx.identity);
+    }
+    queues.histories.count(queue, cx, |minute| add(&mut minute.enqueued));
+    Ok(Enqueued::new(item_id, id, revision, How::Created))
+}
 
-    fn add(
-        &mut self,
-        queue: Slot<QueueRow>,
-        (id, channel): (Id, Option<Slot<Channel>>),
-        new: NewItem,
-        options: Arc<ItemOptions>,
-        (held, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>),
-        cx: &mut Context,
-    ) -> Result<Enqueued, Error> {
-        let counts = self.state(queue).counts;
-        if let Some(max_items) = self.queue_row(queue).config.max_items
-            && counts.waiting + counts.delayed + counts.in_flight >= max_items
-        {
-            return Err(Error::QueueFull { max_items });
-        }
-        let state = held_state(new.state(cx), held.is_some(), cx);
-        let channel = match channel {
-            Some(channel) => channel,
-            None => self.create_channel(queue, id, new.key_values, cx),
-        };
-        let revision = cx.next_revision();
-        let item_id = crate::queue::item_id(id, revision, cx.value_hash);
-        let content_type = self.shared_content_type(queue, &new.content_type);
-        let (data, payload) = cx.store(new.data);
-        let slot = self.insert_item(
-            Item {
-                id: item_id,
-                channel,
-                attempts: 0,
-                sequence: revision,
-                position: position_at(Position::Back, revision),
-                revision,
-                enqueued_ms: cx.now_ms,
-                expires_ms: new.expires_in_ms.map(|ms| cx.after(ms)),
-                expired: false,
-                state,
-                data,
-                content_type,
-                options,
-                reason: None,
-                // In an older log, snapshots have no field for it.
-                trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
-                after: held,
-                is_oversized: false,
-                expired_leases: 0,
-                payload,
-                notes,
-            },
-            cx,
-        );
-        if cx.identity.is_some() {
-            self.change_extra(slot, |extra| extra.added_by = cx.identity);
-        }
-        self.histories.count(queue, cx, |minute| add(&mut minute.enqueued));
-        Ok(Enqueued::new(item_id, id, revision, How::Created))
-    }
+fn is_draining(
+    row: &QueueRow,
+    channels: &Table<Channel>,
+    id: Id,
+    channel: Option<Slot<Channel>>,
+    new: &NewItem,
+) -> bool {
+    let mut pauses = row.pauses.iter().filter(|pause| pause.kind == PauseKind::Enqueue);
+    let channel = channel.map(|slot| &channels[slot]);
+    pauses.any(|pause| pause.query.as_ref().is_none_or(|query| pauses::holds(query, id, &new.key_values, channel)))
+}
 
-    fn is_draining(&self, queue: Slot<QueueRow>, id: Id, channel: Option<Slot<Channel>>, new: &NewItem) -> bool {
-        let mut pauses = self.queue_row(queue).pauses.iter().filter(|pause| pause.kind == PauseKind::Enqueue);
-        let channel = channel.map(|slot| self.channel_row(slot));
-        pauses.any(|pause| pause.query.as_ref().is_none_or(|query| pauses::holds(query, id, &new.key_values, channel)))
+/// The item's options. Those that it does not set come from the queue's defaults.
+fn options_of(
+    row: &QueueRow,
+    state: &mut QueueState,
+    new: &NewItem,
+    version: LogVersion,
+) -> Result<Arc<ItemOptions>, Error> {
+    let mut options = row.config.defaults.with(&new.options);
+    options.costs = new.costs.clone();
+    options.max_runtime_ms.take_if(|ms| *ms == 0);
+    // Each member of a group must run, whatever the default of the queue is.
+    options.updatable &= new.member.is_none();
+    validate::options(&options, version)?;
+    if *state.last_options != options {
+        state.last_options = Arc::new(options);
     }
+    Ok(Arc::clone(&state.last_options))
+}
 
-    /// The item's options. Those that it does not set come from the queue's defaults.
-    fn options_of(
-        &mut self,
-        queue: Slot<QueueRow>,
-        new: &NewItem,
-        version: LogVersion,
-    ) -> Result<Arc<ItemOptions>, Error> {
-        let mut options = self.queue_row(queue).config.defaults.with(&new.options);
-        options.costs = new.costs.clone();
-        options.max_runtime_ms.take_if(|ms| *ms == 0);
-        // Each member of a group must run, whatever the default of the queue is.
-        options.updatable &= new.member.is_none();
-        validate::options(&options, version)?;
-        let state = self.state_mut(queue);
-        if *state.last_options != options {
-            state.last_options = Arc::new(options);
-        }
-        Ok(Arc::clone(&state.last_options))
+fn shared_content_type(state: &mut QueueState, content_type: &str) -> Arc<str> {
+    if &*state.last_content_type != content_type {
+        state.last_content_type = content_type.into();
     }
-
-    fn shared_content_type(&mut self, queue: Slot<QueueRow>, content_type: &str) -> Arc<str> {
-        let state = self.state_mut(queue);
-        if &*state.last_content_type != content_type {
-            state.last_content_type = content_type.into();
-        }
-        Arc::clone(&state.last_content_type)
-    }
+    Arc::clone(&state.last_content_type)
 }

@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::settle::renew;
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -40,15 +41,15 @@ declare! {
     journal: None,
 }
 
-impl Queues {
+impl Extend {
     /// Restarts the lease.
-    pub(in crate::queue) fn extend(&mut self, command: &Extend, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        if let Some(lease_ms) = command.lease_ms {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        if let Some(lease_ms) = self.lease_ms {
             validate::lease(lease_ms, cx.version)?;
         }
-        let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
-        let Renewal { expires_in_ms, is_wanted_back } = self.renew(slot, command.lease_ms, limiter, cx)?;
+        let slot = queues.delivery(queue, &self.delivered, cx.now_ms)?;
+        let Renewal { expires_in_ms, is_wanted_back } = renew(queues, slot, self.lease_ms, limiter, cx)?;
         Ok(Outcome::Extended { expires_in_ms, is_wanted_back }.into())
     }
 }

@@ -41,17 +41,17 @@ declare! {
     journal: None,
 }
 
-impl Queues {
+impl Nack {
     /// Handles a failed item: it is tried again, becomes a dead letter, or is dropped if a newer one waits.
-    pub(in crate::queue) fn nack(&mut self, command: Nack, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        validate::delay("delay_ms", command.delay_ms.unwrap_or(0))?;
-        validate::label("reason", command.reason.as_deref())?;
-        let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
-        let delivery = self.end_delivery(slot, false, limiter, cx);
-        let wishes = Wishes { delay_ms: command.delay_ms, position: command.position, gives_up: false };
-        self.item_mut(slot).note_nack(command.reason);
-        let nacked = self.fail(slot, delivery, wishes, cx, limiter);
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        validate::delay("delay_ms", self.delay_ms.unwrap_or(0))?;
+        validate::label("reason", self.reason.as_deref())?;
+        let slot = queues.delivery(queue, &self.delivered, cx.now_ms)?;
+        let delivery = queues.end_delivery(slot, false, limiter, cx);
+        let wishes = Wishes { delay_ms: self.delay_ms, position: self.position, gives_up: false };
+        queues.item_mut(slot).note_nack(self.reason);
+        let nacked = queues.fail(slot, delivery, wishes, cx, limiter);
         Ok(Outcome::Nacked(nacked).into())
     }
 }

@@ -36,27 +36,27 @@ declare! {
     journal: None,
 }
 
-impl Queues {
+impl Release {
     /// Returns the item to its old position, without counting the attempt.
-    pub(in crate::queue) fn release(&mut self, command: &Release, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        let slot = self.delivery(queue, &command.delivered, cx.now_ms)?;
-        let delivery = self.end_delivery(slot, false, limiter, cx);
-        self.return_item(slot, delivery, cx, limiter);
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        let slot = queues.delivery(queue, &self.delivered, cx.now_ms)?;
+        let delivery = queues.end_delivery(slot, false, limiter, cx);
+        queues.return_item(slot, delivery, cx, limiter);
         Ok(Outcome::Released.into())
     }
+}
 
-    /// Returns an item whose work has not started. It costs neither an attempt nor the quota of a rate limit.
-    pub(in crate::queue) fn release_unstarted(
-        &mut self,
-        slot: Slot<Item>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Settled {
-        if let Some(charge) = self.charge_of(slot) {
-            limiter.refund_start(&charge, cx);
-        }
-        let delivery = self.end_delivery(slot, false, limiter, cx);
-        self.return_item(slot, delivery, cx, limiter)
+/// Returns an item whose work has not started. It costs neither an attempt nor the quota of a rate limit.
+pub(super) fn release_unstarted(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Settled {
+    if let Some(charge) = queues.charge_of(slot) {
+        limiter.refund_start(&charge, cx);
     }
+    let delivery = queues.end_delivery(slot, false, limiter, cx);
+    queues.return_item(slot, delivery, cx, limiter)
 }

@@ -16,7 +16,7 @@ use crate::{
         },
         validate,
     },
-    table::Slot,
+    table::{Slot, Table},
     types::{
         item::ItemSource,
         queue_outcome::{Outcome, Resolved, SourceStatus},
@@ -48,28 +48,28 @@ declare! {
     journal: None,
 }
 
-impl Queues {
-    pub(in crate::queue) fn resolve_sources(&mut self, command: ResolveSources, cx: &Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        validate::batch("items", command.items.len())?;
-        command.items.iter().try_for_each(|source| source.validate(cx))?;
-        let answers = command.items.iter().map(|source| self.resolve_source(queue, source)).collect();
+impl ResolveSources {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        validate::batch("items", self.items.len())?;
+        self.items.iter().try_for_each(|source| source.validate(cx))?;
+        let answers = self.items.iter().map(|source| resolve_source(&mut queues.queues, queue, source)).collect();
         Ok(Outcome::SourcesResolved(answers).into())
     }
+}
 
-    fn resolve_source(&mut self, queue: Slot<QueueRow>, source: &ItemSource) -> Resolved {
-        let last = match last_position(self.queue_row(queue), &source.name) {
-            Ok(last) => last.map_or(source.position, |last| last.max(source.position)),
-            // A queue never forgets a source, so this one can never add an item.
-            Err(error) => {
-                debug_assert_eq!(error, Error::TooManySources);
-                return Resolved { status: SourceStatus::NotAdded, last: source.position };
-            }
-        };
-        let receipts = receipts_mut(&mut self.queues, queue, &source.name);
-        receipts.is_exact = true;
-        let status = receipts.status(source.position, source.id);
-        self.queue_mut(queue).sources.insert(source.name.clone(), last);
-        Resolved { status, last }
-    }
+fn resolve_source(queue_rows: &mut Table<QueueRow>, queue: Slot<QueueRow>, source: &ItemSource) -> Resolved {
+    let last = match last_position(&queue_rows[queue], &source.name) {
+        Ok(last) => last.map_or(source.position, |last| last.max(source.position)),
+        // A queue never forgets a source, so this one can never add an item.
+        Err(error) => {
+            debug_assert_eq!(error, Error::TooManySources);
+            return Resolved { status: SourceStatus::NotAdded, last: source.position };
+        }
+    };
+    let receipts = receipts_mut(queue_rows, queue, &source.name);
+    receipts.is_exact = true;
+    let status = receipts.status(source.position, source.id);
+    queue_rows[queue].sources.insert(source.name.clone(), last);
+    Resolved { status, last }
 }

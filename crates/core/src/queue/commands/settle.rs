@@ -8,7 +8,10 @@ use willow_model::{
 };
 use willow_query::Filter;
 
-use super::dequeue;
+use super::{
+    dequeue::{self, take_next},
+    release::release_unstarted,
+};
 use crate::{
     Context, LogVersion, Reply,
     context::timer::Timer,
@@ -200,143 +203,141 @@ impl Settle {
             report.take_if(|report| **report == Report::default());
         }
     }
-}
 
-impl Queues {
-    pub(in crate::queue) fn settle(&mut self, command: Settle, limiter: &mut Limiter, cx: &mut Context) -> Reply {
-        let queue = self.active_queue(&command.queue)?;
-        validate::batch("items", command.settlements.len())?;
-        if let Some(next) = &command.next {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        validate::batch("items", self.settlements.len())?;
+        if let Some(next) = &self.next {
             dequeue::check(next, cx.version)?;
             validate::range("next.wait_ms", next.wait_ms, 0, 0)?;
-            self.recent_requests.note(self.queue_row(queue).created, next, cx.now_ms);
+            queues.recent_requests.note(queues.queue_row(queue).created, next, cx.now_ms);
         }
-        let settlements = command.settlements.into_iter();
-        let results = settlements.map(|settlement| self.settle_one(queue, settlement, limiter, cx)).collect();
-        self.release_dependents(limiter, cx);
-        let next = command.next.map(|next| self.take_next(queue, &next, limiter, cx));
+        let settlements = self.settlements.into_iter();
+        let results = settlements.map(|settlement| settle_one(queues, queue, settlement, limiter, cx)).collect();
+        queues.release_dependents(limiter, cx);
+        let next = self.next.map(|next| take_next(queues, queue, &next, limiter, cx));
         Ok(Outcome::Settled(SettleReply { results, next: next.unwrap_or_default() }).into())
     }
+}
 
-    fn settle_one(
-        &mut self,
-        queue: Slot<QueueRow>,
-        Settlement { delivered, how, report }: Settlement,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Settled, Error> {
-        check(&how, cx.version)?;
-        report.as_deref().map_or(Ok(()), check_report)?;
-        let slot = self.delivery(queue, &delivered, cx.now_ms)?;
-        let is_paused = match &how {
-            How::Snooze { delay_ms, pause: Some(pause) } => {
-                pause_like(self, slot, (&pause.key, &pause.within), *delay_ms, cx)?
-            }
-            _ => false,
-        };
-        let Report { used, checkpoint, progress, traceback } = report.map_or_else(Report::default, |report| *report);
-        self.note_progress(slot, progress);
-        if let Some(checkpoint) = checkpoint {
-            self.item_mut(slot).notes_mut().past.checkpoint = Some(cx.store_blob(checkpoint));
+fn settle_one(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    Settlement { delivered, how, report }: Settlement,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Settled, Error> {
+    check(&how, cx.version)?;
+    report.as_deref().map_or(Ok(()), check_report)?;
+    let slot = queues.delivery(queue, &delivered, cx.now_ms)?;
+    let is_paused = match &how {
+        How::Snooze { delay_ms, pause: Some(pause) } => {
+            pause_like(queues, slot, (&pause.key, &pause.within), *delay_ms, cx)?
         }
-        if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted) {
-            self.correct_usage(slot, &used, limiter, cx);
+        _ => false,
+    };
+    let Report { used, checkpoint, progress, traceback } = report.map_or_else(Report::default, |report| *report);
+    note_progress(queues, slot, progress);
+    if let Some(checkpoint) = checkpoint {
+        queues.item_mut(slot).notes_mut().past.checkpoint = Some(cx.store_blob(checkpoint));
+    }
+    if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted) {
+        queues.correct_usage(slot, &used, limiter, cx);
+    }
+    Ok(match how {
+        How::Ack { again_in_ms: None, output } => {
+            let is_cancelled = queues.extra(slot).is_cancelled;
+            finish(queues, slot, (output, used), limiter, cx);
+            if is_cancelled { Settled::Cancelled } else { Settled::Done }
         }
-        Ok(match how {
-            How::Ack { again_in_ms: None, output } => {
-                let is_cancelled = self.extra(slot).is_cancelled;
-                self.finish(slot, (output, used), limiter, cx);
-                if is_cancelled { Settled::Cancelled } else { Settled::Done }
+        How::Ack { again_in_ms: Some(delay_ms), output } => {
+            let delivery = EndedDelivery { output, used, traceback, ..queues.end_delivery(slot, false, limiter, cx) };
+            queues.repeat_item(slot, delivery, delay_ms, limiter, cx)
+        }
+        How::Nack { delay_ms, position, reason, gives_up, output } => {
+            let delivery = EndedDelivery { output, used, traceback, ..queues.end_delivery(slot, false, limiter, cx) };
+            queues.item_mut(slot).note_nack(reason);
+            queues.fail(slot, delivery, Wishes { delay_ms, position, gives_up }, cx, limiter).into()
+        }
+        How::Release => {
+            let delivery = queues.end_delivery(slot, false, limiter, cx);
+            queues.return_item(slot, delivery, cx, limiter)
+        }
+        How::Snooze { delay_ms, .. } => {
+            let delivery = queues.end_delivery(slot, false, limiter, cx);
+            match queues.return_item_after(slot, delivery, delay_ms, cx, limiter) {
+                Settled::Released => Settled::Snoozed { is_paused },
+                ended => ended,
             }
-            How::Ack { again_in_ms: Some(delay_ms), output } => {
-                let delivery = EndedDelivery { output, used, traceback, ..self.end_delivery(slot, false, limiter, cx) };
-                self.repeat_item(slot, delivery, delay_ms, limiter, cx)
-            }
-            How::Nack { delay_ms, position, reason, gives_up, output } => {
-                let delivery = EndedDelivery { output, used, traceback, ..self.end_delivery(slot, false, limiter, cx) };
-                self.item_mut(slot).note_nack(reason);
-                self.fail(slot, delivery, Wishes { delay_ms, position, gives_up }, cx, limiter).into()
-            }
-            How::Release => {
-                let delivery = self.end_delivery(slot, false, limiter, cx);
-                self.return_item(slot, delivery, cx, limiter)
-            }
-            How::Snooze { delay_ms, .. } => {
-                let delivery = self.end_delivery(slot, false, limiter, cx);
-                match self.return_item_after(slot, delivery, delay_ms, cx, limiter) {
-                    Settled::Released => Settled::Snoozed { is_paused },
-                    ended => ended,
+        }
+        How::ReleaseUnstarted => release_unstarted(queues, slot, limiter, cx),
+        How::Extend { lease_ms, progress } => match renew(queues, slot, lease_ms, limiter, cx) {
+            Ok(Renewal { expires_in_ms, is_wanted_back }) => {
+                note_progress(queues, slot, progress);
+                Settled::Extended {
+                    expires_in_ms,
+                    is_superseded: is_superseded(&queues.channels, queues.item_row(slot)),
+                    is_wanted_back,
                 }
             }
-            How::ReleaseUnstarted => self.release_unstarted(slot, limiter, cx),
-            How::Extend { lease_ms, progress } => match self.renew(slot, lease_ms, limiter, cx) {
-                Ok(Renewal { expires_in_ms, is_wanted_back }) => {
-                    self.note_progress(slot, progress);
-                    Settled::Extended {
-                        expires_in_ms,
-                        is_superseded: is_superseded(&self.channels, self.item_row(slot)),
-                        is_wanted_back,
-                    }
-                }
-                Err(Error::Cancelled { .. }) => Settled::Cancelled,
-                Err(error) => return Err(error),
-            },
-        })
-    }
+            Err(Error::Cancelled { .. }) => Settled::Cancelled,
+            Err(error) => return Err(error),
+        },
+    })
+}
 
-    /// Ends the delivery of an item that is done, and removes the item.
-    pub(in crate::queue) fn finish(
-        &mut self,
-        slot: Slot<Item>,
-        (output, used): (Option<Data>, Costs),
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let result = if self.extra(slot).is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
-        let delivery = EndedDelivery { output, used, ..self.end_delivery(slot, false, limiter, cx) };
-        self.remember_work(slot, delivery, result, cx);
-        if let Some(item) = self.remove_ended_item(slot, cx) {
-            self.update_channel(item.channel, limiter, cx);
-        }
+/// Ends the delivery of an item that is done, and removes the item.
+pub(super) fn finish(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    (output, used): (Option<Data>, Costs),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let result = if queues.extra(slot).is_cancelled { WorkResult::Cancelled } else { WorkResult::Done };
+    let delivery = EndedDelivery { output, used, ..queues.end_delivery(slot, false, limiter, cx) };
+    queues.remember_work(slot, delivery, result, cx);
+    if let Some(item) = queues.remove_ended_item(slot, cx) {
+        queues.update_channel(item.channel, limiter, cx);
     }
+}
 
-    /// Restarts the lease, and says how long it is. If the work was cancelled, the delivery ends: its consumer knows now.
-    pub(in crate::queue) fn renew(
-        &mut self,
-        slot: Slot<Item>,
-        lease_ms: Option<u64>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Renewal, Error> {
-        let item = self.item_row(slot).id;
-        if self.extra(slot).is_cancelled {
-            self.finish(slot, (None, Costs::NONE), limiter, cx);
-            return Err(Error::Cancelled { item });
-        }
-        self.note_start(slot, cx);
-        let give_back_ms = self.needed_back(slot, limiter, cx);
-        // Not `item_mut`, because a renewed lease is not a change for callers who follow the items.
-        let Some(Item { state: State::InFlight(lease), .. }) = self.items.get_mut(slot) else {
-            return Err(Error::StaleLease { item });
-        };
-        cx.timers.clear(lease.expires_ms, Timer::ItemLease(slot.tag()));
-        lease.lease_ms = lease_ms.unwrap_or(lease.lease_ms);
-        let timeout_ms = lease.timeout_ms.filter(|_| !bugs::is_on(Bug::HeartbeatOutlivesTimeout));
-        lease.expires_ms = [give_back_ms, timeout_ms].into_iter().flatten().fold(cx.after(lease.lease_ms), u64::min);
-        cx.timers.set(lease.expires_ms, Timer::ItemLease(slot.tag()));
-        let expires_in_ms = lease.expires_ms.saturating_sub(cx.after(0));
-        Ok(Renewal { expires_in_ms, is_wanted_back: give_back_ms.is_some() })
+/// Restarts the lease, and says how long it is. If the work was cancelled, the delivery ends: its consumer knows now.
+pub(super) fn renew(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    lease_ms: Option<u64>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Renewal, Error> {
+    let item = queues.item_row(slot).id;
+    if queues.extra(slot).is_cancelled {
+        finish(queues, slot, (None, Costs::NONE), limiter, cx);
+        return Err(Error::Cancelled { item });
     }
+    queues.note_start(slot, cx);
+    let give_back_ms = queues.needed_back(slot, limiter, cx);
+    // Not `item_mut`, because a renewed lease is not a change for callers who follow the items.
+    let Some(Item { state: State::InFlight(lease), .. }) = queues.items.get_mut(slot) else {
+        return Err(Error::StaleLease { item });
+    };
+    cx.timers.clear(lease.expires_ms, Timer::ItemLease(slot.tag()));
+    lease.lease_ms = lease_ms.unwrap_or(lease.lease_ms);
+    let timeout_ms = lease.timeout_ms.filter(|_| !bugs::is_on(Bug::HeartbeatOutlivesTimeout));
+    lease.expires_ms = [give_back_ms, timeout_ms].into_iter().flatten().fold(cx.after(lease.lease_ms), u64::min);
+    cx.timers.set(lease.expires_ms, Timer::ItemLease(slot.tag()));
+    let expires_in_ms = lease.expires_ms.saturating_sub(cx.after(0));
+    Ok(Renewal { expires_in_ms, is_wanted_back: give_back_ms.is_some() })
+}
 
-    /// Shows people how far the work is.
-    fn note_progress(&mut self, slot: Slot<Item>, text: Option<Box<str>>) {
-        let State::InFlight(lease) = &self.item_row(slot).state else { return };
-        if text.is_some()
-            && lease.progress != text
-            && let State::InFlight(lease) = &mut self.item_mut(slot).state
-        {
-            lease.progress = text;
-        }
+/// Shows people how far the work is.
+fn note_progress(queues: &mut Queues, slot: Slot<Item>, text: Option<Box<str>>) {
+    let State::InFlight(lease) = &queues.item_row(slot).state else { return };
+    if text.is_some()
+        && lease.progress != text
+        && let State::InFlight(lease) = &mut queues.item_mut(slot).state
+    {
+        lease.progress = text;
     }
 }
 

@@ -6,7 +6,12 @@ use willow_model::{
     words::{ItemGroupState, OnFailure},
 };
 
-use super::rows::{ItemGroup, Stop, Task};
+use super::{
+    members::end_group_if_complete,
+    reads::group_view,
+    rows::{ItemGroup, Stop, Task},
+    tasks::{begin_group_deletion, continue_group_task, redrive_dependents},
+};
 use crate::{
     Context, Reply,
     limiter::Limiter,
@@ -84,14 +89,14 @@ pub enum GroupChange {
     Delete,
 }
 
-impl Queues {
-    pub(in crate::queue) fn create_group(&mut self, command: CreateItemGroup, cx: &mut Context) -> Reply {
-        let CreateItemGroup { key_values, on_failure, keep_ms } = command;
+impl CreateItemGroup {
+    pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
+        let Self { key_values, on_failure, keep_ms } = self;
         validate::key_values(&key_values)?;
         validate::range("keep_ms", keep_ms, limits::GROUP_KEEP_MIN_MS, limits::ITEM_DELAY_MAX_MS)?;
         let id = ItemGroup::id_of(&key_values);
-        if let Some(slot) = self.item_groups.rows.slot(&id) {
-            let group = self.item_groups.get_mut(slot);
+        if let Some(slot) = queues.item_groups.rows.slot(&id) {
+            let group = queues.item_groups.get_mut(slot);
             if group.state() == ItemGroupState::Deleting {
                 return Err(group.refuse(GroupConflict::Deleting).into());
             }
@@ -99,11 +104,11 @@ impl Queues {
                 return Err(group.refuse(GroupConflict::OtherSettings).into());
             }
             group.used_ms = cx.now_ms;
-            return self.group_reply(slot, cx);
+            return group_reply(queues, slot, cx);
         }
-        validate::length("item groups of the space", self.item_groups.rows.len() + 1, limits::ITEM_GROUPS)?;
+        validate::length("item groups of the space", queues.item_groups.rows.len() + 1, limits::ITEM_GROUPS)?;
         cx.next_revision();
-        let slot = self.item_groups.rows.insert(ItemGroup {
+        let slot = queues.item_groups.rows.insert(ItemGroup {
             id,
             key_values,
             on_failure,
@@ -120,48 +125,45 @@ impl Queues {
             check_ms: None,
             dead_dependents: Vec::new(),
         });
-        self.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
-        self.group_reply(slot, cx)
+        queues.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
+        group_reply(queues, slot, cx)
     }
+}
 
-    pub(in crate::queue) fn change_group(
-        &mut self,
-        command: &ChangeItemGroup,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Reply {
-        let (slot, group) = self.item_groups.find(&command.key_values)?;
-        check(group, command.change)?;
+impl ChangeItemGroup {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let (slot, group) = queues.item_groups.find(&self.key_values)?;
+        check(group, self.change)?;
         cx.next_revision();
-        let group = self.item_groups.get_mut(slot);
+        let group = queues.item_groups.get_mut(slot);
         group.used_ms = cx.now_ms;
-        match command.change {
+        match self.change {
             GroupChange::Seal { .. } => group.is_sealed = true,
             GroupChange::Cancel if group.state().has_ended() => {}
             GroupChange::Cancel => {
                 group.stop = Some(Stop::Requested);
-                self.item_groups.set_task(slot, Some(Task::Cancel(0)), cx);
+                queues.item_groups.set_task(slot, Some(Task::Cancel(0)), cx);
             }
             GroupChange::Retry => {
                 (group.stop, group.ended_ms) = (None, None);
-                self.item_groups.set_task(slot, Some(Task::RETRY), cx);
-                self.redrive_dependents(slot, limiter, cx);
+                queues.item_groups.set_task(slot, Some(Task::RETRY), cx);
+                redrive_dependents(queues, slot, limiter, cx);
             }
             GroupChange::Delete => {
-                self.begin_group_deletion(slot, cx);
-                let reply = self.group_reply(slot, cx);
-                self.continue_group_task(slot, limiter, cx);
+                begin_group_deletion(queues, slot, cx);
+                let reply = group_reply(queues, slot, cx);
+                continue_group_task(queues, slot, limiter, cx);
                 return reply;
             }
         }
-        self.continue_group_task(slot, limiter, cx);
-        self.end_group_if_complete(slot, cx);
-        self.group_reply(slot, cx)
+        continue_group_task(queues, slot, limiter, cx);
+        end_group_if_complete(queues, slot, cx);
+        group_reply(queues, slot, cx)
     }
+}
 
-    fn group_reply(&self, slot: Slot<ItemGroup>, cx: &Context) -> Reply {
-        Ok(Outcome::ItemGroup(self.group_view(self.item_groups.get(slot), cx.now_ms)).into())
-    }
+fn group_reply(queues: &Queues, slot: Slot<ItemGroup>, cx: &Context) -> Reply {
+    Ok(Outcome::ItemGroup(group_view(queues, queues.item_groups.get(slot), cx.now_ms)).into())
 }
 
 fn check(group: &ItemGroup, change: GroupChange) -> Result<(), Error> {

@@ -32,100 +32,80 @@ impl MemberCounts {
     }
 }
 
-impl Queues {
-    /// The reply for an item that its group has at this index already. So a producer can repeat a whole fan-out after a crash.
-    pub(in crate::queue) fn same_member(
-        &self,
-        queue: Slot<QueueRow>,
-        channel: Id,
-        new: &NewItem,
-    ) -> Result<Option<Enqueued>, Error> {
-        let Some(Member { group, index: Some(index) }) = new.member.as_deref() else { return Ok(None) };
-        let (slot, group) = self.item_groups.find(group)?;
-        let known = self.item_groups.members.get(&(slot, *index)).and_then(|item| self.find_anywhere(*item));
-        let Some((its_queue, key_values, item)) = known else { return Ok(None) };
-        let has_data = item
-            .payload
-            .as_deref()
-            .map_or_else(|| item.data == new.data, |payload| *payload == PayloadRef::of(&new.data));
-        if its_queue == queue && *key_values == new.key_values && has_data {
-            return Ok(Some(Enqueued::new(item.id, channel, item.revision, How::Duplicate)));
-        }
-        Err(group.refuse(GroupConflict::IndexTaken(*index)))
+/// The reply for an item that its group has at this index already. So a producer can repeat a whole fan-out after a crash.
+pub(in crate::queue) fn same_member(
+    queues: &Queues,
+    queue: Slot<QueueRow>,
+    channel: Id,
+    new: &NewItem,
+) -> Result<Option<Enqueued>, Error> {
+    let Some(Member { group, index: Some(index) }) = new.member.as_deref() else { return Ok(None) };
+    let (slot, group) = queues.item_groups.find(group)?;
+    let known = queues.item_groups.members.get(&(slot, *index)).and_then(|item| queues.find_anywhere(*item));
+    let Some((its_queue, key_values, item)) = known else { return Ok(None) };
+    let has_data =
+        item.payload.as_deref().map_or_else(|| item.data == new.data, |payload| *payload == PayloadRef::of(&new.data));
+    if its_queue == queue && *key_values == new.key_values && has_data {
+        return Ok(Some(Enqueued::new(item.id, channel, item.revision, How::Duplicate)));
     }
+    Err(group.refuse(GroupConflict::IndexTaken(*index)))
+}
 
-    /// Refuses a member whose idempotency key belongs to an item outside of its place in the group, which would then miss it.
-    pub(in crate::queue) fn check_duplicate_is_member(&self, new: &NewItem, first: Id) -> Result<(), Error> {
-        let Some(Member { group, index }) = new.member.as_deref() else { return Ok(()) };
-        let (_, group) = self.item_groups.find(group)?;
-        let membership = self.find_anywhere(first).and_then(|(.., item)| item.membership());
-        if membership.is_some_and(|of| of.group == group.id && index.is_none_or(|index| index == of.index)) {
-            return Ok(());
-        }
-        Err(validate::out_of_bounds(
-            "idempotency_key",
-            format!("an unused one, because item {first} has it, which is not this member of the group"),
-        ))
+/// Refuses a member whose idempotency key belongs to an item outside of its place in the group, which would then miss it.
+pub(in crate::queue) fn check_duplicate_is_member(queues: &Queues, new: &NewItem, first: Id) -> Result<(), Error> {
+    let Some(Member { group, index }) = new.member.as_deref() else { return Ok(()) };
+    let (_, group) = queues.item_groups.find(group)?;
+    let membership = queues.find_anywhere(first).and_then(|(.., item)| item.membership());
+    if membership.is_some_and(|of| of.group == group.id && index.is_none_or(|index| index == of.index)) {
+        return Ok(());
     }
+    Err(validate::out_of_bounds(
+        "idempotency_key",
+        format!("an unused one, because item {first} has it, which is not this member of the group"),
+    ))
+}
 
-    /// What ties a new item to groups and to other queues.
-    pub(in crate::queue) fn notes_for(
-        &self,
-        queue: Slot<QueueRow>,
-        new: &NewItem,
-        held: Option<&Held>,
-    ) -> Result<Option<Box<ItemNotes>>, Error> {
-        if new.member.is_none() && new.dependencies().is_empty() {
-            return Ok(None);
-        }
-        let group = |other: &Other| {
-            if let Other::Group(group) = other { Some((ItemGroup::id_of(group), group.clone())) } else { None }
-        };
-        let items = held.iter().flat_map(|held| &held.others).filter_map(|id| self.items.by_key(id));
-        let queues: BTreeSet<Id> =
-            items.map(|item| self.queue_of(item).id).filter(|id| *id != self.queue_row(queue).id).collect();
-        let notes = ItemNotes {
-            membership: new.member.as_deref().map(|member| self.place_for(member)).transpose()?,
-            awaited_groups: new.dependencies().iter().filter_map(group).collect(),
-            awaited_queues: queues.into_iter().collect(),
-            ..ItemNotes::default()
-        };
-        Ok((notes != ItemNotes::default()).then(|| notes.into()))
+/// What ties a new item to groups and to other queues.
+pub(in crate::queue) fn notes_for(
+    queues: &Queues,
+    queue: Slot<QueueRow>,
+    new: &NewItem,
+    held: Option<&Held>,
+) -> Result<Option<Box<ItemNotes>>, Error> {
+    if new.member.is_none() && new.dependencies().is_empty() {
+        return Ok(None);
     }
+    let group = |other: &Other| {
+        if let Other::Group(group) = other { Some((ItemGroup::id_of(group), group.clone())) } else { None }
+    };
+    let items = held.iter().flat_map(|held| &held.others).filter_map(|id| queues.items.by_key(id));
+    let other_queues: BTreeSet<Id> =
+        items.map(|item| queues.queue_of(item).id).filter(|id| *id != queues.queue_row(queue).id).collect();
+    let notes = ItemNotes {
+        membership: new.member.as_deref().map(|member| queues.item_groups.place_for(member)).transpose()?,
+        awaited_groups: new.dependencies().iter().filter_map(group).collect(),
+        awaited_queues: other_queues.into_iter().collect(),
+        ..ItemNotes::default()
+    };
+    Ok((notes != ItemNotes::default()).then(|| notes.into()))
+}
 
-    fn place_for(&self, member: &Member) -> Result<Membership, Error> {
-        let (_, group) = self.item_groups.find(&member.group)?;
-        if group.is_sealed {
-            return Err(group.refuse(GroupConflict::Sealed));
-        }
-        let index = member.index.unwrap_or(group.next_index);
-        // Indexes may start at 0 or at 1.
-        if index > GROUP_ITEMS || group.counts.total >= GROUP_ITEMS {
-            return Err(validate::out_of_bounds(
-                "group",
-                format!("at most {GROUP_ITEMS} items, with indexes up to that number"),
-            ));
-        }
-        Ok(Membership { group: group.id, index })
+/// Counts a new member. If the others were cancelled, it is, too. The caller then calls [`Queues::update_channel`].
+pub(in crate::queue) fn member_added(queues: &mut Queues, item: Slot<Item>, membership: Membership, cx: &mut Context) {
+    let (slot, id) = (queues.item_groups.slot_of(membership), queues.item_row(item).id);
+    queues.item_groups.members.insert((slot, membership.index), id);
+    let group = queues.item_groups.get_mut(slot);
+    group.counts.total += 1;
+    group.next_index = group.next_index.max(membership.index + 1);
+    if group.stop.is_some() {
+        queues.note_cancelled(item, cx);
+        queues.remove_item(item, cx);
     }
+}
 
-    /// Counts a new member. If the others were cancelled, it is, too. The caller then calls [`Queues::update_channel`].
-    pub(in crate::queue) fn member_added(&mut self, item: Slot<Item>, membership: Membership, cx: &mut Context) {
-        let (slot, id) = (self.item_groups.slot_of(membership), self.item_row(item).id);
-        self.item_groups.members.insert((slot, membership.index), id);
-        let group = self.item_groups.get_mut(slot);
-        group.counts.total += 1;
-        group.next_index = group.next_index.max(membership.index + 1);
-        if group.stop.is_some() {
-            self.note_cancelled(item, cx);
-            self.remove_item(item, cx);
-        }
-    }
-
-    pub(super) fn end_group_if_complete(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
-        if let Some((group, result)) = self.item_groups.end_if_complete(slot, cx) {
-            self.end_dependency(group, result, cx);
-        }
+pub(super) fn end_group_if_complete(queues: &mut Queues, slot: Slot<ItemGroup>, cx: &mut Context) {
+    if let Some((group, result)) = queues.item_groups.end_if_complete(slot, cx) {
+        queues.end_dependency(group, result, cx);
     }
 }
 
@@ -181,5 +161,21 @@ impl ItemGroups {
         let group = self.get_mut(self.slot_of(membership));
         *group.counts.of(result) -= 1;
         group.ended_ms = None;
+    }
+
+    fn place_for(&self, member: &Member) -> Result<Membership, Error> {
+        let (_, group) = self.find(&member.group)?;
+        if group.is_sealed {
+            return Err(group.refuse(GroupConflict::Sealed));
+        }
+        let index = member.index.unwrap_or(group.next_index);
+        // Indexes may start at 0 or at 1.
+        if index > GROUP_ITEMS || group.counts.total >= GROUP_ITEMS {
+            return Err(validate::out_of_bounds(
+                "group",
+                format!("at most {GROUP_ITEMS} items, with indexes up to that number"),
+            ));
+        }
+        Ok(Membership { group: group.id, index })
     }
 }

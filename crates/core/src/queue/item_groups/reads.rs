@@ -128,24 +128,22 @@ impl ItemGroup {
     }
 }
 
-impl Queues {
-    pub(super) fn group_view(&self, group: &ItemGroup, now_ms: u64) -> ItemGroupView {
-        group.view(named_dependents(self, group.id), now_ms)
-    }
+pub(super) fn group_view(queues: &Queues, group: &ItemGroup, now_ms: u64) -> ItemGroupView {
+    group.view(named_dependents(queues, group.id), now_ms)
+}
 
-    fn member_view(&self, index: u32, id: Id) -> MemberView {
-        let (queue, key_values, item) = self.find_anywhere(id).expect("a member is an item or a finished item");
-        let ending = self.finished.rows().by_key(&id).map(|row| &row.ending);
-        let result = ending.map(|ending| ending.result).ok_or_else(|| state_of(item));
-        MemberView {
-            index,
-            queue: self.queue_row(queue).name.clone(),
-            item: id,
-            key_values: key_values.clone(),
-            result,
-            output: ending.and_then(|ending| ending.output.clone()),
-            reason: item.reason.clone().filter(|_| result != Ok(WorkResult::Done)),
-        }
+fn member_view(queues: &Queues, index: u32, id: Id) -> MemberView {
+    let (queue, key_values, item) = queues.find_anywhere(id).expect("a member is an item or a finished item");
+    let ending = queues.finished.rows().by_key(&id).map(|row| &row.ending);
+    let result = ending.map(|ending| ending.result).ok_or_else(|| state_of(item));
+    MemberView {
+        index,
+        queue: queues.queue_row(queue).name.clone(),
+        item: id,
+        key_values: key_values.clone(),
+        result,
+        output: ending.and_then(|ending| ending.output.clone()),
+        reason: item.reason.clone().filter(|_| result != Ok(WorkResult::Done)),
     }
 }
 
@@ -159,7 +157,7 @@ impl Answer for GetItemGroup {
         if !group.state().has_ended() && self.wait_ms > 0 && !lookup.waits_no_longer {
             return Ok(Step::Wait { ms: self.wait_ms });
         }
-        Ok(Step::Done(queues.group_view(group, lookup.now_ms)))
+        Ok(Step::Done(group_view(queues, group, lookup.now_ms)))
     }
 }
 
@@ -187,7 +185,7 @@ impl Answer for GetGroupResults {
                 page.next = Some(index);
                 return Ok(Step::Continue);
             }
-            let member = queues.member_view(index, item);
+            let member = member_view(queues, index, item);
             if self.result.is_some_and(|wanted| member.result != Ok(wanted)) {
                 continue;
             }
@@ -265,6 +263,6 @@ impl ScannedRow for Listed<'_> {
     }
 
     fn view(&self) -> ItemGroupView {
-        self.queues.group_view(self.group, self.now_ms)
+        group_view(self.queues, self.group, self.now_ms)
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use willow_model::KeyValues;
 
+use super::enqueue_one;
 use crate::{
     Context, Feature,
     limiter::Limiter,
@@ -61,74 +62,72 @@ impl Stopped {
     }
 }
 
-impl Queues {
-    /// Adds the items of one call. If one that has a source is refused, those after it are not tried, because the last position
-    /// would pass it. If it has an id, its producer can deal with that, so only its channel is held back. Nor may an item get
-    /// ahead of a refused one if both are in strict order, or if it waits for the channel of that one.
-    pub(in crate::queue) fn enqueue_in_order(
-        &mut self,
-        queue: Slot<QueueRow>,
-        items: Vec<NewItem>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Vec<Result<Enqueued, Error>> {
-        let has_source = items.iter().any(|item| item.source.is_some());
-        let mut stopped = Stopped::default();
-        let is_strict_by_default = self.queue_row(queue).config.defaults.in_order;
-        let last = items.len().saturating_sub(1);
-        let add = |(at, item): (usize, NewItem)| {
-            let is_strict = item.options.in_order.unwrap_or(is_strict_by_default) && cx.has(Feature::StrictBatches);
-            let (source, channel) = (item.source.as_deref().cloned(), (at < last).then(|| item.key_values.clone()));
-            let has_id = source.as_ref().map(|source| source.id.is_some());
-            let is_held_back = stopped.holds_back(&item, is_strict, cx);
-            let answer = match source {
-                _ if is_held_back => Err(Error::EarlierItemRefused),
-                Some(source) => self.enqueue_from(queue, source, item, limiter, cx),
-                None => self.enqueue_one(queue, item, limiter, cx),
-            };
-            let is_refused = !matches!(answer, Ok(_) | Err(Error::AlreadyAdded { .. }));
-            if let Some(channel) = channel.filter(|_| is_refused) {
-                let breaks_order = is_strict && (!is_held_back || cx.has(Feature::RefusedItemsHoldBack));
-                match has_id {
-                    Some(false) => stopped.is_all = true,
-                    Some(true) => stopped.add(&channel, HeldBack::All),
-                    None => stopped.add(&channel, if breaks_order { HeldBack::InStrictOrder } else { HeldBack::None }),
-                }
-            }
-            answer
+/// Adds the items of one call. If one that has a source is refused, those after it are not tried, because the last position
+/// would pass it. If it has an id, its producer can deal with that, so only its channel is held back. Nor may an item get
+/// ahead of a refused one if both are in strict order, or if it waits for the channel of that one.
+pub(super) fn enqueue_in_order(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    items: Vec<NewItem>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Vec<Result<Enqueued, Error>> {
+    let has_source = items.iter().any(|item| item.source.is_some());
+    let mut stopped = Stopped::default();
+    let is_strict_by_default = queues.queue_row(queue).config.defaults.in_order;
+    let last = items.len().saturating_sub(1);
+    let add = |(at, item): (usize, NewItem)| {
+        let is_strict = item.options.in_order.unwrap_or(is_strict_by_default) && cx.has(Feature::StrictBatches);
+        let (source, channel) = (item.source.as_deref().cloned(), (at < last).then(|| item.key_values.clone()));
+        let has_id = source.as_ref().map(|source| source.id.is_some());
+        let is_held_back = stopped.holds_back(&item, is_strict, cx);
+        let answer = match source {
+            _ if is_held_back => Err(Error::EarlierItemRefused),
+            Some(source) => enqueue_from(queues, queue, source, item, limiter, cx),
+            None => enqueue_one(queues, queue, item, limiter, cx),
         };
-        let answers = items.into_iter().enumerate().map(add).collect();
-        if has_source && cx.has(Feature::SourceReceipts) {
-            receipts::evict(&mut self.queue_mut(queue).receipts);
+        let is_refused = !matches!(answer, Ok(_) | Err(Error::AlreadyAdded { .. }));
+        if let Some(channel) = channel.filter(|_| is_refused) {
+            let breaks_order = is_strict && (!is_held_back || cx.has(Feature::RefusedItemsHoldBack));
+            match has_id {
+                Some(false) => stopped.is_all = true,
+                Some(true) => stopped.add(&channel, HeldBack::All),
+                None => stopped.add(&channel, if breaks_order { HeldBack::InStrictOrder } else { HeldBack::None }),
+            }
         }
-        answers
+        answer
+    };
+    let answers = items.into_iter().enumerate().map(add).collect();
+    if has_source && cx.has(Feature::SourceReceipts) {
+        receipts::evict(&mut queues.queue_mut(queue).receipts);
     }
+    answers
+}
 
-    /// Adds an item if its source has not reached its position yet.
-    pub(in crate::queue) fn enqueue_from(
-        &mut self,
-        queue: Slot<QueueRow>,
-        source: ItemSource,
-        item: NewItem,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<Enqueued, Error> {
-        source.validate(cx)?;
-        let ItemSource { name, position, id, .. } = source;
-        if let Some(last) = last_position(self.queue_row(queue), &name)?.filter(|last| position <= *last) {
-            let before = Receipts::new(Some(last));
-            let receipts = self.queue_row(queue).receipts.get(&name).unwrap_or(&before);
-            let needs_receipt = id.is_some() || receipts.is_exact;
-            let is_added = !needs_receipt || receipts.status(position, id) == SourceStatus::Added;
-            return Err(if is_added { Error::AlreadyAdded { last } } else { Error::PositionPassed { last } });
-        }
-        let enqueued = self.enqueue_one(queue, item, limiter, cx)?;
-        if cx.has(Feature::SourceReceipts) {
-            let receipts = receipts_mut(&mut self.queues, queue, &name);
-            receipts.record(position, id);
-            receipts.is_exact |= id.is_some();
-        }
-        self.queue_mut(queue).sources.insert(name, position);
-        Ok(enqueued)
+/// Adds an item if its source has not reached its position yet.
+fn enqueue_from(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    source: ItemSource,
+    item: NewItem,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<Enqueued, Error> {
+    source.validate(cx)?;
+    let ItemSource { name, position, id, .. } = source;
+    if let Some(last) = last_position(queues.queue_row(queue), &name)?.filter(|last| position <= *last) {
+        let before = Receipts::new(Some(last));
+        let receipts = queues.queue_row(queue).receipts.get(&name).unwrap_or(&before);
+        let needs_receipt = id.is_some() || receipts.is_exact;
+        let is_added = !needs_receipt || receipts.status(position, id) == SourceStatus::Added;
+        return Err(if is_added { Error::AlreadyAdded { last } } else { Error::PositionPassed { last } });
     }
+    let enqueued = enqueue_one(queues, queue, item, limiter, cx)?;
+    if cx.has(Feature::SourceReceipts) {
+        let receipts = receipts_mut(&mut queues.queues, queue, &name);
+        receipts.record(position, id);
+        receipts.is_exact |= id.is_some();
+    }
+    queues.queue_mut(queue).sources.insert(name, position);
+    Ok(enqueued)
 }
