@@ -2,36 +2,44 @@
 //!
 //! The modules of the Queue call those functions directly, so that their imports show what they depend on.
 
-use willow_model::{Id, KeyValues, Kind};
+use willow_model::{Id, Key, KeyValues, Kind};
 use willow_query::{Facets, Filter};
 
 use super::{
-    Queues, SetSchedule,
+    ChannelView, Delivery, Error, Extend, Queues, SetSchedule, Settle, Settled,
     admin::{change_item, resume},
     commands::{await_result, dequeue},
+    dispatch::{consumers, serve, turns::FairKey},
     item_groups::{rows::ItemGroup, tasks},
+    job, moved,
     reads::{
         demand::{self, WorkerDemand},
         facets, lookup, lookup_items, needs, settings,
+        view::queue_view,
     },
-    state::rows::{Consumer, LostDeliveries, QueueRow, ResultWait},
-    tables,
+    rebuild, retry,
+    state::rows::{Consumer, Item, LostDeliveries, QueueRow, ResultWait},
+    tables, transfer,
 };
 use crate::{
-    Context, Refusal, WaiterId,
+    Context, Refusal, Reply, SpaceNumber, WaiterId,
     answer::Lookup,
     ids::{Selector, id_of},
-    limiter::{Demand, LimitNeed, Limiter},
+    limiter::{Charge, Demand, LimitNeed, Limiter},
     paging::{
         facets::{FacetRead, FindFacets},
         indexed::Indexed,
     },
     table::{Slot, Snapshot},
+    time_shift::TimeShift,
     types::{
         chain::{AwaitedItem, Need, Party},
         journal::SettingsSnapshot,
+        partition::PartitionError,
+        payload::PayloadRef,
         queue::QueueView,
         queue_outcome::Delivered,
+        transfer::{Parcel, QueueRows, RowOwner},
     },
 };
 
@@ -228,5 +236,161 @@ impl Queues {
 
     pub(crate) fn expire_group(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
         tasks::expire_group(self, slot, cx)
+    }
+
+    pub(crate) fn is_waiting(&self, waiter: WaiterId) -> bool {
+        self.consumers.slot(&waiter).is_some()
+    }
+
+    pub(crate) fn is_consumer_of(&self, waiter: WaiterId, queue: Id) -> bool {
+        self.consumers.by_key(&waiter).is_some_and(|consumer| self.queue_row(consumer.queue).id == queue)
+    }
+
+    /// The number of idempotency keys of all queues.
+    pub(crate) fn key_count(&self) -> usize {
+        self.idempotency_keys.len()
+    }
+
+    /// The remaining lease after an extension, in ms.
+    ///
+    /// # Errors
+    /// [`Error::StaleLease`] if the lease has ended since.
+    pub(crate) fn left_of_extended(&self, extend: &Extend, cx: &Context) -> Result<u64, Error> {
+        retry::lease_left(self, &extend.queue, &extend.delivered, cx)
+    }
+
+    /// The current state of a queue that a command created or changed.
+    ///
+    /// # Errors
+    /// [`Error::NoSuchQueue`] if the queue has been deleted since.
+    pub(crate) fn queue_now(&self, queue: Id) -> Result<QueueView, Error> {
+        self.queues.slot(&queue).map(|slot| queue_view(self, slot)).ok_or(Error::NoSuchQueue)
+    }
+
+    pub(crate) fn data_bytes_in(&self, kind: QueueRows, row: u64) -> u64 {
+        transfer::item_in(self, kind, row).map_or(0, Item::data_bytes)
+    }
+
+    /// The key values of a channel, and the number of its items.
+    pub(crate) fn backlog_in(&self, row: u64) -> (&KeyValues, usize) {
+        (&self.channels.at(row).key_values, self.channels.at(row).items())
+    }
+
+    pub(crate) fn any_consumer(&self) -> Option<WaiterId> {
+        self.consumers.next_used(0).map(|row| self.consumers.at(row).waiter)
+    }
+
+    pub(crate) fn charge_of_item(&self, row: u64) -> Option<Charge<'_>> {
+        self.charge_of(Slot::at(row as usize))
+    }
+
+    pub(crate) fn caller_leaves(&mut self, waiter: WaiterId) {
+        consumers::caller_leaves(self, waiter)
+    }
+
+    pub(crate) fn end_wait(&mut self, waiter: WaiterId, reply: Reply, cx: &mut Context) {
+        consumers::end_wait(self, waiter, reply, cx)
+    }
+
+    pub(crate) fn check_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
+        self.fair_keys.check(&mut self.queue_states, slot, cx)
+    }
+
+    pub(crate) fn serve_consumers(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        serve::serve_consumers(self, limiter, cx)
+    }
+
+    pub(crate) fn continue_job(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
+        job::continue_job(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn moved_to(&self, queue: impl FnOnce() -> Option<Id>) -> Option<SpaceNumber> {
+        moved::moved_to(&self.queues, &self.directory, queue)
+    }
+
+    pub(crate) fn move_queue(&mut self, name: &str, to: SpaceNumber, limiter: &mut Limiter, cx: &mut Context) {
+        moved::move_queue(self, name, to, limiter, cx)
+    }
+
+    pub(crate) fn free_name(&mut self, queue: Id, moved_to: SpaceNumber, cx: &mut Context) {
+        moved::free_name(self, queue, moved_to, cx)
+    }
+
+    pub(crate) fn moved(&self) -> impl Iterator<Item = (Id, SpaceNumber)> {
+        moved::moved_queues(&self.queues, &self.directory)
+    }
+
+    pub(crate) fn delete_all_but(&mut self, kept: Id, limiter: &mut Limiter, cx: &mut Context) {
+        moved::delete_all_but(self, kept, limiter, cx)
+    }
+
+    pub(crate) fn rows_of(&self, name: &str) -> usize {
+        moved::rows_of(self, name)
+    }
+
+    pub(crate) fn rebuild(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        rebuild::rebuild(self, limiter, cx)
+    }
+
+    pub(crate) fn running(&self, deliveries: &[Delivered], cx: &Context) -> Vec<Delivery> {
+        retry::running_deliveries(self, deliveries, cx)
+    }
+
+    pub(crate) fn settled_now(
+        &self,
+        results: Vec<Result<Settled, Error>>,
+        settle: &Settle,
+        cx: &Context,
+    ) -> Vec<Result<Settled, Error>> {
+        retry::settled_now(self, results, settle, cx)
+    }
+
+    pub(crate) fn channel_now(&self, queue: &Selector, channel: Id, cx: &Context) -> Option<ChannelView> {
+        retry::channel_now(self, queue, channel, cx)
+    }
+
+    pub(crate) fn next_row(&self, kind: QueueRows, from: u64) -> Option<u64> {
+        transfer::next_row(self, kind, from)
+    }
+
+    pub(crate) fn owner_of_id(&self, id: Id, queue: Option<Id>) -> Option<RowOwner<'_>> {
+        transfer::owner_of_id(self, id, queue)
+    }
+
+    pub(crate) fn owner_of_row(&self, kind: QueueRows, row: u64) -> RowOwner<'_> {
+        transfer::owner_of_row(self, kind, row)
+    }
+
+    pub(crate) fn may_deliver(&self, queue: Id) -> Option<bool> {
+        transfer::may_deliver(&self.queues, &self.queue_states, queue)
+    }
+
+    pub(crate) fn check_row(&self, kind: QueueRows, row: u64, key: &Key) -> Result<(), PartitionError> {
+        transfer::check_row(self, kind, row, key)
+    }
+
+    pub(crate) fn export_row(
+        &self,
+        (kind, row): (QueueRows, u64),
+        key: &Key,
+        windows: Box<[Id]>,
+        payloads: &mut Vec<PayloadRef>,
+    ) -> Option<Parcel> {
+        transfer::export_row(self, (kind, row), key, windows, payloads)
+    }
+
+    pub(crate) fn import_row(
+        &mut self,
+        kind: QueueRows,
+        parcel: &Parcel,
+        shift: TimeShift,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        transfer::import_row(self, kind, parcel, shift, limiter, cx)
+    }
+
+    pub(crate) fn remove_row(&mut self, kind: QueueRows, row: u64, limiter: &mut Limiter, cx: &mut Context) {
+        transfer::remove_row(self, kind, row, limiter, cx)
     }
 }

@@ -7,42 +7,48 @@ use super::{
         delete_queue::{delete_rows, end_deletion},
         purge::continue_purges,
     },
+    dispatch::{
+        background_search::is_searching,
+        blocked_sets::empty_sets,
+        fair_keys::{continue_sorting, is_sorting},
+        oversized_items::continue_oversized_recheck,
+        search_job::continue_serving,
+        serve::continue_opening,
+    },
     state::rows::QueueRow,
 };
 use crate::{Context, context::jobs::Job, limiter::Limiter, table::Slot};
 
-impl Queues {
-    /// Does the next step of a queue's job.
-    pub(crate) fn continue_job(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
-        if self.queues.get(slot).is_none() {
-            return cx.jobs.remove(Job::Queue(slot.tag()));
+/// Does the next step of a queue's job.
+pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
+    if queues.queues.get(slot).is_none() {
+        return cx.jobs.remove(Job::Queue(slot.tag()));
+    }
+    continue_opening(queues, slot, limiter, cx);
+    if queues.queue_row(slot).deleting {
+        if delete_rows(queues, slot, limiter, cx) {
+            end_deletion(queues, slot, cx);
         }
-        self.continue_opening(slot, limiter, cx);
-        if self.queue_row(slot).deleting {
-            if delete_rows(self, slot, limiter, cx) {
-                end_deletion(self, slot, cx);
-            }
-            return;
-        }
-        continue_purges(self, slot, limiter, cx);
-        self.continue_oversized_recheck(slot, limiter, cx);
-        self.hold_back_behind_released(limiter);
-        self.continue_sorting(slot, cx);
-        self.continue_serving(slot, limiter, cx);
-        self.empty_sets(slot, limiter, cx);
-        let is_trimmed = self.histories.trim(slot, cx) && self.trim_finished(slot, cx);
-        let (row, state) = (self.queue_row(slot), self.state(slot));
-        let is_done = row.buckets_with_room.is_empty()
-            && row.purges.is_empty()
-            && row.oversized_recheck.is_none()
-            && !self.is_searching(slot)
-            && state.offers.is_empty()
-            && state.pools.emptying().is_none()
-            && !self.is_sorting(slot)
-            && is_trimmed;
-        if is_done {
-            self.queue_mut(slot).has_job = false;
-            cx.jobs.remove(Job::Queue(slot.tag()));
-        }
+        return;
+    }
+    continue_purges(queues, slot, limiter, cx);
+    continue_oversized_recheck(queues, slot, limiter, cx);
+    queues.hold_back_behind_released(limiter);
+    continue_sorting(queues, slot, cx);
+    continue_serving(queues, slot, limiter, cx);
+    empty_sets(queues, slot, limiter, cx);
+    let is_trimmed = queues.histories.trim(slot, cx) && queues.trim_finished(slot, cx);
+    let (row, state) = (queues.queue_row(slot), queues.state(slot));
+    let is_done = row.buckets_with_room.is_empty()
+        && row.purges.is_empty()
+        && row.oversized_recheck.is_none()
+        && !is_searching(queues.queue_row(slot), queues.state(slot))
+        && state.offers.is_empty()
+        && state.pools.emptying().is_none()
+        && !is_sorting(queues.state(slot))
+        && is_trimmed;
+    if is_done {
+        queues.queue_mut(slot).has_job = false;
+        cx.jobs.remove(Job::Queue(slot.tag()));
     }
 }

@@ -21,6 +21,7 @@ use super::{
     admin::delete_queue::{begin_deletion, remove_queue},
     dispatch::turns::FairKey,
     state::{
+        directory::Directory,
         finished_items::FinishedItem,
         history::{HistoryPart, QueueHistory},
         query_taints::QueueTaints,
@@ -30,86 +31,86 @@ use super::{
     tables,
 };
 use crate::{
-    Context, SpaceNumber, WaiterId,
+    Context, SpaceNumber,
     answer::{Answer, Answered, Lookup, Step},
     ids::queue_id,
     limiter::Limiter,
-    table::{self, EncodedRow, Row as _, Slot},
+    table::{self, EncodedRow, Row as _, Slot, Table},
     types::queue::Counts,
 };
 
-impl Queues {
-    /// The space that has the queue, if it has moved. Mostly none has, and then its id is not computed.
-    pub(crate) fn moved_to(&self, queue: impl FnOnce() -> Option<Id>) -> Option<SpaceNumber> {
-        if self.directory.moved().is_empty() {
-            return None;
-        }
-        self.queues.by_key(&queue()?)?.moved_to
+/// The space that has the queue, if it has moved. Mostly none has, and then its id is not computed.
+pub(super) fn moved_to(
+    queue_rows: &Table<QueueRow>,
+    directory: &Directory,
+    queue: impl FnOnce() -> Option<Id>,
+) -> Option<SpaceNumber> {
+    if directory.moved().is_empty() {
+        return None;
     }
+    queue_rows.by_key(&queue()?)?.moved_to
+}
 
-    /// The queue is in another space from now on. Its contents here are removed, at once or in steps. Does nothing if there
-    /// is no such queue.
-    pub(crate) fn move_queue(&mut self, name: &str, to: SpaceNumber, limiter: &mut Limiter, cx: &mut Context) {
-        let slot = self.directory.find(name).filter(|slot| !self.queue_row(*slot).deleting);
-        let Some(slot) = slot else { return };
-        self.set_moved_to(slot, Some(to));
-        begin_deletion(self, slot, limiter, cx);
-    }
+/// The queue is in another space from now on. Its contents here are removed, at once or in steps. Does nothing if there
+/// is no such queue.
+pub(super) fn move_queue(queues: &mut Queues, name: &str, to: SpaceNumber, limiter: &mut Limiter, cx: &mut Context) {
+    let slot = queues.directory.find(name).filter(|slot| !queues.queue_row(*slot).deleting);
+    let Some(slot) = slot else { return };
+    set_moved_to(&mut queues.queues, &mut queues.directory, slot, Some(to));
+    begin_deletion(queues, slot, limiter, cx);
+}
 
-    pub(crate) fn free_name(&mut self, queue: Id, moved_to: SpaceNumber, cx: &mut Context) {
-        let Some(slot) = self.queues.slot(&queue).filter(|slot| self.queue_row(*slot).moved_to == Some(moved_to))
-        else {
-            return;
-        };
-        self.set_moved_to(slot, None);
-        // If there is a job, it removes the queue at its end.
-        if !self.queue_row(slot).has_job {
-            remove_queue(self, slot, cx);
-        }
+pub(super) fn free_name(queues: &mut Queues, queue: Id, moved_to: SpaceNumber, cx: &mut Context) {
+    let Some(slot) = queues.queues.slot(&queue).filter(|slot| queues.queue_row(*slot).moved_to == Some(moved_to))
+    else {
+        return;
+    };
+    set_moved_to(&mut queues.queues, &mut queues.directory, slot, None);
+    // If there is a job, it removes the queue at its end.
+    if !queues.queue_row(slot).has_job {
+        remove_queue(queues, slot, cx);
     }
+}
 
-    fn set_moved_to(&mut self, slot: Slot<QueueRow>, space: Option<SpaceNumber>) {
-        self.queue_mut(slot).moved_to = space;
-        self.directory.set_moved(slot, space.is_some());
-    }
+fn set_moved_to(
+    queue_rows: &mut Table<QueueRow>,
+    directory: &mut Directory,
+    slot: Slot<QueueRow>,
+    space: Option<SpaceNumber>,
+) {
+    queue_rows[slot].moved_to = space;
+    directory.set_moved(slot, space.is_some());
+}
 
-    /// The queues that have moved, and their new spaces.
-    pub(crate) fn moved(&self) -> impl Iterator<Item = (Id, SpaceNumber)> {
-        let rows = self.directory.moved().iter().map(|slot| self.queue_row(*slot));
-        rows.filter_map(|row| Some((row.id, row.moved_to?)))
-    }
+/// The queues that have moved, and their new spaces.
+pub(super) fn moved_queues(
+    queue_rows: &Table<QueueRow>,
+    directory: &Directory,
+) -> impl Iterator<Item = (Id, SpaceNumber)> {
+    let rows = directory.moved().iter().map(|slot| &queue_rows[*slot]);
+    rows.filter_map(|row| Some((row.id, row.moved_to?)))
+}
 
-    pub(crate) fn is_waiting(&self, waiter: WaiterId) -> bool {
-        self.consumers.slot(&waiter).is_some()
+/// Deletes all other queues, and forgets those that have moved.
+pub(super) fn delete_all_but(queues: &mut Queues, kept: Id, limiter: &mut Limiter, cx: &mut Context) {
+    moved_queues(&queues.queues, &queues.directory)
+        .collect::<Vec<_>>()
+        .into_iter()
+        .for_each(|(queue, to)| free_name(queues, queue, to, cx));
+    let others = queues.queues.iter().filter(|(_, row)| row.id != kept && !row.deleting);
+    for slot in others.map(|(slot, _)| slot).collect::<Vec<_>>() {
+        begin_deletion(queues, slot, limiter, cx);
     }
+}
 
-    pub(crate) fn is_consumer_of(&self, waiter: WaiterId, queue: Id) -> bool {
-        self.consumers.by_key(&waiter).is_some_and(|consumer| self.queue_row(consumer.queue).id == queue)
-    }
-
-    /// Deletes all other queues, and forgets those that have moved.
-    pub(crate) fn delete_all_but(&mut self, kept: Id, limiter: &mut Limiter, cx: &mut Context) {
-        self.moved().collect::<Vec<_>>().into_iter().for_each(|(queue, to)| self.free_name(queue, to, cx));
-        let others = self.queues.iter().filter(|(_, row)| row.id != kept && !row.deleting);
-        for slot in others.map(|(slot, _)| slot).collect::<Vec<_>>() {
-            begin_deletion(self, slot, limiter, cx);
-        }
-    }
-
-    /// The number of items, channels, dead letters and finished items of a queue.
-    pub(crate) fn rows_of(&self, name: &str) -> usize {
-        let Some(slot) = self.directory.find(name) else { return 0 };
-        let state = self.state(slot);
-        let Counts { waiting, delayed, in_flight } = state.counts;
-        let items = usize::try_from(waiting + delayed + in_flight + self.finished.counts(&self.queues, slot).items)
-            .unwrap_or(usize::MAX);
-        items + state.index.len() + state.dead_letters_by_age.len()
-    }
-
-    /// The number of idempotency keys of all queues.
-    pub(crate) fn key_count(&self) -> usize {
-        self.idempotency_keys.len()
-    }
+/// The number of items, channels, dead letters and finished items of a queue.
+pub(super) fn rows_of(queues: &Queues, name: &str) -> usize {
+    let Some(slot) = queues.directory.find(name) else { return 0 };
+    let state = queues.state(slot);
+    let Counts { waiting, delayed, in_flight } = state.counts;
+    let items = usize::try_from(waiting + delayed + in_flight + queues.finished.counts(&queues.queues, slot).items)
+        .unwrap_or(usize::MAX);
+    items + state.index.len() + state.dead_letters_by_age.len()
 }
 
 /// Asks which queues of a space are isolated: their names, and the spaces that have them.

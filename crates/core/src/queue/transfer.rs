@@ -4,25 +4,27 @@
 
 use std::collections::BTreeMap;
 
-use willow_model::{Id, Key, KeyValues};
+use willow_model::{Id, Key};
 
 use super::{
     Command, HistoryEntry, NO_MAX_BYTES, PauseKind, QueryTaints, QueueChange, QueueConfig, Queues,
     admin::pause::set_pause,
+    rebuild::{index_channel, share_options},
     state::{
         finished_items::FinishedItem,
         idempotency_keys::IdempotencyKey,
         item_extras::ItemExtra,
+        queues::QueueStates,
         rows::{Channel, DeadLetter, Item, QueueRow, State},
         schedules::Schedule,
     },
 };
 use crate::{
-    Feature, WaiterId,
+    Feature,
     context::Context,
-    limiter::{Charge, Limiter},
+    limiter::Limiter,
     partition_map::ValueHash,
-    table::{Row as _, Slot},
+    table::{Row as _, Slot, Table},
     time_shift::{Count, TimeShift},
     types::{
         item::Period,
@@ -32,338 +34,318 @@ use crate::{
     },
 };
 
-impl Queues {
-    pub(crate) fn next_row(&self, kind: QueueRows, from: u64) -> Option<u64> {
-        match kind {
-            QueueRows::Queues => self.queues.next_used(from),
-            QueueRows::Groups => self.item_groups.rows().next_used(from),
-            QueueRows::Channels => self.channels.next_used(from),
-            QueueRows::Items => self.items.next_used(from),
-            QueueRows::DeadLetters => self.dead_letters.next_used(from),
-            QueueRows::Finished => self.finished.rows().next_used(from),
-            QueueRows::Activity => self.queues.next_used(from),
-            QueueRows::History => self.histories.next_row(from),
-            QueueRows::Schedules => self.schedules.rows().next_used(from),
-            QueueRows::IdempotencyKeys => self.idempotency_keys.rows().next_used(from),
+pub(super) fn next_row(queues: &Queues, kind: QueueRows, from: u64) -> Option<u64> {
+    match kind {
+        QueueRows::Queues => queues.queues.next_used(from),
+        QueueRows::Groups => queues.item_groups.rows().next_used(from),
+        QueueRows::Channels => queues.channels.next_used(from),
+        QueueRows::Items => queues.items.next_used(from),
+        QueueRows::DeadLetters => queues.dead_letters.next_used(from),
+        QueueRows::Finished => queues.finished.rows().next_used(from),
+        QueueRows::Activity => queues.queues.next_used(from),
+        QueueRows::History => queues.histories.next_row(from),
+        QueueRows::Schedules => queues.schedules.rows().next_used(from),
+        QueueRows::IdempotencyKeys => queues.idempotency_keys.rows().next_used(from),
+    }
+}
+
+pub(super) fn owner_of_row(queues: &Queues, kind: QueueRows, row: u64) -> RowOwner<'_> {
+    RowOwner::Resource(match kind {
+        // Workers pause their own values, and only in their partition.
+        QueueRows::Queues if queues.queues.at(row).pauses.iter().any(|pause| pause.until_ms.is_some()) => {
+            return RowOwner::Everyone;
         }
-    }
-
-    pub(crate) fn owner_of_row(&self, kind: QueueRows, row: u64) -> RowOwner<'_> {
-        RowOwner::Resource(match kind {
-            // Workers pause their own values, and only in their partition.
-            QueueRows::Queues if self.queues.at(row).pauses.iter().any(|pause| pause.until_ms.is_some()) => {
-                return RowOwner::Everyone;
-            }
-            QueueRows::Queues => return RowOwner::Definition,
-            QueueRows::Groups => &self.item_groups.rows().at(row).key_values,
-            QueueRows::Channels => &self.channels.at(row).key_values,
-            QueueRows::Items => &self.channel_row(self.items.at(row).channel).key_values,
-            QueueRows::DeadLetters => &self.dead_letters.at(row).key_values,
-            QueueRows::Finished => &self.finished.rows().at(row).key_values,
-            QueueRows::Activity => return RowOwner::Partition,
-            QueueRows::History => &self.histories.at(row).1.key_values,
-            QueueRows::Schedules => &self.schedules.rows().at(row).item.key_values,
-            QueueRows::IdempotencyKeys => {
-                let key = self.idempotency_keys.rows().at(row);
-                let by_item = || self.owner_of_id(key.enqueued.item, None).unwrap_or(RowOwner::Everyone);
-                return key.value_hash.map_or_else(by_item, RowOwner::Value);
-            }
-        })
-    }
-
-    /// The owner of the channel, schedule, item or group with this id. The history of `queue` is searched, too.
-    pub(crate) fn owner_of_id(&self, id: Id, queue: Option<Id>) -> Option<RowOwner<'_>> {
-        let found = self
-            .find_anywhere(id)
-            .map(|(_, key_values, _)| key_values)
-            .or_else(|| Some(&self.channels.by_key(&id)?.key_values))
-            .or_else(|| Some(&self.schedules.rows().by_key(&id)?.item.key_values))
-            .or_else(|| Some(&self.item_groups.by_id(id)?.key_values))
-            .or_else(|| Some(&self.histories.entry_of(self.queues.slot(&queue?)?, id)?.key_values));
-        found.map(RowOwner::Resource)
-    }
-
-    /// The item in a row, if it has one.
-    fn item_in(&self, kind: QueueRows, row: u64) -> Option<&Item> {
-        match kind {
-            QueueRows::Items => Some(self.items.at(row)),
-            QueueRows::DeadLetters => Some(&self.dead_letters.at(row).item),
-            QueueRows::Finished => Some(&self.finished.rows().at(row).item),
-            _ => None,
+        QueueRows::Queues => return RowOwner::Definition,
+        QueueRows::Groups => &queues.item_groups.rows().at(row).key_values,
+        QueueRows::Channels => &queues.channels.at(row).key_values,
+        QueueRows::Items => &queues.channel_row(queues.items.at(row).channel).key_values,
+        QueueRows::DeadLetters => &queues.dead_letters.at(row).key_values,
+        QueueRows::Finished => &queues.finished.rows().at(row).key_values,
+        QueueRows::Activity => return RowOwner::Partition,
+        QueueRows::History => &queues.histories.at(row).1.key_values,
+        QueueRows::Schedules => &queues.schedules.rows().at(row).item.key_values,
+        QueueRows::IdempotencyKeys => {
+            let key = queues.idempotency_keys.rows().at(row);
+            let by_item = || owner_of_id(queues, key.enqueued.item, None).unwrap_or(RowOwner::Everyone);
+            return key.value_hash.map_or_else(by_item, RowOwner::Value);
         }
-    }
+    })
+}
 
-    pub(crate) fn data_bytes_in(&self, kind: QueueRows, row: u64) -> u64 {
-        self.item_in(kind, row).map_or(0, Item::data_bytes)
-    }
+/// The owner of the channel, schedule, item or group with this id. The history of `queue` is searched, too.
+pub(super) fn owner_of_id(queues: &Queues, id: Id, queue: Option<Id>) -> Option<RowOwner<'_>> {
+    let found = queues
+        .find_anywhere(id)
+        .map(|(_, key_values, _)| key_values)
+        .or_else(|| Some(&queues.channels.by_key(&id)?.key_values))
+        .or_else(|| Some(&queues.schedules.rows().by_key(&id)?.item.key_values))
+        .or_else(|| Some(&queues.item_groups.by_id(id)?.key_values))
+        .or_else(|| Some(&queues.histories.entry_of(queues.queues.slot(&queue?)?, id)?.key_values));
+    found.map(RowOwner::Resource)
+}
 
-    /// The key values of a channel, and the number of its items.
-    pub(crate) fn backlog_in(&self, row: u64) -> (&KeyValues, usize) {
-        (&self.channels.at(row).key_values, self.channels.at(row).items())
+/// The item in a row, if it has one.
+pub(super) fn item_in(queues: &Queues, kind: QueueRows, row: u64) -> Option<&Item> {
+    match kind {
+        QueueRows::Items => Some(queues.items.at(row)),
+        QueueRows::DeadLetters => Some(&queues.dead_letters.at(row).item),
+        QueueRows::Finished => Some(&queues.finished.rows().at(row).item),
+        _ => None,
     }
+}
 
-    /// Whether a dequeue may get something. `None` if there is no such queue.
-    pub(crate) fn may_deliver(&self, queue: Id) -> Option<bool> {
-        let slot = self.queues.slot(&queue)?;
-        Some(!self.queue_row(slot).paused_whole(PauseKind::Dequeue) && self.state(slot).pools.has_candidates())
+/// Whether a dequeue may get something. `None` if there is no such queue.
+pub(super) fn may_deliver(queue_rows: &Table<QueueRow>, states: &QueueStates, queue: Id) -> Option<bool> {
+    let slot = queue_rows.slot(&queue)?;
+    Some(!queue_rows[slot].paused_whole(PauseKind::Dequeue) && states[slot].pools.has_candidates())
+}
+
+/// Whether a partitioned space can have this row.
+pub(super) fn check_row(queues: &Queues, kind: QueueRows, row: u64, key: &Key) -> Result<(), PartitionError> {
+    let owner = owner_of_row(queues, kind, row);
+    let name = match kind {
+        QueueRows::Queues => return check_queue(queues.queues.at(row), key),
+        QueueRows::Groups => Some("item group"),
+        QueueRows::Channels => Some("channel"),
+        QueueRows::DeadLetters => Some("dead letter"),
+        QueueRows::Schedules => Some("schedule"),
+        _ => None,
+    };
+    if let (Some(name), RowOwner::Resource(key_values)) = (name, owner)
+        && key_values.get_encoded(key).is_none()
+    {
+        return Err(PartitionError::key_missing(key, name, key_values));
     }
-
-    pub(crate) fn any_consumer(&self) -> Option<WaiterId> {
-        self.consumers.next_used(0).map(|row| self.consumers.at(row).waiter)
+    let Some(item) = item_in(queues, kind, row) else { return Ok(()) };
+    let tied = item.dependencies().iter().copied().chain(item.membership().map(|member| member.group));
+    if tied.filter_map(|id| owner_of_id(queues, id, None)).any(|other| other.hash(key) != owner.hash(key)) {
+        return Err(PartitionError::across_values(
+            key,
+            &format!("the item {}, its group and its dependencies", item.id),
+        ));
     }
+    Ok(())
+}
 
-    /// Whether a partitioned space can have this row.
-    pub(crate) fn check_row(&self, kind: QueueRows, row: u64, key: &Key) -> Result<(), PartitionError> {
-        let owner = self.owner_of_row(kind, row);
-        let name = match kind {
-            QueueRows::Queues => return check_queue(self.queues.at(row), key),
-            QueueRows::Groups => Some("item group"),
-            QueueRows::Channels => Some("channel"),
-            QueueRows::DeadLetters => Some("dead letter"),
-            QueueRows::Schedules => Some("schedule"),
-            _ => None,
-        };
-        if let (Some(name), RowOwner::Resource(key_values)) = (name, owner)
-            && key_values.get_encoded(key).is_none()
-        {
-            return Err(PartitionError::key_missing(key, name, key_values));
+/// `windows` are those of an item in flight.
+pub(super) fn export_row(
+    queues: &Queues,
+    (kind, row): (QueueRows, u64),
+    key: &Key,
+    windows: Box<[Id]>,
+    payloads: &mut Vec<PayloadRef>,
+) -> Option<Parcel> {
+    let id = |queue| queues.queue_row(queue).id;
+    payloads.extend(item_in(queues, kind, row).into_iter().flat_map(Item::payloads));
+    Some(match kind {
+        QueueRows::Queues => {
+            let slot = Slot::at(row as usize);
+            Parcel::of(&(queues.queue_row(slot), queues.query_taints.of(slot), Count(queues.histories.max_bytes(slot))))
         }
-        let Some(item) = self.item_in(kind, row) else { return Ok(()) };
-        let tied = item.dependencies().iter().copied().chain(item.membership().map(|member| member.group));
-        if tied.filter_map(|id| self.owner_of_id(id, None)).any(|other| other.hash(key) != owner.hash(key)) {
-            return Err(PartitionError::across_values(
-                key,
-                &format!("the item {}, its group and its dependencies", item.id),
-            ));
+        QueueRows::Groups => Parcel::of(queues.item_groups.rows().at(row)),
+        // A channel without metadata cannot exist before its first item, so each item brings it.
+        QueueRows::Channels => {
+            let channel = Some(queues.channels.at(row)).filter(|channel| channel.meta.is_some())?;
+            Parcel::of(&(id(channel.queue), channel))
         }
-        Ok(())
-    }
+        QueueRows::Items => {
+            let mut item = queues.items.at(row).clone();
+            if let State::InFlight(lease) = &mut item.state {
+                lease.windows = windows;
+            }
+            let channel = queues.channel_row(item.channel);
+            Parcel::of(&((id(channel.queue), channel), &item, queues.extras.get(item.id)))
+        }
+        QueueRows::DeadLetters => {
+            let letter = queues.dead_letters.at(row);
+            Parcel::of(&(id(letter.queue), letter, queues.extras.get(letter.item.id)))
+        }
+        QueueRows::Finished => {
+            let finished = queues.finished.rows().at(row);
+            payloads.extend(finished.ending.output.as_ref().and_then(HasPayload::payload));
+            Parcel::of(&(id(finished.queue), finished))
+        }
+        QueueRows::Activity => {
+            let queue = Slot::at(row as usize);
+            Parcel::of(&(id(queue), &queues.histories.row(queue)?.minutes))
+        }
+        QueueRows::History => {
+            let (queue, entry) = queues.histories.at(row);
+            payloads.extend(entry.payload());
+            Parcel::of(&(id(queue), entry))
+        }
+        QueueRows::Schedules => {
+            Parcel::of(&(id(queues.schedules.rows().at(row).queue), queues.schedules.rows().at(row)))
+        }
+        QueueRows::IdempotencyKeys => {
+            let stored = queues.idempotency_keys.rows().at(row);
+            Parcel::of(&(
+                id(queues.directory.created_at(stored.queue)?),
+                stored,
+                owner_of_row(queues, kind, row).hash(key),
+            ))
+        }
+    })
+}
 
-    pub(crate) fn charge_of_item(&self, row: u64) -> Option<Charge<'_>> {
-        self.charge_of(Slot::at(row as usize))
-    }
-
-    /// `windows` are those of an item in flight.
-    pub(crate) fn export_row(
-        &self,
-        (kind, row): (QueueRows, u64),
-        key: &Key,
-        windows: Box<[Id]>,
-        payloads: &mut Vec<PayloadRef>,
-    ) -> Option<Parcel> {
-        let id = |queue| self.queue_row(queue).id;
-        payloads.extend(self.item_in(kind, row).into_iter().flat_map(Item::payloads));
-        Some(match kind {
-            QueueRows::Queues => {
-                let slot = Slot::at(row as usize);
-                Parcel::of(&(self.queue_row(slot), self.query_taints.of(slot), Count(self.histories.max_bytes(slot))))
-            }
-            QueueRows::Groups => Parcel::of(self.item_groups.rows().at(row)),
-            // A channel without metadata cannot exist before its first item, so each item brings it.
-            QueueRows::Channels => {
-                let channel = Some(self.channels.at(row)).filter(|channel| channel.meta.is_some())?;
-                Parcel::of(&(id(channel.queue), channel))
-            }
-            QueueRows::Items => {
-                let mut item = self.items.at(row).clone();
-                if let State::InFlight(lease) = &mut item.state {
-                    lease.windows = windows;
-                }
-                let channel = self.channel_row(item.channel);
-                Parcel::of(&((id(channel.queue), channel), &item, self.extras.get(item.id)))
-            }
-            QueueRows::DeadLetters => {
-                let letter = self.dead_letters.at(row);
-                Parcel::of(&(id(letter.queue), letter, self.extras.get(letter.item.id)))
-            }
-            QueueRows::Finished => {
-                let finished = self.finished.rows().at(row);
-                payloads.extend(finished.ending.output.as_ref().and_then(HasPayload::payload));
-                Parcel::of(&(id(finished.queue), finished))
-            }
-            QueueRows::Activity => {
-                let queue = Slot::at(row as usize);
-                Parcel::of(&(id(queue), &self.histories.row(queue)?.minutes))
-            }
-            QueueRows::History => {
-                let (queue, entry) = self.histories.at(row);
-                payloads.extend(entry.payload());
-                Parcel::of(&(id(queue), entry))
-            }
-            QueueRows::Schedules => {
-                Parcel::of(&(id(self.schedules.rows().at(row).queue), self.schedules.rows().at(row)))
-            }
-            QueueRows::IdempotencyKeys => {
-                let stored = self.idempotency_keys.rows().at(row);
-                Parcel::of(&(
-                    id(self.directory.created_at(stored.queue)?),
-                    stored,
-                    self.owner_of_row(kind, row).hash(key),
-                ))
-            }
-        })
-    }
-
-    pub(crate) fn import_row(
-        &mut self,
-        kind: QueueRows,
-        parcel: &Parcel,
-        shift: TimeShift,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        match kind {
-            QueueRows::Queues => self.import_queue(parcel.open(shift), cx),
-            QueueRows::Groups => self.item_groups.import(parcel.open(shift), cx),
-            QueueRows::Channels => drop(self.import_channel(parcel.open(shift))),
-            QueueRows::Items => self.import_item(parcel.open(shift), shift, limiter, cx),
-            QueueRows::DeadLetters => {
-                let (queue, letter, extra): (Id, DeadLetter, ItemExtra) = parcel.open(shift);
-                self.extras.change(letter.item.id, |stored| *stored = extra);
-                let slot = self.dead_letters.insert(DeadLetter { queue: self.imported_queue(queue), ..letter });
-                self.link_dead_letter(slot);
-            }
-            QueueRows::Finished => {
-                let (queue, finished): (Id, FinishedItem) = parcel.open(shift);
-                let queue = self.imported_queue(queue);
-                self.item_groups.member_moved(&finished.item, true);
-                self.finished.insert(FinishedItem { queue, ..finished });
-                self.schedule_expiry(queue, cx);
-            }
-            QueueRows::Activity => {
-                let (queue, minutes) = parcel.open(shift);
-                self.histories.import_minutes(self.imported_queue(queue), minutes);
-            }
-            QueueRows::History => {
-                let (queue, entry): (Id, HistoryEntry) = parcel.open(shift);
-                self.histories.import(self.imported_queue(queue), entry);
-            }
-            QueueRows::Schedules => {
-                let (queue, schedule): (Id, Schedule) = parcel.open(shift);
-                self.schedules.insert(Schedule { queue: self.imported_queue(queue), ..schedule });
-            }
-            QueueRows::IdempotencyKeys => {
-                let (queue, key, value_hash): (Id, IdempotencyKey, Option<ValueHash>) = parcel.open(shift);
-                let queue = self.queue_row(self.imported_queue(queue)).created;
-                // The clock here may catch up with the wall clock before the period ends.
-                let period = Period::of_stored_key(&key.name).filter(|_| shift.is_backward());
-                let expires_ms = key.expires_ms.max(period.map_or(0, |period| period.remembered_until_ms(0)));
-                let key = IdempotencyKey { queue, value_hash, expires_ms, ..key };
-                let keys = &mut self.idempotency_keys;
-                if keys.rows().by_key(&key.key()).is_none_or(|old| old.expires_ms < key.expires_ms) {
-                    keys.rows().slot(&key.key()).into_iter().for_each(|old| keys.forget(old));
-                    keys.insert(key);
-                }
+pub(super) fn import_row(
+    queues: &mut Queues,
+    kind: QueueRows,
+    parcel: &Parcel,
+    shift: TimeShift,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    match kind {
+        QueueRows::Queues => import_queue(queues, parcel.open(shift), cx),
+        QueueRows::Groups => queues.item_groups.import(parcel.open(shift), cx),
+        QueueRows::Channels => drop(import_channel(queues, parcel.open(shift))),
+        QueueRows::Items => import_item(queues, parcel.open(shift), shift, limiter, cx),
+        QueueRows::DeadLetters => {
+            let (queue, letter, extra): (Id, DeadLetter, ItemExtra) = parcel.open(shift);
+            queues.extras.change(letter.item.id, |stored| *stored = extra);
+            let slot =
+                queues.dead_letters.insert(DeadLetter { queue: imported_queue(&queues.queues, queue), ..letter });
+            queues.link_dead_letter(slot);
+        }
+        QueueRows::Finished => {
+            let (queue, finished): (Id, FinishedItem) = parcel.open(shift);
+            let queue = imported_queue(&queues.queues, queue);
+            queues.item_groups.member_moved(&finished.item, true);
+            queues.finished.insert(FinishedItem { queue, ..finished });
+            queues.schedule_expiry(queue, cx);
+        }
+        QueueRows::Activity => {
+            let (queue, minutes) = parcel.open(shift);
+            queues.histories.import_minutes(imported_queue(&queues.queues, queue), minutes);
+        }
+        QueueRows::History => {
+            let (queue, entry): (Id, HistoryEntry) = parcel.open(shift);
+            queues.histories.import(imported_queue(&queues.queues, queue), entry);
+        }
+        QueueRows::Schedules => {
+            let (queue, schedule): (Id, Schedule) = parcel.open(shift);
+            queues.schedules.insert(Schedule { queue: imported_queue(&queues.queues, queue), ..schedule });
+        }
+        QueueRows::IdempotencyKeys => {
+            let (queue, key, value_hash): (Id, IdempotencyKey, Option<ValueHash>) = parcel.open(shift);
+            let queue = queues.queue_row(imported_queue(&queues.queues, queue)).created;
+            // The clock here may catch up with the wall clock before the period ends.
+            let period = Period::of_stored_key(&key.name).filter(|_| shift.is_backward());
+            let expires_ms = key.expires_ms.max(period.map_or(0, |period| period.remembered_until_ms(0)));
+            let key = IdempotencyKey { queue, value_hash, expires_ms, ..key };
+            let keys = &mut queues.idempotency_keys;
+            if keys.rows().by_key(&key.key()).is_none_or(|old| old.expires_ms < key.expires_ms) {
+                keys.rows().slot(&key.key()).into_iter().for_each(|old| keys.forget(old));
+                keys.insert(key);
             }
         }
     }
+}
 
-    fn imported_queue(&self, queue: Id) -> Slot<QueueRow> {
-        self.queues.slot(&queue).expect("both partitions have the same queues")
-    }
+fn imported_queue(queue_rows: &Table<QueueRow>, queue: Id) -> Slot<QueueRow> {
+    queue_rows.slot(&queue).expect("both partitions have the same queues")
+}
 
-    fn import_queue(
-        &mut self,
-        (row, taints, Count(history_bytes)): (QueueRow, Vec<QueryTaints>, Count),
-        cx: &mut Context,
-    ) {
-        if let Some(slot) = self.queues.slot(&row.id) {
-            for pause in row.pauses.into_iter().filter(|pause| pause.until_ms.is_some()) {
-                // As for a worker's own request, there may be too many pauses.
-                let _full = set_pause(
-                    self,
-                    slot,
-                    pause.kind,
-                    pause.query,
-                    |old| old.map_or(pause.until_ms, |old| Some(old.until_ms?).max(pause.until_ms)),
-                    cx,
-                );
-            }
-            return;
+fn import_queue(
+    queues: &mut Queues,
+    (row, taints, Count(history_bytes)): (QueueRow, Vec<QueryTaints>, Count),
+    cx: &mut Context,
+) {
+    if let Some(slot) = queues.queues.slot(&row.id) {
+        for pause in row.pauses.into_iter().filter(|pause| pause.until_ms.is_some()) {
+            // As for a worker's own request, there may be too many pauses.
+            let _full = set_pause(
+                queues,
+                slot,
+                pause.kind,
+                pause.query,
+                |old| old.map_or(pause.until_ms, |old| Some(old.until_ms?).max(pause.until_ms)),
+                cx,
+            );
         }
-        let (sources, receipts) = (BTreeMap::new(), BTreeMap::new());
-        let slot = self.queues.insert(QueueRow {
-            sweep: None,
-            finished_check_ms: None,
-            evicted_results: 0,
-            sources,
-            receipts,
-            ..row
+        return;
+    }
+    let (sources, receipts) = (BTreeMap::new(), BTreeMap::new());
+    let slot = queues.queues.insert(QueueRow {
+        sweep: None,
+        finished_check_ms: None,
+        evicted_results: 0,
+        sources,
+        receipts,
+        ..row
+    });
+    queues.link_queue(slot, cx);
+    queues.query_taints.set(&mut queues.queue_states[slot], slot, taints);
+    queues.set_history_bytes(slot, history_bytes, cx);
+}
+
+fn import_channel(queues: &mut Queues, (queue, channel): (Id, Channel)) -> Slot<Channel> {
+    queues.channels.slot(&channel.id).unwrap_or_else(|| {
+        let slot = queues.channels.insert(Channel {
+            queue: imported_queue(&queues.queues, queue),
+            blocked_by: None,
+            limit_history: None,
+            ..channel
         });
-        self.link_queue(slot, cx);
-        self.query_taints.set(&mut self.queue_states[slot], slot, taints);
-        self.set_history_bytes(slot, history_bytes, cx);
-    }
+        index_channel(&queues.channels, &mut queues.queue_states, slot);
+        slot
+    })
+}
 
-    fn import_channel(&mut self, (queue, channel): (Id, Channel)) -> Slot<Channel> {
-        self.channels.slot(&channel.id).unwrap_or_else(|| {
-            let slot = self.channels.insert(Channel {
-                queue: self.imported_queue(queue),
-                blocked_by: None,
-                limit_history: None,
-                ..channel
-            });
-            self.index_channel(slot);
-            slot
-        })
+fn import_item(
+    queues: &mut Queues,
+    (channel, mut item, mut extra): ((Id, Channel), Item, ItemExtra),
+    shift: TimeShift,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let (channel, demand) = (import_channel(queues, channel), item.demand());
+    if let Some(due_ms) = extra.due_at_ms.filter(|at_ms| item.state == State::Delayed { due_ms: shift.time(*at_ms) }) {
+        item.state = State::Delayed { due_ms };
     }
-
-    fn import_item(
-        &mut self,
-        (channel, mut item, mut extra): ((Id, Channel), Item, ItemExtra),
-        shift: TimeShift,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let (channel, demand) = (self.import_channel(channel), item.demand());
-        if let Some(due_ms) =
-            extra.due_at_ms.filter(|at_ms| item.state == State::Delayed { due_ms: shift.time(*at_ms) })
-        {
-            item.state = State::Delayed { due_ms };
+    if let State::InFlight(lease) = &mut item.state {
+        (extra.started_ms, extra.give_back_ms) = (extra.started_ms.or_else(|| Some(lease.started_ms())), None);
+        if cx.has(Feature::MovedCharges) && !lease.windows.is_empty() {
+            extra.moved_at = cx.next_revision();
         }
-        if let State::InFlight(lease) = &mut item.state {
-            (extra.started_ms, extra.give_back_ms) = (extra.started_ms.or_else(|| Some(lease.started_ms())), None);
-            if cx.has(Feature::MovedCharges) && !lease.windows.is_empty() {
-                extra.moved_at = cx.next_revision();
-            }
-            lease.expires_ms = lease.expires_ms.saturating_add(shift.legacy_ms);
-            lease.timeout_ms = lease.timeout_ms.map(|at_ms| at_ms.saturating_add(shift.legacy_ms));
-            limiter.import_claim(&self.counter_of(channel), demand, cx);
-        }
-        self.extras.change(item.id, |stored| *stored = extra);
-        self.item_groups.member_moved(&item, true);
-        let slot = self.insert_item(Item { channel, ..item }, cx);
-        self.share_options(slot);
-        self.update_channel(channel, limiter, cx);
+        lease.expires_ms = lease.expires_ms.saturating_add(shift.legacy_ms);
+        lease.timeout_ms = lease.timeout_ms.map(|at_ms| at_ms.saturating_add(shift.legacy_ms));
+        limiter.import_claim(&queues.counter_of(channel), demand, cx);
     }
+    queues.extras.change(item.id, |stored| *stored = extra);
+    queues.item_groups.member_moved(&item, true);
+    let slot = queues.insert_item(Item { channel, ..item }, cx);
+    share_options(queues, slot);
+    queues.update_channel(channel, limiter, cx);
+}
 
-    pub(crate) fn remove_row(&mut self, kind: QueueRows, row: u64, limiter: &mut Limiter, cx: &mut Context) {
-        let at = row as usize;
-        match kind {
-            QueueRows::Queues => {}
-            QueueRows::Groups => self.item_groups.remove_moved(Slot::at(at), cx),
-            QueueRows::Channels => {
-                self.channel_mut(Slot::at(at)).meta = None;
-                self.update_channel(Slot::at(at), limiter, cx);
-            }
-            QueueRows::Items => {
-                let Some(item) = self.remove_item(Slot::at(at), cx) else { return };
-                if matches!(item.state, State::InFlight(_)) {
-                    limiter.release_claim(&self.counter_of(item.channel), &item.demand(), cx);
-                }
-                self.item_groups.member_moved(&item, false);
-                self.update_channel(item.channel, limiter, cx);
-            }
-            QueueRows::DeadLetters => drop(self.remove_dead_letter(Slot::at(at))),
-            QueueRows::Finished => {
-                let finished = self.finished.take(self.finished.rows().at(row).item.id);
-                finished.iter().for_each(|finished| self.item_groups.member_moved(&finished.item, false));
-            }
-            QueueRows::Activity => self.histories.row_mut(Slot::at(at)).minutes.clear(),
-            QueueRows::History => self.histories.remove_row(row),
-            QueueRows::Schedules => self.schedules.remove(Slot::at(at)),
-            QueueRows::IdempotencyKeys => self.idempotency_keys.forget(Slot::at(at)),
+pub(super) fn remove_row(queues: &mut Queues, kind: QueueRows, row: u64, limiter: &mut Limiter, cx: &mut Context) {
+    let at = row as usize;
+    match kind {
+        QueueRows::Queues => {}
+        QueueRows::Groups => queues.item_groups.remove_moved(Slot::at(at), cx),
+        QueueRows::Channels => {
+            queues.channel_mut(Slot::at(at)).meta = None;
+            queues.update_channel(Slot::at(at), limiter, cx);
         }
+        QueueRows::Items => {
+            let Some(item) = queues.remove_item(Slot::at(at), cx) else { return };
+            if matches!(item.state, State::InFlight(_)) {
+                limiter.release_claim(&queues.counter_of(item.channel), &item.demand(), cx);
+            }
+            queues.item_groups.member_moved(&item, false);
+            queues.update_channel(item.channel, limiter, cx);
+        }
+        QueueRows::DeadLetters => drop(queues.remove_dead_letter(Slot::at(at))),
+        QueueRows::Finished => {
+            let finished = queues.finished.take(queues.finished.rows().at(row).item.id);
+            finished.iter().for_each(|finished| queues.item_groups.member_moved(&finished.item, false));
+        }
+        QueueRows::Activity => queues.histories.row_mut(Slot::at(at)).minutes.clear(),
+        QueueRows::History => queues.histories.remove_row(row),
+        QueueRows::Schedules => queues.schedules.remove(Slot::at(at)),
+        QueueRows::IdempotencyKeys => queues.idempotency_keys.forget(Slot::at(at)),
     }
 }
 

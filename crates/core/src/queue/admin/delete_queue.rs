@@ -11,6 +11,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         CHANNEL_REMOVED, Error, Queues, ROW_CHANGED, WorkResult,
+        dispatch::{consumers::end_wait, serve::continue_opening},
         state::{
             queues::add_job,
             rows::{Channel, QueueRow, State},
@@ -74,9 +75,9 @@ pub(in crate::queue) fn begin_deletion(
     row.sweep = None;
     row.sources.clear();
     row.receipts.clear();
-    queues.forget_fair_keys(slot, cx);
+    queues.fair_keys.forget_all(&mut queues.queue_states, slot, cx);
     queues.query_taints.set(&mut queues.queue_states[slot], slot, vec![]);
-    queues.continue_opening(slot, limiter, cx);
+    continue_opening(queues, slot, limiter, cx);
     if delete_rows(queues, slot, limiter, cx) {
         end_deletion(queues, slot, cx);
     } else {
@@ -101,7 +102,7 @@ pub(in crate::queue) fn delete_rows(
         && let Some(waiter) = queues.state(queue).groups.anyone()
     {
         cx.work.spend(ROW_CHANGED);
-        queues.end_wait(waiter, Err(why_gone(queues.queue_row(queue))), cx);
+        end_wait(queues, waiter, Err(why_gone(queues.queue_row(queue))), cx);
     }
     while !cx.work.is_spent() {
         let Some(channel) = queues.state(queue).index.by_id(None).next().map(Slot::of_doc) else { break };

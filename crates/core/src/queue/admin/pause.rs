@@ -14,6 +14,7 @@ use crate::{
     limits,
     queue::{
         Error, QueueState, Queues,
+        dispatch::waiting_claims::cancel_paused_claims,
         state::{
             pauses::selection,
             rows::{Channel, Item, PauseRow, QueueRow},
@@ -133,7 +134,7 @@ pub(in crate::queue) fn set_pause(
     pauses.insert(at.unwrap_or(pauses.len()), pause);
     cx.timers.reset(Timer::PauseEnd(slot.tag()), due_ms, queues.queue_row(slot).next_pause_end_ms());
     if at.is_none() && cx.has(Feature::HeavyItems) {
-        queues.cancel_paused_claims(slot, cx);
+        cancel_paused_claims(queues, slot, cx);
     }
     Ok(())
 }

@@ -17,6 +17,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         CHANNEL_REMOVED, Error, QueueState, Queues, ROW_CHANGED, RescheduleTo,
+        dispatch::background_search::is_searching,
         state::{
             cancellation::divide,
             pauses::selection,
@@ -154,7 +155,7 @@ pub(in crate::queue) fn continue_purges(
     cx: &mut Context,
 ) {
     let Some(mut purge) = queues.queue_row(queue).purges.first().cloned() else { return };
-    let spare = if queues.is_searching(queue) { cx.work.left() / 2 } else { 0 };
+    let spare = if is_searching(queues.queue_row(queue), queues.state(queue)) { cx.work.left() / 2 } else { 0 };
     let purged = continue_purge(queues, queue, &mut purge, spare, limiter, cx);
     let purges = &mut queues.queue_mut(queue).purges;
     if purged.is_done {

@@ -10,6 +10,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Error, PauseKind, Queues,
+        dispatch::blocked_sets::open_blocked_set,
         state::{
             pauses::selection,
             rows::{BlockedBy, PauseRow, QueueRow},
@@ -88,7 +89,7 @@ fn end_pauses(
         if pause.query.is_none() {
             queues.offers.add_queue(slot);
         } else {
-            queues.open_set(slot, BlockedBy::Pause(pause.id), limiter, cx);
+            open_blocked_set(queues, slot, BlockedBy::Pause(pause.id), limiter, cx);
         }
     }
 }

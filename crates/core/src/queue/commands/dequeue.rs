@@ -13,7 +13,13 @@ use crate::{
     paging::draw::mix,
     queue::{
         Error, Queues,
-        dispatch::take_items::{TakeRequest, Taken},
+        dispatch::{
+            background_search::{extend_sweep, is_searching, search_in_background},
+            batches::{give_items, reply_with_batch},
+            consumers::{link_consumer, remove_consumer, return_later},
+            serve::{serve_consumers, serve_returned},
+            take_items::{TakeRequest, Taken, take_items},
+        },
         state::rows::{Consumer, LostDeliveries, QueueRow},
         validate,
     },
@@ -57,8 +63,12 @@ impl Dequeue {
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
-        if !queues.is_searching(queue) || queues.is_searched_for_equals(queue, &self) != Some(false) {
-            taken = queues.take_items(
+        if !is_searching(queues.queue_row(queue), queues.state(queue))
+            || queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
+                != Some(false)
+        {
+            taken = take_items(
+                queues,
                 queue,
                 TakeRequest { dequeue: &self, seed, offered: None, only: None, scan: None },
                 limiter,
@@ -66,7 +76,9 @@ impl Dequeue {
             );
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
-        let is_done = taken.is_done || queues.is_searched_for_equals(queue, &self) == Some(true);
+        let is_done = taken.is_done
+            || queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
+                == Some(true);
         let collects = self.batch.is_some() && !cx.callers.is_full();
         let is_answered = if taken.items.is_empty() { self.wait_ms == 0 && is_done } else { !collects };
         if is_answered {
@@ -84,13 +96,13 @@ impl Dequeue {
             batch_bytes: 0,
             is_copy: cx.is_copy,
         });
-        queues.link_consumer(slot, cx);
+        link_consumer(&queues.consumers, &mut queues.queue_states, slot, cx);
         if !taken.items.is_empty() {
-            queues.give_items(waiter, taken.items, limiter, cx);
+            give_items(queues, waiter, taken.items, limiter, cx);
         } else if !is_done && queues.state(queue).groups.group_of(waiter).is_some() {
-            queues.search_in_background(waiter, taken.scan, None, cx);
+            search_in_background(queues, waiter, taken.scan, None, cx);
         } else if !is_done {
-            queues.extend_sweep(queue, waiter);
+            extend_sweep(&mut queues.queues, queue, waiter);
         }
         Ok(crate::Outcome::Waiting(waiter))
     }
@@ -104,13 +116,13 @@ pub(in crate::queue) fn caller_is_back(queues: &mut Queues, waiter: WaiterId, li
     state.groups.away.remove(&waiter);
     state.consumer_copies += usize::from(*is_copy);
     state.groups.insert(waiter, dequeue, &state.index);
-    queues.serve_returned(waiter, limiter, cx);
+    serve_returned(queues, waiter, limiter, cx);
 }
 
 /// Ends the wait of a consumer whose deadline has come.
 pub(in crate::queue) fn wait_expired(queues: &mut Queues, slot: Slot<Consumer>, cx: &mut Context) {
-    if let Some(consumer) = queues.remove_consumer(slot) {
-        queues.reply_with_batch(consumer, cx);
+    if let Some(consumer) = remove_consumer(queues, slot) {
+        reply_with_batch(queues, consumer, cx);
     }
 }
 
@@ -123,7 +135,7 @@ pub(in crate::queue) fn return_lost_deliveries(
     cx: &mut Context,
 ) {
     let left = return_items(queues, deliveries, limiter, cx);
-    queues.return_later(deliveries[..left].to_vec(), cx);
+    return_later(&mut queues.lost_deliveries, deliveries[..left].to_vec(), cx);
 }
 
 /// Continues to return such items.
@@ -169,12 +181,15 @@ pub(super) fn take_next(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Vec<Delivery> {
-    queues.serve_consumers(limiter, cx);
-    if queues.is_searching(queue) && queues.is_searched_for_equals(queue, dequeue) != Some(false) {
+    serve_consumers(queues, limiter, cx);
+    if is_searching(queues.queue_row(queue), queues.state(queue))
+        && queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), dequeue)
+            != Some(false)
+    {
         return Vec::new();
     }
     let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
-    queues.take_items(queue, request, limiter, cx).items
+    take_items(queues, queue, request, limiter, cx).items
 }
 
 pub(in crate::queue) fn check(dequeue: &Dequeue, version: LogVersion) -> Result<(), Error> {

@@ -13,6 +13,7 @@ use crate::{
     limiter::{Costs, Limiter},
     queue::{
         Error, PauseKind, Position, QueueState, Queues,
+        dispatch::{oversized_items::set_aside_if_oversized, owners::want_back_if_wanted},
         item_groups::members::{check_duplicate_is_member, member_added, notes_for, same_member},
         state::{
             dependencies::{check_deadlock_in_order, held_state},
@@ -227,7 +228,7 @@ fn add_or_update(
         enqueued.waits_for = has_count.then(|| queues.item_row(slot).waits_for().len() as u32);
         enqueued.unknown_after = unknown_after;
         queues.note_due_at(slot, due_at_ms, cx);
-        if let Some(exceeded) = queues.set_aside_if_oversized(slot, limiter, cx) {
+        if let Some(exceeded) = set_aside_if_oversized(queues, slot, limiter, cx) {
             enqueued.max_weight = exceeded.get(WEIGHT_UNIT);
             enqueued.is_too_costly = exceeded.iter().any(|(unit, _)| unit != WEIGHT_UNIT);
         }
@@ -235,7 +236,7 @@ fn add_or_update(
             member_added(queues, slot, membership, cx);
         }
         queues.update_channel(channel, limiter, cx);
-        queues.want_back_if_wanted(channel, limiter, cx);
+        want_back_if_wanted(queues, channel, limiter, cx);
     }
     Ok(enqueued)
 }

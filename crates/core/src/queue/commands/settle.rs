@@ -20,6 +20,7 @@ use crate::{
     queue::{
         Error, Position, Queues, WorkResult,
         admin::pause::pause_like,
+        dispatch::owners::needed_back,
         state::{
             history::EndedDelivery,
             items::{Wishes, is_superseded},
@@ -316,7 +317,7 @@ pub(super) fn renew(
         return Err(Error::Cancelled { item });
     }
     queues.note_start(slot, cx);
-    let give_back_ms = queues.needed_back(slot, limiter, cx);
+    let give_back_ms = needed_back(queues, slot, limiter, cx);
     // Not `item_mut`, because a renewed lease is not a change for callers who follow the items.
     let Some(Item { state: State::InFlight(lease), .. }) = queues.items.get_mut(slot) else {
         return Err(Error::StaleLease { item });

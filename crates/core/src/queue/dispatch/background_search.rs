@@ -17,9 +17,9 @@ use std::collections::BTreeSet;
 use crate::{
     Context, WaiterId,
     queue::{
-        Queues,
+        QueueState, Queues,
         state::{
-            queues::add_job,
+            queues::{QueueStates, add_job},
             rows::{BackgroundSearch, BlockedBy, ChannelScan, ConsumerSweep, QueueRow},
         },
     },
@@ -75,87 +75,93 @@ impl BackgroundSearches {
     pub(in crate::queue) fn table(&mut self) -> &mut Table<BackgroundSearch> {
         &mut self.0
     }
-}
 
-impl Queues {
-    /// Starts to search for all consumers that wait now, from `next` on. With an `open_set`, it is only because of this
-    /// set.
-    pub(in crate::queue) fn start_sweep(
-        &mut self,
-        queue: Slot<QueueRow>,
-        next: WaiterId,
-        open_set: Option<BlockedBy>,
-        cx: &mut Context,
-    ) {
-        let until = WaiterId(cx.last_waiter);
-        match &mut self.queue_mut(queue).sweep {
-            none @ None => *none = Some(ConsumerSweep { next, until, repeat: false, open_set }),
-            Some(sweep) => {
-                sweep.until = until;
-                // Consumers that were already searched for have not seen everything that is available now.
-                sweep.repeat |= next < sweep.next;
-                sweep.open_set = sweep.open_set.filter(|_| sweep.open_set == open_set);
-            }
-        }
-        add_job(&mut self.queues, queue, cx);
-    }
-
-    /// Continues the search for this consumer in the queue's job. If one is under way, it is repeated afterwards.
-    pub(in crate::queue) fn search_in_background(
-        &mut self,
-        waiter: WaiterId,
-        scan: Option<Box<ChannelScan>>,
-        open_set: Option<BlockedBy>,
-        cx: &mut Context,
-    ) {
-        let Some(queue) = self.consumers.by_key(&waiter).map(|consumer| consumer.queue) else { return };
-        if let Some(search) = self.background_searches.get_mut(waiter) {
-            search.repeat = true;
-            search.open_set = search.open_set.filter(|_| search.open_set == open_set);
-        } else {
-            self.insert_search(BackgroundSearch { waiter, queue, rows: 0, scan, repeat: false, open_set });
-        }
-        add_job(&mut self.queues, queue, cx);
-    }
-
-    /// Lets the sweep reach a new consumer, too: the sweep has not been completed for others that want the same.
-    pub(in crate::queue) fn extend_sweep(&mut self, queue: Slot<QueueRow>, waiter: WaiterId) {
-        if let Some(sweep) = &mut self.queue_mut(queue).sweep {
-            sweep.until = waiter;
-        }
-    }
-
-    pub(in crate::queue) fn is_searching(&self, queue: Slot<QueueRow>) -> bool {
-        self.queue_row(queue).sweep.is_some() || !self.state(queue).searches.is_empty()
+    pub(super) fn insert(&mut self, states: &mut QueueStates, search: BackgroundSearch) {
+        states[search.queue].searches.insert(&search);
+        self.0.insert(search);
     }
 
     /// Whether the search is complete for the consumers that want the same as this dequeue; `None` if there are none.
-    pub(in crate::queue) fn is_searched_for_equals(&self, queue: Slot<QueueRow>, dequeue: &Dequeue) -> Option<bool> {
-        let first = self.state(queue).groups.first_like(dequeue)?;
-        let sweep = self.queue_row(queue).sweep.as_ref();
+    pub(in crate::queue) fn is_searched_for_equals(
+        &self,
+        row: &QueueRow,
+        state: &QueueState,
+        dequeue: &Dequeue,
+    ) -> Option<bool> {
+        let first = state.groups.first_like(dequeue)?;
+        let sweep = row.sweep.as_ref();
         let is_in_sweep = sweep.is_some_and(|sweep| sweep.repeat || (sweep.next..=sweep.until).contains(&first));
-        Some(!is_in_sweep && !self.background_searches.has(first))
+        Some(!is_in_sweep && !self.has(first))
+    }
+
+    pub(super) fn remove(&mut self, states: &mut QueueStates, waiter: WaiterId) -> Option<BackgroundSearch> {
+        let search = self.0.remove(self.0.slot(&waiter)?)?;
+        states[search.queue].searches.remove(&search);
+        Some(search)
     }
 
     /// The wait of this consumer has ended, or its caller is away: the search continues for the next one that wants the
     /// same.
-    pub(in crate::queue) fn hand_on_search(&mut self, waiter: WaiterId, dequeue: &Dequeue) {
-        let Some(search) = self.remove_search(waiter) else { return };
-        if let Some(next) = self.state(search.queue).groups.first_like(dequeue)
-            && !self.background_searches.has(next)
+    pub(super) fn hand_on(&mut self, states: &mut QueueStates, waiter: WaiterId, dequeue: &Dequeue) {
+        let Some(search) = self.remove(states, waiter) else { return };
+        if let Some(next) = states[search.queue].groups.first_like(dequeue)
+            && !self.has(next)
         {
-            self.insert_search(BackgroundSearch { waiter: next, scan: None, repeat: false, ..search });
+            self.insert(states, BackgroundSearch { waiter: next, scan: None, repeat: false, ..search });
         }
     }
+}
 
-    pub(super) fn insert_search(&mut self, search: BackgroundSearch) {
-        self.state_mut(search.queue).searches.insert(&search);
-        self.background_searches.0.insert(search);
+/// Starts to search for all consumers that wait now, from `next` on. With an `open_set`, it is only because of this
+/// set.
+pub(super) fn start_sweep(
+    queue_rows: &mut Table<QueueRow>,
+    queue: Slot<QueueRow>,
+    next: WaiterId,
+    open_set: Option<BlockedBy>,
+    cx: &mut Context,
+) {
+    let until = WaiterId(cx.last_waiter);
+    match &mut queue_rows[queue].sweep {
+        none @ None => *none = Some(ConsumerSweep { next, until, repeat: false, open_set }),
+        Some(sweep) => {
+            sweep.until = until;
+            // Consumers that were already searched for have not seen everything that is available now.
+            sweep.repeat |= next < sweep.next;
+            sweep.open_set = sweep.open_set.filter(|_| sweep.open_set == open_set);
+        }
     }
+    add_job(queue_rows, queue, cx);
+}
 
-    pub(super) fn remove_search(&mut self, waiter: WaiterId) -> Option<BackgroundSearch> {
-        let search = self.background_searches.0.remove(self.background_searches.0.slot(&waiter)?)?;
-        self.state_mut(search.queue).searches.remove(&search);
-        Some(search)
+/// Continues the search for this consumer in the queue's job. If one is under way, it is repeated afterwards.
+pub(in crate::queue) fn search_in_background(
+    queues: &mut Queues,
+    waiter: WaiterId,
+    scan: Option<Box<ChannelScan>>,
+    open_set: Option<BlockedBy>,
+    cx: &mut Context,
+) {
+    let Some(queue) = queues.consumers.by_key(&waiter).map(|consumer| consumer.queue) else { return };
+    if let Some(search) = queues.background_searches.get_mut(waiter) {
+        search.repeat = true;
+        search.open_set = search.open_set.filter(|_| search.open_set == open_set);
+    } else {
+        queues.background_searches.insert(
+            &mut queues.queue_states,
+            BackgroundSearch { waiter, queue, rows: 0, scan, repeat: false, open_set },
+        );
     }
+    add_job(&mut queues.queues, queue, cx);
+}
+
+/// Lets the sweep reach a new consumer, too: the sweep has not been completed for others that want the same.
+pub(in crate::queue) fn extend_sweep(queue_rows: &mut Table<QueueRow>, queue: Slot<QueueRow>, waiter: WaiterId) {
+    if let Some(sweep) = &mut queue_rows[queue].sweep {
+        sweep.until = waiter;
+    }
+}
+
+pub(in crate::queue) fn is_searching(row: &QueueRow, state: &QueueState) -> bool {
+    row.sweep.is_some() || !state.searches.is_empty()
 }

@@ -10,7 +10,11 @@ use std::sync::Arc;
 
 use willow_query::{Filter, Op};
 
-use super::take_items::{DEQUEUE_BYTES, TakeRequest, Taken};
+use super::{
+    background_search::search_in_background,
+    consumers::{link_consumer, remove_consumer, return_batch},
+    take_items::{DEQUEUE_BYTES, TakeRequest, Taken, delivery_view, take_items},
+};
 use crate::{
     Context, WaiterId,
     context::timer::Timer,
@@ -40,80 +44,73 @@ impl Consumer {
     }
 }
 
-impl Queues {
-    /// Gives at least one item to a waiting consumer. This ends its wait, unless its batch has capacity for more.
-    pub(in crate::queue) fn give_items(
-        &mut self,
-        waiter: WaiterId,
-        items: Vec<Delivery>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let Some(slot) = self.consumers.slot(&waiter) else { return };
-        let mut consumer = self.remove_consumer(slot).expect("its slot was just found");
-        cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
-        if consumer.dequeue.batch.is_none() {
-            return cx.resolve(waiter, Ok(Outcome::Dequeued(items).into()));
-        }
-        if consumer.batch.is_empty() {
-            consumer.start_batch(&items[0], cx);
-        }
-        let mut taken = Taken { items, ..Taken::default() };
-        while !taken.items.is_empty() {
-            self.add_to_batch(&mut consumer, &taken.items, cx);
-            if consumer.dequeue.max_items == 0 || consumer.batch_bytes >= DEQUEUE_BYTES {
-                return self.reply_with_batch(consumer, cx);
-            }
-            let request = TakeRequest {
-                dequeue: &consumer.dequeue,
-                seed: consumer.entropy,
-                offered: None,
-                only: None,
-                scan: None,
-            };
-            taken = if cx.work.is_spent() {
-                Taken::default()
-            } else {
-                self.take_items(consumer.queue, request, limiter, cx)
-            };
-        }
-        if consumer.deadline_ms <= cx.after(0) {
-            return self.reply_with_batch(consumer, cx);
-        }
-        let slot = self.consumers.insert(consumer);
-        self.link_consumer(slot, cx);
-        if !taken.is_done {
-            self.search_in_background(waiter, taken.scan, None, cx);
-        }
+/// Gives at least one item to a waiting consumer. This ends its wait, unless its batch has capacity for more.
+pub(in crate::queue) fn give_items(
+    queues: &mut Queues,
+    waiter: WaiterId,
+    items: Vec<Delivery>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let Some(slot) = queues.consumers.slot(&waiter) else { return };
+    let mut consumer = remove_consumer(queues, slot).expect("its slot was just found");
+    cx.timers.clear(consumer.deadline_ms, Timer::ConsumerWait(slot.tag()));
+    if consumer.dequeue.batch.is_none() {
+        return cx.resolve(waiter, Ok(Outcome::Dequeued(items).into()));
     }
+    if consumer.batch.is_empty() {
+        consumer.start_batch(&items[0], cx);
+    }
+    let mut taken = Taken { items, ..Taken::default() };
+    while !taken.items.is_empty() {
+        add_to_batch(queues, &mut consumer, &taken.items, cx);
+        if consumer.dequeue.max_items == 0 || consumer.batch_bytes >= DEQUEUE_BYTES {
+            return reply_with_batch(queues, consumer, cx);
+        }
+        let request =
+            TakeRequest { dequeue: &consumer.dequeue, seed: consumer.entropy, offered: None, only: None, scan: None };
+        taken = if cx.work.is_spent() {
+            Taken::default()
+        } else {
+            take_items(queues, consumer.queue, request, limiter, cx)
+        };
+    }
+    if consumer.deadline_ms <= cx.after(0) {
+        return reply_with_batch(queues, consumer, cx);
+    }
+    let slot = queues.consumers.insert(consumer);
+    link_consumer(&queues.consumers, &mut queues.queue_states, slot, cx);
+    if !taken.is_done {
+        search_in_background(queues, waiter, taken.scan, None, cx);
+    }
+}
 
-    fn add_to_batch(&mut self, consumer: &mut Consumer, items: &[Delivery], cx: &mut Context) {
-        Arc::make_mut(&mut consumer.dequeue).max_items -= items.len() as u32;
-        for delivery in items {
-            let slot = self.items.slot(&delivery.item).expect("it was just delivered");
-            self.start_clocks(slot, consumer.deadline_ms, cx);
-            consumer.batch.push(Delivered { item: delivery.item, token: delivery.token });
-            consumer.batch_bytes += delivery.bytes();
-        }
+fn add_to_batch(queues: &mut Queues, consumer: &mut Consumer, items: &[Delivery], cx: &mut Context) {
+    Arc::make_mut(&mut consumer.dequeue).max_items -= items.len() as u32;
+    for delivery in items {
+        let slot = queues.items.slot(&delivery.item).expect("it was just delivered");
+        queues.start_clocks(slot, consumer.deadline_ms, cx);
+        consumer.batch.push(Delivered { item: delivery.item, token: delivery.token });
+        consumer.batch_bytes += delivery.bytes();
     }
+}
 
-    /// Ends the wait of a removed consumer with what it has collected, which may be nothing.
-    pub(in crate::queue) fn reply_with_batch(&mut self, consumer: Consumer, cx: &mut Context) {
-        let (mut items, mut unwanted) = (Vec::new(), Vec::new());
-        for delivered in consumer.batch {
-            cx.work.spend(ROW_CHANGED);
-            let Ok(slot) = self.delivery(consumer.queue, &delivered, cx.now_ms) else { continue };
-            if self.extra(slot).is_cancelled
-                || !cx.callers.is_here(consumer.waiter)
-                || self.queue_row(consumer.queue).deleting
-            {
-                unwanted.push(delivered);
-            } else {
-                self.start_clocks(slot, cx.after(0), cx);
-                items.extend(self.delivery_view(slot, cx));
-            }
+/// Ends the wait of a removed consumer with what it has collected, which may be nothing.
+pub(in crate::queue) fn reply_with_batch(queues: &mut Queues, consumer: Consumer, cx: &mut Context) {
+    let (mut items, mut unwanted) = (Vec::new(), Vec::new());
+    for delivered in consumer.batch {
+        cx.work.spend(ROW_CHANGED);
+        let Ok(slot) = queues.delivery(consumer.queue, &delivered, cx.now_ms) else { continue };
+        if queues.extra(slot).is_cancelled
+            || !cx.callers.is_here(consumer.waiter)
+            || queues.queue_row(consumer.queue).deleting
+        {
+            unwanted.push(delivered);
+        } else {
+            queues.start_clocks(slot, cx.after(0), cx);
+            items.extend(delivery_view(queues, slot, cx));
         }
-        self.return_batch(consumer.queue, unwanted, cx);
-        cx.resolve(consumer.waiter, Ok(Outcome::Dequeued(items).into()));
     }
+    return_batch(queues, consumer.queue, unwanted, cx);
+    cx.resolve(consumer.waiter, Ok(Outcome::Dequeued(items).into()));
 }

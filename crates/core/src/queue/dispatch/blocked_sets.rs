@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use willow_model::Id;
 
-use super::{channel_order::ChannelOrder, pool::ChannelSet};
+use super::{channel_order::ChannelOrder, limit_turns::takes_turns, pool::ChannelSet};
 use crate::{
     Context, Feature,
     limiter::Limiter,
@@ -140,51 +140,53 @@ impl BlockedSets {
     }
 }
 
-impl Queues {
-    /// Opens a set, because its limit has capacity or its pause has ended.
-    pub(in crate::queue) fn open_set(
-        &mut self,
-        queue: Slot<QueueRow>,
-        blocked_by: BlockedBy,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        self.blocked_sets.unwatch(queue, blocked_by, limiter);
-        let Some(len) = self.state(queue).pools.blocked_set(blocked_by).map(ChannelSet::len) else { return };
-        let is_emptied = len <= SMALL_SET && !self.takes_turns(queue, blocked_by);
-        self.blocked_sets.add_open(&mut self.queue_states[queue], queue, blocked_by, is_emptied);
-        if !is_emptied {
-            self.blocked_sets.newly_open.push_back((queue, blocked_by));
-        }
-        if let Some(smallest) = self.state(queue).pools.smallest_open_beyond(OPEN_SETS_MAX) {
-            self.blocked_sets.add_open(&mut self.queue_states[queue], queue, smallest, true);
-        }
-        self.empty_sets(queue, limiter, cx);
+/// Opens a set, because its limit has capacity or its pause has ended.
+pub(in crate::queue) fn open_blocked_set(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    blocked_by: BlockedBy,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    queues.blocked_sets.unwatch(queue, blocked_by, limiter);
+    let Some(len) = queues.state(queue).pools.blocked_set(blocked_by).map(ChannelSet::len) else { return };
+    let is_emptied = len <= SMALL_SET && !takes_turns(queues, queue, blocked_by);
+    queues.blocked_sets.add_open(&mut queues.queue_states[queue], queue, blocked_by, is_emptied);
+    if !is_emptied {
+        queues.blocked_sets.newly_open.push_back((queue, blocked_by));
     }
+    if let Some(smallest) = queues.state(queue).pools.smallest_open_beyond(OPEN_SETS_MAX) {
+        queues.blocked_sets.add_open(&mut queues.queue_states[queue], queue, smallest, true);
+    }
+    empty_sets(queues, queue, limiter, cx);
+}
 
-    /// Makes the channels of small open sets ready, as long as the entry has time.
-    pub(in crate::queue) fn empty_sets(&mut self, queue: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
-        while let Some(blocked_by) = self.state(queue).pools.emptying() {
-            let set = self.state(queue).pools.blocked_set(blocked_by);
-            // They are offered one after the other, and there may be capacity for the first one only.
-            let order = if cx.has(Feature::UrgentWorkFirst) { ChannelOrder::Priority } else { ChannelOrder::Oldest };
-            let channels: Vec<_> =
-                set.map_or_else(Vec::new, |set| set.in_order(order).take(SMALL_SET as usize).collect());
-            if channels.is_empty() {
-                self.blocked_sets.remove_open(&mut self.queue_states[queue], queue, blocked_by);
+/// Makes the channels of small open sets ready, as long as the entry has time.
+pub(in crate::queue) fn empty_sets(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    while let Some(blocked_by) = queues.state(queue).pools.emptying() {
+        let set = queues.state(queue).pools.blocked_set(blocked_by);
+        // They are offered one after the other, and there may be capacity for the first one only.
+        let order = if cx.has(Feature::UrgentWorkFirst) { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        let channels: Vec<_> = set.map_or_else(Vec::new, |set| set.in_order(order).take(SMALL_SET as usize).collect());
+        if channels.is_empty() {
+            queues.blocked_sets.remove_open(&mut queues.queue_states[queue], queue, blocked_by);
+        }
+        for channel in channels {
+            cx.work.spend(crate::queue::ROW_CHANGED);
+            let entry = queues.channel_row(channel).state.pool_entry;
+            if let BlockedBy::Limit { bucket, .. } = blocked_by {
+                queues.waiting_claims.remember_limit(&mut queues.channels, channel, bucket);
             }
-            for channel in channels {
-                cx.work.spend(crate::queue::ROW_CHANGED);
-                let entry = self.channel_row(channel).state.pool_entry;
-                if let BlockedBy::Limit { bucket, .. } = blocked_by {
-                    self.remember_limit(channel, bucket);
-                }
-                self.move_channel(channel, entry, None, limiter);
-                self.offer_soon(channel);
-            }
-            if cx.work.is_spent() && self.state(queue).pools.emptying().is_some() {
-                return add_job(&mut self.queues, queue, cx);
-            }
+            queues.move_channel(channel, entry, None, limiter);
+            queues.offer_soon(channel);
+        }
+        if cx.work.is_spent() && queues.state(queue).pools.emptying().is_some() {
+            return add_job(&mut queues.queues, queue, cx);
         }
     }
 }

@@ -19,7 +19,7 @@ use crate::{
             rows::{Channel, Item, State},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::dequeue::Dequeue,
 };
 
@@ -55,6 +55,20 @@ impl CrashSuspects {
         let first = self.0.range((worker.clone(), only_quarantined, Slot::MIN)..).next();
         first.is_some_and(|(name, ..)| name == worker)
     }
+
+    fn excluded_next_item(
+        &self,
+        channels: &Table<Channel>,
+        items: &Table<Item>,
+        channel: Slot<Channel>,
+        dequeue: &Dequeue,
+    ) -> Option<Slot<Item>> {
+        if self.0.is_empty() {
+            return None;
+        }
+        let next = channels[channel].next_item(items)?;
+        self.excludes(&items[next], dequeue).then_some(next)
+    }
 }
 
 fn worker_of_suspect(item: &Item) -> Option<&str> {
@@ -68,52 +82,41 @@ fn is_quarantined(suspect: &Item, attempt: u32) -> bool {
     suspect.expired_leases >= EXPIRIES_MAX || suspect.is_last_attempt(attempt)
 }
 
-impl Queues {
-    /// Delays the next item of a channel if it must not join the items of this consumer. Returns whether it did.
-    pub(in crate::queue) fn delay_suspect(
-        &mut self,
-        channel: Slot<Channel>,
-        dequeue: &Dequeue,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> bool {
-        let Some(slot) = self.excluded_next_item(channel, dequeue) else { return false };
-        cx.work.spend(2 * ROW_CHANGED);
-        self.unlink_item(slot, cx);
-        self.item_mut(slot).state = due(DELAY_MS, cx);
-        self.link_item(slot, cx);
-        self.waiting_claims.cancel(&mut self.channels, channel);
-        self.update_channel(channel, limiter, cx);
-        true
-    }
+/// Delays the next item of a channel if it must not join the items of this consumer. Returns whether it did.
+pub(super) fn delay_suspect(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    dequeue: &Dequeue,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
+    let Some(slot) = queues.crash_suspects.excluded_next_item(&queues.channels, &queues.items, channel, dequeue) else {
+        return false;
+    };
+    cx.work.spend(2 * ROW_CHANGED);
+    queues.unlink_item(slot, cx);
+    queues.item_mut(slot).state = due(DELAY_MS, cx);
+    queues.link_item(slot, cx);
+    queues.waiting_claims.cancel(&mut queues.channels, channel);
+    queues.update_channel(channel, limiter, cx);
+    true
+}
 
-    /// The consumer to which a channel is offered: `oldest`, or one that wants the same and can take a suspect that `oldest` cannot.
-    pub(in crate::queue) fn consumer_for(
-        &self,
-        channel: Slot<Channel>,
-        oldest: WaiterId,
-        cx: &mut Context,
-    ) -> WaiterId {
-        if self.crash_suspects.0.is_empty() {
-            return oldest;
-        }
-        let can_take = |dequeue: &Dequeue| self.excluded_next_item(channel, dequeue).is_none();
-        let Some(first) = self.consumers.by_key(&oldest).filter(|first| !can_take(&first.dequeue)) else {
-            return oldest;
-        };
-        let mut others = self.state(first.queue).groups.all_like(&first.dequeue).take(ASKED_MAX);
-        let other = others.find(|other| {
-            cx.work.spend(1);
-            self.consumers.by_key(other).is_some_and(|other| can_take(&other.dequeue))
-        });
-        other.unwrap_or(oldest)
+/// The consumer to which a channel is offered: `oldest`, or one that wants the same and can take a suspect that `oldest` cannot.
+pub(super) fn consumer_for(queues: &Queues, channel: Slot<Channel>, oldest: WaiterId, cx: &mut Context) -> WaiterId {
+    if queues.crash_suspects.0.is_empty() {
+        return oldest;
     }
-
-    fn excluded_next_item(&self, channel: Slot<Channel>, dequeue: &Dequeue) -> Option<Slot<Item>> {
-        if self.crash_suspects.0.is_empty() {
-            return None;
-        }
-        let next = self.channel_row(channel).next_item(&self.items)?;
-        self.crash_suspects.excludes(self.item_row(next), dequeue).then_some(next)
-    }
+    let can_take = |dequeue: &Dequeue| {
+        queues.crash_suspects.excluded_next_item(&queues.channels, &queues.items, channel, dequeue).is_none()
+    };
+    let Some(first) = queues.consumers.by_key(&oldest).filter(|first| !can_take(&first.dequeue)) else {
+        return oldest;
+    };
+    let mut others = queues.state(first.queue).groups.all_like(&first.dequeue).take(ASKED_MAX);
+    let other = others.find(|other| {
+        cx.work.spend(1);
+        queues.consumers.by_key(other).is_some_and(|other| can_take(&other.dequeue))
+    });
+    other.unwrap_or(oldest)
 }

@@ -23,7 +23,7 @@ use crate::{
     context::timer::Timer,
     limits,
     queue::{
-        Queues,
+        QueueState, Queues,
         state::{
             queues::{QueueStates, add_job},
             rows::{Channel, PoolKey, QueueRow},
@@ -160,36 +160,10 @@ impl FairKeys {
     ) {
         self.change_place(channels, states, channel, None, Change::Leave);
     }
-}
-
-impl Queues {
-    /// A consumer asks for this key. If it is the first, the queue starts to sort its channels.
-    pub(in crate::queue) fn use_fair_key(&mut self, queue: Slot<QueueRow>, key: &Key, cx: &mut Context) {
-        let orders = &self.state(queue).fair_orders;
-        if let Some(row) = orders.iter().find(|(_, order)| order.key == *key).map(|(row, _)| *row) {
-            if self.fair_keys.rows.get(row).is_some_and(|row| !row.is_used)
-                && let Some(row) = self.fair_keys.rows.get_mut(row)
-            {
-                row.is_used = true;
-            }
-            return;
-        }
-        if orders.len() >= limits::FAIR_KEYS {
-            return;
-        }
-        let check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
-        let row =
-            self.fair_keys.rows.insert(FairKey { queue, key: key.clone(), sorted_to: None, is_used: true, check_ms });
-        self.link_fair_key(row, cx);
-        // The dequeue needs the rest.
-        let aside = cx.work.set_aside();
-        self.sort_channels(queue, cx);
-        cx.work.give_back(aside);
-    }
 
     /// Sets up what is derived from a key. Its channels are added when they come into their pools.
-    pub(in crate::queue) fn link_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
-        let row = self.fair_keys.rows.get(slot).expect("the caller's key is stored");
+    pub(in crate::queue) fn link(&self, states: &mut QueueStates, slot: Slot<FairKey>, cx: &mut Context) {
+        let row = self.rows.get(slot).expect("the caller's key is stored");
         let order = FairOrder {
             key: row.key.clone(),
             pools: BTreeMap::new(),
@@ -197,92 +171,122 @@ impl Queues {
             is_complete: row.is_sorted(),
         };
         cx.timers.set(row.check_ms, Timer::FairKey(slot.tag()));
-        self.queue_states[row.queue].fair_orders.insert(slot, order);
+        states[row.queue].fair_orders.insert(slot, order);
     }
 
-    /// Whether channels are still to be sorted.
-    pub(in crate::queue) fn is_sorting(&self, queue: Slot<QueueRow>) -> bool {
-        self.state(queue).fair_orders.values().any(|order| !order.is_complete)
-    }
-
-    /// Continues to sort channels, in the queue's job.
-    pub(in crate::queue) fn continue_sorting(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
-        if self.is_sorting(queue) {
-            let aside = cx.work.set_aside_but(STEP_ROWS);
-            self.sort_channels(queue, cx);
-            cx.work.give_back(aside);
-        }
-    }
-
-    /// Sorts channels as long as the entry has time. The queue's job does the rest.
-    fn sort_channels(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
-        while let Some(row) = self.first_unsorted(queue) {
-            if cx.work.is_spent() {
-                return add_job(&mut self.queues, queue, cx);
-            }
-            let most = (cx.work.left() / SORTED).clamp(1, SORTED_AT_ONCE);
-            let sorted_to = self.fair_keys.rows.get(row).and_then(|row| row.sorted_to);
-            let channels: Vec<Slot<Channel>> =
-                self.state(queue).index.by_id(sorted_to).take(most).map(Slot::of_doc).collect();
-            cx.work.spend(1 + channels.len() * SORTED);
-            let is_complete = channels.len() < most;
-            let last = channels.last().map(|channel| self.channel_row(*channel).id);
-            for channel in channels {
-                self.fair_keys.change_place(&self.channels, &mut self.queue_states, channel, Some(row), Change::Enter);
-            }
-            if let Some(row) = self.fair_keys.rows.get_mut(row) {
-                row.sorted_to = if is_complete { Some(LAST_ID) } else { last };
-            }
-            if let Some(order) = self.state_mut(queue).fair_orders.get_mut(&row) {
-                order.is_complete = is_complete;
-            }
-        }
-    }
-
-    fn first_unsorted(&self, queue: Slot<QueueRow>) -> Option<Slot<FairKey>> {
-        let mut orders = self.state(queue).fair_orders.iter();
-        orders.find(|(_, order)| !order.is_complete).map(|(row, _)| *row)
+    fn forget(&mut self, states: &mut QueueStates, slot: Slot<FairKey>) {
+        let Some(row) = self.rows.remove(slot) else { return };
+        let Some(order) = states[row.queue].fair_orders.remove(&slot) else { return };
+        order.caches.into_values().for_each(|cache| drop(self.caches.remove(cache)));
+        self.old_orders.push(order.pools);
     }
 
     /// Checks whether consumers still ask for a key. If not, the queue no longer sorts its channels by it.
-    pub(crate) fn check_fair_key(&mut self, slot: Slot<FairKey>, cx: &mut Context) {
-        let Some(row) = self.fair_keys.rows.get_mut(slot) else { return };
+    pub(in crate::queue) fn check(&mut self, states: &mut QueueStates, slot: Slot<FairKey>, cx: &mut Context) {
+        let Some(row) = self.rows.get_mut(slot) else { return };
         if std::mem::take(&mut row.is_used) {
             row.check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
             cx.timers.set(row.check_ms, Timer::FairKey(slot.tag()));
         } else {
-            self.forget_fair_key(slot);
+            self.forget(states, slot);
         }
     }
 
     /// The contents of a queue are removed.
-    pub(in crate::queue) fn forget_fair_keys(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
-        let rows: Vec<Slot<FairKey>> = self.state(queue).fair_orders.keys().copied().collect();
+    pub(in crate::queue) fn forget_all(&mut self, states: &mut QueueStates, queue: Slot<QueueRow>, cx: &mut Context) {
+        let rows: Vec<Slot<FairKey>> = states[queue].fair_orders.keys().copied().collect();
         for slot in rows {
-            if let Some(row) = self.fair_keys.rows.get(slot) {
+            if let Some(row) = self.rows.get(slot) {
                 cx.timers.clear(row.check_ms, Timer::FairKey(slot.tag()));
             }
-            self.forget_fair_key(slot);
+            self.forget(states, slot);
         }
     }
 
-    fn forget_fair_key(&mut self, slot: Slot<FairKey>) {
-        let Some(row) = self.fair_keys.rows.remove(slot) else { return };
-        let Some(order) = self.state_mut(row.queue).fair_orders.remove(&slot) else { return };
-        order.caches.into_values().for_each(|cache| drop(self.fair_keys.caches.remove(cache)));
-        self.fair_keys.old_orders.push(order.pools);
-    }
-
     /// Sets up what is derived from the caches, after all channels have come into their pools.
-    pub(in crate::queue) fn link_fair_caches(&mut self) {
-        let slots: Vec<Slot<FairCache>> = self.fair_keys.caches.iter().map(|(slot, _)| slot).collect();
+    pub(in crate::queue) fn link_caches(&mut self, states: &mut QueueStates) {
+        let slots: Vec<Slot<FairCache>> = self.caches.iter().map(|(slot, _)| slot).collect();
         for slot in slots {
-            let cache = self.fair_keys.caches.get_mut(slot).expect("its slot was just listed");
-            let queue = self.fair_keys.rows.get(cache.key).expect("a cache's key is stored").queue;
-            let state = &mut self.queue_states[queue];
+            let cache = self.caches.get_mut(slot).expect("its slot was just listed");
+            let queue = self.rows.get(cache.key).expect("a cache's key is stored").queue;
+            let state = &mut states[queue];
             cache.compile(&state.index);
             let order = state.fair_orders.get_mut(&cache.key).expect("a stored key has an order");
             order.caches.insert(cache.pool, slot);
         }
     }
+}
+
+/// A consumer asks for this key. If it is the first, the queue starts to sort its channels.
+pub(super) fn use_fair_key(queues: &mut Queues, queue: Slot<QueueRow>, key: &Key, cx: &mut Context) {
+    let orders = &queues.state(queue).fair_orders;
+    if let Some(row) = orders.iter().find(|(_, order)| order.key == *key).map(|(row, _)| *row) {
+        if queues.fair_keys.rows.get(row).is_some_and(|row| !row.is_used)
+            && let Some(row) = queues.fair_keys.rows.get_mut(row)
+        {
+            row.is_used = true;
+        }
+        return;
+    }
+    if orders.len() >= limits::FAIR_KEYS {
+        return;
+    }
+    let check_ms = cx.after(limits::FAIR_KEY_UNUSED_MS);
+    let row =
+        queues.fair_keys.rows.insert(FairKey { queue, key: key.clone(), sorted_to: None, is_used: true, check_ms });
+    queues.fair_keys.link(&mut queues.queue_states, row, cx);
+    // The dequeue needs the rest.
+    let aside = cx.work.set_aside();
+    sort_channels(queues, queue, cx);
+    cx.work.give_back(aside);
+}
+
+/// Whether channels are still to be sorted.
+pub(in crate::queue) fn is_sorting(state: &QueueState) -> bool {
+    state.fair_orders.values().any(|order| !order.is_complete)
+}
+
+/// Continues to sort channels, in the queue's job.
+pub(in crate::queue) fn continue_sorting(queues: &mut Queues, queue: Slot<QueueRow>, cx: &mut Context) {
+    if is_sorting(queues.state(queue)) {
+        let aside = cx.work.set_aside_but(STEP_ROWS);
+        sort_channels(queues, queue, cx);
+        cx.work.give_back(aside);
+    }
+}
+
+/// Sorts channels as long as the entry has time. The queue's job does the rest.
+fn sort_channels(queues: &mut Queues, queue: Slot<QueueRow>, cx: &mut Context) {
+    while let Some(row) = first_unsorted(queues.state(queue)) {
+        if cx.work.is_spent() {
+            return add_job(&mut queues.queues, queue, cx);
+        }
+        let most = (cx.work.left() / SORTED).clamp(1, SORTED_AT_ONCE);
+        let sorted_to = queues.fair_keys.rows.get(row).and_then(|row| row.sorted_to);
+        let channels: Vec<Slot<Channel>> =
+            queues.state(queue).index.by_id(sorted_to).take(most).map(Slot::of_doc).collect();
+        cx.work.spend(1 + channels.len() * SORTED);
+        let is_complete = channels.len() < most;
+        let last = channels.last().map(|channel| queues.channel_row(*channel).id);
+        for channel in channels {
+            queues.fair_keys.change_place(
+                &queues.channels,
+                &mut queues.queue_states,
+                channel,
+                Some(row),
+                Change::Enter,
+            );
+        }
+        if let Some(row) = queues.fair_keys.rows.get_mut(row) {
+            row.sorted_to = if is_complete { Some(LAST_ID) } else { last };
+        }
+        if let Some(order) = queues.state_mut(queue).fair_orders.get_mut(&row) {
+            order.is_complete = is_complete;
+        }
+    }
+}
+
+fn first_unsorted(state: &QueueState) -> Option<Slot<FairKey>> {
+    let mut orders = state.fair_orders.iter();
+    orders.find(|(_, order)| !order.is_complete).map(|(row, _)| *row)
 }

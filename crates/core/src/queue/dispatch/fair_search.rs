@@ -35,7 +35,7 @@ use crate::{
             rows::{Channel, PoolKey},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::dequeue::{Dequeue, Fair, Order},
 };
 
@@ -101,68 +101,66 @@ impl<'a> PoolTurns<'a> {
     }
 }
 
-impl Queues {
-    /// The channel whose turn it is; `None` if it is not among the next `most` channels. While not all channels are sorted
-    /// by the key, it looks only at those that are.
-    pub(in crate::queue) fn next_turn(
-        &mut self,
-        picker: &Picker<'_>,
-        key: &Key,
-        most: usize,
-        cx: &mut Context,
-    ) -> Option<Pick> {
-        let state = &mut self.queue_states[picker.queue];
-        let (row, order) = state.fair_orders.iter_mut().find(|(_, order)| order.key == *key)?;
-        let tolerations = &*picker.dequeue.tolerations;
-        let wanted = WantedInTurn { query: &picker.query, compiled: &picker.compiled, tolerations };
-        let start = (first_turn(picker.cursor), START);
-        let turns = |(pool, _)| {
-            let cache = order.caches.get(&pool).and_then(|cache| self.fair_keys.cache(*cache));
-            let gaps = cache.and_then(|cache| cache.gaps(&wanted));
-            Some(PoolTurns::new(pool, order.pools.get(&pool)?, gaps, start))
-        };
-        let mut pools: Vec<PoolTurns<'_>> = state.pools.searched(!tolerations.is_empty()).filter_map(turns).collect();
-        let matches = |pool: PoolKey, slot: Slot<Channel>| {
-            let is_tolerated = |channel: &Channel| tolerates(tolerations, channel.taints());
-            (!pool.tainted || self.channels.get(slot).is_some_and(is_tolerated))
-                && state.index.matches(slot.doc(), &picker.compiled)
-        };
-        let pick = first_in_turn(&mut pools, most, matches);
-        let looked_at: usize = pools.iter().map(|pool| pool.looked_at).sum();
-        cx.work.spend((looked_at + 1 + pools.len() / 4) * picker.row_cost);
-        let searched = pools.iter().filter(|pool| pool.gaps.is_some() && pool.looked_at > 0 || is_long(pool.looked_at));
-        let searched: Vec<_> =
-            searched.map(|pool| (pool.pool, if is_long(pool.looked_at) { pool.new_gaps() } else { vec![] })).collect();
-        for (pool, gaps) in searched {
-            if let Some(cache) = order.cache(*row, pool, &mut self.fair_keys) {
-                cache.record(&wanted, &gaps);
-            }
+/// The channel whose turn it is; `None` if it is not among the next `most` channels. While not all channels are sorted
+/// by the key, it looks only at those that are.
+pub(super) fn next_turn(
+    queues: &mut Queues,
+    picker: &Picker<'_>,
+    key: &Key,
+    most: usize,
+    cx: &mut Context,
+) -> Option<Pick> {
+    let state = &mut queues.queue_states[picker.queue];
+    let (row, order) = state.fair_orders.iter_mut().find(|(_, order)| order.key == *key)?;
+    let tolerations = &*picker.dequeue.tolerations;
+    let wanted = WantedInTurn { query: &picker.query, compiled: &picker.compiled, tolerations };
+    let start = (first_turn(picker.cursor), START);
+    let turns = |(pool, _)| {
+        let cache = order.caches.get(&pool).and_then(|cache| queues.fair_keys.cache(*cache));
+        let gaps = cache.and_then(|cache| cache.gaps(&wanted));
+        Some(PoolTurns::new(pool, order.pools.get(&pool)?, gaps, start))
+    };
+    let mut pools: Vec<PoolTurns<'_>> = state.pools.searched(!tolerations.is_empty()).filter_map(turns).collect();
+    let matches = |pool: PoolKey, slot: Slot<Channel>| {
+        let is_tolerated = |channel: &Channel| tolerates(tolerations, channel.taints());
+        (!pool.tainted || queues.channels.get(slot).is_some_and(is_tolerated))
+            && state.index.matches(slot.doc(), &picker.compiled)
+    };
+    let pick = first_in_turn(&mut pools, most, matches);
+    let looked_at: usize = pools.iter().map(|pool| pool.looked_at).sum();
+    cx.work.spend((looked_at + 1 + pools.len() / 4) * picker.row_cost);
+    let searched = pools.iter().filter(|pool| pool.gaps.is_some() && pool.looked_at > 0 || is_long(pool.looked_at));
+    let searched: Vec<_> =
+        searched.map(|pool| (pool.pool, if is_long(pool.looked_at) { pool.new_gaps() } else { vec![] })).collect();
+    for (pool, gaps) in searched {
+        if let Some(cache) = order.cache(*row, pool, &mut queues.fair_keys) {
+            cache.record(&wanted, &gaps);
         }
-        pick.filter(|pick| order.is_complete || *pick != Pick::Nothing)
     }
+    pick.filter(|pick| order.is_complete || *pick != Pick::Nothing)
+}
 
-    /// The best of these channels for each of the next values, in the order of their turns.
-    pub(in crate::queue) fn best_of_values(
-        &self,
-        picker: &Picker<'_>,
-        key: &Key,
-        channels: Vec<Slot<Channel>>,
-        most: usize,
-    ) -> Vec<(Place, Slot<Channel>)> {
-        let first = first_turn(picker.cursor);
-        let mut best: BTreeMap<Turn, Rank> = BTreeMap::new();
-        for slot in channels {
-            let channel = self.channel_row(slot);
-            let Some(entry) = &channel.state.pool_entry else { continue };
-            let rank = ChannelOrder::Priority.rank(entry, slot);
-            let of_value = best.entry(turn_of(channel, key).wrapping_sub(first)).or_insert(rank);
-            *of_value = rank.min(*of_value);
-            if best.len() > most {
-                best.pop_last();
-            }
+/// The best of these channels for each of the next values, in the order of their turns.
+pub(super) fn best_of_values(
+    channel_table: &Table<Channel>,
+    picker: &Picker<'_>,
+    key: &Key,
+    channels: Vec<Slot<Channel>>,
+    most: usize,
+) -> Vec<(Place, Slot<Channel>)> {
+    let first = first_turn(picker.cursor);
+    let mut best: BTreeMap<Turn, Rank> = BTreeMap::new();
+    for slot in channels {
+        let channel = &channel_table[slot];
+        let Some(entry) = &channel.state.pool_entry else { continue };
+        let rank = ChannelOrder::Priority.rank(entry, slot);
+        let of_value = best.entry(turn_of(channel, key).wrapping_sub(first)).or_insert(rank);
+        *of_value = rank.min(*of_value);
+        if best.len() > most {
+            best.pop_last();
         }
-        best.into_iter().map(|(distance, rank)| ((distance, 0), rank.2)).collect()
     }
+    best.into_iter().map(|(distance, rank)| ((distance, 0), rank.2)).collect()
 }
 
 /// The first match among the next `most` channels.

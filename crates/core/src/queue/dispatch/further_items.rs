@@ -56,7 +56,7 @@ impl<'a> FurtherItems<'a> {
         self.looked_at += 1;
         work.spend(1);
         let queues = self.queues;
-        let waiting = self.channels.entry(channel).or_insert_with(|| queues.waiting_in(channel, work));
+        let waiting = self.channels.entry(channel).or_insert_with(|| waiting_in(queues, channel, work));
         let served = &mut self.served;
         let has_consumer = |(oldest, consumers): &&(WaiterId, usize)| served.get(oldest).unwrap_or(&0) < consumers;
         let (group, _) = waiting.consumers.iter().find(has_consumer)?;
@@ -65,18 +65,16 @@ impl<'a> FurtherItems<'a> {
     }
 }
 
-impl Queues {
-    fn waiting_in(&self, slot: Slot<Channel>, work: &mut Work) -> Waiting<'_> {
-        let channel = self.channel_row(slot);
-        let state = self.state(channel.queue);
-        work.spend(state.rows_of_query_taints());
-        let taints = state.taints_of(slot, channel);
-        let groups = if self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue) { 0 } else { GROUPS_MAX };
-        let consumers = state.groups.that_wait_for(slot, (channel, &taints), &state.index, groups, work);
-        let items = channel.state.waiting.iter().map(|entry| self.item_row(entry.item));
-        // One that runs alone has none beside it.
-        let is_first_alone = channel.next_item(&self.items).is_some_and(|item| self.item_row(item).runs_alone());
-        let items = items.enumerate().take_while(move |(at, item)| *at == 0 || !(is_first_alone || item.runs_alone()));
-        Waiting { items: Box::new(items.map(|(_, item)| item)), consumers }
-    }
+fn waiting_in<'a>(queues: &'a Queues, slot: Slot<Channel>, work: &mut Work) -> Waiting<'a> {
+    let channel = queues.channel_row(slot);
+    let state = queues.state(channel.queue);
+    work.spend(state.rows_of_query_taints());
+    let taints = state.taints_of(slot, channel);
+    let groups = if queues.queue_row(channel.queue).paused_whole(PauseKind::Dequeue) { 0 } else { GROUPS_MAX };
+    let consumers = state.groups.that_wait_for(slot, (channel, &taints), &state.index, groups, work);
+    let items = channel.state.waiting.iter().map(|entry| queues.item_row(entry.item));
+    // One that runs alone has none beside it.
+    let is_first_alone = channel.next_item(&queues.items).is_some_and(|item| queues.item_row(item).runs_alone());
+    let items = items.enumerate().take_while(move |(at, item)| *at == 0 || !(is_first_alone || item.runs_alone()));
+    Waiting { items: Box::new(items.map(|(_, item)| item)), consumers }
 }

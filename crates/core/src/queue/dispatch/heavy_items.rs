@@ -14,7 +14,9 @@ use willow_model::Id;
 
 use super::{
     channel_order::{ChannelOrder, Rank},
+    limit_turns::{next_of_each_weight, stop_under_limit, turn_after},
     picker::Picker,
+    waiting_claims::join_wait_queue,
 };
 use crate::{
     Context, Feature,
@@ -63,89 +65,87 @@ impl HeavyChannels {
     }
 }
 
-impl Queues {
-    /// The next item of this channel is about to be claimed. Reserves capacity for the heavier items that it would overtake.
-    /// Returns the buckets in which it competes with heavy items.
-    pub(in crate::queue) fn reserve_for_heavier(
-        &mut self,
-        slot: Slot<Channel>,
-        picker: &Picker<'_>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Vec<Id> {
-        if self.heavy_channels.0.is_empty() || !cx.has(Feature::HeavyItems) {
-            return Vec::new();
-        }
-        let Some(light) = self.entry_without_claim(slot, cx) else { return Vec::new() };
-        let mut buckets = limiter.watched_if_admitted(&self.counter_of(slot), &self.demand_of(slot), cx);
-        buckets.retain(|(bucket, _)| self.heavy_channels.has_any(*bucket));
-        for (bucket, amount) in &buckets {
-            let overtaken = self.overtaken_by((slot, light), (*bucket, *amount), picker, cx);
-            if let Some(heavy) = overtaken.filter(|_| !self.waiting_claims.is_full()) {
-                self.join_wait_queue(heavy, *bucket, limiter, cx);
-            }
-        }
-        buckets.into_iter().map(|(bucket, _)| bucket).collect()
+/// The next item of this channel is about to be claimed. Reserves capacity for the heavier items that it would overtake.
+/// Returns the buckets in which it competes with heavy items.
+pub(super) fn reserve_for_heavier(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    picker: &Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Vec<Id> {
+    if queues.heavy_channels.0.is_empty() || !cx.has(Feature::HeavyItems) {
+        return Vec::new();
     }
+    let Some(light) = entry_without_claim(queues, slot, cx) else { return Vec::new() };
+    let mut buckets = limiter.watched_if_admitted(&queues.counter_of(slot), &queues.demand_of(slot), cx);
+    buckets.retain(|(bucket, _)| queues.heavy_channels.has_any(*bucket));
+    for (bucket, amount) in &buckets {
+        let overtaken = overtaken_by(queues, (slot, light), (*bucket, *amount), picker, cx);
+        if let Some(heavy) = overtaken.filter(|_| !queues.waiting_claims.is_full()) {
+            join_wait_queue(queues, heavy, *bucket, limiter, cx);
+        }
+    }
+    buckets.into_iter().map(|(bucket, _)| bucket).collect()
+}
 
-    /// An increment or a check has taken `amount` of a bucket. Reserves capacity for the most urgent heavier item that it blocks.
-    pub(super) fn reserve_after_request(
-        &mut self,
-        (bucket, amount): (Id, u64),
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let overtaken = self.heavy_channels.blocked_by(bucket).take(COMPARED).find(|slot| {
+/// An increment or a check has taken `amount` of a bucket. Reserves capacity for the most urgent heavier item that it blocks.
+pub(super) fn reserve_after_request(
+    queues: &mut Queues,
+    (bucket, amount): (Id, u64),
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let overtaken = queues.heavy_channels.blocked_by(bucket).take(COMPARED).find(|slot| {
+    cx.work.spend(1);
+    let row = queues.channel_row(*slot);
+    matches!(row.blocked_by, Some(by @ BlockedBy::Limit { weight, .. }) if weight > amount && queues.state(row.queue).pools.is_closed(by))
+        && entry_without_claim(queues, *slot, cx).is_some()
+});
+    if let Some(heavy) = overtaken.filter(|_| !queues.waiting_claims.is_full()) {
+        join_wait_queue(queues, heavy, bucket, limiter, cx);
+    }
+}
+
+/// The first of the heavier channels that the bucket blocks, and that are ahead of this one.
+fn overtaken_by(
+    queues: &Queues,
+    (slot, light): (Slot<Channel>, PoolEntry),
+    (bucket, amount): (Id, u64),
+    picker: &Picker<'_>,
+    cx: &mut Context,
+) -> Option<Slot<Channel>> {
+    let mut compared: Vec<_> = queues.heavy_channels.blocked_by(bucket).take(COMPARED).collect();
+    let stop = stop_under_limit(&queues.cursors, picker, bucket);
+    let own_turn = turn_after(&queues.channels, picker, stop, slot).filter(|_| cx.has(Feature::TurnsUnderLimits));
+    if own_turn.is_some() {
+        compared.extend(next_of_each_weight(queues.state(picker.queue), picker, bucket, stop));
+        cx.work.spend(compared.len());
+        compared.sort_by_cached_key(|other| turn_after(&queues.channels, picker, stop, *other));
+    }
+    // Without turns, and between queues, only age or priority says who is overtaken.
+    let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+    compared.into_iter().find(|other| {
         cx.work.spend(1);
-        let row = self.channel_row(*slot);
-        matches!(row.blocked_by, Some(by @ BlockedBy::Limit { weight, .. }) if weight > amount && self.state(row.queue).pools.is_closed(by))
-            && self.entry_without_claim(*slot, cx).is_some()
-    });
-        if let Some(heavy) = overtaken.filter(|_| !self.waiting_claims.is_full()) {
-            self.join_wait_queue(heavy, bucket, limiter, cx);
-        }
-    }
+        let row = queues.channel_row(*other);
+        let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
+            let by_turn = own_turn.and_then(|own| Some(turn_after(&queues.channels, picker, stop, *other)? < own));
+            matches!(row.blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight > amount)
+                && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
+        });
+        // In an open set, it has capacity, and waits for a consumer.
+        let is_blocked = row.blocked_by.is_some_and(|by| queues.state(row.queue).pools.is_closed(by));
+        is_ahead && is_blocked && entry_without_claim(queues, *other, cx).is_some()
+    })
+}
 
-    /// The first of the heavier channels that the bucket blocks, and that are ahead of this one.
-    fn overtaken_by(
-        &self,
-        (slot, light): (Slot<Channel>, PoolEntry),
-        (bucket, amount): (Id, u64),
-        picker: &Picker<'_>,
-        cx: &mut Context,
-    ) -> Option<Slot<Channel>> {
-        let mut compared: Vec<_> = self.heavy_channels.blocked_by(bucket).take(COMPARED).collect();
-        let stop = self.stop_under_limit(picker, bucket);
-        let own_turn = self.turn_after(picker, stop, slot).filter(|_| cx.has(Feature::TurnsUnderLimits));
-        if own_turn.is_some() {
-            compared.extend(self.next_of_each_weight(picker, bucket, stop));
-            cx.work.spend(compared.len());
-            compared.sort_by_cached_key(|other| self.turn_after(picker, stop, *other));
-        }
-        // Without turns, and between queues, only age or priority says who is overtaken.
-        let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
-        compared.into_iter().find(|other| {
-            cx.work.spend(1);
-            let row = self.channel_row(*other);
-            let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
-                let by_turn = own_turn.and_then(|own| Some(self.turn_after(picker, stop, *other)? < own));
-                matches!(row.blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight > amount)
-                    && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
-            });
-            // In an open set, it has capacity, and waits for a consumer.
-            let is_blocked = row.blocked_by.is_some_and(|by| self.state(row.queue).pools.is_closed(by));
-            is_ahead && is_blocked && self.entry_without_claim(*other, cx).is_some()
-        })
-    }
-
-    /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.
-    fn entry_without_claim(&self, slot: Slot<Channel>, cx: &mut Context) -> Option<PoolEntry> {
-        let channel = self.channel_row(slot);
-        let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
-        let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
-        channel
-            .state
-            .pool_entry
-            .filter(|_| !has_claim && !is_paused && pause_of(&self.channels, &self.queue_states, slot, cx).is_none())
-    }
+/// The pool entry of a channel that is not paused, and whose claim is in no wait queue.
+fn entry_without_claim(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> Option<PoolEntry> {
+    let channel = queues.channel_row(slot);
+    let has_claim = channel.limit_history.as_ref().is_some_and(|history| history.waiter.is_some());
+    let is_paused = queues.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
+    channel
+        .state
+        .pool_entry
+        .filter(|_| !has_claim && !is_paused && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_none())
 }

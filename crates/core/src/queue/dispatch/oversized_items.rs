@@ -45,131 +45,128 @@ impl OversizedItems {
     }
 }
 
-impl Queues {
-    /// Marks an item as oversized if it is heavier than a limit allows, and returns those limits by unit. The caller then
-    /// calls [`Queues::update_channel`].
-    pub(in crate::queue) fn set_aside_if_oversized(
-        &mut self,
-        slot: Slot<Item>,
-        limiter: &Limiter,
-        cx: &mut Context,
-    ) -> Option<Costs> {
-        let exceeded = self.exceeded_limit(slot, limiter, cx)?;
-        self.set_oversized(slot, true, cx);
-        Some(exceeded)
-    }
+/// Marks an item as oversized if it is heavier than a limit allows, and returns those limits by unit. The caller then
+/// calls [`Queues::update_channel`].
+pub(in crate::queue) fn set_aside_if_oversized(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    limiter: &Limiter,
+    cx: &mut Context,
+) -> Option<Costs> {
+    let exceeded = exceeded_limit(queues, slot, limiter, cx)?;
+    set_oversized(queues, slot, true, cx);
+    Some(exceeded)
+}
 
-    /// A limit has denied the next item of a channel. Returns whether this item was set aside, so that the channel must be tried again.
-    pub(in crate::queue) fn set_aside_next_item(
-        &mut self,
-        channel: Slot<Channel>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> bool {
-        let next = self.channel_row(channel).next_item(&self.items);
-        let Some(next) = next.filter(|next| !self.item_row(*next).is_oversized) else { return false };
-        let is_set_aside = self.set_aside_if_oversized(next, limiter, cx).is_some();
-        if is_set_aside {
-            self.waiting_claims.cancel(&mut self.channels, channel);
-            self.update_channel(channel, limiter, cx);
-            self.unblock_channel(channel, limiter);
+/// A limit has denied the next item of a channel. Returns whether this item was set aside, so that the channel must be tried again.
+pub(super) fn set_aside_next_item(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
+    let next = queues.channel_row(channel).next_item(&queues.items);
+    let Some(next) = next.filter(|next| !queues.item_row(*next).is_oversized) else { return false };
+    let is_set_aside = set_aside_if_oversized(queues, next, limiter, cx).is_some();
+    if is_set_aside {
+        queues.waiting_claims.cancel(&mut queues.channels, channel);
+        queues.update_channel(channel, limiter, cx);
+        queues.unblock_channel(channel, limiter);
+    }
+    is_set_aside
+}
+
+/// Restores the first oversized item of a channel, which is the lightest, if the limits allow its weight now. Returns whether it did.
+pub(super) fn restore_oversized_item(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> bool {
+    let row @ Channel { queue, state, .. } = queues.channel_row(channel);
+    if !may_restore(queues.queue_row(*queue)) {
+        return false;
+    }
+    let is_next = state.pool_entry.is_some_and(|entry| entry.is_oversized);
+    let candidate = if is_next {
+        row.next_item(&queues.items)
+    } else {
+        let before_all = ItemEntry { inverse_priority: i32::MAX, position: OVERSIZED, item: Slot::MIN };
+        let has_some = state.waiting.last().is_some_and(|last| last > before_all);
+        has_some.then(|| state.waiting.after(Some(before_all)).next()).flatten().map(|entry| entry.item)
+    };
+    candidate.is_some_and(|slot| restore_if_it_fits(queues, slot, limiter, cx))
+}
+
+/// A limit has changed.
+pub(super) fn start_oversized_rechecks(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
+    let mut from = Slot::MIN;
+    while let Some((queue, ..)) = queues.oversized_items.after(from, Revision(0)) {
+        cx.work.spend(1);
+        match &mut queues.queue_mut(queue).oversized_recheck {
+            Some(running) => running.repeats = true,
+            none => *none = Some(OversizedRecheck::default()),
         }
-        is_set_aside
-    }
-
-    /// Restores the first oversized item of a channel, which is the lightest, if the limits allow its weight now. Returns whether it did.
-    pub(in crate::queue) fn restore_oversized_item(
-        &mut self,
-        channel: Slot<Channel>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> bool {
-        let row @ Channel { queue, state, .. } = self.channel_row(channel);
-        if !self.may_restore(*queue) {
-            return false;
+        continue_oversized_recheck(queues, queue, limiter, cx);
+        if queues.queue_row(queue).oversized_recheck.is_some() {
+            add_job(&mut queues.queues, queue, cx);
         }
-        let is_next = state.pool_entry.is_some_and(|entry| entry.is_oversized);
-        let candidate = if is_next {
-            row.next_item(&self.items)
-        } else {
-            let before_all = ItemEntry { inverse_priority: i32::MAX, position: OVERSIZED, item: Slot::MIN };
-            let has_some = state.waiting.last().is_some_and(|last| last > before_all);
-            has_some.then(|| state.waiting.after(Some(before_all)).next()).flatten().map(|entry| entry.item)
-        };
-        candidate.is_some_and(|slot| self.restore_if_it_fits(slot, limiter, cx))
+        from = queue.next();
     }
+}
 
-    /// A limit has changed.
-    pub(super) fn start_oversized_rechecks(&mut self, limiter: &mut Limiter, cx: &mut Context) {
-        let mut from = Slot::MIN;
-        while let Some((queue, ..)) = self.oversized_items.after(from, Revision(0)) {
-            cx.work.spend(1);
-            match &mut self.queue_mut(queue).oversized_recheck {
-                Some(running) => running.repeats = true,
-                none => *none = Some(OversizedRecheck::default()),
-            }
-            self.continue_oversized_recheck(queue, limiter, cx);
-            if self.queue_row(queue).oversized_recheck.is_some() {
-                add_job(&mut self.queues, queue, cx);
-            }
-            from = queue.next();
-        }
-    }
-
-    pub(in crate::queue) fn continue_oversized_recheck(
-        &mut self,
-        queue: Slot<QueueRow>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        while let Some(recheck) = self.queue_row(queue).oversized_recheck
-            && self.may_restore(queue)
-            && !cx.work.is_spent()
-        {
-            cx.work.spend(ROW_CHANGED);
-            let Some((_, after, slot)) =
-                self.oversized_items.after(queue, recheck.after).filter(|(of, ..)| *of == queue)
-            else {
-                self.queue_mut(queue).oversized_recheck = recheck.repeats.then(OversizedRecheck::default);
-                continue;
-            };
-            self.queue_mut(queue).oversized_recheck = Some(OversizedRecheck { after, ..recheck });
-            self.restore_if_it_fits(slot, limiter, cx);
-        }
-    }
-
-    /// An unfinished purge would miss an item that moves ahead.
-    fn may_restore(&self, queue: Slot<QueueRow>) -> bool {
-        self.queue_row(queue).purges.is_empty() && !self.queue_row(queue).deleting
-    }
-
-    fn restore_if_it_fits(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) -> bool {
-        if self.exceeded_limit(slot, limiter, cx).is_some() {
-            return false;
-        }
-        let channel = self.item_row(slot).channel;
-        self.set_oversized(slot, false, cx);
-        self.update_channel(channel, limiter, cx);
-        if cx.has(Feature::RestoredItemsAreReady) {
-            // If the channel was alone in an open set, that has closed now, and a running dequeue would miss it.
-            self.unblock_channel(channel, limiter);
-        }
-        true
-    }
-
-    fn exceeded_limit(&self, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<Costs> {
-        let item = self.item_row(slot);
-        if (item.options.weight == 1 && item.options.costs.is_empty()) || !cx.has(Feature::HeavyItems) {
-            return None;
-        }
-        Some(limiter.exceeded_limits(&self.counter_of(item.channel), &item.demand(), cx))
-            .filter(|exceeded| !exceeded.is_empty())
-    }
-
-    fn set_oversized(&mut self, slot: Slot<Item>, is_oversized: bool, cx: &mut Context) {
+pub(in crate::queue) fn continue_oversized_recheck(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    while let Some(recheck) = queues.queue_row(queue).oversized_recheck
+        && may_restore(queues.queue_row(queue))
+        && !cx.work.is_spent()
+    {
         cx.work.spend(ROW_CHANGED);
-        self.unlink_item(slot, cx);
-        self.item_mut(slot).is_oversized = is_oversized;
-        self.link_item(slot, cx);
+        let Some((_, after, slot)) = queues.oversized_items.after(queue, recheck.after).filter(|(of, ..)| *of == queue)
+        else {
+            queues.queue_mut(queue).oversized_recheck = recheck.repeats.then(OversizedRecheck::default);
+            continue;
+        };
+        queues.queue_mut(queue).oversized_recheck = Some(OversizedRecheck { after, ..recheck });
+        restore_if_it_fits(queues, slot, limiter, cx);
     }
+}
+
+/// An unfinished purge would miss an item that moves ahead.
+fn may_restore(row: &QueueRow) -> bool {
+    row.purges.is_empty() && !row.deleting
+}
+
+fn restore_if_it_fits(queues: &mut Queues, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) -> bool {
+    if exceeded_limit(queues, slot, limiter, cx).is_some() {
+        return false;
+    }
+    let channel = queues.item_row(slot).channel;
+    set_oversized(queues, slot, false, cx);
+    queues.update_channel(channel, limiter, cx);
+    if cx.has(Feature::RestoredItemsAreReady) {
+        // If the channel was alone in an open set, that has closed now, and a running dequeue would miss it.
+        queues.unblock_channel(channel, limiter);
+    }
+    true
+}
+
+fn exceeded_limit(queues: &Queues, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<Costs> {
+    let item = queues.item_row(slot);
+    if (item.options.weight == 1 && item.options.costs.is_empty()) || !cx.has(Feature::HeavyItems) {
+        return None;
+    }
+    Some(limiter.exceeded_limits(&queues.counter_of(item.channel), &item.demand(), cx))
+        .filter(|exceeded| !exceeded.is_empty())
+}
+
+fn set_oversized(queues: &mut Queues, slot: Slot<Item>, is_oversized: bool, cx: &mut Context) {
+    cx.work.spend(ROW_CHANGED);
+    queues.unlink_item(slot, cx);
+    queues.item_mut(slot).is_oversized = is_oversized;
+    queues.link_item(slot, cx);
 }

@@ -17,7 +17,9 @@ use willow_query::{Filter, Op, Query};
 
 use super::{
     further_items::FurtherItems,
+    pick_channel::pick_channel,
     picker::{Pick, Picker},
+    waiting_claims::join_wait_queue,
 };
 use crate::{
     Context, Feature,
@@ -73,116 +75,113 @@ fn anything(queue: Selector) -> Dequeue {
     }
 }
 
-impl Queues {
-    /// The best channel for the consumer among those that go before this one.
-    pub(in crate::queue) fn owner_before(
-        &mut self,
-        queue: Slot<QueueRow>,
-        channel: Slot<Channel>,
-        dequeue: &Dequeue,
-        limiter: &Limiter,
-        cx: &mut Context,
-    ) -> Option<Slot<Channel>> {
-        if !limiter.has_shares() {
-            return None;
-        }
-        let owners = limiter.owners_before(&self.counter_of(channel), &self.demand_of(channel), cx);
-        if owners.is_empty() {
-            return None;
-        }
-        cx.work.spend(owners.len() * COST_OF_OWNER);
-        let of_channel = |(key, value): (&str, willow_model::ValueRef<'_>)| {
-            (key != reserved::QUEUE_NAME).then_some(())?;
-            Some(Filter::term(Key::new(key).ok()?, Op::Eq(value.to_value())))
-        };
-        let of_owners = Filter::or(owners.iter().map(|owner| Filter::and(owner.iter().filter_map(of_channel))));
-        let filter = Filter::and([dequeue.query.filter.clone(), of_owners]);
-        // They have no turns: this is about one item.
-        let order = match &dequeue.order {
-            Order::Fair(_) | Order::RoundRobin { .. } => Order::Priority,
-            order => order.clone(),
-        };
-        let dequeue =
-            Dequeue { query: Query { filter, ..dequeue.query.clone() }, order, max_items: 1, ..dequeue.clone() };
-        let mut picker = Picker::new(queue, &dequeue, self.state(queue), &mut cx.work);
-        let Pick::Channel(owner) = self.pick(&mut picker, cx) else { return None };
-        limiter.is_guaranteed(&self.counter_of(owner), &self.demand_of(owner), cx.now_ms).then_some(owner)
+/// The best channel for the consumer among those that go before this one.
+pub(super) fn owner_before(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    channel: Slot<Channel>,
+    dequeue: &Dequeue,
+    limiter: &Limiter,
+    cx: &mut Context,
+) -> Option<Slot<Channel>> {
+    if !limiter.has_shares() {
+        return None;
     }
+    let owners = limiter.owners_before(&queues.counter_of(channel), &queues.demand_of(channel), cx);
+    if owners.is_empty() {
+        return None;
+    }
+    cx.work.spend(owners.len() * COST_OF_OWNER);
+    let of_channel = |(key, value): (&str, willow_model::ValueRef<'_>)| {
+        (key != reserved::QUEUE_NAME).then_some(())?;
+        Some(Filter::term(Key::new(key).ok()?, Op::Eq(value.to_value())))
+    };
+    let of_owners = Filter::or(owners.iter().map(|owner| Filter::and(owner.iter().filter_map(of_channel))));
+    let filter = Filter::and([dequeue.query.filter.clone(), of_owners]);
+    // They have no turns: this is about one item.
+    let order = match &dequeue.order {
+        Order::Fair(_) | Order::RoundRobin { .. } => Order::Priority,
+        order => order.clone(),
+    };
+    let dequeue = Dequeue { query: Query { filter, ..dequeue.query.clone() }, order, max_items: 1, ..dequeue.clone() };
+    let mut picker = Picker::new(queue, &dequeue, queues.state(queue), &mut cx.work);
+    let Pick::Channel(owner) = pick_channel(queues, &mut picker, cx) else { return None };
+    limiter.is_guaranteed(&queues.counter_of(owner), &queues.demand_of(owner), cx.now_ms).then_some(owner)
+}
 
-    /// A channel has a new next item, which no worker has asked for yet. If others use the capacity that is guaranteed to it, the
-    /// first worker that does ask must find it, although a limit blocks the channel.
-    pub(in crate::queue) fn want_back_if_wanted(
-        &mut self,
-        slot: Slot<Channel>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        if !cx.has(Feature::PreemptionForWorkers) {
-            return self.want_back(slot, limiter, cx);
-        }
-        if limiter.has_shares()
-            && self.channels.get(slot).is_some_and(|channel| channel.blocked_by.is_some())
-            && limiter.is_lent_out(&self.counter_of(slot), &self.demand_of(slot), cx.now_ms).is_some()
-        {
-            self.unblock_channel(slot, limiter);
-        }
+/// A channel has a new next item, which no worker has asked for yet. If others use the capacity that is guaranteed to it, the
+/// first worker that does ask must find it, although a limit blocks the channel.
+pub(in crate::queue) fn want_back_if_wanted(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    if !cx.has(Feature::PreemptionForWorkers) {
+        return want_back(queues, slot, limiter, cx);
     }
+    if limiter.has_shares()
+        && queues.channels.get(slot).is_some_and(|channel| channel.blocked_by.is_some())
+        && limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms).is_some()
+    {
+        queues.unblock_channel(slot, limiter);
+    }
+}
 
-    /// A worker wants the next item of a channel. If others use the capacity that is guaranteed to it, its claim waits in the wait
-    /// queue. So they are asked to give the capacity back.
-    pub(in crate::queue) fn want_back(&mut self, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
-        if !limiter.has_shares() || self.waiting_claims.is_full() {
-            return;
-        }
-        let Some(channel) = self.channels.get(slot).filter(|channel| channel.state.pool_entry.is_some()) else {
-            return;
-        };
-        let (history, state) = (channel.limit_history.as_deref().copied(), self.state(channel.queue));
-        // Without a worker, or while the queue is paused, it would stay unused.
-        let has_workers = state.counts.in_flight > 0 || state.groups.waiting() > 0;
-        let is_paused = self.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
-        if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
-            return;
-        }
-        if cx.has(Feature::PreemptionForWorkers) && pause_of(&self.channels, &self.queue_states, slot, cx).is_some() {
-            return;
-        }
-        if let Some(bucket) = limiter.is_lent_out(&self.counter_of(slot), &self.demand_of(slot), cx.now_ms) {
-            self.join_wait_queue(slot, bucket, limiter, cx);
-        }
+/// A worker wants the next item of a channel. If others use the capacity that is guaranteed to it, its claim waits in the wait
+/// queue. So they are asked to give the capacity back.
+pub(super) fn want_back(queues: &mut Queues, slot: Slot<Channel>, limiter: &mut Limiter, cx: &mut Context) {
+    if !limiter.has_shares() || queues.waiting_claims.is_full() {
+        return;
     }
+    let Some(channel) = queues.channels.get(slot).filter(|channel| channel.state.pool_entry.is_some()) else {
+        return;
+    };
+    let (history, state) = (channel.limit_history.as_deref().copied(), queues.state(channel.queue));
+    // Without a worker, or while the queue is paused, it would stay unused.
+    let has_workers = state.counts.in_flight > 0 || state.groups.waiting() > 0;
+    let is_paused = queues.queue_row(channel.queue).paused_whole(PauseKind::Dequeue);
+    if !has_workers || is_paused || history.is_some_and(|history| history.waiter.is_some()) {
+        return;
+    }
+    if cx.has(Feature::PreemptionForWorkers) && pause_of(&queues.channels, &queues.queue_states, slot, cx).is_some() {
+        return;
+    }
+    if let Some(bucket) = limiter.is_lent_out(&queues.counter_of(slot), &queues.demand_of(slot), cx.now_ms) {
+        join_wait_queue(queues, slot, bucket, limiter, cx);
+    }
+}
 
-    /// Until when a consumer has to give an item back, because others need the capacity that it has borrowed.
-    pub(in crate::queue) fn needed_back(
-        &mut self,
-        slot: Slot<Item>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Option<u64> {
-        if !limiter.has_shares() {
-            return None;
-        }
-        if let Some(give_back_ms) = self.extra(slot).give_back_ms {
-            return Some(give_back_ms);
-        }
-        if cx.work.is_spent() {
-            // The next renewal asks again.
-            return None;
-        }
-        let (channel, demand) = (self.item_row(slot).channel, self.item_row(slot).demand());
-        // Work that waits, and that no consumer has tried to take, is in no wait queue yet.
-        let queue = self.channel_row(channel).queue;
-        let request = match &self.item_row(slot).state {
-            State::InFlight(lease) => lease.request.clone(),
-            State::Waiting | State::Delayed { .. } => None,
-        };
-        let request = request.unwrap_or_else(|| Arc::new(anything(Selector::Id(self.queue_row(queue).id))));
-        if let Some(owner) = self.owner_before(queue, channel, &request, limiter, cx) {
-            self.want_back(owner, limiter, cx);
-        }
-        let further = || FurtherItems::new(self).by_claim();
-        let give_back_ms = limiter.needed_back(&self.counter_of(channel), &demand, &further, cx);
-        self.change_extra(slot, |extra| extra.give_back_ms = give_back_ms);
-        give_back_ms
+/// Until when a consumer has to give an item back, because others need the capacity that it has borrowed.
+pub(in crate::queue) fn needed_back(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Option<u64> {
+    if !limiter.has_shares() {
+        return None;
     }
+    if let Some(give_back_ms) = queues.extra(slot).give_back_ms {
+        return Some(give_back_ms);
+    }
+    if cx.work.is_spent() {
+        // The next renewal asks again.
+        return None;
+    }
+    let (channel, demand) = (queues.item_row(slot).channel, queues.item_row(slot).demand());
+    // Work that waits, and that no consumer has tried to take, is in no wait queue yet.
+    let queue = queues.channel_row(channel).queue;
+    let request = match &queues.item_row(slot).state {
+        State::InFlight(lease) => lease.request.clone(),
+        State::Waiting | State::Delayed { .. } => None,
+    };
+    let request = request.unwrap_or_else(|| Arc::new(anything(Selector::Id(queues.queue_row(queue).id))));
+    if let Some(owner) = owner_before(queues, queue, channel, &request, limiter, cx) {
+        want_back(queues, owner, limiter, cx);
+    }
+    let further = || FurtherItems::new(queues).by_claim();
+    let give_back_ms = limiter.needed_back(&queues.counter_of(channel), &demand, &further, cx);
+    queues.change_extra(slot, |extra| extra.give_back_ms = give_back_ms);
+    give_back_ms
 }

@@ -14,13 +14,13 @@ use crate::{
     cursor::{CursorName, Stop},
     paging::draw::mix,
     queue::{
-        QueueState, Queues,
+        QueueState,
         state::{
             query_taints::{CompiledTaints, tolerates},
             rows::{Channel, ChannelScan, QueueRow},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::dequeue::{Dequeue, Order},
 };
 
@@ -182,15 +182,18 @@ impl<'a> Picker<'a> {
     }
 }
 
-impl Queues {
-    /// Whether the channel is available and the consumer wants it.
-    pub(in crate::queue) fn may_take(&self, picker: &Picker<'_>, channel: Slot<Channel>) -> bool {
-        let Some(row) = self.channels.get(channel) else { return false };
-        let QueueState { pools, index, .. } = self.state(picker.queue);
-        row.queue == picker.queue
-            && row.state.pool_entry.is_some()
-            && row.blocked_by.is_none_or(|blocked_by| pools.is_open(blocked_by))
-            && tolerates(&picker.dequeue.tolerations, row.taints())
-            && index.matches(channel.doc(), &picker.compiled)
-    }
+/// Whether the channel is available and the consumer wants it.
+pub(super) fn may_take(
+    channels: &Table<Channel>,
+    state: &QueueState,
+    picker: &Picker<'_>,
+    channel: Slot<Channel>,
+) -> bool {
+    let Some(row) = channels.get(channel) else { return false };
+    let QueueState { pools, index, .. } = state;
+    row.queue == picker.queue
+        && row.state.pool_entry.is_some()
+        && row.blocked_by.is_none_or(|blocked_by| pools.is_open(blocked_by))
+        && tolerates(&picker.dequeue.tolerations, row.taints())
+        && index.matches(channel.doc(), &picker.compiled)
 }

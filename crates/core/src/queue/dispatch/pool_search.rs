@@ -54,36 +54,33 @@ pub(in crate::queue) struct PoolContext<'a> {
     pub(in crate::queue) taint_condition: Option<&'a Filter>,
 }
 
-impl Queues {
-    /// The first channel in an order that the consumer wants; `None` if it is not among the next `most` channels.
-    pub(in crate::queue) fn first_in_order(
-        &mut self,
-        picker: &Picker<'_>,
-        order: ChannelOrder,
-        most: usize,
-        cx: &mut Context,
-    ) -> Option<Pick> {
-        let state = &mut self.queue_states[picker.queue];
-        let tolerations = &*picker.dequeue.tolerations;
-        let wanted = Wanted {
-            order,
-            query: &picker.query,
-            compiled: &picker.compiled,
-            tolerations: Some(tolerations).filter(|tolerations| !tolerations.is_empty()),
-        };
-        let channels = &self.channels;
-        let is_tolerated =
-            |channel| channels.get(channel).is_some_and(|channel| tolerates(tolerations, channel.taints()));
-        let context = PoolContext {
-            queue: picker.queue,
-            index: &state.index,
-            match_caches: &mut self.match_caches,
-            taint_condition: picker.taint_condition.as_ref(),
-        };
-        let (pick, looked_at) = state.pools.first_in_order(&wanted, most, is_tolerated, context);
-        cx.work.spend(looked_at * picker.row_cost);
-        pick
-    }
+/// The first channel in an order that the consumer wants; `None` if it is not among the next `most` channels.
+pub(super) fn first_in_order(
+    queues: &mut Queues,
+    picker: &Picker<'_>,
+    order: ChannelOrder,
+    most: usize,
+    cx: &mut Context,
+) -> Option<Pick> {
+    let state = &mut queues.queue_states[picker.queue];
+    let tolerations = &*picker.dequeue.tolerations;
+    let wanted = Wanted {
+        order,
+        query: &picker.query,
+        compiled: &picker.compiled,
+        tolerations: Some(tolerations).filter(|tolerations| !tolerations.is_empty()),
+    };
+    let channels = &queues.channels;
+    let is_tolerated = |channel| channels.get(channel).is_some_and(|channel| tolerates(tolerations, channel.taints()));
+    let context = PoolContext {
+        queue: picker.queue,
+        index: &state.index,
+        match_caches: &mut queues.match_caches,
+        taint_condition: picker.taint_condition.as_ref(),
+    };
+    let (pick, looked_at) = state.pools.first_in_order(&wanted, most, is_tolerated, context);
+    cx.work.spend(looked_at * picker.row_cost);
+    pick
 }
 
 impl Pools {

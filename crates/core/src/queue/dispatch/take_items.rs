@@ -8,9 +8,16 @@
 use willow_model::{Id, KeyValues};
 
 use super::{
+    crash_suspects::delay_suspect,
+    fair_keys::use_fair_key,
     fair_search,
-    owners::request_for_lease,
+    heavy_items::reserve_for_heavier,
+    limit_turns::{note_blocked, note_turn, rival_before},
+    oversized_items::{restore_oversized_item, set_aside_next_item},
+    owners::{owner_before, request_for_lease, want_back, want_back_if_wanted},
+    pick_channel::pick_channel,
     picker::{Pick, Picker},
+    waiting_claims::wait_if_limits_alternate,
 };
 use crate::{
     Context,
@@ -26,7 +33,7 @@ use crate::{
             rows::{BlockedBy, Channel, ChannelScan, Item, QueueRow, State},
         },
     },
-    table::Slot,
+    table::{Slot, Table},
     types::{
         dequeue::{Dequeue, Order},
         queue_outcome::Delivery,
@@ -86,208 +93,216 @@ impl Dequeue {
     }
 }
 
-impl Queues {
-    /// Takes up to `max_items` items. It takes fewer if nothing more is available, if the answer is large already, or
-    /// if the entry has no time left.
-    pub(in crate::queue) fn take_items(
-        &mut self,
-        queue: Slot<QueueRow>,
-        request: TakeRequest<'_>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Taken {
-        let TakeRequest { dequeue, seed, offered, only, scan } = request;
-        let mut taken = Taken { is_done: true, ..Taken::default() };
-        let row = self.queue_row(queue);
-        if row.deleting || row.paused_whole(PauseKind::Dequeue) {
-            return taken;
-        }
-        if let Order::Fair(fair) = &dequeue.order {
-            self.use_fair_key(queue, &fair.key, cx);
-        }
-        let mut picker = Picker::new(queue, dequeue, self.state(queue), &mut cx.work);
-        (picker.seed, picker.entropy) = (seed, mix(cx.entropy, seed));
-        let cursors = self.cursor_names(queue, dequeue, cx);
-        picker.cursor = cursors.iter().find_map(|name| self.cursors.last(name));
-        picker.own_cursor = cursors.first().filter(|_| cx.has(crate::Feature::TurnsUnderLimits)).cloned();
-        picker.offered = offered;
-        picker.scan = scan.map(|scan| *scan);
-        let (mut bytes, mut tries) = (0, 0);
-        let request = request_for_lease(dequeue, limiter, cx);
-        while taken.items.len() < dequeue.items_at_once() && bytes < DEQUEUE_BYTES {
-            let pick = match only {
-                Some(_) if tries > 0 => Pick::Nothing,
-                Some(channel) => Pick::Channel(channel),
-                None if tries > 0 && cx.work.is_spent() => Pick::Later,
-                None => self.pick(&mut picker, cx),
-            };
-            let channel = match pick {
-                Pick::Channel(channel) => channel,
-                Pick::Nothing => break,
-                Pick::Later => {
-                    taken.is_done = false;
-                    break;
-                }
-            };
-            tries += 1;
-            let picked = channel;
-            let (channel, takes_turn) =
-                if only.is_some() { (picked, true) } else { self.instead_of(picked, &picker, limiter, cx) };
-            let (counter, windows) = match self.try_channel(channel, dequeue, &mut picker, limiter, cx) {
-                Claim::Granted(counter, windows) => (counter, windows),
-                Claim::PickAgain => continue,
-                Claim::NeedsFreeSlot => break,
-            };
-            cx.work.spend(DELIVERED);
-            self.waiting_claims.forget_limits(&mut self.channels, channel);
-            self.channel_mut(channel).state.counter = Some(counter);
-            let stop = takes_turn.then(|| picker.stop_from(picker.cursor, self.channel_row(picked)));
-            let nonce = mix(u128::from(picker.entropy), tries);
-            let Some(item) = self.deliver_next_item(channel, dequeue, (request.clone(), windows), nonce, cx) else {
-                debug_assert!(false, "a channel in a pool has an item to deliver");
+/// Takes up to `max_items` items. It takes fewer if nothing more is available, if the answer is large already, or
+/// if the entry has no time left.
+pub(in crate::queue) fn take_items(
+    queues: &mut Queues,
+    queue: Slot<QueueRow>,
+    request: TakeRequest<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Taken {
+    let TakeRequest { dequeue, seed, offered, only, scan } = request;
+    let mut taken = Taken { is_done: true, ..Taken::default() };
+    let row = queues.queue_row(queue);
+    if row.deleting || row.paused_whole(PauseKind::Dequeue) {
+        return taken;
+    }
+    if let Order::Fair(fair) = &dequeue.order {
+        use_fair_key(queues, queue, &fair.key, cx);
+    }
+    let mut picker = Picker::new(queue, dequeue, queues.state(queue), &mut cx.work);
+    (picker.seed, picker.entropy) = (seed, mix(cx.entropy, seed));
+    let cursors = cursor_names(&queues.queues, queue, dequeue, cx);
+    picker.cursor = cursors.iter().find_map(|name| queues.cursors.last(name));
+    picker.own_cursor = cursors.first().filter(|_| cx.has(crate::Feature::TurnsUnderLimits)).cloned();
+    picker.offered = offered;
+    picker.scan = scan.map(|scan| *scan);
+    let (mut bytes, mut tries) = (0, 0);
+    let request = request_for_lease(dequeue, limiter, cx);
+    while taken.items.len() < dequeue.items_at_once() && bytes < DEQUEUE_BYTES {
+        let pick = match only {
+            Some(_) if tries > 0 => Pick::Nothing,
+            Some(channel) => Pick::Channel(channel),
+            None if tries > 0 && cx.work.is_spent() => Pick::Later,
+            None => pick_channel(queues, &mut picker, cx),
+        };
+        let channel = match pick {
+            Pick::Channel(channel) => channel,
+            Pick::Nothing => break,
+            Pick::Later => {
+                taken.is_done = false;
                 break;
-            };
-            self.update_channel(channel, limiter, cx);
-            self.want_back_if_wanted(channel, limiter, cx);
-            picker.took(channel, self.channels.get(channel), stop);
-            if channel != picked {
-                picker.forget_found();
             }
-            taken.items.extend(self.delivery_view(item, cx));
-            bytes += taken.items.last().map_or(0, Delivery::bytes);
+        };
+        tries += 1;
+        let picked = channel;
+        let (channel, takes_turn) =
+            if only.is_some() { (picked, true) } else { instead_of(queues, picked, &picker, limiter, cx) };
+        let (counter, windows) = match try_channel(queues, channel, dequeue, &mut picker, limiter, cx) {
+            Claim::Granted(counter, windows) => (counter, windows),
+            Claim::PickAgain => continue,
+            Claim::NeedsFreeSlot => break,
+        };
+        cx.work.spend(DELIVERED);
+        queues.waiting_claims.forget_limits(&mut queues.channels, channel);
+        queues.channel_mut(channel).state.counter = Some(counter);
+        let stop = takes_turn.then(|| picker.stop_from(picker.cursor, queues.channel_row(picked)));
+        let nonce = mix(u128::from(picker.entropy), tries);
+        let Some(item) = queues.deliver_next_item(channel, dequeue, (request.clone(), windows), nonce, cx) else {
+            debug_assert!(false, "a channel in a pool has an item to deliver");
+            break;
+        };
+        queues.update_channel(channel, limiter, cx);
+        want_back_if_wanted(queues, channel, limiter, cx);
+        picker.took(channel, queues.channels.get(channel), stop);
+        if channel != picked {
+            picker.forget_found();
         }
-        if let Some(last) = picker.cursor.filter(|_| !taken.items.is_empty()) {
-            cursors.into_iter().for_each(|name| self.cursors.advance(name, last, cx));
-        }
-        taken.scan = picker.scan.map(Box::new);
-        taken
+        taken.items.extend(delivery_view(queues, item, cx));
+        bytes += taken.items.last().map_or(0, Delivery::bytes);
     }
-
-    /// The channel to take from, and whether this uses up the turn of the picked one.
-    fn instead_of(
-        &mut self,
-        picked: Slot<Channel>,
-        picker: &Picker<'_>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> (Slot<Channel>, bool) {
-        let owner = self.owner_before(picker.queue, picked, picker.dequeue, limiter, cx);
-        match owner.or_else(|| self.owed_channel(picker, cx).filter(|owed| *owed != picked)) {
-            Some(out_of_turn) => (out_of_turn, false),
-            None => (self.rival_before(picked, picker, cx).unwrap_or(picked), true),
-        }
+    if let Some(last) = picker.cursor.filter(|_| !taken.items.is_empty()) {
+        cursors.into_iter().for_each(|name| queues.cursors.advance(name, last, cx));
     }
+    taken.scan = picker.scan.map(Box::new);
+    taken
+}
 
-    /// Claims capacity for the next item of a picked channel.
-    fn try_channel(
-        &mut self,
-        channel: Slot<Channel>,
-        dequeue: &Dequeue,
-        picker: &mut Picker<'_>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Claim {
-        if self.restore_oversized_item(channel, limiter, cx) || self.delay_suspect(channel, dequeue, limiter, cx) {
+/// The channel to take from, and whether this uses up the turn of the picked one.
+fn instead_of(
+    queues: &mut Queues,
+    picked: Slot<Channel>,
+    picker: &Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> (Slot<Channel>, bool) {
+    let owner = owner_before(queues, picker.queue, picked, picker.dequeue, limiter, cx);
+    match owner.or_else(|| {
+        queues
+            .waiting_claims
+            .owed_channel(&queues.channels, &queues.queue_states, picker, cx)
+            .filter(|owed| *owed != picked)
+    }) {
+        Some(out_of_turn) => (out_of_turn, false),
+        None => (rival_before(queues, picked, picker, cx).unwrap_or(picked), true),
+    }
+}
+
+/// Claims capacity for the next item of a picked channel.
+fn try_channel(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    dequeue: &Dequeue,
+    picker: &mut Picker<'_>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Claim {
+    if restore_oversized_item(queues, channel, limiter, cx) || delay_suspect(queues, channel, dequeue, limiter, cx) {
+        picker.forget_found();
+        return Claim::PickAgain;
+    }
+    if dequeue.is_prefetch && must_start_at_once(queues.channel_row(channel), &queues.items) {
+        return Claim::NeedsFreeSlot;
+    }
+    let contested = reserve_for_heavier(queues, channel, picker, limiter, cx);
+    let blocked_by = match claim_capacity(queues, channel, limiter, cx) {
+        Ok((counter, windows)) => {
+            note_turn(queues, channel, contested, picker, cx);
+            return Claim::Granted(counter, windows);
+        }
+        Err(blocked_by) => blocked_by,
+    };
+    cx.work.spend(DENIED);
+    if let BlockedBy::Limit { bucket, weight } = blocked_by {
+        if set_aside_next_item(queues, channel, limiter, cx) {
             picker.forget_found();
             return Claim::PickAgain;
         }
-        if dequeue.is_prefetch && self.must_start_at_once(channel) {
-            return Claim::NeedsFreeSlot;
-        }
-        let contested = self.reserve_for_heavier(channel, picker, limiter, cx);
-        let blocked_by = match self.claim(channel, limiter, cx) {
-            Ok((counter, windows)) => {
-                self.note_turn(channel, contested, picker, cx);
-                return Claim::Granted(counter, windows);
-            }
-            Err(blocked_by) => blocked_by,
-        };
-        cx.work.spend(DENIED);
-        if let BlockedBy::Limit { bucket, weight } = blocked_by {
-            if self.set_aside_next_item(channel, limiter, cx) {
-                picker.forget_found();
-                return Claim::PickAgain;
-            }
-            self.note_blocked(bucket, weight, picker, cx);
-            self.wait_if_limits_alternate(channel, bucket, limiter, cx);
-            self.want_back(channel, limiter, cx);
-        }
-        self.block_channel(channel, blocked_by, limiter);
-        picker.blocked(self.channel_row(channel));
-        Claim::PickAgain
+        note_blocked(queues, bucket, weight, picker, cx);
+        wait_if_limits_alternate(queues, channel, bucket, limiter, cx);
+        want_back(queues, channel, limiter, cx);
     }
+    queues.block_channel(channel, blocked_by, limiter);
+    picker.blocked(queues.channel_row(channel));
+    Claim::PickAgain
+}
 
-    /// Whether the next item of a channel has only one attempt left, or a maximum runtime that would pass while it is prefetched.
-    fn must_start_at_once(&self, channel: Slot<Channel>) -> bool {
-        let next = self.channel_row(channel).next_item(&self.items).map(|next| self.item_row(next));
-        next.is_some_and(|item| {
-            item.is_last_attempt(item.attempts.saturating_add(1)) || item.options.max_runtime_ms.is_some()
-        })
+/// Whether the next item of a channel has only one attempt left, or a maximum runtime that would pass while it is prefetched.
+fn must_start_at_once(channel: &Channel, items: &Table<Item>) -> bool {
+    let next = channel.next_item(items).map(|next| &items[next]);
+    next.is_some_and(|item| {
+        item.is_last_attempt(item.attempts.saturating_add(1)) || item.options.max_runtime_ms.is_some()
+    })
+}
+
+/// Claims capacity for the next item of a channel, or returns what blocks it.
+fn claim_capacity(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Result<(KeyValues, Box<[Id]>), BlockedBy> {
+    let channel = queues.channel_row(slot);
+    if let Some(pause) = pause_of(&queues.channels, &queues.queue_states, slot, cx) {
+        return Err(BlockedBy::Pause(pause));
     }
+    let counter = channel.state.counter.clone().unwrap_or_else(|| queues.counter_of(slot));
 
-    /// Claims capacity for the next item of a channel, or returns what blocks it.
-    fn claim(
-        &mut self,
-        slot: Slot<Channel>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) -> Result<(KeyValues, Box<[Id]>), BlockedBy> {
-        let channel = self.channel_row(slot);
-        if let Some(pause) = pause_of(&self.channels, &self.queue_states, slot, cx) {
-            return Err(BlockedBy::Pause(pause));
-        }
-        let counter = channel.state.counter.clone().unwrap_or_else(|| self.counter_of(slot));
-
-        let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
-        match limiter.claim(&counter, &self.demand_of(slot), waiter, cx) {
-            Ok(windows) => Ok((counter, windows)),
-            Err(Denied { bucket, amount, unit }) => {
-                self.channel_mut(slot).blocking_unit = unit;
-                Err(BlockedBy::Limit { bucket, weight: amount })
-            }
+    let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
+    match limiter.claim(&counter, &queues.demand_of(slot), waiter, cx) {
+        Ok(windows) => Ok((counter, windows)),
+        Err(Denied { bucket, amount, unit }) => {
+            queues.channel_mut(slot).blocking_unit = unit;
+            Err(BlockedBy::Limit { bucket, weight: amount })
         }
     }
+}
 
-    /// The cursors that the order moves. The first one that is known says where to start.
-    fn cursor_names(&self, queue: Slot<QueueRow>, dequeue: &Dequeue, cx: &Context) -> Vec<CursorName> {
-        // A new queue with the same name has its own cursors.
-        let queue = self.queue_row(queue).created.0.to_be_bytes();
-        match &dequeue.order {
-            Order::RoundRobin { cursor } if cx.has(crate::Feature::CursorsByQuery) => {
-                let wanted = blake3::hash(&super::consumer_groups::key(dequeue));
-                let shared = CursorName::new(&queue, cursor);
-                vec![shared.for_conditions(&wanted.as_bytes()[..16]), shared]
-            }
-            Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
-            Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue).into(),
-            Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],
+/// The cursors that the order moves. The first one that is known says where to start.
+fn cursor_names(
+    queue_rows: &Table<QueueRow>,
+    queue: Slot<QueueRow>,
+    dequeue: &Dequeue,
+    cx: &Context,
+) -> Vec<CursorName> {
+    // A new queue with the same name has its own cursors.
+    let queue = queue_rows[queue].created.0.to_be_bytes();
+    match &dequeue.order {
+        Order::RoundRobin { cursor } if cx.has(crate::Feature::CursorsByQuery) => {
+            let wanted = blake3::hash(&super::consumer_groups::key(dequeue));
+            let shared = CursorName::new(&queue, cursor);
+            vec![shared.for_conditions(&wanted.as_bytes()[..16]), shared]
         }
+        Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
+        Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue).into(),
+        Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],
     }
+}
 
-    /// An item in flight, as shown to its consumer.
-    pub(in crate::queue) fn delivery_view(&self, slot: Slot<Item>, cx: &Context) -> Option<Delivery> {
-        let item @ Item { state: State::InFlight(lease), .. } = self.item_row(slot) else { return None };
-        let channel = self.channel_row(item.channel);
-        let (content_type, trace) = item.content_type_and_trace();
-        let mut details = self.details_of(item);
-        details.iter_mut().for_each(|details| details.past.failures.clear());
-        Some(Delivery {
-            item: item.id,
-            channel: channel.id,
-            key_values: channel.key_values.clone(),
-            data: item.data.clone(),
-            content_type,
-            attempt: item.attempts,
-            revision: item.revision,
-            token: lease.token,
-            expires_in_ms: lease.expires_ms.saturating_sub(cx.clock_ms),
-            priority: item.options.priority,
-            age_ms: cx.now_ms.saturating_sub(item.enqueued_ms),
-            trace,
-            payload: item.payload.as_deref().copied(),
-            costs: item.options.costs.clone(),
-            timeout_in_ms: lease.timeout_ms.map(|at_ms| at_ms.saturating_sub(cx.clock_ms)),
-            details,
-        })
-    }
+/// An item in flight, as shown to its consumer.
+pub(in crate::queue) fn delivery_view(queues: &Queues, slot: Slot<Item>, cx: &Context) -> Option<Delivery> {
+    let item @ Item { state: State::InFlight(lease), .. } = queues.item_row(slot) else { return None };
+    let channel = queues.channel_row(item.channel);
+    let (content_type, trace) = item.content_type_and_trace();
+    let mut details = queues.details_of(item);
+    details.iter_mut().for_each(|details| details.past.failures.clear());
+    Some(Delivery {
+        item: item.id,
+        channel: channel.id,
+        key_values: channel.key_values.clone(),
+        data: item.data.clone(),
+        content_type,
+        attempt: item.attempts,
+        revision: item.revision,
+        token: lease.token,
+        expires_in_ms: lease.expires_ms.saturating_sub(cx.clock_ms),
+        priority: item.options.priority,
+        age_ms: cx.now_ms.saturating_sub(item.enqueued_ms),
+        trace,
+        payload: item.payload.as_deref().copied(),
+        costs: item.options.costs.clone(),
+        timeout_in_ms: lease.timeout_ms.map(|at_ms| at_ms.saturating_sub(cx.clock_ms)),
+        details,
+    })
 }

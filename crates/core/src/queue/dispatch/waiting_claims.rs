@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::Id;
 
-use super::picker::Picker;
+use super::picker::{Picker, may_take};
 use crate::{
     Context, WaiterId,
     limiter::Limiter,
@@ -22,6 +22,7 @@ use crate::{
         PauseKind, Queues,
         state::{
             pauses::pause_of,
+            queues::QueueStates,
             rows::{BlockedBy, Channel, LimitHistory, QueueRow},
         },
     },
@@ -81,91 +82,99 @@ impl WaitingClaims {
         let claim = self.forget_limits(channels, slot);
         self.cancelled.extend(claim);
     }
-}
 
-impl Queues {
-    /// Remembers which limit has blocked a channel, because the next one may be another.
-    pub(in crate::queue) fn remember_limit(&mut self, slot: Slot<Channel>, bucket: Id) {
-        self.change_limit_history(slot, bucket, |_| {});
+    /// A channel that is owed a delivery, and that this consumer can take now. The other orders would not pass it anyway, or say
+    /// explicitly what goes first.
+    pub(super) fn owed_channel(
+        &self,
+        channels: &Table<Channel>,
+        states: &QueueStates,
+        picker: &Picker<'_>,
+        cx: &mut Context,
+    ) -> Option<Slot<Channel>> {
+        if matches!(picker.dequeue.order, Order::Priority | Order::Oldest | Order::By(_)) {
+            return None;
+        }
+        let owed = self.owed.range((picker.queue, Slot::MIN)..=(picker.queue, Slot::MAX));
+        let owed = owed.take(OWED_LOOKED_AT).map(|(_, slot)| *slot);
+        owed.inspect(|_| cx.work.spend(picker.row_cost))
+            .find(|slot| may_take(channels, &states[picker.queue], picker, *slot))
     }
 
     pub(super) fn change_limit_history(
         &mut self,
+        channels: &mut Table<Channel>,
         slot: Slot<Channel>,
         bucket: Id,
         change: impl FnOnce(&mut LimitHistory),
     ) {
-        let channel = self.channels.get_mut(slot).expect("the caller's channel is stored");
+        let channel = channels.get_mut(slot).expect("the caller's channel is stored");
         let first = || Box::new(LimitHistory { bucket, changes: 0, waiter: None, is_owed: false });
         let history = channel.limit_history.get_or_insert_with(first);
         history.bucket = bucket;
         change(history);
-        self.waiting_claims.insert(slot, channel);
+        self.insert(slot, channel);
     }
 
-    /// A consumer wants the channel, but this limit blocks it. If it was another limit before, again and again, the
-    /// claim waits in the wait queue from now on.
-    pub(in crate::queue) fn wait_if_limits_alternate(
-        &mut self,
-        slot: Slot<Channel>,
-        bucket: Id,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let channel = self.channel_row(slot);
-        let history = channel.limit_history.as_deref().copied();
-        let before = match channel.blocked_by {
-            Some(BlockedBy::Limit { bucket, .. }) => Some(bucket),
-            _ => history.map(|history| history.bucket),
-        };
-        let is_waiting = history.is_some_and(|history| history.waiter.is_some());
-        if is_waiting || before.is_none_or(|before| before == bucket) {
+    /// Remembers which limit has blocked a channel, because the next one may be another.
+    pub(super) fn remember_limit(&mut self, channels: &mut Table<Channel>, slot: Slot<Channel>, bucket: Id) {
+        self.change_limit_history(channels, slot, bucket, |_| {});
+    }
+}
+
+/// A consumer wants the channel, but this limit blocks it. If it was another limit before, again and again, the
+/// claim waits in the wait queue from now on.
+pub(super) fn wait_if_limits_alternate(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    bucket: Id,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let channel = queues.channel_row(slot);
+    let history = channel.limit_history.as_deref().copied();
+    let before = match channel.blocked_by {
+        Some(BlockedBy::Limit { bucket, .. }) => Some(bucket),
+        _ => history.map(|history| history.bucket),
+    };
+    let is_waiting = history.is_some_and(|history| history.waiter.is_some());
+    if is_waiting || before.is_none_or(|before| before == bucket) {
+        return;
+    }
+    let changes = history.map_or(0, |history| history.changes) + 1;
+    queues.waiting_claims.change_limit_history(&mut queues.channels, slot, bucket, |history| history.changes = changes);
+    if changes >= LIMIT_CHANGES_MIN && !queues.waiting_claims.is_full() {
+        join_wait_queue(queues, slot, bucket, limiter, cx);
+    }
+}
+
+/// Lets the claim of a channel that this bucket blocks wait in the wait queues of all its limits.
+pub(super) fn join_wait_queue(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    bucket: Id,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let waiter = limiter.wait_to_claim(&queues.counter_of(slot), &queues.demand_of(slot), cx);
+    queues
+        .waiting_claims
+        .change_limit_history(&mut queues.channels, slot, bucket, |history| history.waiter = Some(waiter));
+}
+
+/// Cancels the waiting claims of the channels that a new pause stops, so that no capacity is kept for them. Those that the entry
+/// has no time for are cancelled when they are ready.
+pub(in crate::queue) fn cancel_paused_claims(queues: &mut Queues, queue: Slot<QueueRow>, cx: &mut Context) {
+    let is_all = queues.queue_row(queue).paused_whole(PauseKind::Dequeue);
+    for slot in queues.waiting_claims.channels.values().copied().collect::<Vec<_>>() {
+        if cx.work.is_spent() {
             return;
         }
-        let changes = history.map_or(0, |history| history.changes) + 1;
-        self.change_limit_history(slot, bucket, |history| history.changes = changes);
-        if changes >= LIMIT_CHANGES_MIN && !self.waiting_claims.is_full() {
-            self.join_wait_queue(slot, bucket, limiter, cx);
-        }
-    }
-
-    /// Lets the claim of a channel that this bucket blocks wait in the wait queues of all its limits.
-    pub(in crate::queue) fn join_wait_queue(
-        &mut self,
-        slot: Slot<Channel>,
-        bucket: Id,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let waiter = limiter.wait_to_claim(&self.counter_of(slot), &self.demand_of(slot), cx);
-        self.change_limit_history(slot, bucket, |history| history.waiter = Some(waiter));
-    }
-
-    /// A channel that is owed a delivery, and that this consumer can take now. The other orders would not pass it anyway, or say
-    /// explicitly what goes first.
-    pub(super) fn owed_channel(&self, picker: &Picker<'_>, cx: &mut Context) -> Option<Slot<Channel>> {
-        if matches!(picker.dequeue.order, Order::Priority | Order::Oldest | Order::By(_)) {
-            return None;
-        }
-        let owed = self.waiting_claims.owed.range((picker.queue, Slot::MIN)..=(picker.queue, Slot::MAX));
-        let owed = owed.take(OWED_LOOKED_AT).map(|(_, slot)| *slot);
-        owed.inspect(|_| cx.work.spend(picker.row_cost)).find(|slot| self.may_take(picker, *slot))
-    }
-
-    /// Cancels the waiting claims of the channels that a new pause stops, so that no capacity is kept for them. Those that the entry
-    /// has no time for are cancelled when they are ready.
-    pub(in crate::queue) fn cancel_paused_claims(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
-        let is_all = self.queue_row(queue).paused_whole(PauseKind::Dequeue);
-        for slot in self.waiting_claims.channels.values().copied().collect::<Vec<_>>() {
-            if cx.work.is_spent() {
-                return;
-            }
-            cx.work.spend(1);
-            if self.channel_row(slot).queue == queue
-                && (is_all || pause_of(&self.channels, &self.queue_states, slot, cx).is_some())
-            {
-                self.waiting_claims.cancel(&mut self.channels, slot);
-            }
+        cx.work.spend(1);
+        if queues.channel_row(slot).queue == queue
+            && (is_all || pause_of(&queues.channels, &queues.queue_states, slot, cx).is_some())
+        {
+            queues.waiting_claims.cancel(&mut queues.channels, slot);
         }
     }
 }
