@@ -7,7 +7,7 @@ use willow_query::{Facets, Filter};
 
 use super::{
     ChannelView, Delivery, Error, Extend, Queues, SetSchedule, Settle, Settled,
-    admin::{change_item, resume},
+    admin::{change_item, resume, set_schedule},
     commands::{await_result, dequeue},
     dispatch::{consumers, serve, turns::FairKey},
     item_groups::{rows::ItemGroup, tasks},
@@ -18,14 +18,22 @@ use super::{
         view::queue_view,
     },
     rebuild, retry,
-    state::rows::{Consumer, Item, LostDeliveries, QueueRow, ResultWait},
+    state::{
+        changed_items,
+        dependencies::dependents,
+        finished_items, item_deadlines,
+        rows::{Consumer, Item, LostDeliveries, QueueRow, ResultWait},
+        schedules::DueSchedule,
+        waiting_items,
+    },
     tables, transfer,
 };
 use crate::{
     Context, Refusal, Reply, SpaceNumber, WaiterId,
     answer::Lookup,
+    context::changes::NewChanges,
     ids::{Selector, id_of},
-    limiter::{Charge, Demand, LimitNeed, Limiter},
+    limiter::{Charge, Demand, LimitNeed, Limiter, state::rows::Rule},
     paging::{
         facets::{FacetRead, FindFacets},
         indexed::Indexed,
@@ -186,7 +194,7 @@ impl Queues {
     }
 
     pub(crate) fn has_same_schedule(&self, set: &SetSchedule) -> bool {
-        settings::has_same_schedule(self, set)
+        set_schedule::has_same_schedule(self, set)
     }
 
     /// Whether the wall clock has reached the `due_at` of an item.
@@ -392,5 +400,51 @@ impl Queues {
 
     pub(crate) fn remove_row(&mut self, kind: QueueRows, row: u64, limiter: &mut Limiter, cx: &mut Context) {
         transfer::remove_row(self, kind, row, limiter, cx)
+    }
+
+    /// The items that have changed since the last call.
+    pub(crate) fn changes(&mut self) -> &mut NewChanges {
+        &mut self.changes
+    }
+
+    /// Frees memory for other spaces.
+    pub(crate) fn free_history(&mut self, bytes: usize) {
+        self.histories.free(bytes);
+    }
+
+    pub(crate) fn row_and_age(&self, queue: &Selector) -> Result<(u32, u64), Refusal> {
+        changed_items::row_and_age(self, queue)
+    }
+
+    pub(crate) fn lease_expired(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
+        item_deadlines::lease_expired(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn item_due(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
+        item_deadlines::item_due(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn item_expired(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
+        item_deadlines::item_expired(self, slot, limiter, cx)
+    }
+
+    pub(crate) fn due(&self, space: SpaceNumber, now_ms: u64) -> impl Iterator<Item = DueSchedule> {
+        self.schedules.due_schedules(&self.queues, space, now_ms)
+    }
+
+    pub(crate) fn count_waiting_items(&self, rule: Slot<Rule>, limiter: &mut Limiter, cx: &mut Context) {
+        waiting_items::count_waiting_items(&self.queues, &self.channels, rule, limiter, cx)
+    }
+
+    pub(crate) fn continue_notifying(&mut self, cx: &mut Context) {
+        dependents::continue_notifying(self, cx)
+    }
+
+    pub(crate) fn cut_ties(&mut self, cx: &mut Context) {
+        dependents::cut_ties(self, cx)
+    }
+
+    pub(crate) fn expire_finished(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
+        finished_items::expire_finished(self, queue, cx)
     }
 }

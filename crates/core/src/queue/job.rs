@@ -42,10 +42,10 @@ pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &
     let is_done = row.buckets_with_room.is_empty()
         && row.purges.is_empty()
         && row.oversized_recheck.is_none()
-        && !is_searching(queues.queue_row(slot), queues.state(slot))
+        && !is_searching(row, state)
         && state.offers.is_empty()
         && state.pools.emptying().is_none()
-        && !is_sorting(queues.state(slot))
+        && !is_sorting(state)
         && is_trimmed;
     if is_done {
         queues.queue_mut(slot).has_job = false;

@@ -13,7 +13,7 @@
 //!              in flight (lease) ──► ack │ nack │ release │ the lease ends: the claim is released, exactly once
 //! ```
 //! Consumers that find nothing wait as rows, in groups with the same query and tolerations. If a command or a deadline
-//! makes a channel available, it is offered to them right afterwards ([`serve_consumers`](crate::queue::dispatch::serve::serve_consumers)). So no wake-up is
+//! makes a channel available, it is offered to them right afterwards ([`serve_consumers`](dispatch::serve::serve_consumers)). So no wake-up is
 //! lost, and only consumers that get something are woken.
 //!
 //! Which channels are tried, and in which order, depends on replicated rows alone. So what blocks a channel and which
@@ -156,9 +156,9 @@ use state::{
     item_notes::Ties,
     pauses::PauseIndex,
     query_taints::{CompiledTaints, TaintsByQueue},
-    queues::QueueStates,
     rows::{Channel, Consumer, DeadLetter, Item, LostDeliveries, QueueRow, ResultWait},
     schedules::Schedules,
+    tables::QueueStates,
 };
 
 /// The cost of removing a row or changing its order, in rows, besides the rows that are read.

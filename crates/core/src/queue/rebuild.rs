@@ -9,8 +9,8 @@ use super::{
     dispatch::consumers::link_consumer,
     state::{
         channel::metadata_key,
-        queues::QueueStates,
         rows::{BlockedBy, Channel, Item},
+        tables::QueueStates,
     },
 };
 use crate::{

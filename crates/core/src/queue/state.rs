@@ -1,7 +1,7 @@
 //! The rows that a queue stores, and the state transitions of items and channels.
 
 pub(super) mod activity;
-mod byte_limit;
+pub(super) mod byte_limit;
 pub(super) mod cancellation;
 pub(super) mod changed_items;
 pub(super) mod channel;
@@ -30,5 +30,6 @@ pub(crate) mod schedules;
 mod shift;
 pub(super) mod sources;
 pub(super) mod strict_order;
+pub(super) mod tables;
 pub(super) mod trace;
 pub(super) mod waiting_items;

@@ -14,9 +14,9 @@ use super::{
         finished_items::FinishedItem,
         idempotency_keys::IdempotencyKey,
         item_extras::ItemExtra,
-        queues::QueueStates,
         rows::{Channel, DeadLetter, Item, QueueRow, State},
         schedules::Schedule,
+        tables::QueueStates,
     },
 };
 use crate::{

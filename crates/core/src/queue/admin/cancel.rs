@@ -18,6 +18,7 @@ use crate::{
     queue::{
         Error, Queues,
         state::{
+            cancellation::stop_work,
             pauses::selection,
             rows::{PurgePosition, PurgedList, State},
         },
@@ -86,7 +87,7 @@ impl CancelItem {
             return Ok(Outcome::ItemCancelled(ItemCancelled::Removed).into());
         };
         if matches!(queues.item_row(slot).state, State::InFlight(_)) {
-            queues.stop_work(slot);
+            stop_work(queues, slot);
             return Ok(Outcome::ItemCancelled(ItemCancelled::Stopping).into());
         }
         queues.remember_cancelled(slot, cx);

@@ -18,8 +18,9 @@ use crate::{
         reads::fields::value_of_dead_letter,
         state::{
             cancellation::divide,
-            queues::QueueStates,
+            dependencies::ended::check_dependencies_of_dead_letter,
             rows::{DeadLetter, PurgePosition, PurgeRow, QueueRow, RedrivePass},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},
@@ -123,7 +124,7 @@ fn must_stay(
     let DeadLetter { item, died, queue, .. } = queues.dead_letter(letter);
     let has_passes = cx.has(Feature::OrderedRedrives);
     if !(waives_failures || has_passes && item.ignores_failures()) {
-        return queues.check_dependencies_of_dead_letter(letter, cx).is_err();
+        return check_dependencies_of_dead_letter(queues, letter, cx).is_err();
     }
     if !cx.has(Feature::RedriveKeepsWaits) {
         return false;
@@ -142,7 +143,7 @@ fn must_stay(
             }
             is_selected(&queues.dead_letters, &queues.queue_states, other, selection, cx.now_ms)
                 && if has_passes {
-                    waives_failures || queues.check_dependencies_of_dead_letter(other, cx).is_ok()
+                    waives_failures || check_dependencies_of_dead_letter(queues, other, cx).is_ok()
                 } else {
                     other_died > *died
                 }

@@ -19,7 +19,8 @@ use crate::{
         CHANNEL_REMOVED, Error, QueueState, Queues, ROW_CHANGED, RescheduleTo,
         dispatch::background_search::is_searching,
         state::{
-            cancellation::divide,
+            cancellation::{divide, stop_work},
+            item_fields::value_for_command,
             pauses::selection,
             queues::add_job,
             rows::{Channel, Item, PurgePosition, PurgeRow, PurgedList, QueueRow, State, item_list::ItemEntry},
@@ -263,7 +264,7 @@ fn purge_channel(
                 return false;
             }
             cx.work.spend(1 + task.rest.rows_per_test());
-            let passes = || task.rest.matches(&|key: &str| queues.value_for_command(entry.item, key, cx));
+            let passes = || task.rest.matches(&|key: &str| value_for_command(queues, entry.item, key, cx));
             if queues.item_row(entry.item).sequence <= task.until && passes() {
                 cx.work.spend(ROW_CHANGED);
                 *items += u64::from(purge_item(queues, entry.item, task.action, *items < task.remembered, cx));
@@ -279,7 +280,7 @@ fn purge_item(queues: &mut Queues, item: Slot<Item>, action: Action, is_remember
         (Action::Reschedule(_, Some(change)), _) => return change_item(queues, item, &change, cx),
         (Action::Reschedule(to, None), _) => drop(reschedule_item(queues, item, to, cx)),
         (Action::Remove | Action::Cancel, State::InFlight(_)) => {
-            queues.stop_work(item);
+            stop_work(queues, item);
         }
         (Action::Remove | Action::Cancel, _) => {
             if is_remembered {

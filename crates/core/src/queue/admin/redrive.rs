@@ -17,7 +17,11 @@ use crate::{
     limiter::Limiter,
     queue::{
         Error, Queues,
-        state::rows::{PurgePosition, QueueRow, RedrivePass},
+        state::{
+            byte_limit::check_bytes,
+            dependencies::ended::check_dependencies_of_dead_letter,
+            rows::{PurgePosition, QueueRow, RedrivePass},
+        },
         validate,
     },
     table::Slot,
@@ -89,7 +93,7 @@ impl Redrive {
         let Purged { items, more, blocked, .. } =
             start_dead_letters(queues, queue, self.query.clone(), at, limiter, cx)?;
         if let Some(blocked) = blocked.filter(|_| items == 0 && !more) {
-            queues.check_dependencies_of_dead_letter(blocked.first, cx)?;
+            check_dependencies_of_dead_letter(queues, blocked.first, cx)?;
         }
         let redriven = if cx.has(Feature::OrderedRedrives) {
             // Before the last pass has ended, a skipped dead letter may only be waiting for its turn.
@@ -128,9 +132,9 @@ fn redrive_corrected(
     {
         return Err(Error::QueueFull { max_items });
     }
-    queues.check_dependencies_of_dead_letter(slot, cx)?;
+    check_dependencies_of_dead_letter(queues, slot, cx)?;
     let letter = queues.dead_letter(slot);
-    queues.check_bytes(queue, data.len() as u64, letter.item.data_bytes())?;
+    check_bytes(queues, queue, data.len() as u64, letter.item.data_bytes())?;
     let newer =
         queues.channels.slot(&letter.channel).filter(|channel| is_outdated(queues.channel_row(*channel), &letter.item));
     if letter.item.options.updatable && newer.is_some() {

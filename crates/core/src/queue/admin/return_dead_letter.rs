@@ -9,7 +9,8 @@ use crate::{
     queue::{
         Position, QueueState, Queues,
         state::{
-            dependencies::held_state,
+            dependencies::{held_state, hold_again},
+            group_cycles::break_group_cycles,
             positions::position_at,
             rows::{Channel, DeadLetter, Item, QueueRow, State},
         },
@@ -47,7 +48,7 @@ pub(in crate::queue) fn return_dead_letter(
     let older = older.map(|older| displace(queues, older, cx));
     let due_ms = item.due_ms_after_redrive(cx.now_ms);
     let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
-    let after = queues.hold_again(queue, item.after.take(), ignores_later_failures, cx);
+    let after = hold_again(queues, queue, item.after.take(), ignores_later_failures, cx);
     let sequence = cx.next_revision();
     let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
     let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);
@@ -74,7 +75,7 @@ pub(in crate::queue) fn return_dead_letter(
         }
     }
     queues.change_extra(slot, |extra| extra.added_by = added_by);
-    queues.break_group_cycles(slot, cx);
+    break_group_cycles(queues, slot, cx);
     queues.update_channel(channel, limiter, cx);
 }
 

@@ -96,3 +96,11 @@ impl SetSchedule {
         Ok(Outcome::Scheduled.into())
     }
 }
+
+/// Whether this command would change nothing.
+pub(in crate::queue) fn has_same_schedule(queues: &Queues, set: &SetSchedule) -> bool {
+    let queue = queues.active_queue(&set.queue).ok();
+    let slot = queue.and_then(|queue| queues.schedules.slot_of(queues.queue_row(queue), &set.item.key_values));
+    slot.map(|slot| queues.schedules.get(slot))
+        .is_some_and(|old| old.timetable == set.timetable && old.item == set.item)
+}

@@ -14,7 +14,7 @@ use crate::{
     queue::{
         Error, Queues,
         dispatch::{
-            background_search::{extend_sweep, is_searching, search_in_background},
+            background_search::{SEARCH_MS, extend_sweep, is_searching, search_in_background},
             batches::{give_items, reply_with_batch},
             consumers::{link_consumer, remove_consumer, return_later},
             serve::{serve_consumers, serve_returned},
@@ -46,8 +46,6 @@ declare! {
     journal: None,
 }
 
-/// How long the queue is searched for a dequeue that does not want to wait, in ms.
-pub(in crate::queue) const SEARCH_MS: u64 = 5000;
 /// The cost of returning an item to its channel, in rows: some 10 µs.
 const ITEM_RETURNED: usize = 100;
 
@@ -62,23 +60,17 @@ impl Dequeue {
         }
         let seed = mix(cx.entropy, 0);
         let mut taken = Taken::default();
+        let is_searched_for_equals = |queues: &Queues| {
+            queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
+        };
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
-        if !is_searching(queues.queue_row(queue), queues.state(queue))
-            || queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
-                != Some(false)
+        if !is_searching(queues.queue_row(queue), queues.state(queue)) || is_searched_for_equals(queues) != Some(false)
         {
-            taken = take_items(
-                queues,
-                queue,
-                TakeRequest { dequeue: &self, seed, offered: None, only: None, scan: None },
-                limiter,
-                cx,
-            );
+            let request = TakeRequest { dequeue: &self, seed, offered: None, only: None, scan: None };
+            taken = take_items(queues, queue, request, limiter, cx);
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
-        let is_done = taken.is_done
-            || queues.background_searches.is_searched_for_equals(queues.queue_row(queue), queues.state(queue), &self)
-                == Some(true);
+        let is_done = taken.is_done || is_searched_for_equals(queues) == Some(true);
         let collects = self.batch.is_some() && !cx.callers.is_full();
         let is_answered = if taken.items.is_empty() { self.wait_ms == 0 && is_done } else { !collects };
         if is_answered {

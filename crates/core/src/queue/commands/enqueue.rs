@@ -16,7 +16,9 @@ use crate::{
         dispatch::{oversized_items::set_aside_if_oversized, owners::want_back_if_wanted},
         item_groups::members::{check_duplicate_is_member, member_added, notes_for, same_member},
         state::{
-            dependencies::{check_deadlock_in_order, held_state},
+            byte_limit::check_bytes,
+            dependencies::{check_deadlock_in_order, ended::unknown_channels, held_state, hold_for},
+            group_cycles::check_group_cycle,
             history::add,
             idempotency_keys::fingerprint,
             items::{due, earlier, is_due, raise_priority},
@@ -204,17 +206,17 @@ fn add_or_update(
     }
     let updated = channel.and_then(|channel| queues.channel_row(channel).state.updatable);
     let after = new.timing.as_ref().and_then(|timing| timing.after.as_ref());
-    let held = queues.hold(queue, after, updated, cx)?;
+    let held = hold_for(queues, queue, after, updated, cx)?;
     if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {
         check_deadlock_in_order(&queues.channels, &queues.items, updated, held.as_deref(), cx)?;
     }
     let notes = notes_for(queues, queue, &new, held.as_deref())?;
     let membership = notes.as_ref().and_then(|notes| notes.membership);
-    queues.check_group_cycle(membership, updated, held.as_deref(), channel.filter(|_| options.in_order), cx)?;
+    check_group_cycle(queues, membership, updated, held.as_deref(), channel.filter(|_| options.in_order), cx)?;
     let replaced = updated.map_or(0, |updated| queues.item_row(updated).data_bytes());
-    queues.check_bytes(queue, new.data.len() as u64, replaced)?;
+    check_bytes(queues, queue, new.data.len() as u64, replaced)?;
     let has_count = after.is_some() && cx.has(Feature::VerifiedDependencies);
-    let unknown_after = after.and_then(|after| queues.unknown_channels(queue, &after.others, cx));
+    let unknown_after = after.and_then(|after| unknown_channels(queues, queue, &after.others, cx));
     let due_at_ms = new.due_at_ms();
     let mut enqueued = match updated {
         Some(slot) => update_item(queues, slot, new, options, (held, notes), cx),

@@ -19,13 +19,17 @@ use crate::{
     queue::{
         QueueState, Queues,
         state::{
-            queues::{QueueStates, add_job},
+            queues::add_job,
             rows::{BackgroundSearch, BlockedBy, ChannelScan, ConsumerSweep, QueueRow},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},
     types::dequeue::Dequeue,
 };
+
+/// How long the queue is searched for a dequeue that does not want to wait, in ms.
+pub(in crate::queue) const SEARCH_MS: u64 = 5000;
 
 /// The background searches of one queue, in the two orders in which they continue.
 #[derive(Debug, Default)]

@@ -8,8 +8,8 @@ use crate::{
     queue::{
         Queues, ROW_CHANGED,
         state::{
-            queues::QueueStates,
             rows::{Consumer, LostDeliveries, QueueRow},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},

@@ -25,8 +25,9 @@ use crate::{
     queue::{
         QueueState, Queues,
         state::{
-            queues::{QueueStates, add_job},
+            queues::add_job,
             rows::{Channel, PoolKey, QueueRow},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},

@@ -31,8 +31,9 @@ use crate::{
     queue::{
         PauseKind, QueueState, Queues,
         state::{
-            queues::{QueueStates, add_job},
+            queues::add_job,
             rows::{BlockedBy, Channel, ChannelScan, Consumer, Offer, QueueRow},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},

@@ -178,12 +178,13 @@ fn instead_of(
     cx: &mut Context,
 ) -> (Slot<Channel>, bool) {
     let owner = owner_before(queues, picker.queue, picked, picker.dequeue, limiter, cx);
-    match owner.or_else(|| {
+    let owed = || {
         queues
             .waiting_claims
             .owed_channel(&queues.channels, &queues.queue_states, picker, cx)
             .filter(|owed| *owed != picked)
-    }) {
+    };
+    match owner.or_else(owed) {
         Some(out_of_turn) => (out_of_turn, false),
         None => (rival_before(queues, picked, picker, cx).unwrap_or(picked), true),
     }

@@ -22,8 +22,8 @@ use crate::{
         PauseKind, Queues,
         state::{
             pauses::pause_of,
-            queues::QueueStates,
             rows::{BlockedBy, Channel, LimitHistory, QueueRow},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},

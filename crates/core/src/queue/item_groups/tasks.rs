@@ -16,6 +16,8 @@ use crate::{
         CHANNEL_REMOVED, Death, QueueState, Queues, ROW_CHANGED, WorkResult,
         admin::return_dead_letter::{is_queue_full, return_dead_letter},
         state::{
+            cancellation::stop_work,
+            dependencies::ended::{check_dependencies_again, check_dependencies_of_dead_letter},
             finished_items::FinishedItem,
             rows::{DeadLetter, QueueRow, State},
         },
@@ -81,7 +83,7 @@ fn cancel_member(queues: &mut Queues, item: Id, limiter: &mut Limiter, cx: &mut 
     let Some(slot) = queues.items.slot(&item) else { return };
     cx.work.spend(CHANNEL_REMOVED);
     if matches!(queues.item_row(slot).state, State::InFlight(_)) {
-        return queues.stop_work(slot);
+        return stop_work(queues, slot);
     }
     queues.note_cancelled(slot, cx);
     if let Some(item) = queues.remove_item(slot, cx) {
@@ -97,7 +99,7 @@ fn retry_member(queues: &mut Queues, id: Id, limiter: &mut Limiter, cx: &mut Con
     let letter = queues.dead_letters.slot(&id);
     let item = letter.map_or(&row.item, |letter| &queues.dead_letter(letter).item);
     if !takes_back(queues.queue_row(queue), queues.state(queue))
-        || queues.check_dependencies_again(queue, item, key_values, cx).is_err()
+        || check_dependencies_again(queues, queue, item, key_values, cx).is_err()
     {
         return Some(false);
     }
@@ -146,7 +148,7 @@ fn redrive_dependent(queues: &mut Queues, slot: Slot<DeadLetter>, limiter: &mut 
     let DeadLetter { queue, item, .. } = queues.dead_letter(slot);
     if !item.has_failed_dependency()
         || !takes_back(queues.queue_row(*queue), queues.state(*queue))
-        || queues.check_dependencies_of_dead_letter(slot, cx).is_err()
+        || check_dependencies_of_dead_letter(queues, slot, cx).is_err()
     {
         return Vec::new();
     }

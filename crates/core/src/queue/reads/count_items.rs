@@ -9,6 +9,7 @@ use crate::{
     queue::{
         ItemState, Queues,
         state::{
+            item_fields::value_of_item,
             pauses::selection,
             rows::{
                 Channel,
@@ -88,7 +89,7 @@ impl Answer for CountItems {
                 }
                 rows = rows.saturating_sub(1 + rest.rows_per_test());
                 *after = Some(entry);
-                let value = |key: &str| queues.value_of_item(entry.item, key, lookup.now_ms);
+                let value = |key: &str| value_of_item(queues, entry.item, key, lookup.now_ms);
                 *items += u64::from(rest.matches(&value));
             }
             (*state, *after) = (*state + 1, None);

@@ -17,8 +17,8 @@ use crate::{
         },
         state::{
             query_taints::tolerates,
-            queues::QueueStates,
             rows::{BlockedBy, Channel, QueueRow},
+            tables::QueueStates,
         },
     },
     table::{Slot, Table},

@@ -14,7 +14,11 @@ use crate::{
         scanned_rows::{ScannedRow, ScannedRows},
         scope,
     },
-    queue::{Queues, commands::dequeue::SEARCH_MS, dispatch::consumer_groups::channel_query, state::rows::Consumer},
+    queue::{
+        Queues,
+        dispatch::{background_search::SEARCH_MS, consumer_groups::channel_query},
+        state::rows::Consumer,
+    },
     table::Slot,
 };
 

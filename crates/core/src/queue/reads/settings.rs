@@ -6,7 +6,7 @@ use willow_query::Filter;
 use crate::{
     Refusal,
     ids::Selector,
-    queue::{Queues, SetSchedule, state::rows::QueueRow},
+    queue::{Queues, state::rows::QueueRow},
     types::journal::{Settings, SettingsSnapshot, Thing},
 };
 
@@ -63,14 +63,6 @@ pub(in crate::queue) fn find_schedule(
         thing: child_ref(queues.queue_row(queue), schedule.channel, key_values),
         settings: Some(settings),
     })
-}
-
-/// Whether this command would change nothing.
-pub(in crate::queue) fn has_same_schedule(queues: &Queues, set: &SetSchedule) -> bool {
-    let queue = queues.active_queue(&set.queue).ok();
-    let slot = queue.and_then(|queue| queues.schedules.slot_of(queues.queue_row(queue), &set.item.key_values));
-    slot.map(|slot| queues.schedules.get(slot))
-        .is_some_and(|old| old.timetable == set.timetable && old.item == set.item)
 }
 
 fn queue_ref(row: &QueueRow) -> Thing {

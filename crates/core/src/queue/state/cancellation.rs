@@ -4,6 +4,7 @@ use willow_query::{Divided, Filter, Query};
 
 use super::{
     changed_items::note_change,
+    item_fields::value_for_command,
     rows::{Channel, Item, PurgePosition},
 };
 use crate::{Context, Feature, LogVersion, queue::Queues, table::Slot};
@@ -11,35 +12,33 @@ use crate::{Context, Feature, LogVersion, queue::Queues, table::Slot};
 /// Preparing a query and testing it once costs as much as so many tests.
 const COMPILED: usize = 4;
 
-impl Queues {
-    /// Tells the consumer of an item to stop, with its next call.
-    pub(in crate::queue) fn stop_work(&mut self, item: Slot<Item>) {
-        self.change_extra(item, |extra| extra.is_cancelled = true);
-        note_change(&mut self.changes, &self.channels, self.items.get(item).expect("the item is stored"));
-    }
+/// Tells the consumer of an item to stop, with its next call.
+pub(in crate::queue) fn stop_work(queues: &mut Queues, item: Slot<Item>) {
+    queues.change_extra(item, |extra| extra.is_cancelled = true);
+    note_change(&mut queues.changes, &queues.channels, queues.items.get(item).expect("the item is stored"));
+}
 
-    /// If an unfinished command cancels this item, but has not come to it yet, this is done now. Otherwise the item could come back
-    /// into a list that the command has finished already.
-    pub(in crate::queue) fn cancel_early(&mut self, slot: Slot<Item>, cx: &mut Context) {
-        let item = self.item_row(slot);
-        let Channel { id, queue, .. } = self.channel_row(item.channel);
-        let is_cancelled = self.queue_row(*queue).purges.iter().any(|purge| {
-            let PurgePosition::AllItems { after, .. } = purge.at else { return false };
-            let is_done = item.sequence > purge.until || after.is_some_and(|after| *id <= after);
-            // A batch may end many deliveries while there are many long commands.
-            if is_done || cx.work.is_spent() {
-                return false;
-            }
-            let Divided { keys, rest } = divide(&purge.query, cx.version);
-            let index = &self.state(*queue).index;
-            let compiled = index.compile(&keys);
-            cx.work.spend(COMPILED * compiled.rows_per_test() + rest.rows_per_test());
-            let value = |key: &str| self.value_for_command(slot, key, cx);
-            index.matches(item.channel.doc(), &compiled) && rest.matches(&value)
-        });
-        if is_cancelled {
-            self.stop_work(slot);
+/// If an unfinished command cancels this item, but has not come to it yet, this is done now. Otherwise the item could come back
+/// into a list that the command has finished already.
+pub(super) fn cancel_early(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) {
+    let item = queues.item_row(slot);
+    let Channel { id, queue, .. } = queues.channel_row(item.channel);
+    let is_cancelled = queues.queue_row(*queue).purges.iter().any(|purge| {
+        let PurgePosition::AllItems { after, .. } = purge.at else { return false };
+        let is_done = item.sequence > purge.until || after.is_some_and(|after| *id <= after);
+        // A batch may end many deliveries while there are many long commands.
+        if is_done || cx.work.is_spent() {
+            return false;
         }
+        let Divided { keys, rest } = divide(&purge.query, cx.version);
+        let index = &queues.state(*queue).index;
+        let compiled = index.compile(&keys);
+        cx.work.spend(COMPILED * compiled.rows_per_test() + rest.rows_per_test());
+        let value = |key: &str| value_for_command(queues, slot, key, cx);
+        index.matches(item.channel.doc(), &compiled) && rest.matches(&value)
+    });
+    if is_cancelled {
+        stop_work(queues, slot);
     }
 }
 

@@ -9,15 +9,8 @@ pub(in crate::queue) fn note_change(changes: &mut NewChanges, channels: &Table<C
     changes.add(item.id, &channel.key_values, channel.queue.doc());
 }
 
-impl Queues {
-    /// The items that have changed since the last call.
-    pub(crate) fn changes(&mut self) -> &mut NewChanges {
-        &mut self.changes
-    }
-
-    /// The row of a queue, and a number that no other queue in this row has.
-    pub(crate) fn row_and_age(&self, queue: &Selector) -> Result<(u32, u64), Refusal> {
-        let slot = self.queue_to_read(queue)?;
-        Ok((slot.doc(), self.queue_row(slot).created.0))
-    }
+/// The row of a queue, and a number that no other queue in this row has.
+pub(in crate::queue) fn row_and_age(queues: &Queues, queue: &Selector) -> Result<(u32, u64), Refusal> {
+    let slot = queues.queue_to_read(queue)?;
+    Ok((slot.doc(), queues.queue_row(slot).created.0))
 }

@@ -20,8 +20,8 @@ use willow_model::{Id, KeyValues, Value, ValueRef, reserved};
 
 use super::{
     positions::is_before_priorities,
-    queues::QueueStates,
     rows::{BlockedBy, Channel, ChannelState, Item, PoolEntry, PoolKey, QueueRow},
+    tables::QueueStates,
     waiting_items::count_waiting_items_of,
 };
 use crate::{

@@ -39,6 +39,7 @@ use crate::{
     types::item::{After, Other},
 };
 use dependents::Dependents;
+use ended::{check_ended_dependency, name_of_dependency, queue_of_dependency, queue_with};
 
 /// Items that are checked at most to find out whether an item would wait for itself.
 const CHECKED: usize = 1000;
@@ -81,134 +82,131 @@ impl Item {
     }
 }
 
-impl Queues {
-    /// What holds back an item that is about to be added, or to get new data. In the second case, it is `updated`.
-    pub(in crate::queue) fn hold(
-        &self,
-        queue: Slot<QueueRow>,
-        after: Option<&After>,
-        updated: Option<Slot<Item>>,
-        cx: &mut Context,
-    ) -> Result<Option<Box<Held>>, Error> {
-        let Some(After { others, ignores_failures }) = after else { return Ok(None) };
-        length("after", others.len(), limits::WAITED_FOR)?;
-        let (mut found, mut failed) = (BTreeSet::new(), None);
-        for other in others {
-            let queue = self.queue_of_dependency(queue, other, cx)?;
-            if cx.has(Feature::VerifiedDependencies) {
-                self.check_ended_dependency(queue, other, *ignores_failures, cx)?;
-            }
-            match other {
-                Other::Item(id) | Other::ItemIn(_, id) if self.item_slot(queue, *id).is_some() => found.extend([*id]),
-                Other::Item(id) | Other::ItemIn(_, id) => {
-                    let letter = self.dead_letters.slot(id).map(|slot| self.dead_letter(slot));
-                    if !ignores_failures && letter.is_some_and(|letter| letter.queue == queue) {
-                        return Err(out_of_bounds("after", format!("item {id} is a dead letter")));
-                    }
-                }
-                Other::Channel(key_values) | Other::ChannelIn(_, key_values) => {
-                    found.extend(self.items_of(queue, key_values))
-                }
-                Other::Group(key_values) => {
-                    // It makes no difference whether the group has failed just before this item came, or fails just after.
-                    let (_, group) = self.item_groups.find(key_values)?;
-                    let has_failed =
-                        group.state().has_ended() && group.state() != ItemGroupState::Done && !ignores_failures;
-                    found.extend((has_failed || !group.state().has_ended()).then_some(group.id));
-                    failed = failed.or_else(|| has_failed.then_some(group.id));
+/// What holds back an item that is about to be added, or to get new data. In the second case, it is `updated`.
+pub(in crate::queue) fn hold_for(
+    queues: &Queues,
+    queue: Slot<QueueRow>,
+    after: Option<&After>,
+    updated: Option<Slot<Item>>,
+    cx: &mut Context,
+) -> Result<Option<Box<Held>>, Error> {
+    let Some(After { others, ignores_failures }) = after else { return Ok(None) };
+    length("after", others.len(), limits::WAITED_FOR)?;
+    let (mut found, mut failed) = (BTreeSet::new(), None);
+    for other in others {
+        let queue = queue_of_dependency(queues, queue, other, cx)?;
+        if cx.has(Feature::VerifiedDependencies) {
+            check_ended_dependency(queues, queue, other, *ignores_failures, cx)?;
+        }
+        match other {
+            Other::Item(id) | Other::ItemIn(_, id) if queues.item_slot(queue, *id).is_some() => found.extend([*id]),
+            Other::Item(id) | Other::ItemIn(_, id) => {
+                let letter = queues.dead_letters.slot(id).map(|slot| queues.dead_letter(slot));
+                if !ignores_failures && letter.is_some_and(|letter| letter.queue == queue) {
+                    return Err(out_of_bounds("after", format!("item {id} is a dead letter")));
                 }
             }
-            length("after", found.len(), limits::WAITED_FOR)?;
-        }
-        if let Some(updated) = updated {
-            found.remove(&self.item_row(updated).id);
-            check_deadlock(&self.channels, &self.items, updated, false, &found, cx)?;
-        }
-        cx.work.spend(found.len());
-        let most = if cx.has(Feature::ItemGroups) { limits::WAITING_FOR_ONE } else { limits::WAITING_FOR_ONE_AT_ONCE };
-        for id in &found {
-            if count_dependents(&self.items, &self.dependents, *id, cx) >= most {
-                let name = self.name_of_dependency(*id);
-                return Err(out_of_bounds("after", format!("{most} items wait for {name} already")));
+            Other::Channel(key_values) | Other::ChannelIn(_, key_values) => {
+                found.extend(items_of(queues, queue, key_values))
+            }
+            Other::Group(key_values) => {
+                // It makes no difference whether the group has failed just before this item came, or fails just after.
+                let (_, group) = queues.item_groups.find(key_values)?;
+                let has_failed =
+                    group.state().has_ended() && group.state() != ItemGroupState::Done && !ignores_failures;
+                found.extend((has_failed || !group.state().has_ended()).then_some(group.id));
+                failed = failed.or_else(|| has_failed.then_some(group.id));
             }
         }
-        if bugs::is_on(Bug::BeginsTooEarly) {
-            return Ok(None);
+        length("after", found.len(), limits::WAITED_FOR)?;
+    }
+    if let Some(updated) = updated {
+        found.remove(&queues.item_row(updated).id);
+        check_deadlock(&queues.channels, &queues.items, updated, false, &found, cx)?;
+    }
+    cx.work.spend(found.len());
+    let most = if cx.has(Feature::ItemGroups) { limits::WAITING_FOR_ONE } else { limits::WAITING_FOR_ONE_AT_ONCE };
+    for id in &found {
+        if count_dependents(&queues.items, &queues.dependents, *id, cx) >= most {
+            let name = name_of_dependency(queues, *id);
+            return Err(out_of_bounds("after", format!("{most} items wait for {name} already")));
         }
-        let held =
-            Held { others: found.into_iter().collect(), ignores_failures: *ignores_failures, failed, due_ms: None };
-        Ok((!held.others.is_empty()).then(|| held.into()))
     }
+    if bugs::is_on(Bug::BeginsTooEarly) {
+        return Ok(None);
+    }
+    let held = Held { others: found.into_iter().collect(), ignores_failures: *ignores_failures, failed, due_ms: None };
+    Ok((!held.others.is_empty()).then(|| held.into()))
+}
 
-    /// The items of a channel, one more than an item may wait for at most.
-    fn items_of(&self, queue: Slot<QueueRow>, key_values: &KeyValues) -> Vec<Id> {
-        let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
-        let Some(channel) = self.channels.slot(&id) else { return Vec::new() };
-        let state = &self.channel_row(channel).state;
-        let items = [&state.in_flight, &state.waiting, &state.delayed].into_iter().flat_map(|list| list.iter());
-        items.take(limits::WAITED_FOR + 1).map(|entry| self.item_row(entry.item).id).collect()
-    }
+/// The items of a channel, one more than an item may wait for at most.
+fn items_of(queues: &Queues, queue: Slot<QueueRow>, key_values: &KeyValues) -> Vec<Id> {
+    let id = Id::derive(Kind::Channel, Some(queues.queue_row(queue).id), key_values.as_bytes());
+    let Some(channel) = queues.channels.slot(&id) else { return Vec::new() };
+    let state = &queues.channel_row(channel).state;
+    let items = [&state.in_flight, &state.waiting, &state.delayed].into_iter().flat_map(|list| list.iter());
+    items.take(limits::WAITED_FOR + 1).map(|entry| queues.item_row(entry.item).id).collect()
+}
 
-    /// Says for people what has become of an item that another one has waited for.
-    fn why_not_done(&self, id: Id) -> String {
-        if let Some(group) = self.item_groups.by_id(id) {
-            let how = match group.state() {
-                ItemGroupState::Cancelled => "was cancelled",
-                ItemGroupState::Deleting => "was deleted",
-                ItemGroupState::Open | ItemGroupState::Running => "cannot end before this item has (a deadlock)",
-                _ => "has failed",
-            };
-            return format!("it was to begin after {}, which {how}", self.name_of_dependency(id));
-        }
-        let letter = self.dead_letters.slot(&id).map(|slot| self.dead_letter(slot).key_values.to_string());
-        let how = if letter.is_some() { "has failed" } else { "was cancelled" };
-        let name = letter.filter(|name| name.len() <= limits::LABEL_BYTES / 2).unwrap_or_else(|| format!("item {id}"));
-        format!("it was to begin after {name}, which {how}")
+/// Says for people what has become of an item that another one has waited for.
+fn why_not_done(queues: &Queues, id: Id) -> String {
+    if let Some(group) = queues.item_groups.by_id(id) {
+        let how = match group.state() {
+            ItemGroupState::Cancelled => "was cancelled",
+            ItemGroupState::Deleting => "was deleted",
+            ItemGroupState::Open | ItemGroupState::Running => "cannot end before this item has (a deadlock)",
+            _ => "has failed",
+        };
+        return format!("it was to begin after {}, which {how}", name_of_dependency(queues, id));
     }
+    let letter = queues.dead_letters.slot(&id).map(|slot| queues.dead_letter(slot).key_values.to_string());
+    let how = if letter.is_some() { "has failed" } else { "was cancelled" };
+    let name = letter.filter(|name| name.len() <= limits::LABEL_BYTES / 2).unwrap_or_else(|| format!("item {id}"));
+    format!("it was to begin after {name}, which {how}")
+}
 
-    /// What holds back a dead letter that comes back: those that are here again.
-    pub(in crate::queue) fn hold_again(
-        &self,
-        queue: Slot<QueueRow>,
-        held: Option<Box<Held>>,
-        ignores_failures: bool,
-        cx: &Context,
-    ) -> Option<Box<Held>> {
-        let mut held = held?;
-        (held.failed, held.due_ms) = (None, None);
-        held.ignores_failures |= ignores_failures;
-        held.others.retain(|other| match self.item_groups.by_id(*other) {
-            Some(group) => !group.state().has_ended(),
-            None => self.item_slot(self.queue_with(*other, cx).unwrap_or(queue), *other).is_some(),
-        });
-        (!held.others.is_empty()).then_some(held)
-    }
+/// What holds back a dead letter that comes back: those that are here again.
+pub(in crate::queue) fn hold_again(
+    queues: &Queues,
+    queue: Slot<QueueRow>,
+    held: Option<Box<Held>>,
+    ignores_failures: bool,
+    cx: &Context,
+) -> Option<Box<Held>> {
+    let mut held = held?;
+    (held.failed, held.due_ms) = (None, None);
+    held.ignores_failures |= ignores_failures;
+    held.others.retain(|other| match queues.item_groups.by_id(*other) {
+        Some(group) => !group.state().has_ended(),
+        None => queues.item_slot(queue_with(queues, *other, cx).unwrap_or(queue), *other).is_some(),
+    });
+    (!held.others.is_empty()).then_some(held)
+}
 
-    /// Ends an item that has waited for one that has failed. Its timer was just handled.
-    pub(in crate::queue) fn dead_letter_after_failure(
-        &mut self,
-        slot: Slot<Item>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        let added_by = self.extra(slot).added_by;
-        let item = self.item_mut(slot);
-        let channel = item.channel;
-        let failed = item.after.as_ref().and_then(|held| held.failed);
-        let groups = item.notes.iter().flat_map(|notes| &notes.awaited_groups);
-        let is_group = groups.map(|(group, _)| Some(*group)).any(|group| group == failed);
-        let because = failed.map(|failed| match self.item_groups.by_id(failed) {
-            None if is_group => "it was to begin after a group that was deleted".into(),
-            _ => self.why_not_done(failed).into(),
-        });
-        self.item_mut(slot).reason = because;
-        self.remember_unworked(slot, WorkResult::Dead, cx);
-        self.unlink_fired_item(slot, cx, true);
-        if let Some(item) = self.remove_ended_item(slot, cx) {
-            self.add_dead_letter(item, added_by, Death::GivenUp, cx);
-        }
-        self.update_channel(channel, limiter, cx);
+/// Ends an item that has waited for one that has failed. Its timer was just handled.
+pub(super) fn dead_letter_after_failure(
+    queues: &mut Queues,
+    slot: Slot<Item>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let added_by = queues.extra(slot).added_by;
+    let item = queues.item_mut(slot);
+    let channel = item.channel;
+    let failed = item.after.as_ref().and_then(|held| held.failed);
+    let groups = item.notes.iter().flat_map(|notes| &notes.awaited_groups);
+    let is_group = groups.map(|(group, _)| Some(*group)).any(|group| group == failed);
+    let because = failed.map(|failed| match queues.item_groups.by_id(failed) {
+        None if is_group => "it was to begin after a group that was deleted".into(),
+        _ => why_not_done(queues, failed).into(),
+    });
+    queues.item_mut(slot).reason = because;
+    queues.remember_unworked(slot, WorkResult::Dead, cx);
+    queues.unlink_fired_item(slot, cx, true);
+    if let Some(item) = queues.remove_ended_item(slot, cx) {
+        queues.add_dead_letter(item, added_by, Death::GivenUp, cx);
     }
+    queues.update_channel(channel, limiter, cx);
 }
 
 /// Dead letters count, because they wait again after a redrive.

@@ -280,12 +280,6 @@ impl Queues {
         self.trim_finished(queue, cx);
     }
 
-    /// The timer of a queue has fired.
-    pub(crate) fn expire_finished(&mut self, queue: Slot<QueueRow>, cx: &mut Context) {
-        self.queue_mut(queue).finished_check_ms = None;
-        self.trim_finished(queue, cx);
-    }
-
     /// Removes the finished items that have expired or no longer fit. Returns false if it leaves some to the queue's job.
     pub(in crate::queue) fn trim_finished(&mut self, queue: Slot<QueueRow>, cx: &mut Context) -> bool {
         if self.finished.rows.is_empty() || self.queue_row(queue).deleting {
@@ -338,4 +332,10 @@ impl Queues {
             self.finished.of(queue, class).or_else(any)?.oldest().map(|(_, slot)| slot)
         })
     }
+}
+
+/// The timer of a queue has fired.
+pub(in crate::queue) fn expire_finished(queues: &mut Queues, queue: Slot<QueueRow>, cx: &mut Context) {
+    queues.queue_mut(queue).finished_check_ms = None;
+    queues.trim_finished(queue, cx);
 }

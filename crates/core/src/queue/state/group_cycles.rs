@@ -21,97 +21,94 @@ use crate::{
 /// The items and groups that a search finds at most, and at least if the entry has no time left. Longer cycles are not found.
 const SEARCHED: std::ops::RangeInclusive<usize> = 16..=1000;
 
-impl Queues {
-    /// Checks a new or `updated` item. If it is in strict order, it also waits for the strict items of that channel.
-    pub(in crate::queue) fn check_group_cycle(
-        &self,
-        membership: Option<Membership>,
-        updated: Option<Slot<Item>>,
-        held: Option<&Held>,
-        strict_in: Option<Slot<Channel>>,
-        cx: &mut Context,
-    ) -> Result<(), Error> {
-        let (awaited, strict_in) =
-            (held.map_or(&[][..], |held| &held.others), strict_in.filter(|_| membership.is_some()));
-        if self.item_groups.rows().is_empty() || (awaited.is_empty() && strict_in.is_none()) {
-            return Ok(());
+/// Checks a new or `updated` item. If it is in strict order, it also waits for the strict items of that channel.
+pub(in crate::queue) fn check_group_cycle(
+    queues: &Queues,
+    membership: Option<Membership>,
+    updated: Option<Slot<Item>>,
+    held: Option<&Held>,
+    strict_in: Option<Slot<Channel>>,
+    cx: &mut Context,
+) -> Result<(), Error> {
+    let (awaited, strict_in) = (held.map_or(&[][..], |held| &held.others), strict_in.filter(|_| membership.is_some()));
+    if queues.item_groups.rows().is_empty() || (awaited.is_empty() && strict_in.is_none()) {
+        return Ok(());
+    }
+    let own = updated.map(|slot| queues.item_row(slot).id);
+    let mut unread: Vec<Id> = membership.map(|of| of.group).into_iter().chain(own).collect();
+    let mut found: BTreeSet<Id> = unread.iter().copied().collect();
+    let most = cx.work.left().clamp(*SEARCHED.start(), *SEARCHED.end());
+    while let Some(id) = unread.pop() {
+        cx.work.spend(1);
+        let slot = queues.items.slot(&id);
+        let item = slot.map(|slot| queues.item_row(slot));
+        if awaited.contains(&id) {
+            return Err(out_of_bounds(
+                "after",
+                "nothing that waits for this item or for its group, because that would deadlock",
+            ));
         }
-        let own = updated.map(|slot| self.item_row(slot).id);
-        let mut unread: Vec<Id> = membership.map(|of| of.group).into_iter().chain(own).collect();
-        let mut found: BTreeSet<Id> = unread.iter().copied().collect();
-        let most = cx.work.left().clamp(*SEARCHED.start(), *SEARCHED.end());
-        while let Some(id) = unread.pop() {
+        if Some(id) != own && item.is_some_and(|item| item.options.in_order && Some(item.channel) == strict_in) {
+            let why = format!(
+                "item {id} waits for this group, and is ahead in the same strict order; give it other key values"
+            );
+            return Err(out_of_bounds("group", why));
+        }
+        let items = slot
+            .into_iter()
+            .flat_map(|slot| next_in_strict_order(&queues.channels, &queues.items, slot))
+            .chain(queues.dependents.of(id));
+        let next = item
+            .and_then(Item::membership)
+            .map(|of| of.group)
+            .into_iter()
+            .chain(items.map(|slot| queues.item_row(slot).id));
+        unread.extend(next.take(most.saturating_sub(found.len())).filter(|next| found.insert(*next)));
+    }
+    Ok(())
+}
+
+/// Breaks the cycles through an item that is back in its queue, or has moved to the back of its channel.
+pub(in crate::queue) fn break_group_cycles(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) {
+    while let Some((group, dependent)) = group_cycle_through(queues, slot, cx) {
+        cx.work.spend(ROW_CHANGED);
+        queues.unlink_item(dependent, cx);
+        if let Item { after: Some(held), state: State::Delayed { due_ms }, .. } = queues.item_mut(dependent) {
+            held.failed = Some(group);
+            held.due_ms = Some(std::mem::replace(due_ms, cx.now_ms)).filter(|ms| *ms > cx.now_ms);
+        }
+        queues.link_item(dependent, cx);
+    }
+}
+
+/// A group on a cycle through this item, and the item on the cycle that waits for it.
+fn group_cycle_through(queues: &Queues, start: Slot<Item>, cx: &mut Context) -> Option<(Id, Slot<Item>)> {
+    if queues.item_groups.rows().is_empty()
+        || (queues.item_row(start).waits_for().is_empty()
+            && delayed_before(&queues.channels, &queues.items, start).next().is_none())
+    {
+        return None;
+    }
+    let waiting_for = |id| queues.dependents.of(id).filter(|slot| !queues.item_row(*slot).has_failed_dependency());
+    let (mut unread, mut found) = (vec![(start, None)], BTreeSet::new());
+    let mut left = cx.work.left().clamp(*SEARCHED.start(), *SEARCHED.end());
+    while let Some((slot, link)) = unread.pop() {
+        let item = queues.item_row(slot);
+        let group = item.membership().map(|of| of.group).filter(|group| found.insert(*group));
+        let readers = group.into_iter().flat_map(|group| waiting_for(group).map(move |it| (it, Some((group, it)))));
+        let others = next_in_strict_order(&queues.channels, &queues.items, slot)
+            .chain(waiting_for(item.id))
+            .map(|next| (next, link));
+        for (next, link) in others.chain(readers) {
+            if next == start {
+                return link;
+            }
+            left = left.checked_sub(1)?;
             cx.work.spend(1);
-            let slot = self.items.slot(&id);
-            let item = slot.map(|slot| self.item_row(slot));
-            if awaited.contains(&id) {
-                return Err(out_of_bounds(
-                    "after",
-                    "nothing that waits for this item or for its group, because that would deadlock",
-                ));
-            }
-            if Some(id) != own && item.is_some_and(|item| item.options.in_order && Some(item.channel) == strict_in) {
-                let why = format!(
-                    "item {id} waits for this group, and is ahead in the same strict order; give it other key values"
-                );
-                return Err(out_of_bounds("group", why));
-            }
-            let items = slot
-                .into_iter()
-                .flat_map(|slot| next_in_strict_order(&self.channels, &self.items, slot))
-                .chain(self.dependents.of(id));
-            let next = item
-                .and_then(Item::membership)
-                .map(|of| of.group)
-                .into_iter()
-                .chain(items.map(|slot| self.item_row(slot).id));
-            unread.extend(next.take(most.saturating_sub(found.len())).filter(|next| found.insert(*next)));
-        }
-        Ok(())
-    }
-
-    /// Breaks the cycles through an item that is back in its queue, or has moved to the back of its channel.
-    pub(in crate::queue) fn break_group_cycles(&mut self, slot: Slot<Item>, cx: &mut Context) {
-        while let Some((group, dependent)) = self.group_cycle_through(slot, cx) {
-            cx.work.spend(ROW_CHANGED);
-            self.unlink_item(dependent, cx);
-            if let Item { after: Some(held), state: State::Delayed { due_ms }, .. } = self.item_mut(dependent) {
-                held.failed = Some(group);
-                held.due_ms = Some(std::mem::replace(due_ms, cx.now_ms)).filter(|ms| *ms > cx.now_ms);
-            }
-            self.link_item(dependent, cx);
+            unread.extend(found.insert(queues.item_row(next).id).then_some((next, link)));
         }
     }
-
-    /// A group on a cycle through this item, and the item on the cycle that waits for it.
-    fn group_cycle_through(&self, start: Slot<Item>, cx: &mut Context) -> Option<(Id, Slot<Item>)> {
-        if self.item_groups.rows().is_empty()
-            || (self.item_row(start).waits_for().is_empty()
-                && delayed_before(&self.channels, &self.items, start).next().is_none())
-        {
-            return None;
-        }
-        let waiting_for = |id| self.dependents.of(id).filter(|slot| !self.item_row(*slot).has_failed_dependency());
-        let (mut unread, mut found) = (vec![(start, None)], BTreeSet::new());
-        let mut left = cx.work.left().clamp(*SEARCHED.start(), *SEARCHED.end());
-        while let Some((slot, link)) = unread.pop() {
-            let item = self.item_row(slot);
-            let group = item.membership().map(|of| of.group).filter(|group| found.insert(*group));
-            let readers = group.into_iter().flat_map(|group| waiting_for(group).map(move |it| (it, Some((group, it)))));
-            let others = next_in_strict_order(&self.channels, &self.items, slot)
-                .chain(waiting_for(item.id))
-                .map(|next| (next, link));
-            for (next, link) in others.chain(readers) {
-                if next == start {
-                    return link;
-                }
-                left = left.checked_sub(1)?;
-                cx.work.spend(1);
-                unread.extend(found.insert(self.item_row(next).id).then_some((next, link)));
-            }
-        }
-        None
-    }
+    None
 }
 
 /// The items right behind this one, if they must wait for it.

@@ -413,7 +413,7 @@ impl Histories {
     }
 
     /// The queue with the longest history loses its oldest entries.
-    fn free(&mut self, bytes: usize) {
+    pub(in crate::queue) fn free(&mut self, bytes: usize) {
         let mut freed = 0;
         while freed < bytes
             && let Some(queue) = self.sizes.largest_or_any()
@@ -482,11 +482,6 @@ impl Queues {
     /// Bytes of the histories of all queues.
     pub(crate) const fn history_bytes(&self) -> usize {
         self.histories.bytes
-    }
-
-    /// Frees memory for other spaces.
-    pub(crate) fn free_history(&mut self, bytes: usize) {
-        self.histories.free(bytes);
     }
 
     /// Changes the most bytes of a queue's history.

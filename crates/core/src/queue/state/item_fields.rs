@@ -5,29 +5,32 @@ use willow_model::{ValueRef, fields};
 use super::rows::{Item, State};
 use crate::{Context, Feature, queue::Queues, table::Slot, types::item::split_old_trace};
 
-impl Queues {
-    /// The value of a key of an item's channel, or of a field of the item.
-    pub(in crate::queue) fn value_of_item(&self, slot: Slot<Item>, key: &str, at_ms: u64) -> Option<ValueRef<'_>> {
-        let item = self.item_row(slot);
-        match fields::field(key) {
-            Some("cancelled") => Some(ValueRef::Bool(true)).filter(|_| self.extra(slot).is_cancelled),
-            Some(field) => of_item(item, field, at_ms),
-            None => self.state(self.channel_row(item.channel).queue).index.value(item.channel.doc(), key),
-        }
+/// The value of a key of an item's channel, or of a field of the item.
+pub(in crate::queue) fn value_of_item<'a>(
+    queues: &'a Queues,
+    slot: Slot<Item>,
+    key: &str,
+    at_ms: u64,
+) -> Option<ValueRef<'a>> {
+    let item = queues.item_row(slot);
+    match fields::field(key) {
+        Some("cancelled") => Some(ValueRef::Bool(true)).filter(|_| queues.extra(slot).is_cancelled),
+        Some(field) => of_item(item, field, at_ms),
+        None => queues.state(queues.channel_row(item.channel).queue).index.value(item.channel.doc(), key),
     }
+}
 
-    /// The same for a command, which must select the same items as an older node.
-    pub(in crate::queue) fn value_for_command(
-        &self,
-        slot: Slot<Item>,
-        key: &str,
-        cx: &Context,
-    ) -> Option<ValueRef<'_>> {
-        let is_hidden = !cx.has(Feature::DueTimesOfDependents)
-            && fields::field(key) == Some("due_in_ms")
-            && !self.item_row(slot).waits_for().is_empty();
-        self.value_of_item(slot, key, cx.now_ms).filter(|_| !is_hidden)
-    }
+/// The same for a command, which must select the same items as an older node.
+pub(in crate::queue) fn value_for_command<'a>(
+    queues: &'a Queues,
+    slot: Slot<Item>,
+    key: &str,
+    cx: &Context,
+) -> Option<ValueRef<'a>> {
+    let is_hidden = !cx.has(Feature::DueTimesOfDependents)
+        && fields::field(key) == Some("due_in_ms")
+        && !queues.item_row(slot).waits_for().is_empty();
+    value_of_item(queues, slot, key, cx.now_ms).filter(|_| !is_hidden)
 }
 
 /// A field of an item. `None` if the item does not have it now. Durations refer to the time `at_ms`.

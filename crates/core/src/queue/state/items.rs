@@ -21,8 +21,10 @@ use willow_model::{
 };
 
 use super::{
+    cancellation::cancel_early,
     changed_items::note_change,
     dependencies::held_state,
+    group_cycles::break_group_cycles,
     history::{EndedDelivery, add},
     item_extras::ItemExtra,
     positions::position_at,
@@ -196,7 +198,7 @@ impl Queues {
         limiter: &mut Limiter,
         cx: &mut Context,
     ) -> EndedDelivery {
-        self.cancel_early(slot, cx);
+        cancel_early(self, slot, cx);
         let item = self.item_row(slot);
         let (channel, demand) = (item.channel, item.demand());
         self.unlink_fired_item(slot, cx, fired);
@@ -410,7 +412,7 @@ impl Queues {
             // It stands behind the others, as if it had just been enqueued.
             (item.sequence, item.enqueued_ms) = (sequence, now_ms);
             self.put_into_list(slot, Some(Position::Back), delay_ms, cx);
-            self.break_group_cycles(slot, cx);
+            break_group_cycles(self, slot, cx);
             self.histories.count(self.channel_row(channel).queue, cx, |minute| add(&mut minute.enqueued));
             Settled::Again
         };

@@ -7,8 +7,8 @@ use willow_query::{Compiled, Filter, Index, Op, Query, eval::pattern_matches};
 
 use super::{
     channel::{Term, term, terms_of, value_of},
-    queues::QueueStates,
     rows::{Channel, PauseRow, QueueRow},
+    tables::QueueStates,
 };
 use crate::{
     Context,

@@ -261,14 +261,17 @@ impl Schedules {
     pub(in crate::queue) fn slot_of(&self, row: &QueueRow, key_values: &KeyValues) -> Option<Slot<Schedule>> {
         self.of_channel(Id::derive(Kind::Channel, Some(row.id), key_values.as_bytes()))
     }
-}
 
-impl Queues {
-    pub(crate) fn due(&self, space: SpaceNumber, now_ms: u64) -> impl Iterator<Item = DueSchedule> {
-        let due = self.schedules.by_due.iter().take_while(move |(due_ms, _)| *due_ms <= now_ms);
+    pub(in crate::queue) fn due_schedules(
+        &self,
+        queue_rows: &Table<QueueRow>,
+        space: SpaceNumber,
+        now_ms: u64,
+    ) -> impl Iterator<Item = DueSchedule> {
+        let due = self.by_due.iter().take_while(move |(due_ms, _)| *due_ms <= now_ms);
         due.map(move |&(due_ms, slot)| {
-            let Schedule { queue, channel, revision, timetable, .. } = self.schedules.get(slot);
-            let (queue, timetable) = (self.queue_row(*queue).id, timetable.clone());
+            let Schedule { queue, channel, revision, timetable, .. } = self.get(slot);
+            let (queue, timetable) = (queue_rows[*queue].id, timetable.clone());
             DueSchedule { space, queue, channel: *channel, revision: *revision, due_ms, timetable }
         })
     }

@@ -7,7 +7,7 @@ use super::rows::{Channel, QueueRow};
 use crate::{
     Context, Feature,
     limiter::{Limiter, state::rows::Rule},
-    queue::{Error, Queues},
+    queue::Error,
     table::{Slot, Table},
 };
 
@@ -17,25 +17,29 @@ const COST_OF_CHANNEL: usize = 32;
 /// Copying so many bytes of key values costs as much as a row.
 const BYTES_OF_ROW: usize = 1024;
 
-impl Queues {
-    /// Continues to count the items that wait, for a new rule.
-    pub(crate) fn count_waiting_items(&self, rule: Slot<Rule>, limiter: &mut Limiter, cx: &mut Context) {
-        let Some(mut next) = limiter.next_channel_to_count(rule).map(Slot::row) else { return };
-        let end = if cx.has(Feature::ScansEndAtLastRow) { self.channels.end_of_rows() } else { self.channels.end() };
-        while next < end {
-            if cx.work.is_spent() {
-                return limiter.counted_channels(rule, Some(next.tag()));
-            }
-            cx.work.spend(1);
-            let channel = self.channels.get(next);
-            if channel.is_some_and(|channel| limiter.may_apply_to_channel(rule, &channel.key_values)) {
-                cx.work.spend(COST_OF_CHANNEL);
-                count_waiting_items_of(&self.queues, &self.channels, next, limiter, cx);
-            }
-            next = next.next();
+/// Continues to count the items that wait, for a new rule.
+pub(in crate::queue) fn count_waiting_items(
+    queue_rows: &Table<QueueRow>,
+    channels: &Table<Channel>,
+    rule: Slot<Rule>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    let Some(mut next) = limiter.next_channel_to_count(rule).map(Slot::row) else { return };
+    let end = if cx.has(Feature::ScansEndAtLastRow) { channels.end_of_rows() } else { channels.end() };
+    while next < end {
+        if cx.work.is_spent() {
+            return limiter.counted_channels(rule, Some(next.tag()));
         }
-        limiter.counted_channels(rule, None);
+        cx.work.spend(1);
+        let channel = channels.get(next);
+        if channel.is_some_and(|channel| limiter.may_apply_to_channel(rule, &channel.key_values)) {
+            cx.work.spend(COST_OF_CHANNEL);
+            count_waiting_items_of(queue_rows, channels, next, limiter, cx);
+        }
+        next = next.next();
     }
+    limiter.counted_channels(rule, None);
 }
 
 /// Counts the items of a channel that wait now.

@@ -13,7 +13,10 @@ use crate::{
     queue::{
         ItemState, ItemView, Queues,
         reads::view::{item_view, state_of},
-        state::rows::{Item, QueueRow},
+        state::{
+            item_fields::value_of_item,
+            rows::{Item, QueueRow},
+        },
     },
     table::Slot,
 };
@@ -99,7 +102,7 @@ impl<'a> Selection<'a> {
 
     /// The value of a key of the item's channel, or of a field of the item.
     pub(super) fn value(&self, item: Slot<Item>, key: &str) -> Option<ValueRef<'_>> {
-        self.queues.value_of_item(item, key, self.at_ms)
+        value_of_item(self.queues, item, key, self.at_ms)
     }
 
     /// The position in the page token, if there is one, and its kind. Also takes the time of the first page from it.

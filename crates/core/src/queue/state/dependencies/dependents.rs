@@ -133,30 +133,6 @@ impl Queues {
         }
     }
 
-    /// Handles the oldest ending that an earlier entry had no time for.
-    pub(crate) fn continue_notifying(&mut self, cx: &mut Context) {
-        let Dependents { backlog, backlog_by_age, .. } = &mut self.dependents;
-        let oldest = backlog_by_age.pop_first().and_then(|at| backlog.remove(backlog.slot(&at)?));
-        if backlog.is_empty() {
-            cx.jobs.remove(Job::Dependents);
-        }
-        oldest.into_iter().for_each(|ended| self.notify(ended, cx));
-    }
-
-    /// In the copy of a queue: what stays in the old space counts as cancelled.
-    pub(crate) fn cut_ties(&mut self, cx: &mut Context) {
-        if !cx.has(Feature::ItemGroups) {
-            return;
-        }
-        let is_awaited =
-            |slots: &BTreeSet<Slot<Item>>| slots.iter().any(|slot| !self.item_row(*slot).waits_for().is_empty());
-        let missing =
-            self.dependents.items.iter().filter(|(id, slots)| self.items.slot(id).is_none() && is_awaited(slots));
-        for id in missing.map(|(id, _)| *id).collect::<Vec<_>>() {
-            self.dependents.notify_later(id, true, cx);
-        }
-    }
-
     fn notify(&mut self, EndedDependency { at, id, has_failed }: EndedDependency, cx: &mut Context) {
         self.change_held(id, None, at, cx, |_, held| held.end(id, has_failed));
         if !has_failed && cx.has(Feature::VerifiedDependencies) {
@@ -260,5 +236,29 @@ impl Queues {
                 self.place_channel(channel, limiter);
             }
         }
+    }
+}
+
+/// Handles the oldest ending that an earlier entry had no time for.
+pub(in crate::queue) fn continue_notifying(queues: &mut Queues, cx: &mut Context) {
+    let Dependents { backlog, backlog_by_age, .. } = &mut queues.dependents;
+    let oldest = backlog_by_age.pop_first().and_then(|at| backlog.remove(backlog.slot(&at)?));
+    if backlog.is_empty() {
+        cx.jobs.remove(Job::Dependents);
+    }
+    oldest.into_iter().for_each(|ended| queues.notify(ended, cx));
+}
+
+/// In the copy of a queue: what stays in the old space counts as cancelled.
+pub(in crate::queue) fn cut_ties(queues: &mut Queues, cx: &mut Context) {
+    if !cx.has(Feature::ItemGroups) {
+        return;
+    }
+    let is_awaited =
+        |slots: &BTreeSet<Slot<Item>>| slots.iter().any(|slot| !queues.item_row(*slot).waits_for().is_empty());
+    let missing =
+        queues.dependents.items.iter().filter(|(id, slots)| queues.items.slot(id).is_none() && is_awaited(slots));
+    for id in missing.map(|(id, _)| *id).collect::<Vec<_>>() {
+        queues.dependents.notify_later(id, true, cx);
     }
 }
