@@ -79,6 +79,9 @@ const TEST_FEATURES: &[&str] = &["bugs", "visits", "sim"];
 /// Longest file. Split longer ones.
 const MAX_LINES: usize = 600;
 
+/// Where `Queues` may have methods. The check for import cycles does not see method calls: see ADR 30.
+const QUEUES_METHODS: &[&str] = &["crates/core/src/queue/state/", "crates/core/src/queue/facade.rs"];
+
 pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     let metadata = metadata(root)?;
     let mut faults = arrows(&metadata);
@@ -212,6 +215,10 @@ fn file_faults(root: &Path, file: &Path) -> anyhow::Result<Vec<String>> {
     let lines = text.lines().count();
     if lines > MAX_LINES {
         faults.push(format!("{shown}: {lines} lines, but at most {MAX_LINES} are allowed; split the file"));
+    }
+    let has_queues_methods = shown_in(&shown, "willow-core") && text.contains("\nimpl Queues {");
+    if has_queues_methods && !QUEUES_METHODS.iter().any(|place| shown.starts_with(place)) {
+        faults.push(format!("{shown}: methods of `Queues`; write functions that take the parts that they need"));
     }
     let is_pure = PURE.iter().any(|name| shown_in(&shown, name));
     for (number, line) in text.lines().enumerate() {
