@@ -157,36 +157,28 @@ impl Answer for QueryHistory {
         let limit = query.page_limit();
         let HistorySearch { before, after, found, count, draw, unknown_keys, positions } = search;
         let is_part = positions.is_some();
-        let is_complete = read_history(
-            queues.state(queue),
-            &queues.histories,
-            queue,
-            query,
-            before,
-            lookup.rows,
-            |entry, is_match| {
-                unknown_keys.iter_mut().for_each(|keys| keys.retain(|key| entry.value(key).is_none()));
-                let Some(position) = position(query, entry, is_part).filter(|_| is_match) else {
-                    return ControlFlow::Continue(());
-                };
-                *count += 1;
-                if let Some(draw) = draw {
-                    draw.sample(found, limit, *count, || (position, entry.clone()));
-                    return ControlFlow::Continue(());
+        let visit = |entry: &HistoryEntry, is_match: bool| {
+            unknown_keys.iter_mut().for_each(|keys| keys.retain(|key| entry.value(key).is_none()));
+            let Some(position) = position(query, entry, is_part).filter(|_| is_match) else {
+                return ControlFlow::Continue(());
+            };
+            *count += 1;
+            if let Some(draw) = draw {
+                draw.sample(found, limit, *count, || (position, entry.clone()));
+                return ControlFlow::Continue(());
+            }
+            // Without an order, the entries come in the order of the page.
+            let is_full = query.order_by.is_empty() && !is_part && found.len() > limit;
+            if !is_full && after.as_ref().is_none_or(|after| position.compare(after, &query.order_by).is_gt()) {
+                found.push((position, entry.clone()));
+                if found.len() > 2 * limit + 1 {
+                    sort(found, query);
+                    found.truncate(limit + 1);
                 }
-                // Without an order, the entries come in the order of the page.
-                let is_full = query.order_by.is_empty() && !is_part && found.len() > limit;
-                if !is_full && after.as_ref().is_none_or(|after| position.compare(after, &query.order_by).is_gt()) {
-                    found.push((position, entry.clone()));
-                    if found.len() > 2 * limit + 1 {
-                        sort(found, query);
-                        found.truncate(limit + 1);
-                    }
-                }
-                if is_full && !query.count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
-            },
-        );
-        if !is_complete {
+            }
+            if is_full && !query.count { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        };
+        if !read_history(queues.state(queue), &queues.histories, queue, query, before, lookup.rows, visit) {
             return Ok(Step::Continue);
         }
         match draw {
