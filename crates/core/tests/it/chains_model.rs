@@ -15,6 +15,7 @@ use crate::support;
 use crate::support::{
     Logged, check_replay_and_restore, kv,
     queue::{Bench, config, dequeue, item, of},
+    recording,
 };
 
 const PROGRAMS: usize = 4;
@@ -174,6 +175,13 @@ impl World {
     fn logged(&mut self) -> &mut Logged {
         &mut self.bench.logged
     }
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let mut world = World::new();
+    recording::play(seed, recording::STEPS, &step(), |(program, step)| world.step(*program, step, true));
+    world.bench.logged.log
 }
 
 proptest! {

@@ -10,7 +10,7 @@ use willow_core::{
 };
 use willow_model::{Id, Revision, visits};
 
-use crate::support::{Logged, check_replay_and_restore, kv};
+use crate::support::{Logged, check_replay_and_restore, kv, recording};
 
 const LOCKS: usize = 4;
 const TTL_MS: u64 = 1000;
@@ -391,6 +391,13 @@ impl Run {
             assert_eq!(view.waiting as usize, waiting);
         }
     }
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let mut run = Run { logged: Logged::with_version(LogVersion::NEWEST), naive: Naive::default() };
+    recording::play(seed, recording::STEPS, &op(), |op| run.step(op));
+    run.logged.log
 }
 
 proptest! {

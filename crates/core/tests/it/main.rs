@@ -19,6 +19,7 @@ mod machine;
 mod queue;
 mod reads;
 mod recorded;
+mod recorded_runs;
 mod repeats;
 mod replay;
 mod reserved_keys;

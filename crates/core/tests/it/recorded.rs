@@ -118,7 +118,8 @@ fn failure_28_recordings_of_all_releases_give_the_same_state() {
         fs::write(&current, bytes).expect("it is written");
     }
     let files = fs::read_dir(&folder).expect("there are recordings");
-    let mut versions: Vec<_> = files.map(|file| file.expect("it can be read").path()).collect();
+    let paths = files.map(|file| file.expect("it can be read").path());
+    let mut versions: Vec<_> = paths.filter(|path| path.is_file()).collect();
     versions.sort();
     for version in &versions {
         let bytes = fs::read(version).expect("it can be read");

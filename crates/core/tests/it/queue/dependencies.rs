@@ -16,6 +16,7 @@ use willow_query::Query;
 use crate::support::{
     Logged, check_replay_and_restore, kv,
     queue::{Bench, config, dequeue, item, q, updatable},
+    recording,
 };
 
 const CHANNELS: usize = 4;
@@ -185,6 +186,13 @@ impl Run {
             assert!(!is_given_up || (!ignores_failures && !others.is_empty()), "it waited for nothing: {letter:?}");
         }
     }
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let mut run = Run { bench: bench(), after: BTreeMap::new(), running: vec![], ended: BTreeSet::new() };
+    recording::play(seed, recording::STEPS, &op(), |op| run.step(op));
+    run.bench.logged.log
 }
 
 proptest! {

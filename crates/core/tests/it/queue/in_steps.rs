@@ -15,6 +15,7 @@ use willow_query::{Direction, Missing, OrderBy, Query};
 use crate::support::{
     check_replay_and_restore,
     queue::{Bench, LEASE_MS, config, dequeue, item, of, q, with},
+    recording,
 };
 
 const QUERIES: [&str; 6] =
@@ -208,6 +209,13 @@ impl Run {
             assert!(!is_missed, "somebody waits for what is there: {explained:?}");
         }
     }
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let mut run = Run::new();
+    recording::play(seed, recording::STEPS, &op(), |op| run.step(op));
+    run.bench.logged.log
 }
 
 proptest! {

@@ -48,7 +48,7 @@ use proptest::test_runner::Config;
 use willow_core::{Feature, LogVersion, queue::Settling};
 use willow_model::bugs::{self, Bug};
 
-use crate::support::check_replay_and_restore;
+use crate::support::{check_replay_and_restore, recording};
 use ops::{Op, Take, TakeMode, draw, draw_any};
 use state::Model;
 
@@ -77,6 +77,19 @@ fn checked_run(ops: &[Op]) -> Model {
     }
     let lines: Vec<String> = ops.iter().map(|op| format!("  {op:?}")).collect();
     panic!("{broken}\n{}", lines.join("\n"));
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let last = recording::version_at(usize::MAX).expect("a log is being generated");
+    let mut model = Model::new(last);
+    for op in [seed, !seed].into_iter().flat_map(|seed| draw_any(seed, last.has(Feature::ItemGroups))) {
+        if model.groups.is_empty() {
+            model.create_groups();
+        }
+        recording::attempt(|| model.step(&op));
+    }
+    model.bench.logged.log
 }
 
 #[test]

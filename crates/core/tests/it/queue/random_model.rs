@@ -23,7 +23,7 @@ use willow_core::{
 use willow_model::{Id, Kind, Revision, Value, visits};
 use willow_query::Query;
 
-use crate::support::{Logged, check_replay_and_restore, kv, pattern};
+use crate::support::{Logged, check_replay_and_restore, kv, pattern, recording};
 
 const LEASE_MS: u64 = 1000;
 /// The delay after the first failure. It doubles up to the maximum.
@@ -546,6 +546,15 @@ impl Run {
     fn is_there(&self, channel: Channel) -> bool {
         self.items.iter().any(|item| item.channel == channel) || self.tainted.get(&channel) == Some(&true)
     }
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let version = recording::version_at(0).expect("a log is being generated");
+    let mut run =
+        Run::new(version.0, version.has(Feature::HeavyItems).then_some(1 + u32::from(seed.is_multiple_of(2))));
+    recording::play(seed, recording::STEPS, &op(), |op| run.step(op));
+    run.logged.log
 }
 
 proptest! {

@@ -15,6 +15,7 @@ use crate::support;
 use crate::support::{
     Logged, check_replay_and_restore,
     queue::{Bench, config, dequeue, item, of, options, q},
+    recording,
 };
 
 const LIMIT: usize = 3;
@@ -202,6 +203,13 @@ impl Run {
 
 fn is_own(key_values: &willow_model::KeyValues) -> bool {
     key_values.get("team").and_then(|team| team.as_str().map(|team| team == TEAMS[0])) == Some(true)
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let mut run = Run::new(seed as usize % (LIMIT + 1));
+    recording::play(seed, recording::STEPS, &op(), |op| run.step(op));
+    run.bench.logged.log
 }
 
 proptest! {

@@ -11,6 +11,7 @@ use willow_model::Key;
 use crate::support::{
     check_replay_and_restore, kv,
     queue::{Bench, config, data, dequeue, item, with},
+    recording,
 };
 
 const WORKERS: usize = 4;
@@ -131,6 +132,37 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
     })
 }
 
+/// A check and an increment of one unit under `api=llm`.
+fn light_requests() -> [Command; 2] {
+    let (key_values, (hold_ttl_ms, wait_ms, owner, within, costs)) = (kv("api=llm"), Default::default());
+    let entries = vec![CheckEntry { key_values: key_values.clone(), amount: 1, costs: Default::default() }];
+    let check = Check { entries, bound: WindowBound { max_bytes: u64::MAX, fails_open: false } };
+    let increment = Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner, within, costs };
+    [check.into(), increment.into()]
+}
+
+/// The log of a random run, for [`crate::recorded_runs`].
+pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
+    let scenario = scenarios().nth(seed as usize % scenarios().count()).expect("it is in range");
+    let mut bench = with_limit(LogVersion::NEWEST, 4);
+    bench.rule_with("llm", "api=llm", Limit::new(Some(6), Some(2_000)));
+    let (mut running, mut waiting, mut random) = (Vec::new(), 0, seed);
+    let [check, increment] = light_requests();
+    recording::play(seed, recording::STEPS, &(0..12, 0..TENANTS, 1..5_u32), |&(kind, tenant, weight)| match kind {
+        0..3 => {
+            let api = if tenant % 2 == 0 { "llm" } else { "other" };
+            let new = item(&format!("pool=db api={api} tenant=t{tenant}"), "");
+            bench.enqueue(with(new, |options| options.weight = Some(weight)));
+        }
+        3..5 => scenario.use_idle_workers(&mut bench, &mut running, &mut waiting),
+        5..8 if !running.is_empty() => drop(finish_one(&mut bench, &mut running, &mut random)),
+        8 => drop(bench.apply(check.clone())),
+        9 => drop(bench.apply(increment.clone())),
+        _ => bench.logged.pass(200 * u64::from(weight)),
+    });
+    bench.logged.log
+}
+
 #[test]
 fn a_heavy_item_starves_in_no_order() {
     let late = |version| -> Vec<_> {
@@ -178,10 +210,7 @@ fn tenants_of_all_weights_get_their_turns() {
 
 #[test]
 fn a_trickle_of_checks_or_increments_does_not_starve_a_heavy_item() {
-    let (key_values, (hold_ttl_ms, wait_ms, owner, within, costs)) = (kv("api=llm"), Default::default());
-    let entries = vec![CheckEntry { key_values: key_values.clone(), amount: 1, costs: Default::default() }];
-    let check = Check { entries, bound: WindowBound { max_bytes: u64::MAX, fails_open: false } };
-    let increment = Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner, within, costs };
+    let [check, increment] = light_requests();
     let starts = |version, light: Command| {
         let mut bench = with_limit(version, 1);
         bench.rule_with("llm", "api=llm", Limit::new(Some(10), Some(2_000)));
@@ -196,6 +225,6 @@ fn a_trickle_of_checks_or_increments_does_not_starve_a_heavy_item() {
         check_replay_and_restore(&mut bench.logged, 0);
         !bench.handed().is_empty()
     };
-    assert!(starts(LogVersion::NEWEST, check.into()) && starts(LogVersion::NEWEST, increment.clone().into()));
-    assert!(!starts(LogVersion(16), increment.into()));
+    assert!(starts(LogVersion::NEWEST, check) && starts(LogVersion::NEWEST, increment.clone()));
+    assert!(!starts(LogVersion(16), increment));
 }

@@ -24,7 +24,7 @@ use std::{
 
 use willow_core::{Batch, LogVersion, WaiterId};
 
-use crate::support::{Logged, check_replay_and_restore};
+use crate::support::{Logged, check_replay_and_restore, recording};
 
 const RULE: &str = "----";
 
@@ -127,7 +127,22 @@ pub(crate) fn run_folder<V: Vocabulary>(folder: &str, vocabulary: &mut dyn FnMut
     }
 }
 
-fn files(folder: &str) -> Vec<PathBuf> {
+/// The log of a script, followed by random commands from it, for [`crate::recorded_runs`].
+pub(crate) fn random_log<V: Vocabulary + Default>(file: &Path, seed: u64) -> Vec<Batch> {
+    let golden = fs::read_to_string(file).expect("a readable script");
+    let input = golden.trim().split("\n\n").flat_map(|block| block.lines().take_while(|line| *line != RULE));
+    let lines: Vec<&str> = input.filter(|line| !line.starts_with('#')).collect();
+    let (mut vocabulary, mut logged) = (V::default(), Logged::with_version(LogVersion::NEWEST));
+    let mut run = |line: &str| drop(run_block(line, &mut vocabulary, &mut logged));
+    for line in &lines {
+        recording::attempt(|| run(line));
+    }
+    recording::play(seed, lines.len() / 2, &(0..lines.len()), |at| run(lines[*at]));
+    logged.log
+}
+
+/// The scripts in a folder.
+pub(crate) fn files(folder: &str) -> Vec<PathBuf> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts").join(folder);
     let mut files: Vec<_> =
         fs::read_dir(&folder).expect("the folder is there").map(|entry| entry.expect("readable").path()).collect();

@@ -3,6 +3,7 @@
 
 pub(crate) mod isolation;
 pub(crate) mod queue;
+pub(crate) mod recording;
 
 use std::collections::BTreeMap;
 
@@ -81,6 +82,7 @@ impl Logged {
 
     /// Applies one command with a request id.
     pub(crate) fn apply_with(&mut self, request_id: Option<&str>, command: Command) -> Reply {
+        let command = self.admit(command)?;
         // A Weyl sequence. It is good enough for ids, and the same in every run.
         self.entropy = self.entropy.wrapping_add(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
         // Like a node, gives every command that may grant something an id.

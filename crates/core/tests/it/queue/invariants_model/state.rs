@@ -274,8 +274,9 @@ impl Model {
         self.read(GetFinishedItem { queue: selector(self.known[&item].channel.queue), item, within: Filter::all() })
     }
 
+    /// Whether the log has the features from [`Feature::Cost`] on.
     pub(super) fn is_newest(&self) -> bool {
-        self.bench.logged.machine.version() == LogVersion::NEWEST
+        self.bench.logged.machine.version().has(willow_core::Feature::ItemGroups)
     }
 
     pub(super) fn view(&self, item: Id) -> Option<&ItemView> {

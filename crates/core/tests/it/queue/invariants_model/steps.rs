@@ -23,7 +23,7 @@ impl Model {
         model.finish().map(|()| model)
     }
 
-    fn step(&mut self, op: &Op) -> Checked {
+    pub(super) fn step(&mut self, op: &Op) -> Checked {
         self.act(op)?;
         self.observe()
     }

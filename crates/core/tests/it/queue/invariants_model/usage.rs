@@ -12,7 +12,7 @@
 use std::collections::BTreeMap;
 
 use willow_core::{
-    LogVersion, WaiterId,
+    Feature, Refusal, WaiterId,
     limiter::{Costs, CreateOverride, CreateRule, Limit, RuleMode, Selector},
 };
 use willow_model::{Id, limits::WEIGHT_UNIT};
@@ -69,7 +69,7 @@ impl Limits {
             anchor: None,
             unit: None,
         };
-        if bench.logged.machine.version() == LogVersion::NEWEST {
+        if bench.logged.machine.version().has(Feature::NamedCosts) {
             for (name, keys, per_ms) in [("tokens", "c=*", Some(WINDOW_MS)), ("memory", "pool=p", None)] {
                 let (name, key_values, limit) = (name.into(), pattern(keys), Limit::new(Some(tokens), per_ms));
                 bench.logged.call(CreateRule {
@@ -82,7 +82,6 @@ impl Limits {
                 });
             }
         }
-        bench.apply(quota).expect("a new rule");
         let (rule, key_values) = (Selector::Name("pool".into()), pattern("c=0"));
         let share = CreateOverride {
             rule,
@@ -92,7 +91,10 @@ impl Limits {
             guarantee: Some(1),
             anchor: None,
         };
-        bench.apply(share).expect("a new share");
+        // A run that is recorded for an old version goes without them.
+        for reply in [bench.apply(quota), bench.apply(share)] {
+            assert!(matches!(reply, Ok(_) | Err(Refusal::NodeTooOld { .. })), "{reply:?}");
+        }
         bench.logged.finish_jobs();
         Self {
             concurrency,
