@@ -33,7 +33,8 @@ fn read(path: &Path) -> Vec<Run> {
 }
 
 /// Earlier builds disagree on a fair dequeue in a log of version 2 or 3, so no build can match all of them. The name of its cursor
-/// is a hash of its query. Builds before version 4 hashed the fixed layout, and later ones hash the growing layout in every version.
+/// is a hash of its query. Builds before version 4 hashed the fixed layout, as this one does. The later recorded builds
+/// hashed the growing one.
 fn is_known_difference(build: u32, command: &Command, version: LogVersion) -> bool {
     let dequeue = match command.itself() {
         Command::Queue(queue::Command::Dequeue(dequeue)) => Some(dequeue),
@@ -41,7 +42,7 @@ fn is_known_difference(build: u32, command: &Command, version: LogVersion) -> bo
         _ => None,
     };
     let is_fair = dequeue.is_some_and(|dequeue| matches!(dequeue.order, queue::Order::Fair(_)));
-    is_fair && !version.has(Feature::GrowingStructs) && !LogVersion(build).has(Feature::GrowingStructs)
+    is_fair && !version.has(Feature::GrowingStructs) && LogVersion(build).has(Feature::GrowingStructs)
 }
 
 #[test]

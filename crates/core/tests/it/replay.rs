@@ -45,7 +45,7 @@ fn digest_after_searches() -> String {
 /// If you change this digest, also run the test with `--release`.
 #[test]
 fn every_build_gets_the_same_state_from_a_log() {
-    const DIGEST: &str = "978a6ecdcad15d00984a1c821c0d1b6a907d348496e888b426cdf6bb4021ca77";
+    const DIGEST: &str = "77e7015382f13b1ca40b38bf9d92254245c3111e99672b05964872461d801bdf";
     assert_eq!(digest_after_searches(), DIGEST);
     // The log shows it if a build has other bounds.
     visits::use_small_bounds(true);

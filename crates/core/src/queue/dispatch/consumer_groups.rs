@@ -274,7 +274,12 @@ impl Group {
 
 /// Equal for all dequeues that want the same.
 pub(in crate::queue) fn key(dequeue: &Dequeue) -> Vec<u8> {
-    willow_encoding::to_vec(Layout::Growing, &(channel_query(dequeue), &dequeue.tolerations))
+    key_in(Layout::Growing, dequeue)
+}
+
+/// [`key`] in this layout. The name of a cursor is stored, so it uses the layout of the log.
+pub(in crate::queue) fn key_in(layout: Layout, dequeue: &Dequeue) -> Vec<u8> {
+    willow_encoding::to_vec(layout, &(channel_query(dequeue), &dequeue.tolerations))
 }
 
 /// Terms such that every match of the filter has at least one of them. Empty if the filter has no suitable equalities.

@@ -186,8 +186,13 @@ fn first_in_turn(
 /// The cursors of an order that is fair by this key. Consumers that want different things have cursors of their
 /// own. Otherwise, the worker for mac could take all turns of a value, and no worker would ever do its work for linux. A new
 /// kind of consumer starts where the last one was, whatever that wanted.
-pub(in crate::queue) fn cursor_names(queue: [u8; 8], key: &Key, dequeue: &Dequeue) -> [CursorName; 2] {
-    let wanted = blake3::hash(&consumer_groups::key(dequeue));
+pub(in crate::queue) fn cursor_names(
+    queue: [u8; 8],
+    key: &Key,
+    dequeue: &Dequeue,
+    version: crate::LogVersion,
+) -> [CursorName; 2] {
+    let wanted = blake3::hash(&consumer_groups::key_in(version.layout(), dequeue));
     let own = [&queue, &wanted.as_bytes()[..16]].concat();
     let common = [&queue[..], b"fair"].concat();
     [CursorName::new(&own, key), CursorName::new(&common, key)]

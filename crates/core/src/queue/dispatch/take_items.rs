@@ -276,7 +276,7 @@ fn cursor_names(
             vec![shared.for_conditions(&wanted.as_bytes()[..16]), shared]
         }
         Order::RoundRobin { cursor } => vec![CursorName::new(&queue, cursor)],
-        Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue).into(),
+        Order::Fair(fair) => fair_search::cursor_names(queue, &fair.key, dequeue, cx.version).into(),
         Order::Oldest | Order::Priority | Order::Random | Order::LongestIdle | Order::By(_) => vec![],
     }
 }
