@@ -44,22 +44,12 @@ fn measure() -> BTreeSet<Pair> {
 fn tables() -> String {
     let (count, met) = (pairs(Feature::ALL).count(), pairs(Feature::ALL).count() - EXCEPTIONS.len());
     let features = Feature::ALL.len();
-    let mut text = format!(
-        "\nThe {features} features form {count} pairs. {met} of them meet in the model, and are marked `x`.\n\
-         Each code names the row to its left and the column below it.\n\n```text\n"
-    );
-    for (row, later) in Feature::ALL.iter().enumerate() {
-        let cell =
-            |earlier: &Feature| exception((*earlier, *later)).map_or_else(|| "x".to_owned(), |at| (at + 1).to_string());
-        let cells: String = Feature::ALL[..row].iter().map(|earlier| format!("{:<3}", cell(earlier))).collect();
-        writeln!(text, "{cells}{}", later.legend()[0]).expect("a string grows");
-    }
-    text += "```\n\n";
+    let mut text = format!("\nThe {features} features form {count} pairs, and {met} of them meet in the model.\n\n");
     for (at, ((one, other), reason)) in EXCEPTIONS.iter().enumerate() {
-        writeln!(text, "{}. {} and {}: {reason}", at + 1, one.legend()[1], other.legend()[1]).expect("a string grows");
+        writeln!(text, "{}. {} and {}: {reason}", at + 1, one.legend()[0], other.legend()[0]).expect("a string grows");
     }
     text += if EXCEPTIONS.is_empty() { "" } else { "\n" };
-    text += "## Legend\n\n| Code | Feature | Counts only if the item |\n|---|---|---|\n";
+    text += "## Legend\n\n| Feature | Counts only if the item |\n|---|---|\n";
     Feature::ALL.iter().fold(text, |text, feature| format!("{text}| {} |\n", feature.legend().join(" | ")))
 }
 

@@ -1,7 +1,7 @@
 //! The features of the model, and what counts as an effect of each on an item.
 
 macro_rules! features {
-    ($($variant:ident $code:literal $name:literal $effect:literal,)+) => {
+    ($($variant:ident $name:literal $effect:literal,)+) => {
         #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
         pub(super) enum Feature {
             $($variant,)+
@@ -10,10 +10,10 @@ macro_rules! features {
         impl Feature {
             pub(super) const ALL: &[Self] = &[$(Self::$variant,)+];
 
-            /// Its row in the legend: an abbreviation, its name, and what must have happened to an item.
-            pub(super) const fn legend(self) -> [&'static str; 3] {
+            /// Its row in the legend: its name, and what must have happened to an item.
+            pub(super) const fn legend(self) -> [&'static str; 2] {
                 match self {
-                    $(Self::$variant => [$code, $name, $effect],)+
+                    $(Self::$variant => [$name, $effect],)+
                 }
             }
         }
@@ -21,48 +21,48 @@ macro_rules! features {
 }
 
 features! {
-    Dependency "De" "dependencies" "had to wait for another item",
-    StrictOrder "St" "strict order" "was in strict order together with another item of its channel",
-    Priority "Pr" "priorities" "overtook an older item because of its priority, or was overtaken",
-    Weight "We" "weights" "started with a weight above 1, or was heavier than a limit",
-    Delay "Dl" "delays" "was delayed by its producer",
-    Expiry "Ex" "expiry" "was dead-lettered because it expired",
-    Update "Up" "updatable items" "got newer data, or was superseded",
-    Debounce "Db" "debouncing" "was postponed by newer data",
-    IdempotencyKey "Id" "idempotency keys" "was the reason why an enqueue with its key added nothing",
-    OncePer "On" "`once_per`" "was the reason why an enqueue in its period added nothing",
-    Source "So" "sources" "was sent again or resolved, and its receipt was found",
-    Schedule "Sc" "schedules" "was enqueued or updated by a schedule",
-    Backlog "Ba" "backlog limits" "counted against a backlog limit or `max_items` that rejected an enqueue",
-    Drain "Dr" "drain" "was in a draining channel that rejected an enqueue",
-    FairOrder "Fa" "fair and round-robin order" "overtook an older item in such an order, or was overtaken",
-    Prefetch "Pf" "prefetch" "was returned unstarted, or its delivery was revoked",
-    Retry "Rt" "retries" "was scheduled for another attempt after a `nack`",
-    Crash "Cr" "worker crashes" "lost its lease",
-    Repeat "Rp" "repeats" "was acknowledged, and returned to the queue to run again",
-    Result "Rs" "results" "ended with an output that its producer read",
-    Limit "Li" "concurrency limits" "was withheld from a worker by the limit",
-    RateLimit "Ra" "rate limits" "was withheld from a worker by the rate limit",
-    Override "Ov" "overrides" "was withheld from a worker by an override",
-    Share "Sh" "shares" "was preempted, or waited in the share for which other work was preempted",
-    Hold "Ho" "holds and counters" "would have fitted under its limit without them",
-    SecondQueue "Sq" "a second queue" "would have fitted under its limit without the items of the other queue",
-    Pause "Pa" "pauses" "was withheld from a worker by a pause",
-    Taint "Ta" "taints" "was withheld from a worker by a taint",
-    Reschedule "Re" "front, run-now, change" "was changed by one of these commands",
-    Redrive "Rd" "redrive" "returned from the dead letters, with or without corrected data",
-    Cancel "Ca" "cancel, purge" "was cancelled or purged, or its channel was deleted",
-    Isolation "Is" "isolation" "was in its queue when the queue was isolated",
-    Cost "Co" "costs" "started with a cost, or was withheld by a rule with a unit",
-    Usage "Us" "reported usage" "used more or less than its estimate",
-    Timeout "To" "maximum runtimes" "timed out",
-    Snooze "Sn" "snooze" "was snoozed",
-    TimedPause "Tp" "timed pauses" "was withheld from a worker by such a pause",
-    Group "Gr" "item groups" "ended, and was counted by its group",
-    FanIn "Fi" "waiting for a group" "had to wait for a group",
-    CrossQueue "Cq" "dependencies across queues" "had to wait for an item of the other queue",
-    Checkpoint "Cp" "checkpoints" "was delivered with the checkpoint of an earlier attempt",
-    Batch "Bt" "batches" "was collected for a batch",
+    Dependency "dependencies" "had to wait for another item",
+    StrictOrder "strict order" "was in strict order together with another item of its channel",
+    Priority "priorities" "overtook an older item because of its priority, or was overtaken",
+    Weight "weights" "started with a weight above 1, or was heavier than a limit",
+    Delay "delays" "was delayed by its producer",
+    Expiry "expiry" "was dead-lettered because it expired",
+    Update "updatable items" "got newer data, or was superseded",
+    Debounce "debouncing" "was postponed by newer data",
+    IdempotencyKey "idempotency keys" "was the reason why an enqueue with its key added nothing",
+    OncePer "`once_per`" "was the reason why an enqueue in its period added nothing",
+    Source "sources" "was sent again or resolved, and its receipt was found",
+    Schedule "schedules" "was enqueued or updated by a schedule",
+    Backlog "backlog limits" "counted against a backlog limit or `max_items` that rejected an enqueue",
+    Drain "drain" "was in a draining channel that rejected an enqueue",
+    FairOrder "fair and round-robin order" "overtook an older item in such an order, or was overtaken",
+    Prefetch "prefetch" "was returned unstarted, or its delivery was revoked",
+    Retry "retries" "was scheduled for another attempt after a `nack`",
+    Crash "worker crashes" "lost its lease",
+    Repeat "repeats" "was acknowledged, and returned to the queue to run again",
+    Result "results" "ended with an output that its producer read",
+    Limit "concurrency limits" "was withheld from a worker by the limit",
+    RateLimit "rate limits" "was withheld from a worker by the rate limit",
+    Override "overrides" "was withheld from a worker by an override",
+    Share "shares" "was preempted, or waited in the share for which other work was preempted",
+    Hold "holds and counters" "would have fitted under its limit without them",
+    SecondQueue "a second queue" "would have fitted under its limit without the items of the other queue",
+    Pause "pauses" "was withheld from a worker by a pause",
+    Taint "taints" "was withheld from a worker by a taint",
+    Reschedule "front, run-now, change" "was changed by one of these commands",
+    Redrive "redrive" "returned from the dead letters, with or without corrected data",
+    Cancel "cancel, purge" "was cancelled or purged, or its channel was deleted",
+    Isolation "isolation" "was in its queue when the queue was isolated",
+    Cost "costs" "started with a cost, or was withheld by a rule with a unit",
+    Usage "reported usage" "used more or less than its estimate",
+    Timeout "maximum runtimes" "timed out",
+    Snooze "snooze" "was snoozed",
+    TimedPause "timed pauses" "was withheld from a worker by such a pause",
+    Group "item groups" "ended, and was counted by its group",
+    FanIn "waiting for a group" "had to wait for a group",
+    CrossQueue "dependencies across queues" "had to wait for an item of the other queue",
+    Checkpoint "checkpoints" "was delivered with the checkpoint of an earlier attempt",
+    Batch "batches" "was collected for a batch",
 }
 
 /// Two features, in the order of [`Feature::ALL`].
