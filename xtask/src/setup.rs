@@ -1,4 +1,4 @@
-//! Installs what the tasks need besides the Rust toolchain, from Debian's packages and PyPI.
+//! Installs what the tasks need besides the Rust toolchain, from Debian's packages, conda-forge and PyPI.
 
 use std::path::{Path, PathBuf};
 
@@ -28,11 +28,30 @@ pub(crate) fn nextest(sh: &Shell) -> anyhow::Result<()> {
         return Ok(());
     }
     eprintln!("installing cargo-nextest");
+    // To compile it takes minutes.
+    if nextest_from_conda_forge(sh).is_ok() {
+        return Ok(());
+    }
     // It waits for tests most of the time, so it does not have to be optimized, which would take minutes. The
     // self-update feature would add a TLS library.
     let features = ["--no-default-features", "--features", "default-no-update"];
     let install = cmd!(sh, "cargo install --debug --locked cargo-nextest {features...}");
     Ok(install.env("CARGO_PROFILE_DEV_DEBUG", "0").run()?)
+}
+
+/// Puts it where `cargo install` would. Fails without micromamba, or if the program does not run on this system.
+fn nextest_from_conda_forge(sh: &Shell) -> anyhow::Result<()> {
+    let folder = sh.create_temp_dir()?;
+    let (environment, home) = (folder.path().join("environment"), sh.var("CARGO_HOME")?);
+    let create =
+        cmd!(sh, "micromamba create --quiet --yes -p {environment} --override-channels -c conda-forge cargo-nextest");
+    create.quiet().run()?;
+    // Outside its environment, it needs the libraries of the system.
+    let program = folder.path().join("cargo-nextest");
+    sh.copy_file(environment.join("bin/cargo-nextest"), &program)?;
+    cmd!(sh, "{program} --version").quiet().ignore_stdout().run()?;
+    sh.copy_file(program, sh.create_dir(Path::new(&home).join("bin"))?)?;
+    Ok(cmd!(sh, "cargo nextest --version").quiet().ignore_stdout().run()?)
 }
 
 /// Installs the servers that benchmarks compare Willow with, unless they are installed already.
