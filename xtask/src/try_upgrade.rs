@@ -1,8 +1,13 @@
 //! Upgrades a cluster of an older version node by node, while programs of both versions use it.
 
-use std::{path::Path, process::Command};
+use std::{
+    path::Path,
+    process::Command,
+    sync::atomic::{AtomicBool, Ordering},
+    thread,
+};
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use willow_harness::Cluster;
 use xshell::Shell;
 
@@ -16,17 +21,38 @@ pub(crate) fn run(sh: &Shell, old: &Path) -> anyhow::Result<()> {
     let lock = ["lock", "acquire", "deploy=web", "--ttl", "1h", "--output", "json"];
     uses.call(&old, &lock)?;
     uses.check("all nodes are old")?;
-    for node in 0..uses.cluster.len() {
-        uses.upgrade(node, &new)?;
-        if node + 1 < uses.cluster.len() {
-            uses.upgrade(node, &old)?;
-            uses.upgrade(node, &new)?;
-        }
-    }
+    uses.call(&old, &["queue", "create", "load"])?;
+    let (servers, is_over) = (uses.cluster.urls(), AtomicBool::new(false));
+    let (servers, is_over) = (&servers, &is_over);
+    let enqueued = thread::scope(|scope| {
+        let loads = [&old, &new].map(|program| scope.spawn(move || load(program, servers, is_over)));
+        let upgraded = uses.upgrade_all(&old, &new);
+        is_over.store(true, Ordering::Relaxed);
+        let enqueued = loads.map(|load| load.join().expect("no panic")).into_iter().sum::<anyhow::Result<u64>>();
+        upgraded.and(enqueued)
+    })?;
+    let waiting = waiting(&new, servers, "load")?;
+    ensure!(waiting == enqueued, "{enqueued} items were enqueued under load, but {waiting} are waiting");
     let again = uses.call(&new, &lock);
     ensure!(again.is_err(), "somebody else has got the lock: {again:?}");
-    eprintln!("nothing was lost");
+    eprintln!("nothing was lost, and no call has failed in {enqueued} rounds of load");
     Ok(())
+}
+
+/// Runs `willow bench`, and enqueues an item, until the upgrade is over. Returns the number of these items.
+fn load(program: &Path, servers: &str, is_over: &AtomicBool) -> anyhow::Result<u64> {
+    let mut enqueued = 0;
+    while !is_over.load(Ordering::Relaxed) {
+        call(program, servers, &["bench", "lock", "counter", "queue", "--clients", "8", "--duration", "300ms"])?;
+        call(program, servers, &["item", "enqueue", "load", "n=1", "--data", "1"])?;
+        enqueued += 1;
+    }
+    Ok(enqueued)
+}
+
+fn waiting(program: &Path, server: &str, queue: &str) -> anyhow::Result<u64> {
+    let queue = call(program, server, &["queue", "get", queue, "--output", "json"])?;
+    serde_json::from_str::<serde_json::Value>(&queue)?["counts"]["waiting"].as_u64().context(queue)
 }
 
 struct Uses<'a> {
@@ -36,6 +62,18 @@ struct Uses<'a> {
 }
 
 impl Uses<'_> {
+    /// Each node but the last is also rolled back once.
+    fn upgrade_all(&mut self, old: &Path, new: &Path) -> anyhow::Result<()> {
+        for node in 0..self.cluster.len() {
+            self.upgrade(node, new)?;
+            if node + 1 < self.cluster.len() {
+                self.upgrade(node, old)?;
+                self.upgrade(node, new)?;
+            }
+        }
+        Ok(())
+    }
+
     fn upgrade(&mut self, node: usize, program: &Path) -> anyhow::Result<()> {
         self.cluster.node(node).run_instead(program)?;
         self.cluster.wait_until_complete()?;
@@ -50,9 +88,8 @@ impl Uses<'_> {
                 self.items += 1;
                 let number = format!("n={}", self.items);
                 call(program, &self.cluster.url(node), &["item", "enqueue", "upgrades", &number, "--data", "1"])?;
-                let queue = call(program, &self.cluster.url(node), &["queue", "get", "upgrades", "--output", "json"])?;
-                let waiting = serde_json::from_str::<serde_json::Value>(&queue)?["counts"]["waiting"].as_u64();
-                ensure!(waiting == Some(self.items), "there must be {} items: {queue}", self.items);
+                let waiting = waiting(program, &self.cluster.url(node), "upgrades")?;
+                ensure!(waiting == self.items, "there must be {} items, but there are {waiting}", self.items);
             }
         }
         Ok(())
