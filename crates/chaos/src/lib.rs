@@ -43,7 +43,7 @@ use clap::ValueEnum as _;
 use indicatif::ProgressBar;
 use tokio::task::JoinHandle;
 use willow_sim::{
-    check::{self, Found, Violation},
+    check::{self, Findings, Violation},
     history::History,
 };
 
@@ -297,11 +297,11 @@ impl Verdict {
     fn new(
         round: u32,
         history: History,
-        find: fn(&History) -> Found,
+        find: fn(&History) -> Findings,
         keeps: bool,
         folder: &Path,
     ) -> anyhow::Result<Self> {
-        let Found { violations, objects, undecided } = find(&history);
+        let Findings { violations, objects, undecided } = find(&history);
         if keeps && !violations.is_empty() {
             keep(folder, round, &history)?;
         }

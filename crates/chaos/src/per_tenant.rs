@@ -1,14 +1,14 @@
 //! Checks the history of a partitioned space.
 
 use willow_sim::{
-    check::{Found, per_tenant},
+    check::{Findings, per_tenant},
     history::History,
 };
 
 use crate::names::{TENANTS, tenant_of};
 
 /// Everything that is found in the history.
-pub(crate) fn find_all(history: &History) -> Found {
+pub(crate) fn find_all(history: &History) -> Findings {
     per_tenant::find_all(history, TENANTS, |name, tenant| tenant_of(name) == tenant)
 }
 

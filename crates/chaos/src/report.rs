@@ -95,8 +95,9 @@ impl Report {
                 self.lost += found;
             }
         }
-        let room = SHOWN.saturating_sub(self.violations.len());
-        self.violations.extend(violations.iter().take(room).map(|violation| format!("round {round}: {violation}")));
+        let remaining = SHOWN.saturating_sub(self.violations.len());
+        self.violations
+            .extend(violations.iter().take(remaining).map(|violation| format!("round {round}: {violation}")));
         self.undecided.0 += undecided.0;
         self.undecided.1 += undecided.1;
     }

@@ -303,7 +303,7 @@ fn batches(count: usize) {
     }
 }
 
-/// All channels wait for the same full bucket. Each ack makes room for the next dequeue.
+/// All channels wait for the same full bucket. Each ack frees capacity for the next dequeue.
 fn parked(count: usize) {
     let mut bench = Bench::new();
     bench.rule("r", &[("_willow_queue_name", "q")], 1);

@@ -112,7 +112,7 @@ pub(crate) struct Dedup {
     /// Bytes by client.
     bytes: BTreeMap<[u8; 8], usize>,
     /// The same requests by identity. Without access control, each client counts as one.
-    room: SharedCapacity<IdentityNumber, (u64, Slot<Record>), { limits::REQUEST_BYTES_STEP }>,
+    capacity: SharedCapacity<IdentityNumber, (u64, Slot<Record>), { limits::REQUEST_BYTES_STEP }>,
     all_bytes: usize,
     /// The waiting requests.
     waiting: BTreeMap<WaiterId, Slot<Record>>,
@@ -240,7 +240,7 @@ impl Dedup {
     pub(crate) fn free(&mut self, bytes: usize, version: LogVersion) {
         let left = self.all_bytes.saturating_sub(bytes);
         while self.all_bytes > left {
-            let of_largest = if version.has(Feature::FairEviction) { self.room.next_to_go(version) } else { None };
+            let of_largest = if version.has(Feature::FairEviction) { self.capacity.next_to_go(version) } else { None };
             let next = of_largest.map(|(_, slot)| slot).or_else(|| self.expiry.values().next().copied());
             let Some(slot) = next else { return };
             self.remove(slot);
@@ -288,7 +288,7 @@ impl Dedup {
         let (client, bytes) = (record.id.client, record.bytes());
         self.expiry.insert((record.expires_ms, record.number), slot);
         self.of_client.insert((client, record.number), slot);
-        self.room.insert(record.id.identity(), (record.number, slot), bytes);
+        self.capacity.insert(record.id.identity(), (record.number, slot), bytes);
         *self.bytes.entry(client).or_default() += bytes;
         self.all_bytes += bytes;
     }
@@ -303,7 +303,7 @@ impl Dedup {
         let (client, bytes) = (record.id.client, record.bytes());
         self.expiry.remove(&(record.expires_ms, record.number));
         self.of_client.remove(&(client, record.number));
-        self.room.remove(record.id.identity(), (record.number, slot), bytes);
+        self.capacity.remove(record.id.identity(), (record.number, slot), bytes);
         self.all_bytes -= bytes;
         if let Some(of_client) = self.bytes.get_mut(&client) {
             *of_client -= bytes;

@@ -1,8 +1,8 @@
 //! The journal of a space: who has changed its settings, and when. So every node can say this, also after a fail-over.
 //!
 //! ```text
-//!  command ─► Note: how is the thing set now? ─► applied ─► how is it set now? ─► Entry
-//!                                                   └─ refused, or nothing is different: no entry
+//!  command ─► Note: how is the resource set now? ─► applied ─► how is it set now? ─► Entry
+//!                                                      └─ refused, or nothing is different: no entry
 //! ```
 //! Only people and their scripts leave entries, such as those who change a rule or pause a queue. Normal work does not. Logs
 //! have a journal from version 2 on.
@@ -29,7 +29,7 @@ use crate::{
     types::queue_outcome::Removed,
 };
 
-pub use crate::types::journal::{Action, Kind, Settings, Thing};
+pub use crate::types::journal::{Action, Kind, ResourceRef, Settings};
 
 pub use query::QueryJournal;
 
@@ -42,12 +42,12 @@ pub struct Entry {
     pub at_ms: u64,
     /// The name of the identity. Without access control, it is the name that the caller gave, if any.
     pub by: Option<Box<str>>,
-    /// The kind of the thing.
+    /// The kind of the resource.
     pub kind: Kind,
     /// What was done with it.
     pub action: Action,
     /// What was changed.
-    pub thing: Thing,
+    pub thing: ResourceRef,
     /// Its settings before, as far as the change is about them.
     pub before: Option<Settings>,
     /// Its settings afterwards.
@@ -96,8 +96,8 @@ impl Entry {
         }
     }
 
-    /// Whether the entry stays longer than others, as long as it is the last one about its thing. This is what people look for.
-    /// There can be very many locks and channels, and deleted things, so these would push out the others.
+    /// Whether the entry stays longer than others, as long as it is the last one about its resource. This is what people look for.
+    /// There can be very many locks and channels, and deleted resources, so these would push out the others.
     fn is_kept_longer(&self) -> bool {
         self.action != Action::Deleted && !matches!(self.kind, Kind::Lock | Kind::Channel)
     }
@@ -119,7 +119,7 @@ pub struct Journal {
     by_number: BTreeMap<u64, Slot<Entry>>,
     last_of: BTreeMap<(Kind, Option<Id>), Slot<Entry>>,
     /// The identity that has the most loses its oldest entry first. Without access control, all callers count as one.
-    room: SharedCapacity<Option<IdentityNumber>, (bool, u64)>,
+    capacity: SharedCapacity<Option<IdentityNumber>, (bool, u64)>,
 }
 
 impl Journal {
@@ -129,8 +129,8 @@ impl Journal {
         // The newest entry is always there, because the space for it is made before. So no number comes twice.
         entry.number = self.by_number.last_key_value().map_or(1, |(last, _)| last + 1);
         let bytes = entry.bytes();
-        while self.room.len() >= limits::JOURNAL_ENTRIES || self.room.size() + bytes > limits::JOURNAL_BYTES {
-            let Some((_, oldest)) = self.room.next_to_go(Feature::FairEviction.since()) else { break };
+        while self.capacity.len() >= limits::JOURNAL_ENTRIES || self.capacity.size() + bytes > limits::JOURNAL_BYTES {
+            let Some((_, oldest)) = self.capacity.next_to_go(Feature::FairEviction.since()) else { break };
             self.remove(oldest);
         }
         if let Some(slot) = self.last_of.get(&entry.subject()).copied() {
@@ -154,7 +154,7 @@ impl Journal {
     fn link(&mut self, slot: Slot<Entry>) {
         let Some(entry) = self.entries.get(slot) else { return };
         self.by_number.insert(entry.number, slot);
-        self.room.insert(entry.identity, entry.age(), entry.bytes());
+        self.capacity.insert(entry.identity, entry.age(), entry.bytes());
         if entry.is_last {
             self.last_of.insert(entry.subject(), slot);
         }
@@ -163,7 +163,7 @@ impl Journal {
     fn unlink(&mut self, slot: Slot<Entry>) {
         let Some(entry) = self.entries.get(slot) else { return };
         self.by_number.remove(&entry.number);
-        self.room.remove(entry.identity, entry.age(), entry.bytes());
+        self.capacity.remove(entry.identity, entry.age(), entry.bytes());
         if entry.is_last {
             self.last_of.remove(&entry.subject());
         }
@@ -194,8 +194,8 @@ impl Journal {
             Selector::Id(id) => return [*id].into(),
             Selector::Name(name) => name,
         };
-        let things = self.before(None).map(|entry| &entry.thing);
-        let named = things.flat_map(|Thing { id, name: own, parent, .. }| {
+        let resources = self.before(None).map(|entry| &entry.thing);
+        let named = resources.flat_map(|ResourceRef { id, name: own, parent, .. }| {
             let parent = parent.as_ref().map(|(id, name)| (*id, name));
             [id.zip(own.as_ref()), parent].into_iter().flatten()
         });

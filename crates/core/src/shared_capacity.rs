@@ -122,33 +122,33 @@ mod tests {
 
     #[test]
     fn the_owner_with_the_most_loses_its_oldest() {
-        let mut room = SharedCapacity::<char, u64>::default();
-        assert_eq!(room.next_to_go(NEW), None);
+        let mut capacity = SharedCapacity::<char, u64>::default();
+        assert_eq!(capacity.next_to_go(NEW), None);
         for (owner, age) in [('a', 1), ('b', 2), ('b', 3), ('c', 4), ('b', 5)] {
-            room.insert(owner, age, 1);
+            capacity.insert(owner, age, 1);
         }
-        assert_eq!((room.next_to_go(NEW), room.len(), room.size()), (Some(2), 5, 5));
-        assert_eq!(room.next_to_go(LogVersion::FIRST), Some(1), "the oldest of all");
-        room.remove('b', 2, 1);
-        room.insert('c', 6, 7);
-        assert_eq!(room.next_to_go(NEW), Some(4), "the size counts, and not the number");
+        assert_eq!((capacity.next_to_go(NEW), capacity.len(), capacity.size()), (Some(2), 5, 5));
+        assert_eq!(capacity.next_to_go(LogVersion::FIRST), Some(1), "the oldest of all");
+        capacity.remove('b', 2, 1);
+        capacity.insert('c', 6, 7);
+        assert_eq!(capacity.next_to_go(NEW), Some(4), "the size counts, and not the number");
         for (owner, age, size) in [('a', 1, 1), ('b', 3, 1), ('c', 4, 1), ('b', 5, 1), ('c', 6, 7)] {
-            room.remove(owner, age, size);
+            capacity.remove(owner, age, size);
         }
-        assert_eq!(room, SharedCapacity::default());
+        assert_eq!(capacity, SharedCapacity::default());
     }
 
     #[test]
     fn small_owners_count_as_if_they_had_nothing() {
-        let mut room = SharedCapacity::<char, u64, 10>::default();
-        room.insert('a', 1, 9);
-        room.insert('b', 2, 5);
-        assert_eq!(room.next_to_go(NEW), None);
-        room.insert('b', 3, 5);
-        room.insert('a', 4, 2);
-        room.insert('a', 5, 8);
-        assert_eq!(room.next_to_go(NEW), Some(2), "both have one step, so the last owner counts as the largest");
-        room.insert('a', 6, 1);
-        assert_eq!(room.next_to_go(NEW), Some(1));
+        let mut capacity = SharedCapacity::<char, u64, 10>::default();
+        capacity.insert('a', 1, 9);
+        capacity.insert('b', 2, 5);
+        assert_eq!(capacity.next_to_go(NEW), None);
+        capacity.insert('b', 3, 5);
+        capacity.insert('a', 4, 2);
+        capacity.insert('a', 5, 8);
+        assert_eq!(capacity.next_to_go(NEW), Some(2), "both have one step, so the last owner counts as the largest");
+        capacity.insert('a', 6, 1);
+        assert_eq!(capacity.next_to_go(NEW), Some(1));
     }
 }

@@ -19,7 +19,7 @@ pub enum Bug {
     /// Limits: a rate limit uses fixed windows, so twice the limit can start around a window boundary.
     FixedWindow,
     /// Limits: work on borrowed capacity is never preempted.
-    LentRoomKept,
+    LentCapacityKept,
     /// Limits: a delivery whose lease expires does not release its capacity.
     SlotLeakedOnExpiry,
     /// Queue: a failed attempt overwrites newer data of the item with its own.
@@ -228,7 +228,7 @@ impl Bug {
         Self::RenewalForgotten,
         Self::LimitWithoutAmount,
         Self::FixedWindow,
-        Self::LentRoomKept,
+        Self::LentCapacityKept,
         Self::SlotLeakedOnExpiry,
         Self::StalePayloadOnNack,
         Self::StaleLeaseAccepted,

@@ -100,7 +100,7 @@ impl Payloads {
     }
 
     /// Waits if the disk is far behind the log.
-    pub(crate) async fn wait_for_room(self: &Arc<Self>) {
+    pub(crate) async fn wait_for_capacity(self: &Arc<Self>) {
         if self.is_flushing.load(Ordering::Relaxed) && self.store.unwritten_batches() >= MOST_UNWRITTEN_BATCHES {
             let payloads = Arc::clone(self);
             // `flush` reports an error. The payloads stay in memory then.

@@ -46,7 +46,7 @@ pub(crate) struct State {
     /// Groups that begin with a space of this one, as long as the catalogue does not know that they have a leader. Until
     /// then, no snapshot is written: the space may only be in the log. Not part of a snapshot.
     pub(crate) founding: BTreeSet<GroupId>,
-    /// The data of the machine was dropped, to make room for a snapshot: see [`Replica::unload`].
+    /// The data of the machine was dropped, to free memory for a snapshot: see [`Replica::unload`].
     pub(crate) is_unloaded: bool,
 }
 
@@ -323,7 +323,7 @@ impl Replica {
 
     /// Applies a batch and answers its callers. Returns whether a leader waits for a digest of the state after it.
     pub(crate) async fn apply_batch(&self, id: EntryId, proposal: &Proposal) -> Result<bool, RecordError> {
-        self.payloads.wait_for_room().await;
+        self.payloads.wait_for_capacity().await;
         let started = Instant::now();
         let is_own = proposal.is_own();
         let (batch, callers) = proposal.take()?;

@@ -142,9 +142,9 @@ impl Connection {
             (Kind::Answer, answer)
         };
         // If the peer does not read its answers, the connection ends, and this task with it.
-        let Ok(room) = self.outbox.room(answer.len()).await else { return };
+        let Ok(reservation) = self.outbox.reserve(answer.len()).await else { return };
         self.remove(id);
-        let _queued = self.outbox.push(kind, id, answer, room);
+        let _queued = self.outbox.push(kind, id, answer, reservation);
     }
 
     fn remove(&self, id: u64) -> Option<AbortHandle> {

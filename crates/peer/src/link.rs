@@ -101,8 +101,8 @@ impl Link {
 
     /// Sends a request and waits for the answer. Dropping the future cancels the request at the peer.
     pub(crate) async fn call(&self, request: Bytes) -> Result<Bytes, CallError> {
-        let Ok(room) = self.outbox.room(request.len()).await else { return Err(self.closed_error()) };
-        let (id, answer) = self.start(request, room)?;
+        let Ok(reservation) = self.outbox.reserve(request.len()).await else { return Err(self.closed_error()) };
+        let (id, answer) = self.start(request, reservation)?;
         let _cancel = CancelOnDrop { link: self, id };
         match answer.await {
             Ok(answer) => answer.map_err(CallError::Failed),
@@ -110,17 +110,17 @@ impl Link {
         }
     }
 
-    fn start(&self, request: Bytes, room: Reservation) -> Result<(u64, oneshot::Receiver<Answer>), CallError> {
+    fn start(&self, request: Bytes, reservation: Reservation) -> Result<(u64, oneshot::Receiver<Answer>), CallError> {
         let mut calls = self.calls.lock();
         if calls.by_id.len() >= MAX_CALLS {
             drop(calls);
-            self.outbox.give_back(room);
+            self.outbox.give_back(reservation);
             let reason = format!("{MAX_CALLS} calls are already waiting for it; retry later");
             return Err(CallError::Failed(self.unreachable(reason)));
         }
         let id = calls.next_id;
         // The batch is known only under the lock. `close` must see the call and its batch together.
-        let Ok(batch) = self.outbox.push(Kind::Request, id, request, room) else {
+        let Ok(batch) = self.outbox.push(Kind::Request, id, request, reservation) else {
             drop(calls);
             return Err(self.closed_error());
         };

@@ -32,7 +32,7 @@ pub(crate) struct Reservation {
 pub(crate) struct Outbox {
     queue: Mutex<Queue>,
     filled: Notify,
-    room: Semaphore,
+    capacity: Semaphore,
 }
 
 #[derive(Debug, Default)]
@@ -41,7 +41,7 @@ struct Queue {
     /// Small frames after `parts`.
     tail: BytesMut,
     /// Reserved bytes of these frames.
-    room: usize,
+    reserved: usize,
     /// Bytes of control frames, which reserve no space.
     control: usize,
     ping: bool,
@@ -59,34 +59,34 @@ struct Queue {
 #[derive(Debug)]
 struct Batch {
     parts: VecDeque<Bytes>,
-    room: usize,
+    reserved: usize,
 }
 
 impl Outbox {
     pub(crate) fn new() -> Self {
-        Self { queue: Mutex::default(), filled: Notify::new(), room: Semaphore::new(MAX_QUEUED_BYTES) }
+        Self { queue: Mutex::default(), filled: Notify::new(), capacity: Semaphore::new(MAX_QUEUED_BYTES) }
     }
 
     /// Waits until there is space for a payload of `length` bytes.
-    pub(crate) async fn room(&self, length: usize) -> Result<Reservation, Closed> {
+    pub(crate) async fn reserve(&self, length: usize) -> Result<Reservation, Closed> {
         let bytes = (length + HEADER_BYTES).min(MAX_QUEUED_BYTES);
         let bytes = u32::try_from(bytes).map_err(|_| Closed)?;
-        self.room.acquire_many(bytes).await.map_err(|_| Closed)?.forget();
+        self.capacity.acquire_many(bytes).await.map_err(|_| Closed)?.forget();
         Ok(Reservation { bytes })
     }
 
     /// Returns space that was not used.
-    pub(crate) fn give_back(&self, room: Reservation) {
-        self.room.add_permits(room.bytes as usize);
+    pub(crate) fn give_back(&self, reservation: Reservation) {
+        self.capacity.add_permits(reservation.bytes as usize);
     }
 
     /// Queues a frame, and returns the number of its batch.
-    pub(crate) fn push(&self, kind: Kind, id: u64, payload: Bytes, room: Reservation) -> Result<u64, Closed> {
+    pub(crate) fn push(&self, kind: Kind, id: u64, payload: Bytes, reservation: Reservation) -> Result<u64, Closed> {
         let mut queue = self.queue.lock();
         if queue.closed {
             return Err(Closed);
         }
-        queue.room += room.bytes as usize;
+        queue.reserved += reservation.bytes as usize;
         queue.add(kind, id, payload);
         let batch = queue.taken;
         drop(queue);
@@ -131,7 +131,7 @@ impl Outbox {
     pub(crate) fn close(&self) -> u64 {
         let mut queue = self.queue.lock();
         queue.closed = true;
-        self.room.close();
+        self.capacity.close();
         queue.taken
     }
 
@@ -174,7 +174,7 @@ impl Outbox {
         }
         (queue.ping, queue.pong, queue.control) = (false, false, 0);
         queue.close_tail();
-        Some(Batch { parts: std::mem::take(&mut queue.parts), room: std::mem::take(&mut queue.room) })
+        Some(Batch { parts: std::mem::take(&mut queue.parts), reserved: std::mem::take(&mut queue.reserved) })
     }
 
     async fn write<W: AsyncWrite + Unpin>(&self, mut batch: Batch, to: &mut W, traffic: &Traffic) -> io::Result<()> {
@@ -186,7 +186,7 @@ impl Outbox {
             traffic.written(written);
         }
         to.flush().await?;
-        self.room.add_permits(batch.room);
+        self.capacity.add_permits(batch.reserved);
         Ok(())
     }
 }

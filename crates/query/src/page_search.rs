@@ -247,9 +247,9 @@ impl Index {
             true => self.find_more(search, &bound, rows),
             false => self.recheck(search, &bound, rows),
         };
-        let room = search.query.page_limit() - search.handed_out;
-        if docs.len() > room {
-            docs.truncate(room);
+        let remaining = search.query.page_limit() - search.handed_out;
+        if docs.len() > remaining {
+            docs.truncate(remaining);
             search.has_more = true;
             search.ahead.clear();
             search.stage = Stage::Found;

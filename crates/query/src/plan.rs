@@ -29,7 +29,7 @@ pub use compile::Compiled;
 pub(crate) use compile::Test;
 pub use count::Count;
 pub use explain::{Access, Condition, Plan};
-pub(crate) use ordered::{Found, Next, Task};
+pub(crate) use ordered::{Next, OrderedMatches, Task};
 
 use crate::ast::{OrderBy, Pick, Query};
 use crate::index::Index;
@@ -137,7 +137,7 @@ impl Searched {
         Self { walked: false, sorted: false, examined: 0, estimate: None }
     }
 
-    pub(crate) fn add(&mut self, found: &Found) {
+    pub(crate) fn add(&mut self, found: &OrderedMatches) {
         self.walked |= found.walked;
         self.sorted |= found.sorted;
         self.examined += found.examined;

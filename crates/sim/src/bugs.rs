@@ -39,7 +39,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::RenewalForgotten | Bug::LeaseShortenedOnFailover => &["leases last"],
         Bug::LimitWithoutAmount => &["counters linearizable", "never over a limit"],
         Bug::FixedWindow => &["windows are never exceeded"],
-        Bug::LentRoomKept | Bug::CircleNotSeen => &["liveness"],
+        Bug::LentCapacityKept | Bug::CircleNotSeen => &["liveness"],
         Bug::SlotLeakedOnExpiry => &["in flight is leased"],
         Bug::StalePayloadOnNack => &["payloads are new"],
         Bug::CancelledWorkRetried => &["cancelled work stops"],

@@ -183,7 +183,7 @@ fn derived_data_can_be_rebuilt() {
     restored.rebuild();
     assert_eq!((restored.expiry, restored.waiting), (dedup.expiry, dedup.waiting));
     assert_eq!((restored.of_client, restored.bytes), (dedup.of_client, dedup.bytes));
-    assert_eq!((restored.room, restored.all_bytes), (dedup.room, dedup.all_bytes));
+    assert_eq!((restored.capacity, restored.all_bytes), (dedup.capacity, dedup.all_bytes));
 }
 
 /// A batch of 1000 takes only a few kilobytes, and is restored correctly.

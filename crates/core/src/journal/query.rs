@@ -12,9 +12,9 @@ use crate::{
 /// Reads entries of the journal, the newest first. The journal is so small that this takes only one step.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueryJournal {
-    /// Only changes of this kind of thing, and of what belongs to it: the changes of rules include those of overrides.
+    /// Only changes of this kind of resource, and of what belongs to it: the changes of rules include those of overrides.
     pub kind: Option<Kind>,
-    /// Only changes of this thing, and of what belongs to it. It may be deleted by now.
+    /// Only changes of this resource, and of what belongs to it. It may be deleted by now.
     pub thing: Option<Selector>,
     /// Only changes in this queue.
     pub queue: Option<Selector>,

@@ -10,7 +10,7 @@ fn entry(identity: u32, kind: Kind, action: Action, name: &str) -> Entry {
         by: None,
         kind,
         action,
-        thing: Thing { id, name: Some(name.into()), parent: None, key_values: None },
+        thing: ResourceRef { id, name: Some(name.into()), parent: None, key_values: None },
         before: None,
         after: None,
         query: None,
@@ -23,13 +23,13 @@ fn entry(identity: u32, kind: Kind, action: Action, name: &str) -> Entry {
 
 /// Checks the bounds, and that what is derived depends only on the rows.
 fn check(journal: &Journal) {
-    assert!(journal.entries.len() <= limits::JOURNAL_ENTRIES && journal.room.size() <= limits::JOURNAL_BYTES);
+    assert!(journal.entries.len() <= limits::JOURNAL_ENTRIES && journal.capacity.size() <= limits::JOURNAL_BYTES);
     let mut again = Journal::default();
     for (_, entry) in journal.entries.iter() {
         again.entries.insert(entry.clone());
     }
     again.rebuild();
-    assert_eq!(again.room, journal.room);
+    assert_eq!(again.capacity, journal.capacity);
     assert!(again.by_number.keys().eq(journal.by_number.keys()) && again.last_of.keys().eq(journal.last_of.keys()));
 }
 

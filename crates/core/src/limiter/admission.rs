@@ -120,7 +120,7 @@ impl Limiter {
             if !self.is_behind(target, applied, NEWCOMER) {
                 return reserved;
             }
-            Reserved { room: u64::MAX.into(), waiters: reserved.waiters + line.blocked_here.len() }
+            Reserved { amount: u64::MAX.into(), waiters: reserved.waiters + line.blocked_here.len() }
         })
     }
 

@@ -225,9 +225,9 @@ impl Limiter {
         match kind {
             LimitRows::Rules | LimitRows::Overrides => {}
             LimitRows::Counters => {
-                let with_room =
+                let freed_buckets =
                     self.subtract(Slot::at(row as usize), Amounts::free(self.counters.rows.at(row).free), cx);
-                self.serve_due(with_room, cx);
+                self.serve_due(freed_buckets, cx);
             }
             LimitRows::Holds => drop(self.release_if_held(self.counters.holds.at(row).id, cx)),
             LimitRows::Windows => {

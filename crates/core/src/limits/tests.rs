@@ -215,7 +215,7 @@ fn the_number_of_waiters_is_limited_across_services() {
     assert_eq!(world.machine.waiting(), WAITERS - 1, "one was granted");
     world.restart();
     for (number, wait) in waits.into_iter().enumerate() {
-        assert!(matches!(world.apply(wait()), Ok(Outcome::Waiting(_))), "there is room for one");
+        assert!(matches!(world.apply(wait()), Ok(Outcome::Waiting(_))), "there is capacity for one");
         assert_eq!(world.refused(wait()), Refusal::TooManyWaiters);
         world.machine.default.end_wait(waiters[waits.len() + number]);
         world.machine.default.follow_up();
@@ -245,7 +245,7 @@ fn callers_that_are_away_make_capacity_for_others() {
     assert_eq!(world.machine.waiting(), WAITERS);
     let again = |world: &mut World, number: usize| world.apply_with(Some(&number.to_string()), wait());
     assert!(matches!(again(&mut world, 3), Ok(Outcome::Waiting(_))), "its wait goes on");
-    assert_eq!(again(&mut world, 7), Err(Refusal::TooManyWaiters), "its wait has made room");
+    assert_eq!(again(&mut world, 7), Err(Refusal::TooManyWaiters), "its wait has freed capacity");
 }
 
 #[test]
@@ -295,7 +295,7 @@ fn the_numbers_of_rules_and_overrides_are_limited() {
         let parent = number / fit;
         world.apply(override_(&parent.to_string(), &number.to_string(), &format!("k={parent} n={number}"))).unwrap();
     }
-    assert!(OVERRIDES > fit && !OVERRIDES.is_multiple_of(fit), "the last rule has room of its own");
+    assert!(OVERRIDES > fit && !OVERRIDES.is_multiple_of(fit), "the last rule has capacity of its own");
     let last = OVERRIDES / fit;
     let one_more = || override_(&last.to_string(), "more", &format!("k={last} n=1000"));
     assert_eq!(world.refused(one_more()), too_many);
@@ -507,7 +507,7 @@ fn items_that_are_added_once_in_a_period_are_never_forgotten_too_early() {
     let refused = add(&mut world, ONCE_PER_KEYS_OF_QUEUE, &day.idempotency_key());
     assert!(matches!(refused, Err(queue::Error::OutOfBounds { .. })), "{refused:?}");
     for key in 0..=IDEMPOTENCY_KEYS_OF_QUEUE {
-        assert_eq!(add(&mut world, 0, &key.to_string()), Ok(How::Created), "other keys have their own room");
+        assert_eq!(add(&mut world, 0, &key.to_string()), Ok(How::Created), "other keys have their own capacity");
     }
     for job in 0..ONCE_PER_KEYS_OF_QUEUE {
         assert_eq!(add(&mut world, job, &day.idempotency_key()), Ok(How::Duplicate));

@@ -76,7 +76,7 @@ impl Locker {
         {
             return Err(Error::TooManyLocks.into());
         }
-        self.check_room(usize::from(session.is_none()), ids.len())?;
+        self.check_capacity(usize::from(session.is_none()), ids.len())?;
         let mut blocked = None;
         for (id, request) in ids.iter().zip(&command.locks) {
             match self.verdict(*id, request.mode, command.session, cx.version)? {

@@ -37,7 +37,7 @@ impl Locker {
     pub(super) fn create_session(&mut self, command: CreateSession, cx: &mut Context) -> Reply {
         check_ttl(command.ttl_ms, cx.version)?;
         check_label("owner", command.owner.as_deref())?;
-        self.check_room(1, 0)?;
+        self.check_capacity(1, 0)?;
         let slot = self.insert_session(command.ttl_ms, Some(cx.after(command.ttl_ms)), command.owner, false, cx);
         let session = self.session(slot).id;
         Ok(Outcome::Session(Session { session, expires_in_ms: command.ttl_ms }).into())

@@ -106,7 +106,7 @@ impl Locker {
     }
 
     /// Refuses the request if the machine has reached its limits.
-    pub(super) fn check_room(&self, sessions: usize, locks: usize) -> Result<(), Error> {
+    pub(super) fn check_capacity(&self, sessions: usize, locks: usize) -> Result<(), Error> {
         for (what, more, stored, most) in [
             ("sessions", sessions, self.sessions.len(), limits::SESSIONS),
             ("locks", locks, self.locks.len(), limits::LOCKS),

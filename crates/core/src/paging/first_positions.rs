@@ -31,7 +31,7 @@ pub(crate) struct FirstPositions<R = ()> {
 
 /// Positions in order that are still to be shown.
 #[derive(Debug)]
-pub(crate) struct Found<R = ()> {
+pub(crate) struct PagePositions<R = ()> {
     places: VecDeque<(Position, R)>,
     /// Whether there are matches after these positions.
     has_more: bool,
@@ -140,16 +140,21 @@ impl<R: Default> FirstPositions<R> {
     }
 
     /// The first positions in order, or the random ones in a random order.
-    pub(crate) fn found(mut self) -> Found<R> {
+    pub(crate) fn found(mut self) -> PagePositions<R> {
         self.cut();
         if let Some(draw) = &mut self.draw {
             draw.shuffle(&mut self.places);
         }
-        Found { has_more: self.end.is_some(), is_sample: self.draw.is_some(), places: self.places.into(), last: None }
+        PagePositions {
+            has_more: self.end.is_some(),
+            is_sample: self.draw.is_some(),
+            places: self.places.into(),
+            last: None,
+        }
     }
 }
 
-impl<R> Found<R> {
+impl<R> PagePositions<R> {
     pub(crate) fn is_empty(&self) -> bool {
         self.places.is_empty()
     }

@@ -9,7 +9,7 @@ use willow_query::{Count, Missing, OrderBy, PageTokens, Position, Query, eval::p
 
 use super::{
     Listing, PageRead, Shown,
-    first_positions::{FirstPositions, Found, rows_per_test},
+    first_positions::{FirstPositions, PagePositions, rows_per_test},
 };
 use crate::answer::{Answered, Lookup, Step};
 
@@ -56,7 +56,7 @@ pub(crate) enum RowSearch {
         unknown_keys: Option<Vec<Key>>,
     },
     /// Shows what the test has found.
-    Show(Found<RowNumber>),
+    Show(PagePositions<RowNumber>),
 }
 
 impl<F, C, I, R> ScannedRows<'_, F, C>

@@ -8,7 +8,7 @@ use willow_query::{Count, PageTokens, Position, Query, Scan};
 
 use super::{
     Listing, PageRead, Shown, Source,
-    first_positions::{FirstPositions, Found, position_of, rows_per_test},
+    first_positions::{FirstPositions, PagePositions, position_of, rows_per_test},
     indexed::{Indexed, plan},
 };
 use crate::{
@@ -35,7 +35,7 @@ pub(crate) enum FieldSearch {
         places: FirstPositions,
     },
     /// Shows what the scan has found.
-    Show(Found),
+    Show(PagePositions),
 }
 
 impl<'a, F, G, H> WithFields<'a, F, G, H>

@@ -39,7 +39,7 @@ pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &
     empty_sets(queues, slot, limiter, cx);
     let is_trimmed = queues.histories.trim(slot, cx) && queues.trim_finished(slot, cx);
     let (row, state) = (queues.queue_row(slot), queues.state(slot));
-    let is_done = row.buckets_with_room.is_empty()
+    let is_done = row.buckets_with_capacity.is_empty()
         && row.purges.is_empty()
         && row.oversized_recheck.is_none()
         && !is_searching(row, state)

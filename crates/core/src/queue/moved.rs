@@ -297,7 +297,7 @@ fn at_rest(mut queue: QueueRow) -> QueueRow {
         }
     }
     let has_job = !queue.purges.is_empty() || queue.oversized_recheck.is_some();
-    QueueRow { buckets_with_room: vec![], sweep: None, has_job, ..queue }
+    QueueRow { buckets_with_capacity: vec![], sweep: None, has_job, ..queue }
 }
 
 /// The channel, as if no limit had blocked it yet.

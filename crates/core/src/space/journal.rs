@@ -9,7 +9,7 @@ use crate::{
     locker,
     queue::{self, Queues, state::pauses::selection},
     types::{
-        journal::{Change, SettingsSnapshot, Target, Thing},
+        journal::{Change, ResourceRef, SettingsSnapshot, Target},
         queue_outcome::{Redriven, Removed, Rescheduled},
     },
 };
@@ -24,7 +24,7 @@ pub(crate) struct Note {
 }
 
 impl Note {
-    /// The thing may have a new name after the command.
+    /// The resource may have a new name after the command.
     fn target_afterwards(&self) -> Target {
         let id = self.before.as_ref().and_then(|before| before.thing.id);
         match (&self.change.target, id) {
@@ -119,7 +119,7 @@ impl Space {
             Target::Override(rule, override_) => self.limiter.find_override(rule, override_),
             Target::Lock(lock) => {
                 let key_values = self.locker.key_values_of(*lock)?.clone();
-                let thing = Thing { id: Some(*lock), name: None, parent: None, key_values: Some(key_values) };
+                let thing = ResourceRef { id: Some(*lock), name: None, parent: None, key_values: Some(key_values) };
                 Some(SettingsSnapshot { thing, settings: None })
             }
             Target::SpaceSettings => {
@@ -134,7 +134,7 @@ impl Space {
             }
             Target::Schedule(queue, key_values) => self.queues.find_schedule(queue, key_values),
             Target::Space => {
-                let thing = Thing { id: None, name: None, parent: None, key_values: None };
+                let thing = ResourceRef { id: None, name: None, parent: None, key_values: None };
                 Some(SettingsSnapshot { thing, settings: None })
             }
         }

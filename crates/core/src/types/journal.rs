@@ -12,7 +12,7 @@ use super::{
 };
 use crate::{ids::Selector, limiter::commands::create_rule::RuleMode};
 
-/// A kind of thing that people change.
+/// A kind of resource that people change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Kind {
     /// A rule.
@@ -32,7 +32,7 @@ pub enum Kind {
 }
 
 impl Kind {
-    /// The kind of thing to which it belongs. Rules, locks, queues and spaces belong to nothing else.
+    /// The kind of resource to which it belongs. Rules, locks, queues and spaces belong to nothing else.
     #[must_use]
     pub const fn parent(self) -> Self {
         match self {
@@ -128,7 +128,7 @@ impl Change {
 
 /// What was changed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Thing {
+pub struct ResourceRef {
     /// Its id. Spaces have none.
     pub id: Option<Id>,
     /// Its name. Locks, channels, schedules and the space have none.
@@ -180,9 +180,9 @@ pub enum Settings {
     },
 }
 
-/// What is stored about a thing.
+/// What is stored about a resource.
 #[derive(Clone, Debug)]
 pub(crate) struct SettingsSnapshot {
-    pub(crate) thing: Thing,
+    pub(crate) thing: ResourceRef,
     pub(crate) settings: Option<Settings>,
 }

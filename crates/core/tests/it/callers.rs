@@ -100,7 +100,7 @@ struct Scarce {
     free: Box<dyn FnMut(&mut Logged)>,
 }
 
-/// One for each service: a lock, room under a limit, and an item.
+/// One for each service: a lock, capacity under a limit, and an item.
 fn each() -> Vec<Scarce> {
     let mut logged = Logged::default();
     let held = acquired(&logged.apply(lock(0)));
@@ -119,7 +119,7 @@ fn each() -> Vec<Scarce> {
         unit: None,
     };
     logged.apply(rule).expect("a new rule");
-    logged.apply(increment(0)).expect("there is room");
+    logged.apply(increment(0)).expect("there is capacity");
     let free = Box::new(|logged: &mut Logged| {
         let decrement = Decrement { key_values: kv("a=1"), amount: 1, costs: Default::default() };
         logged.apply(decrement).expect("it counts one");

@@ -140,7 +140,7 @@ fn a_circle_that_a_lower_limit_makes_is_listed_and_shown() {
     let Ok(Outcome::Waiting(waiter)) = bench.logged.apply_with(Some("again"), increment.clone().into()) else {
         panic!()
     };
-    assert_eq!(refused(&mut bench, waiter), None, "somebody else can make room");
+    assert_eq!(refused(&mut bench, waiter), None, "somebody else can free capacity");
     assert_eq!(why(&bench, next), "gpu 2/2 ← busy, Works");
     assert_eq!(deadlocks(&mut bench), [""; 0]);
 
@@ -254,7 +254,7 @@ fn whoever_waits_for_a_circle_is_no_part_of_it() {
 }
 
 #[test]
-fn time_makes_room_under_a_window() {
+fn time_frees_capacity_under_a_window() {
     let mut bench = bench();
     let limit = limiter::Limit::new(Some(1), Some(200));
     bench.rule_with("mails", "to=*", limit);

@@ -1,4 +1,4 @@
-//! Random programs take locks and room under limits, one within the other. The machine itself is the judge of what the search for
+//! Random programs take locks and capacity under limits, one within the other. The machine itself is the oracle for what the search for
 //! circles says: everybody who can go on gives everything back, and whoever waits after that would wait for ever.
 #![expect(clippy::unwrap_used, reason = "tests")]
 

@@ -48,7 +48,7 @@ fn increment(wait_ms: u64) -> Command {
 }
 
 /// Callers that want more than the limit allows. Each makes its next call a moment after it got something.
-struct Crowd {
+struct Workload {
     logged: Logged,
     call: fn() -> Command,
     /// When each caller calls next.
@@ -58,7 +58,7 @@ struct Crowd {
     starts: Vec<(u64, u64)>,
 }
 
-impl Crowd {
+impl Workload {
     fn new(logged: Logged, call: fn() -> Command) -> Self {
         let calls = (0..CALLERS).map(|caller| (logged.now_ms + caller, caller)).collect();
         Self { logged, call, calls, waiting: BTreeMap::new(), starts: Vec::new() }
@@ -123,9 +123,9 @@ fn failure_25_a_window_is_never_exceeded_and_nearly_always_used() {
     for limit in [10, 100, 1_000] {
         let mut logged = Logged::default();
         logged.apply(per_minute("team=*", limit)).expect("a new rule");
-        let mut crowd = Crowd::new(logged, || increment(limits::wait_max_ms(LogVersion::FIRST)));
-        crowd.run();
-        crowd.check(usize::try_from(limit).expect("a small limit"));
+        let mut workload = Workload::new(logged, || increment(limits::wait_max_ms(LogVersion::FIRST)));
+        workload.run();
+        workload.check(usize::try_from(limit).expect("a small limit"));
     }
 }
 
@@ -136,13 +136,13 @@ fn deliveries_never_exceed_a_window_and_nearly_always_use_it() {
         bench.try_enqueue((0..100).map(|_| item("team=a", "x")).collect());
     }
     bench.apply(per_minute("_willow_queue_name=q", 100)).expect("a new rule");
-    let mut crowd = Crowd::new(bench.logged, || {
+    let mut workload = Workload::new(bench.logged, || {
         let mut dequeue = dequeue("", 1, limits::wait_max_ms(LogVersion::FIRST));
         dequeue.lease_ms = Some(limits::lease_max_ms(LogVersion::FIRST));
         dequeue.into()
     });
-    crowd.run();
-    crowd.check(100);
+    workload.run();
+    workload.check(100);
 }
 
 #[test]
@@ -204,7 +204,7 @@ fn who_gets_a_quota_back_can_go_on_at_once() {
     logged.apply(per_minute("team=*", 2)).expect("a new rule");
     logged.apply(CreateRule { name: "all".into(), ..per_minute("team=* job=*", 1) }).expect("a new rule");
     for _ in 0..2 {
-        logged.apply(increment(0)).expect("there is room");
+        logged.apply(increment(0)).expect("there is capacity");
     }
     assert_eq!(denied(&mut logged, increment(0)), Some(MINUTE_MS));
     let Ok(Outcome::Waiting(waiting)) = logged.apply(increment(MINUTE_MS)) else { panic!("it waits") };
@@ -229,7 +229,7 @@ fn a_quota_for_a_month_begins_on_its_first_day() {
     let zone = Some(Box::new(Zone { name: "here".into(), offsets: vec![(0, 7200)] }));
     logged.apply(CreateRule { limit, zone, ..per_minute("team=*", 0) }).expect("a new rule");
     for _ in 0..2 {
-        logged.apply(increment(0)).expect("there is room");
+        logged.apply(increment(0)).expect("there is capacity");
     }
     let left_ms = denied(&mut logged, increment(0)).expect("it knows when");
     let begins =
@@ -254,7 +254,7 @@ fn rules_with_the_same_keys_count_side_by_side() {
         assert!(matches!(again, Err(Refusal::Limit(Error::AlreadyExists { .. }))), "{again:?}");
     }
     for _ in 0..2 {
-        logged.apply(increment(0)).expect("there is room");
+        logged.apply(increment(0)).expect("there is capacity");
     }
     assert_eq!(denied(&mut logged, increment(0)), None, "two at once");
     let end = || limiter::Decrement { key_values: kv("team=a"), amount: 1, costs: Default::default() };

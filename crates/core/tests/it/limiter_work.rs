@@ -158,7 +158,7 @@ fn many_waiters_are_served_in_steps_and_in_order() {
     log.fill((0..WAITERS).map(|_| increment(job.clone(), 1, 60_000)));
     assert_eq!(log.machine.waiting() as u64, WAITERS);
     let decrement = Decrement { key_values: job.clone(), amount: WAITERS, costs: Default::default() };
-    assert!(log.within_budget("make room for many", Command::Decrement(decrement)) > 10);
+    assert!(log.within_budget("free capacity for many", Command::Decrement(decrement)) > 10);
     assert_eq!((log.answers.len() as u64, log.machine.waiting()), (WAITERS, 0));
     log.fill((0..WAITERS).map(|_| increment(job.clone(), 1, 60_000)));
     for limit in [0, WAITERS + 1, 2 * WAITERS] {

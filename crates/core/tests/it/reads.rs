@@ -26,7 +26,7 @@ fn machine() -> Machine {
     let numbers: Vec<usize> = (0..CHANNELS).collect();
     for numbers in numbers.chunks(limits::BATCH_ITEMS) {
         let items = numbers.iter().map(|n| item(&format!("n={n} tenth={} half={}", n % 10, n % 2), "")).collect();
-        bench.logged.apply(Enqueue { queue: q(), items }).expect("room for all");
+        bench.logged.apply(Enqueue { queue: q(), items }).expect("capacity for all");
     }
     let limit = Limit::new(Some(4), Some(60_000));
     let of_each = CreateRule {

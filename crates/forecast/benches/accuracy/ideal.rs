@@ -65,13 +65,13 @@ impl<'a> Ideal<'a> {
     /// When the job starts. The highest-priority job that fits is always next.
     fn play(&self, asked: usize, rivals: &[usize], duration: &mut impl FnMut(usize, u64) -> u64) -> u64 {
         let Trace { jobs, patterns, limits } = self.trace;
-        let (mut now_ms, mut room) = (jobs[asked].at_ms, limits[&patterns[asked]]);
+        let (mut now_ms, mut headroom) = (jobs[asked].at_ms, limits[&patterns[asked]]);
         let asked_ms = now_ms;
         let has_begun = |job: &usize| self.started_ms[*job] <= asked_ms;
         let mut ends = BinaryHeap::new();
         for job in rivals.iter().copied().take_while(|job| jobs[*job].at_ms <= asked_ms).filter(has_begun) {
             ends.push(Reverse((self.started_ms[job] + duration(job, now_ms - self.started_ms[job]), job)));
-            room -= weight(&jobs[job]);
+            headroom -= weight(&jobs[job]);
         }
         let mut to_come = rivals.iter().copied().filter(|job| !has_begun(job)).peekable();
         let mut lines: BTreeMap<u64, BTreeSet<_>> = BTreeMap::new();
@@ -79,13 +79,13 @@ impl<'a> Ideal<'a> {
             while let Some(job) = to_come.next_if(|job| jobs[*job].at_ms <= now_ms) {
                 lines.entry(weight(&jobs[job])).or_default().insert((Reverse(jobs[job].item.options.priority), job));
             }
-            while let Some(first) = lines.range(..=room).filter_map(|(_, line)| line.first().copied()).min() {
+            while let Some(first) = lines.range(..=headroom).filter_map(|(_, line)| line.first().copied()).min() {
                 let job = first.1;
                 if job == asked {
                     return now_ms;
                 }
                 lines.get_mut(&weight(&jobs[job])).unwrap().remove(&first);
-                room -= weight(&jobs[job]);
+                headroom -= weight(&jobs[job]);
                 ends.push(Reverse((now_ms + duration(job, 0), job)));
             }
             let Reverse((ends_ms, job)) = *ends.peek().unwrap();
@@ -93,7 +93,7 @@ impl<'a> Ideal<'a> {
                 now_ms = at_ms;
             } else {
                 ends.pop();
-                (now_ms, room) = (ends_ms, room + weight(&jobs[job]));
+                (now_ms, headroom) = (ends_ms, headroom + weight(&jobs[job]));
             }
         }
     }

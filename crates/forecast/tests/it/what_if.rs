@@ -109,7 +109,7 @@ fn places_are_known_if_a_worker_shows_them_or_was_full_while_work_was_free_to_ru
 }
 
 #[test]
-fn a_share_takes_room_back_from_those_who_have_borrowed_it() {
+fn a_share_takes_capacity_back_from_those_who_have_borrowed_it() {
     let mut world = World::new();
     let rule = world.rule("gpu", "gpu=a100", Limit::At(2));
     world.workers(4, "w", "");

@@ -79,7 +79,7 @@ fn reserved_keys() {
 }
 
 #[test]
-fn reserved_keys_do_not_count_as_keys_and_leave_room_for_the_queue() {
+fn reserved_keys_do_not_count_as_keys_and_leave_space_for_the_queue() {
     let with = |origin, reserved: usize| {
         let users = (0..limits::PAIRS).map(|number| format!("k{number}"));
         let keys = users.chain((0..reserved).map(|number| format!("_r{number}"))).chain(["Z".to_owned()]).skip(1);

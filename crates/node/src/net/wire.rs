@@ -95,7 +95,8 @@ pub(crate) enum Call {
     },
     /// Tells how well the caller can write: see [`crate::status::disks`].
     Disk {
-        room: u8,
+        #[serde(rename = "room")]
+        capacity: u8,
         is_fast: bool,
     },
     /// Tells a member what all nodes have said about their addresses, and asks for the same.

@@ -137,7 +137,7 @@ impl Inner {
             }
             watched.told = (state, now_ms);
         }
-        self.broadcast(&Call::Disk { room: state.capacity as u8, is_fast: state.is_fast });
+        self.broadcast(&Call::Disk { capacity: state.capacity as u8, is_fast: state.is_fast });
     }
 
     /// Another node has told how well it can write.

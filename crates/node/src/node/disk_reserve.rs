@@ -9,7 +9,7 @@
 //!   64 MiB             snapshots, except small ones                               the snapshot store
 //! ```
 //! Results stop later than items, so that workers can drain a backlog that has reached the first mark. If something else takes
-//! the rest of the disk, the [`ballast`] makes room for the snapshots that free space.
+//! the rest of the disk, the [`ballast`] provides the space for the snapshots that free more.
 
 #[cfg(all(test, feature = "sim"))]
 mod tests;
@@ -172,7 +172,7 @@ impl Inner {
             }
         }
         if needs_snapshot {
-            self.make_room_for_snapshot().await;
+            self.free_space_for_snapshot().await;
         }
         let wanted = match stored >= policy.large_bytes() {
             true => marks.large_ballast + largest,
@@ -197,7 +197,7 @@ impl Inner {
 
     /// Removes the ballast if the disk is too full for a snapshot. Only call this if a snapshot would free space: whatever has
     /// filled the disk may take the ballast's space, too.
-    pub(super) async fn make_room_for_snapshot(&self) {
+    pub(super) async fn free_space_for_snapshot(&self) {
         if self.marks().small_ballast == 0 || bugs::is_on(Bug::FreeingNeedsSpace) {
             return;
         }

@@ -98,7 +98,7 @@ fn a_removal_survives_a_new_leader_of_the_catalogue() {
         cluster.node(1).transfer_leader(GroupId::CATALOGUE, NodeId(1)).await.expect("all nodes run");
         call(cluster.node(1), space, create()).await.expect("the name is free");
         for number in 0..200 {
-            call(cluster.node(1), space, enqueue(number)).await.expect("there is room");
+            call(cluster.node(1), space, enqueue(number)).await.expect("there is capacity");
         }
         cluster.network.slow_down(40);
         cluster.node(1).remove_node(NodeId(3)).await.expect("it is a member");

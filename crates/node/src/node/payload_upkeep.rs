@@ -79,7 +79,7 @@ impl Inner {
             let named = named.get(&group.id).copied().unwrap_or(0);
             let frees_enough = self.snapshot_frees_enough(&group, named, is_idle).await;
             if (frees_enough || (is_repeated && unreadable.contains(&group.id))) && !group.snapshots.is_busy() {
-                self.make_room_for_snapshot().await;
+                self.free_space_for_snapshot().await;
                 group.snapshots.write_even_if_unchanged();
                 group.replica.request_snapshot();
             }
@@ -135,7 +135,7 @@ impl Inner {
                 }
             }
             self.payloads.flush_soon();
-            self.payloads.wait_for_room().await;
+            self.payloads.wait_for_capacity().await;
         }
         if std::mem::replace(&mut *self.payload_upkeep.lost.lock(), lost) < lost {
             tracing::error!(payloads = lost, "payloads are damaged or missing, and no other node has them");

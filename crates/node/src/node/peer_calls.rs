@@ -50,7 +50,7 @@ impl Inner {
             Call::Ping => return Ok(Answer::Pong(self.pong())),
             Call::Sleep(groups) => return Ok(Answer::Groups(self.sleep(from, &groups))),
             Call::StillLeads(groups) => return Ok(Answer::Groups(self.still_leads(&groups))),
-            Call::Disk { room: capacity, is_fast } => {
+            Call::Disk { capacity, is_fast } => {
                 self.note_disk(NodeId(from), capacity, is_fast);
                 return Ok(Answer::Noted);
             }

@@ -214,7 +214,7 @@ async fn a_peer_that_never_answers_pings_is_noticed_by_every_call() {
     // Calls must not wait longer for a peer that does not even read the request.
     let long = || call(&transport, &peer, vec![0; MAX_FRAME_BYTES]);
     let answers = join_all([long(), long(), long()]).await;
-    assert_eq!(answers.iter().filter(|answer| is_broken(answer)).count(), 1, "only one had room to be sent");
+    assert_eq!(answers.iter().filter(|answer| is_broken(answer)).count(), 1, "only one had capacity to be sent");
     assert_eq!(answers.iter().filter(|answer| is_unreachable(answer)).count(), 2);
 }
 

@@ -85,8 +85,8 @@ impl NumbersByHash {
     }
 
     fn divide_into(&mut self, parts: usize) {
-        let room = 2 * self.len / parts;
-        let new = std::iter::repeat_with(|| HashTable::with_capacity(room)).take(parts).collect();
+        let capacity = 2 * self.len / parts;
+        let new = std::iter::repeat_with(|| HashTable::with_capacity(capacity)).take(parts).collect();
         for part in std::mem::replace(&mut self.parts, new) {
             part.into_iter().for_each(|(hash, number)| self.put(hash, number));
         }

@@ -66,7 +66,7 @@ pub(crate) enum Next {
 
 /// The matches, and how they were found.
 #[derive(Debug)]
-pub(crate) struct Found {
+pub(crate) struct OrderedMatches {
     pub(crate) docs: Vec<u32>,
     pub(crate) next: Next,
     pub(crate) walked: bool,
@@ -115,7 +115,7 @@ struct Search<'a> {
 
 impl Index {
     /// The first `want` matches after a position.
-    pub(crate) fn ordered(&self, task: Task<'_>) -> Found {
+    pub(crate) fn ordered(&self, task: Task<'_>) -> OrderedMatches {
         let (sortable, rows_before_sort) = (task.sortable, task.rows_before_sort);
         let mut search = Search::new(self, task);
         let candidates = search.driver.rows;
@@ -211,9 +211,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    fn found(self, walked: bool, estimate: usize, next: Next) -> Found {
+    fn found(self, walked: bool, estimate: usize, next: Next) -> OrderedMatches {
         let Self { out: docs, sorted, examined, .. } = self;
-        Found { docs, next, walked, sorted, estimate, examined }
+        OrderedMatches { docs, next, walked, sorted, estimate, examined }
     }
 
     /// Sorts all candidates after the position, unless there are too many for this step.

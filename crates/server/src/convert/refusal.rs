@@ -253,9 +253,9 @@ fn limit(error: limiter::Error, detail: String) -> Problem {
         E::LimitReached { denied_by, retry_after_ms } => {
             let denied_by: Vec<_> = denied_by.into_iter().map(convert::limiter::blocking).collect();
             let last = denied_by.iter().max_by_key(|limit| limit.retry_after_ms);
-            let has_room_again = || last.and_then(Blocking::has_room_again);
+            let has_capacity_again = || last.and_then(Blocking::has_room_again);
             let is_lent = || denied_by.iter().find_map(Blocking::is_lent);
-            let sentence = denied_by.iter().find_map(Blocking::never_fits).or_else(has_room_again).or_else(is_lent);
+            let sentence = denied_by.iter().find_map(Blocking::never_fits).or_else(has_capacity_again).or_else(is_lent);
             let problem = match sentence.or_else(|| reservation(&denied_by)) {
                 Some(detail) => Problem::new(ErrorCode::LimitReached, detail),
                 None => Problem::new(ErrorCode::LimitReached, "the limit is reached")

@@ -50,16 +50,17 @@ async fn a_deadlock_is_described_as_far_as_the_caller_may_see_it() {
         assert_eq!(get(admin, &format!("/v1/locks/{lock}/chain")).await["links"], json!([chain["links"][1]]));
 
         let within = format!("lock:{lock}:{}:{session_end}", grant["token"]);
-        let room = json!({"key_values": {"pool": "a"}, "wait_ms": 60_000});
+        let increment = json!({"key_values": {"pool": "a"}, "wait_ms": 60_000});
         let refused =
-            post_within(server, admin, INCREMENT, &within, room.clone()).await.problem(ErrorCode::LimitReached);
+            post_within(server, admin, INCREMENT, &within, increment.clone()).await.problem(ErrorCode::LimitReached);
         assert_eq!(
             refused.facts.reason.as_deref().unwrap(),
             "the request would deadlock: the limit gpu for pool=a ← worker-3 with the item job=1 \
              pool=a of builds ← waits for the lock deploy=prod ← ci-7 (that is you)"
         );
         assert_eq!((refused.facts.circle.unwrap().back_to, refused.facts.retry_after_ms), (Some(0), None));
-        let refused = post_within(server, &stranger, INCREMENT, &within, room).await.problem(ErrorCode::LimitReached);
+        let refused =
+            post_within(server, &stranger, INCREMENT, &within, increment).await.problem(ErrorCode::LimitReached);
         let all = serde_json::to_string(&refused).unwrap();
         assert!(all.contains("would deadlock") && !all.contains("worker-3") && !all.contains("builds"), "{all}");
 

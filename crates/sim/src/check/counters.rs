@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::issued::Issued;
 use super::linear::{self, Model, Timed, Window};
-use super::{Found, Violation, violation};
+use super::{Findings, Violation, violation};
 use crate::history::{Action, Answer, History, Micros, Operation, Outcome, Refusal};
 
 const NAME: &str = "counters linearizable";
@@ -23,7 +23,7 @@ pub fn check(history: &History) -> Vec<Violation> {
 
 /// Searches for an order of the calls on each group of counters.
 #[must_use]
-pub fn search(history: &History) -> Found {
+pub fn search(history: &History) -> Findings {
     let issued = &Issued::new(history);
     let groups = groups(history, issued);
     let cancelled = history.cancelled_items();
@@ -42,7 +42,7 @@ pub fn search(history: &History) -> Found {
             calls.entry(group).or_default().push(Timed { operation: operation.id, from_us, until_us, call });
         }
     }
-    let mut found = Found::default();
+    let mut found = Findings::default();
     for calls in calls.into_values() {
         let verdict = linear::check(&Counters { history }, State::default(), &calls);
         found.add(verdict, |operation| violation(NAME, "this answer is impossible".to_owned(), [operation]));
@@ -127,11 +127,11 @@ impl Model for Counters<'_> {
                     *state.free.entry(counter.clone()).or_default() += amount;
                     state
                 };
-                let states = self.with_room(state, counter, *amount, latest_us).into_iter().map(add);
+                let states = self.with_headroom(state, counter, *amount, latest_us).into_iter().map(add);
                 states.flat_map(|state| state.totalling(counter, *total, latest_us)).collect()
             }
             Call::Held { counter, amount, id, ttl_ms, from_us, total } => {
-                let states = self.with_room(state, counter, *amount, latest_us).into_iter().map(|mut state| {
+                let states = self.with_headroom(state, counter, *amount, latest_us).into_iter().map(|mut state| {
                     let until_us = from_us.map_or(0, |from_us| self.history.lease_end_us(from_us, *ttl_ms));
                     let (id, counter) = (id.clone(), counter.clone());
                     state.holds.push(Hold { id, counter, amount: *amount, ttl_ms: *ttl_ms, until_us });
@@ -182,7 +182,7 @@ impl Model for Counters<'_> {
 
 impl Counters<'_> {
     /// The states in which exactly enough leases have ended that `amount` fits everywhere.
-    fn with_room(&self, state: State, counter: &str, amount: u64, latest_us: Micros) -> Vec<State> {
+    fn with_headroom(&self, state: State, counter: &str, amount: u64, latest_us: Micros) -> Vec<State> {
         let setup = &self.history.setup;
         let buckets = setup.buckets.get(counter).into_iter().flatten();
         let full = buckets.into_iter().find(|bucket| {
@@ -195,7 +195,7 @@ impl Counters<'_> {
             if self.falls_in(&state.holds[place].counter, full)
                 && let Some(state) = state.clone().without(place, latest_us)
             {
-                states.extend(self.with_room(state, counter, amount, latest_us));
+                states.extend(self.with_headroom(state, counter, amount, latest_us));
             }
         }
         states.sort();

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use super::issued::Issued;
 use super::linear::{self, Model, Timed, Window};
-use super::{Found, Violation, violation};
+use super::{Findings, Violation, violation};
 use crate::history::{Action, Answer, History, Micros, Mode, Operation, Outcome, Refusal};
 
 const NAME: &str = "locks linearizable";
@@ -25,8 +25,8 @@ pub fn check(history: &History) -> Vec<Violation> {
 
 /// Searches for an order of the calls on each lock.
 #[must_use]
-pub fn search(history: &History) -> Found {
-    let mut found = Found::default();
+pub fn search(history: &History) -> Findings {
+    let mut found = Findings::default();
     for (lock, calls) in partition(history) {
         let verdict = linear::check(&Lock { history }, State::default(), &calls);
         let impossible = |operation| violation(NAME, format!("lock {lock}: this answer is impossible"), [operation]);
@@ -175,7 +175,7 @@ impl Lock<'_> {
             return vec![];
         }
         let mut states = Vec::new();
-        for mut state in state.with_room(*mode, window.until_us) {
+        for mut state in state.with_headroom(*mode, window.until_us) {
             let after = token.map_or(state.newest, |_| 0);
             state.newest = token.unwrap_or(state.newest);
             state.holders.push(Holding {
@@ -221,7 +221,7 @@ impl State {
 
     /// The states in which exactly enough leases have ended that `mode` can be granted. Other leases can still end
     /// later, when something shows that they have.
-    fn with_room(&self, mode: Mode, latest_us: Micros) -> Vec<Self> {
+    fn with_headroom(&self, mode: Mode, latest_us: Micros) -> Vec<Self> {
         let in_the_way: Vec<usize> = match mode {
             Mode::Exclusive => (0..self.holders.len()).collect(),
             Mode::Shared => (0..self.holders.len()).filter(|place| self.holders[*place].exclusive).collect(),

@@ -62,12 +62,12 @@ pub enum Check {
     /// Lists everything that is wrong with a history.
     Plain(fn(&History) -> Vec<Violation>),
     /// Searches for an order of the calls on each object. May give up.
-    Search(fn(&History) -> Found),
+    Search(fn(&History) -> Findings),
 }
 
 /// The findings for a history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Found {
+pub struct Findings {
     /// Everything that is wrong.
     pub violations: Vec<Violation>,
     /// Number of objects whose calls were put in order.
@@ -76,7 +76,7 @@ pub struct Found {
     pub undecided: u64,
 }
 
-impl Found {
+impl Findings {
     /// Adds the findings of a checker.
     fn run(&mut self, checker: &Checker, history: &History) {
         let found = match checker.check {
@@ -163,13 +163,13 @@ pub fn all(history: &History) -> Vec<Violation> {
 
 /// Everything that is found in a history.
 #[must_use]
-pub fn find_all(history: &History) -> Found {
+pub fn find_all(history: &History) -> Findings {
     let tenants = &history.setup.tenants;
     if !tenants.is_empty() {
         let all: BTreeSet<&str> = tenants.values().map(String::as_str).collect();
         return per_tenant::find_all(history, all, |name, tenant| tenants.get(name).is_some_and(|own| own == tenant));
     }
-    let mut all = Found::default();
+    let mut all = Findings::default();
     CHECKERS.iter().for_each(|checker| all.run(checker, history));
     all
 }

@@ -4,7 +4,7 @@
 //! compare the tokens of different resources therefore see one tenant at a time. All others see the whole history, including those
 //! for the global limit, lost items and pages.
 
-use super::{CHECKERS, Found};
+use super::{CHECKERS, Findings};
 use crate::history::{Action, Answer, History, Operation, Outcome};
 
 /// The checkers that rely on the order of tokens.
@@ -23,8 +23,8 @@ pub fn find_all<'a>(
     history: &History,
     tenants: impl IntoIterator<Item = &'a str>,
     belongs: impl Fn(&str, &str) -> bool,
-) -> Found {
-    let mut all = Found::default();
+) -> Findings {
+    let mut all = Findings::default();
     let mut check = |history: &History, is_of_tenant: bool| {
         let checkers = CHECKERS.iter().filter(|checker| PER_TENANT.contains(&checker.name) == is_of_tenant);
         checkers.for_each(|checker| all.run(checker, history));

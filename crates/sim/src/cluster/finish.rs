@@ -71,7 +71,7 @@ pub(super) async fn settle(world: &World, recorder: &Recorder, load: LoadOptions
     let endpoint: Arc<dyn Endpoint> = Arc::new(world.clone());
     let mut prober = Caller::new(PROBER, recorder.clone(), endpoint, 7, load);
     locks_are_free(&mut prober, recorder).await;
-    lent_room_comes_back(&mut prober, recorder).await;
+    lent_capacity_comes_back(&mut prober, recorder).await;
     if let Err(why) = super::circle::one_gives_way(world).await {
         recorder.facts(|facts| facts.stuck.push(why));
     }
@@ -106,12 +106,12 @@ async fn locks_are_free(prober: &mut Caller, recorder: &Recorder) {
 }
 
 /// A borrower uses the whole limit and renews its lease. The owner of a share must still get its guarantee.
-async fn lent_room_comes_back(prober: &mut Caller, recorder: &Recorder) {
+async fn lent_capacity_comes_back(prober: &mut Caller, recorder: &Recorder) {
     let [guest, owner] = LENT.map(str::to_owned);
     let action = Action::Increment { counter: guest, amount: LIMIT, hold_ttl_ms: Some(5000), wait_ms: 0 };
     let Outcome::Ok(Answer::Incremented { hold: Some(hold), .. }) = prober.call(action, Call::SAFE).await else {
         return recorder
-            .facts(|facts| facts.stuck.push("nobody uses the limit of a team, but it has no room".to_owned()));
+            .facts(|facts| facts.stuck.push("nobody uses the limit of a team, but it has no capacity".to_owned()));
     };
     let mut other = prober.other();
     let action = Action::Increment { counter: owner, amount: 1, hold_ttl_ms: Some(1000), wait_ms: 6000 };

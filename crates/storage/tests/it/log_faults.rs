@@ -58,7 +58,7 @@ fn a_full_disk_refuses_then_recovers_without_restart() {
 }
 
 #[test]
-fn a_purge_on_a_full_disk_makes_room() {
+fn a_purge_on_a_full_disk_frees_space() {
     let vfs = FaultVfs::new(2);
     vfs.set_capacity(Some(4 * options().segment_bytes + 100));
     let log = open(&vfs);

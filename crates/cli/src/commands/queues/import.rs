@@ -40,7 +40,7 @@ use crate::{
 use broken_orders::BrokenOrders;
 use copies::{Copies, in_order};
 use location::Source;
-use read::{Choice, Found, Read};
+use read::{Choice, ParsedItem, Read};
 
 /// The most items in one call, and about the most bytes.
 const CALL_ITEMS: usize = 1000;
@@ -183,7 +183,7 @@ struct Preview<'a> {
 const PREVIEW: Columns = &["line", "key_values", "data"];
 
 impl<'a> Preview<'a> {
-    fn of(found: &'a Found) -> Result<Self, Failure> {
+    fn of(found: &'a ParsedItem) -> Result<Self, Failure> {
         let key_values = found.item.key_values.check(Origin::User).map_err(Failure::usage)?;
         Ok(Self { line: found.line, key_values, data: found.item.data.as_ref() })
     }
@@ -191,10 +191,10 @@ impl<'a> Preview<'a> {
 
 /// Gives each item an idempotency key that says what is in it, and how many equal ones were before it. So a rerun adds only what is
 /// not there yet, even if the file was corrected in between. Returns these keys, without those that the file has itself.
-fn name_repeats(items: &mut [Found]) -> Result<HashSet<String>, Failure> {
+fn name_repeats(items: &mut [ParsedItem]) -> Result<HashSet<String>, Failure> {
     let mut seen: HashMap<blake3::Hash, u32> = HashMap::new();
     let mut named = HashSet::new();
-    for Found { item, .. } in items.iter_mut().filter(|found| !is_named(&found.item)) {
+    for ParsedItem { item, .. } in items.iter_mut().filter(|found| !is_named(&found.item)) {
         let hash = blake3::hash(&serde_json::to_vec(item).map_err(anyhow::Error::from)?);
         let before = seen.entry(hash).or_default();
         let key = format!("import-{}-{before}", &hash.to_hex()[..32]);
@@ -232,13 +232,13 @@ struct Part {
 }
 
 fn next_part(
-    rest: &mut Peekable<IntoIter<Found>>,
+    rest: &mut Peekable<IntoIter<ParsedItem>>,
     copies: &mut Copies,
     orders: &mut BrokenOrders,
     done: &mut Vec<Done>,
 ) -> Part {
     let (mut part, mut bytes) = (Part::default(), 0);
-    while let Some(Found { line, mut item, bytes: of_item, id, .. }) = rest.next_if(|next| {
+    while let Some(ParsedItem { line, mut item, bytes: of_item, id, .. }) = rest.next_if(|next| {
         let has_capacity = part.items.len() < CALL_ITEMS && bytes + next.bytes <= CALL_BYTES;
         part.items.is_empty() || has_capacity && !copies.must_wait(&next.item)
     }) {
@@ -262,7 +262,7 @@ fn next_part(
 async fn add(
     client: &Client,
     queue: &str,
-    items: Vec<Found>,
+    items: Vec<ParsedItem>,
     named: &HashSet<String>,
     source: &Source,
     advice: &Advice,

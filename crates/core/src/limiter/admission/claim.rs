@@ -134,8 +134,8 @@ impl Limiter {
         if weight == 0 {
             return;
         }
-        let with_room = self.subtract(slot, Amounts::held(Demand::new(weight, &demand.costs)), cx);
-        self.serve_due(with_room, cx);
+        let freed_buckets = self.subtract(slot, Amounts::held(Demand::new(weight, &demand.costs)), cx);
+        self.serve_due(freed_buckets, cx);
     }
 
     /// All limits that block a claim of this weight, to explain it. If it waits in the wait queue, only those before it go first.

@@ -27,7 +27,7 @@ const RESERVED_FOR_MAX: usize = 64;
 /// Capacity in a bucket that is kept for older waiters.
 #[derive(Clone, Copy, Debug, Default)]
 pub(in crate::limiter) struct Reserved {
-    pub(in crate::limiter) room: u128,
+    pub(in crate::limiter) amount: u128,
     /// For how many waiters.
     pub(in crate::limiter) waiters: usize,
 }
@@ -46,7 +46,7 @@ impl Limiter {
         if !terms.denies() {
             return true;
         }
-        terms.fits(used + line.map_or(0, |line| self.reserved(line, age).room), amount)
+        terms.fits(used + line.map_or(0, |line| self.reserved(line, age).amount), amount)
     }
 
     /// What counts in a bucket now.
@@ -63,9 +63,9 @@ impl Limiter {
         let terms = self.rule_set.terms(bucket.limit);
         match &bucket.line {
             _ if !terms.denies() => u64::MAX,
-            None => terms.room(self.unavailable_in(bucket, now_ms)),
+            None => terms.headroom(self.unavailable_in(bucket, now_ms)),
             Some(line) if line.blocked_here.is_empty() => {
-                terms.room(self.unavailable_in(bucket, now_ms) + self.reserved(line, NEWCOMER).room)
+                terms.headroom(self.unavailable_in(bucket, now_ms) + self.reserved(line, NEWCOMER).amount)
             }
             Some(_) => 0,
         }
@@ -82,10 +82,10 @@ impl Limiter {
         // A waiter that is older than the first of them was overtaken by all of them.
         for (_, amount) in line.blocked_elsewhere.range(..age.min(overtook[0])) {
             if reserved.waiters == RESERVED_FOR_MAX {
-                reserved.room = u64::MAX.into();
+                reserved.amount = u64::MAX.into();
                 return reserved;
             }
-            reserved.room += u128::from(*amount);
+            reserved.amount += u128::from(*amount);
             reserved.waiters += 1;
         }
         reserved

@@ -321,9 +321,9 @@ impl Limiter {
     fn loan_needed(&self, slot: Slot<Bucket>, now_ms: u64, has_worker: HasWorker<'_>) -> Option<u64> {
         let bucket = self.buckets.get(slot);
         let (line, terms) = (bucket.line.as_deref()?, self.rule_set.terms(bucket.limit));
-        let room = terms.room(self.unavailable_in(bucket, now_ms));
+        let headroom = terms.headroom(self.unavailable_in(bucket, now_ms));
         let first = line.blocked_here.first_key_value();
-        let reserved = clamp(self.reserved(line, first.map_or(NEWCOMER, |(age, _)| *age)).room);
+        let reserved = clamp(self.reserved(line, first.map_or(NEWCOMER, |(age, _)| *age)).amount);
         let amount = match first {
             Some((_, waiter)) => {
                 // A check has no place in the wait queue, so under a window, one may be behind any claim.
@@ -336,15 +336,15 @@ impl Limiter {
                     || line.bucket_id.is_some_and(|id| self.awaited_weight_above(id, 0, has_worker).is_some());
                 is_awaited.then(|| self.wanted(*waiter, bucket.limit))?
             }
-            None => self.awaited_weight_above(line.bucket_id?, room.saturating_sub(reserved), has_worker)?,
+            None => self.awaited_weight_above(line.bucket_id?, headroom.saturating_sub(reserved), has_worker)?,
         };
-        Some(amount.saturating_add(reserved)).filter(|need| *need > room && terms.could_fit(*need))
+        Some(amount.saturating_add(reserved)).filter(|need| *need > headroom && terms.could_fit(*need))
     }
 
-    /// The smallest weight of blocked items that have a worker, and that is larger than `room`. Of very many, some are assumed to have one.
-    fn awaited_weight_above(&self, bucket: BucketId, room: u64, has_worker: HasWorker<'_>) -> Option<u64> {
+    /// The smallest weight of blocked items that have a worker, and that is larger than `headroom`. Of very many, some are assumed to have one.
+    fn awaited_weight_above(&self, bucket: BucketId, headroom: u64, has_worker: HasWorker<'_>) -> Option<u64> {
         let above = |weight: &u64| self.watched_weight_above(bucket, *weight);
-        let mut weights = std::iter::successors(above(&room), above).enumerate();
+        let mut weights = std::iter::successors(above(&headroom), above).enumerate();
         let (_, weight) =
             weights.find(|(at, weight)| *at == SAMPLE || has_worker(BlockedWork::Watch(bucket, *weight)))?;
         Some(weight)
@@ -390,7 +390,7 @@ impl Limiter {
             .or_else(|| self.loan_needed(slot?, now_ms, &mut |_| true));
         let has_ceilings = lookup.version.has(Feature::LoanCeilings);
         Some(BucketUsage {
-            limit: self.rule_set.terms(limit).room(0),
+            limit: self.rule_set.terms(limit).headroom(0),
             used: self.used_of(limit, &bucket.values, now_ms),
             loan: self.loan(bucket),
             need: need.unwrap_or(0),

@@ -71,7 +71,7 @@ impl Limiter {
         items: &dyn Fn() -> NextItem<'a>,
         cx: &mut Context,
     ) -> Option<u64> {
-        if demand.weight == 0 || !self.rule_set.has_any_shares() || bugs::is_on(Bug::LentRoomKept) {
+        if demand.weight == 0 || !self.rule_set.has_any_shares() || bugs::is_on(Bug::LentCapacityKept) {
             return None;
         }
         let target = self.target_for(key_values, demand, cx.now_ms);
@@ -119,7 +119,7 @@ impl Limiter {
                 return false;
             }
         }
-        let coming = asked.iter().fold(terms.room(bucket.used), |sum, (_, asked)| sum.saturating_add(*asked));
+        let coming = asked.iter().fold(terms.headroom(bucket.used), |sum, (_, asked)| sum.saturating_add(*asked));
         self.is_more_needed(bucket, coming, target.now_ms, items, work)
     }
 

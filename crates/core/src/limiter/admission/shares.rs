@@ -234,14 +234,14 @@ impl Limiter {
         let around = self.buckets.find(limit, values).map(|around| self.buckets.get(around));
         let used = self.used_at(limit, values, now_ms);
         let line = around.and_then(|around| around.line.as_deref());
-        let room = terms.room(used + line.map_or(0, |line| self.reserved(line, NEWCOMER).room));
+        let headroom = terms.headroom(used + line.map_or(0, |line| self.reserved(line, NEWCOMER).amount));
         match (around, self.share_in_use(bucket, now_ms)) {
             _ if !terms.denies() => u64::MAX,
-            _ if line.is_none_or(|line| line.blocked_here.is_empty()) => room,
+            _ if line.is_none_or(|line| line.blocked_here.is_empty()) => headroom,
             (Some(around), Some(share))
                 if self.first_of(&share).is_none() && self.first_entitled(around, now_ms).is_none() =>
             {
-                room.min(share.rest())
+                headroom.min(share.rest())
             }
             _ => 0,
         }
@@ -324,7 +324,7 @@ impl Limiter {
         let mut owners = Vec::new();
         for applied in target.limits.iter().filter(|applied| applied.is_in_force && applied.requested > 0) {
             let (LimitRef::Rule(rule), terms) = (applied.limit, self.rule_set.terms(applied.limit)) else { continue };
-            let room = terms.room(self.used(*applied));
+            let headroom = terms.headroom(self.used(*applied));
             let is_within = self.rest_of_share(&target, applied.limit).is_some_and(|rest| applied.requested <= rest);
             if !terms.denies() || !self.rule_set.has_shares(rule) || is_within {
                 continue;
@@ -332,7 +332,7 @@ impl Limiter {
             cx.work.spend(self.rule_set.shares_of(rule).count());
             let bucket = bucket_of(self.rule_set.pattern(applied.limit), key_values);
             let idle: Vec<(u64, KeyValues)> = self.idle_shares(rule, &bucket, now_ms).collect();
-            if idle.iter().fold(applied.requested, |sum, (rest, _)| sum.saturating_add(*rest)) > room {
+            if idle.iter().fold(applied.requested, |sum, (rest, _)| sum.saturating_add(*rest)) > headroom {
                 owners.extend(idle.into_iter().map(|(_, key_values)| key_values));
             }
         }
@@ -374,7 +374,7 @@ impl Limiter {
     pub(in crate::limiter) fn lent(&self, target: &Target, applied: AppliedLimit) -> Option<Lent> {
         let LimitRef::Override(share) = self.share_of(target, applied.limit)?.limit else { return None };
         let (of, rest) = (self.rule_set.override_(share), self.rest_of_share(target, applied.limit)?);
-        let amount = rest.saturating_sub(self.rule_set.terms(applied.limit).room(self.used(applied)));
+        let amount = rest.saturating_sub(self.rule_set.terms(applied.limit).headroom(self.used(applied)));
         (amount > 0).then(|| Lent { share: of.name.clone(), amount })
     }
 }

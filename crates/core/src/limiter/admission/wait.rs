@@ -201,8 +201,8 @@ impl Limiter {
     }
 
     /// Serves the wait queues of these buckets and of all that are due, in order. Then it notifies those who watch them.
-    pub(in crate::limiter) fn serve_due(&mut self, with_room: Vec<Slot<Bucket>>, cx: &mut Context) {
-        with_room.into_iter().for_each(|bucket| self.mark_due(bucket));
+    pub(in crate::limiter) fn serve_due(&mut self, freed_buckets: Vec<Slot<Bucket>>, cx: &mut Context) {
+        freed_buckets.into_iter().for_each(|bucket| self.mark_due(bucket));
         while let Some(bucket) = self.due_buckets.pop_front() {
             self.line(bucket).is_due = false;
             self.serve_line(bucket, cx);
@@ -364,8 +364,8 @@ impl Limiter {
         let row = self.counters.row(slot);
         let left = Demand { weight: added.weight.min(row.free), costs: added.costs.within(&row.free_costs) };
         if left.weight > 0 {
-            let with_room = self.subtract(slot, Amounts::free(left), cx);
-            self.serve_due(with_room, cx);
+            let freed_buckets = self.subtract(slot, Amounts::free(left), cx);
+            self.serve_due(freed_buckets, cx);
         }
     }
 

@@ -68,8 +68,8 @@ impl Limiter {
                 self.add(&target, Amounts::held(items - counted), cx);
             }
             (Ordering::Less, Some(slot)) => {
-                let with_room = self.subtract(slot, Amounts::held(counted - items), cx);
-                self.serve_due(with_room, cx);
+                let freed_buckets = self.subtract(slot, Amounts::held(counted - items), cx);
+                self.serve_due(freed_buckets, cx);
             }
             _ => {}
         }

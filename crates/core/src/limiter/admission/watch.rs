@@ -87,9 +87,9 @@ impl Limiter {
         bucket.is_none_or(|slot| weight <= self.capacity_for_newcomers(slot, now_ms))
     }
 
-    /// The smallest weight that the queue waits for, and that is larger than `room`.
-    pub(in crate::limiter) fn watched_weight_above(&self, bucket: BucketId, room: u64) -> Option<u64> {
-        self.known_buckets.get(&bucket)?.weights.range(room.checked_add(1)?..).next().copied()
+    /// The smallest weight that the queue waits for, and that is larger than `headroom`.
+    pub(in crate::limiter) fn watched_weight_above(&self, bucket: BucketId, headroom: u64) -> Option<u64> {
+        self.known_buckets.get(&bucket)?.weights.range(headroom.checked_add(1)?..).next().copied()
     }
 
     /// Whether the queue waits for capacity in this bucket.
@@ -122,7 +122,7 @@ impl Limiter {
     /// them. A watch stays until [`Limiter::unwatch`]. If the bucket is gone, claim again, whatever
     /// [`Limiter::has_capacity`] says of other buckets. What the entry has no time for is reported by a later one.
     pub(crate) fn take_buckets_with_capacity(&mut self, cx: &mut Context) -> Vec<(BucketId, u64)> {
-        let mut with_room = Vec::new();
+        let mut fitting = Vec::new();
         let mut reported = BTreeSet::new();
         for event in std::mem::take(&mut self.watch_events) {
             let (bucket, weights) = match event {
@@ -130,7 +130,7 @@ impl Limiter {
                 WatchEvent::MayHaveCapacity(bucket) => (bucket, self.weights_with_capacity(bucket, cx)),
             };
             let watches = weights.into_iter().map(|weight| (bucket, weight));
-            with_room.extend(watches.filter(|watch| reported.insert(*watch)));
+            fitting.extend(watches.filter(|watch| reported.insert(*watch)));
         }
         for bucket in std::mem::take(&mut self.new_bucket_ids) {
             if self.watched.slot(&bucket).is_none() {
@@ -140,7 +140,7 @@ impl Limiter {
         for row in std::mem::take(&mut self.watch_jobs) {
             self.set_watch_job(row, cx);
         }
-        with_room
+        fitting
     }
 
     /// The weights that a bucket is watched for and has capacity for, the largest first.
@@ -148,18 +148,18 @@ impl Limiter {
         let Some(known) = self.known_buckets.get_mut(&id) else { return Vec::new() };
         known.is_notified = false;
         let bucket = known.bucket;
-        let room = bucket.map_or(u64::MAX, |bucket| self.capacity_for_newcomers(bucket, cx.now_ms));
-        let mut with_room = Vec::new();
-        for weight in self.known_buckets[&id].weights.range(..=room).rev() {
+        let headroom = bucket.map_or(u64::MAX, |bucket| self.capacity_for_newcomers(bucket, cx.now_ms));
+        let mut fitting = Vec::new();
+        for weight in self.known_buckets[&id].weights.range(..=headroom).rev() {
             if cx.work.is_spent() {
                 // A bucket that is gone has a job as long as it is watched.
                 bucket.into_iter().for_each(|bucket| self.serve_later(bucket, cx));
                 break;
             }
             cx.work.spend(COST_OF_WATCH);
-            with_room.push(*weight);
+            fitting.push(*weight);
         }
-        with_room
+        fitting
     }
 
     /// Notes that a bucket may have capacity now.

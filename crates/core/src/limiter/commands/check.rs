@@ -241,7 +241,7 @@ impl Limiter {
                 entries,
                 requested: applied.requested,
                 remaining: terms
-                    .room(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added)),
+                    .headroom(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added)),
                 reset_ms: oldest_ms
                     .or_else(|| (added > 0).then(|| window.end_ms(now_ms)))
                     .map_or(0, |at_ms| at_ms - now_ms),

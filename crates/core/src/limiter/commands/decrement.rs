@@ -63,11 +63,11 @@ impl Limiter {
         }
         let mut view = self.counter_view(slot);
         view.costs.subtract(if command.amount == available { free } else { &command.costs });
-        let with_room = self.subtract(slot, Amounts::free(Demand::new(command.amount, &command.costs)), cx);
+        let freed_buckets = self.subtract(slot, Amounts::free(Demand::new(command.amount, &command.costs)), cx);
         view.amount -= command.amount;
         view.revision = cx.revision();
         // Waiters are served after this, so that the answer shows the result of this command alone.
-        self.serve_due(with_room, cx);
+        self.serve_due(freed_buckets, cx);
         Ok(Outcome::Counter(view).into())
     }
 }

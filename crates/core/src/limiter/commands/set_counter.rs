@@ -70,9 +70,9 @@ impl Limiter {
             }
             Ordering::Less => {
                 let slot = target.counter.expect("something is counted there");
-                let with_room = self.subtract(slot, Amounts::free(free - amount), cx);
+                let freed_buckets = self.subtract(slot, Amounts::free(free - amount), cx);
                 let view = self.set_view(&target.key_values, target.id, amount, held, cx);
-                self.serve_due(with_room, cx);
+                self.serve_due(freed_buckets, cx);
                 return Ok(Outcome::Counter(view).into());
             }
             Ordering::Equal => {}

@@ -75,7 +75,7 @@ impl DryRun {
         for applied in target.limits.iter().copied().filter(|applied| applied.is_in_force) {
             let terms = limiter.rule_set.terms(applied.limit);
             let is_behind = |of, requested| limiter.is_behind(&target, AppliedLimit { requested, ..of }, age);
-            let mut most = terms.denies().then(|| if is_behind(applied, 1) { 0 } else { terms.room(0) });
+            let mut most = terms.denies().then(|| if is_behind(applied, 1) { 0 } else { terms.headroom(0) });
             if let LimitRef::Override(slot) = applied.limit
                 && let share = limiter.rule_set.override_(slot)
                 && let Some(guarantee) = share.guarantee
@@ -85,7 +85,7 @@ impl DryRun {
                 most = Some(most.map_or(guarantee, |most| most.min(guarantee)));
             }
             let line = applied.bucket.and_then(|bucket| limiter.buckets.get(bucket).line.as_deref());
-            let reserved = line.map_or(0, |line| limiter.reserved(line, age).room);
+            let reserved = line.map_or(0, |line| limiter.reserved(line, age).amount);
             buckets.extend(most.map(|most| capacity(applied, most, reserved)));
         }
         Headroom { limiter, buckets }
@@ -124,7 +124,7 @@ impl<'a> Headroom<'a> {
         let rules = &self.limiter.rule_set;
         self.buckets.iter().any(|bucket| {
             let (terms, unit) = (rules.terms(bucket.limit), rules.unit(bucket.limit));
-            !terms.could_fit(demand.of(unit)) && (unit.is_some() || terms.room(0) > 0)
+            !terms.could_fit(demand.of(unit)) && (unit.is_some() || terms.headroom(0) > 0)
         })
     }
 

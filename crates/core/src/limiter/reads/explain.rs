@@ -248,7 +248,7 @@ impl Limiter {
             unit: self.rule_set.shared_unit(applied.limit).cloned(),
             limit: terms.limit,
             waiting: u32::try_from(ahead.waiters).unwrap_or(u32::MAX),
-            allowed: terms.fits(self.used(applied) + ahead.room, applied.requested),
+            allowed: terms.fits(self.used(applied) + ahead.amount, applied.requested),
         };
         if !shown.allowed && terms.mode == RuleMode::Enforce {
             let (target, now_ms) = (&facts.target, facts.now_ms);

@@ -70,7 +70,7 @@ impl Limiter {
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let first = line.and_then(|line| line.blocked_here.range(..age).next());
         let amount = first.map_or(amount, |(_, first)| amount.max(self.wanted(*first, limit)));
-        let others_may_keep = terms.room(0).checked_sub(amount).filter(|_| is_plain);
+        let others_may_keep = terms.headroom(0).checked_sub(amount).filter(|_| is_plain);
         let need = LimitNeed {
             number: applied.bucket.map(|bucket| BucketNumber(bucket.index())),
             limit,
@@ -146,7 +146,7 @@ impl Limiter {
             rule_name: rule.name.clone(),
             key_values: self.values_of_need(need),
             used: need.used,
-            limit: self.rule_set.terms(need.limit).room(0),
+            limit: self.rule_set.terms(need.limit).headroom(0),
         }
     }
 

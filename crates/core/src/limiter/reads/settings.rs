@@ -2,7 +2,7 @@
 
 use crate::{
     limiter::{Limiter, Selector},
-    types::journal::{Settings, SettingsSnapshot, Thing},
+    types::journal::{ResourceRef, Settings, SettingsSnapshot},
 };
 
 impl Limiter {
@@ -10,7 +10,7 @@ impl Limiter {
     pub(crate) fn find_rule(&self, rule: &Selector) -> Option<SettingsSnapshot> {
         let rule = self.rule_set.rule(self.rule_set.find_live_rule(rule).ok()?);
         let (name, key_values) = (Some(rule.name.clone()), Some(rule.key_values.clone()));
-        let thing = Thing { id: Some(rule.id), name, parent: None, key_values };
+        let thing = ResourceRef { id: Some(rule.id), name, parent: None, key_values };
         let settings =
             Settings::Limit { name: rule.name.clone(), limit: rule.limit, mode: Some(rule.mode), guarantee: None };
         Some(SettingsSnapshot { thing, settings: Some(settings) })
@@ -21,7 +21,7 @@ impl Limiter {
         let slot = self.rule_set.find_live_rule(rule).ok()?;
         let override_ = self.rule_set.override_(self.rule_set.find_live_override(slot, override_).ok()?);
         let rule = self.rule_set.rule(slot);
-        let thing = Thing {
+        let thing = ResourceRef {
             id: Some(override_.id),
             name: Some(override_.name.clone()),
             parent: Some((rule.id, rule.name.clone())),

@@ -117,8 +117,8 @@ impl Limiter {
         }
         let counted = self.counters.rows.iter().filter(|(_, counter)| counter.free > 0);
         for (slot, free) in counted.map(|(slot, counter)| (slot, counter.free)).collect::<Vec<_>>() {
-            let with_room = self.subtract(slot, Amounts::free(free), cx);
-            self.serve_due(with_room, cx);
+            let freed_buckets = self.subtract(slot, Amounts::free(free), cx);
+            self.serve_due(freed_buckets, cx);
         }
         let goes = |stage, key_values: &KeyValues| !is_ending(stage) && !can_count(key_values, queue);
         let rules = self.rule_set.rules.iter().filter(|(_, rule)| goes(rule.stage, &rule.key_values));

@@ -98,11 +98,11 @@ impl Terms {
     /// Whether `requested` fits on top of `used`.
     pub(in crate::limiter) fn fits(self, used: u128, requested: u64) -> bool {
         let requested = if bugs::is_on(Bug::LimitWithoutAmount) { 1 } else { requested };
-        requested <= self.room(used)
+        requested <= self.headroom(used)
     }
 
     /// The most that fits on top of `used`.
-    pub(in crate::limiter) fn room(self, used: u128) -> u64 {
+    pub(in crate::limiter) fn headroom(self, used: u128) -> u64 {
         match self.limit.most() {
             Some(limit) => u64::try_from(used).map_or(0, |used| limit.saturating_sub(used)),
             None => u64::MAX,

@@ -260,8 +260,8 @@ impl Limiter {
             self.gave_back(&key_values, &demand, cx.now_ms);
         }
         self.counters.holds_by_end.remove(&(counter, expires_ms, hold));
-        let with_room = self.subtract(counter, Amounts::held(demand), cx);
-        self.serve_due(with_room, cx);
+        let freed_buckets = self.subtract(counter, Amounts::held(demand), cx);
+        self.serve_due(freed_buckets, cx);
         Some(amount)
     }
 

@@ -88,7 +88,7 @@ fn usage_is_correct_at_once_when_rules_are_created_and_deleted() {
 
 /// Failure 10
 #[test]
-fn failure_10_a_denial_names_everything_in_the_way_and_when_leases_make_room() {
+fn failure_10_a_denial_names_everything_in_the_way_and_when_leases_free_capacity() {
     let mut world = World::at(1_000);
     world.rule("user", pattern(&[("user", "*")]), 2);
     world.rule("site", pattern(&[("site", "*")]), 9);

@@ -381,7 +381,7 @@ impl Run {
         for (bucket, weight) in self.channels.blocked.keys() {
             self.twin.limiter.watch(*bucket, *weight);
         }
-        assert_eq!(self.twin.take_buckets_with_capacity(), vec![], "nothing gains room by a restore");
+        assert_eq!(self.twin.take_buckets_with_capacity(), vec![], "nothing gains capacity by a restore");
     }
 
     /// Records the waits that have ended.

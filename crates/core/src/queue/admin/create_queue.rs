@@ -72,7 +72,7 @@ impl CreateQueue {
             moved_to: None,
             pauses: vec![],
             purges: vec![],
-            buckets_with_room: vec![],
+            buckets_with_capacity: vec![],
             sweep: None,
             has_job: false,
             sources: BTreeMap::new(),

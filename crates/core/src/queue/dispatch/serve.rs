@@ -156,7 +156,7 @@ fn open_sets_of_bucket(
     loop {
         let Some(queue) = queues.blocked_sets.next_watcher((bucket, weight), from) else { return };
         if !std::mem::take(&mut is_first) && cx.work.is_spent() {
-            queues.queue_mut(queue).buckets_with_room.push((bucket, weight));
+            queues.queue_mut(queue).buckets_with_capacity.push((bucket, weight));
             return add_job(&mut queues.queues, queue, cx);
         }
         cx.work.spend(crate::queue::ROW_CHANGED);
@@ -171,10 +171,10 @@ pub(in crate::queue) fn continue_opening(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    if queues.queue_row(queue).buckets_with_room.is_empty() {
+    if queues.queue_row(queue).buckets_with_capacity.is_empty() {
         return;
     }
-    for bucket in std::mem::take(&mut queues.queue_mut(queue).buckets_with_room) {
+    for bucket in std::mem::take(&mut queues.queue_mut(queue).buckets_with_capacity) {
         open_sets_of_bucket(queues, bucket, queue, limiter, cx);
     }
 }

@@ -27,7 +27,7 @@ use crate::{
     answer::{Answer, Answered, Lookup, Step},
     cursor::{self, Matches},
     limiter::Selector,
-    paging::{Listing, PageRead, Source, first_positions::Found, indexed::plan, scope},
+    paging::{Listing, PageRead, Source, first_positions::PagePositions, indexed::plan, scope},
     queue::{
         ItemState, ItemView, Queues,
         state::rows::{
@@ -105,7 +105,7 @@ pub(crate) enum ItemSearch {
     /// Goes through all selected items, in no particular order.
     Scan(ItemScan),
     /// Shows what the scan has found.
-    Show(Found),
+    Show(PagePositions),
 }
 
 /// Goes through the channels in the order of the query.

@@ -7,7 +7,7 @@ use crate::{
     Refusal,
     ids::Selector,
     queue::{Queues, state::rows::QueueRow},
-    types::journal::{Settings, SettingsSnapshot, Thing},
+    types::journal::{ResourceRef, Settings, SettingsSnapshot},
 };
 
 /// Refuses a queue that has moved to another space. There may be none with this name.
@@ -65,11 +65,11 @@ pub(in crate::queue) fn find_schedule(
     })
 }
 
-fn queue_ref(row: &QueueRow) -> Thing {
-    Thing { id: Some(row.id), name: Some(row.name.clone()), parent: None, key_values: None }
+fn queue_ref(row: &QueueRow) -> ResourceRef {
+    ResourceRef { id: Some(row.id), name: Some(row.name.clone()), parent: None, key_values: None }
 }
 
-fn child_ref(row: &QueueRow, id: Id, key_values: &KeyValues) -> Thing {
+fn child_ref(row: &QueueRow, id: Id, key_values: &KeyValues) -> ResourceRef {
     let parent = Some((row.id, row.name.clone()));
-    Thing { id: Some(id), name: None, parent, key_values: Some(key_values.clone()) }
+    ResourceRef { id: Some(id), name: None, parent, key_values: Some(key_values.clone()) }
 }

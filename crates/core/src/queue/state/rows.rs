@@ -50,7 +50,8 @@ pub(crate) struct QueueRow {
     pub(in crate::queue) purges: Vec<PurgeRow>,
     /// Buckets that have capacity for items of a weight. The sets that they block are still to be opened, in this queue and
     /// in those after it.
-    pub(in crate::queue) buckets_with_room: Vec<(Id, u64)>,
+    #[serde(rename = "buckets_with_room")]
+    pub(in crate::queue) buckets_with_capacity: Vec<(Id, u64)>,
     /// Set while the queue is searched for all waiting consumers, one after the other.
     pub(in crate::queue) sweep: Option<ConsumerSweep>,
     /// Whether it has work that continues in steps.

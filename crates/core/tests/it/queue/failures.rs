@@ -106,7 +106,7 @@ fn failure_02_a_weight_is_given_back_whole() {
     assert_eq!((data(&big), bench.held()), ("big", 8));
     let waiter = bench.wait(dequeue("", 1, 5000));
     bench.nack(&big);
-    // The free room goes to waiting consumers. The small job is as close to the front as the retry.
+    // The free capacity goes to waiting consumers. The small job is as close to the front as the retry.
     let handed = bench.handed();
     assert_eq!(handed.len(), 1);
     assert_eq!(handed[0].0, waiter);
@@ -263,7 +263,7 @@ fn failure_04_no_wake_up_is_lost_whatever_was_in_the_way() {
 
 /// The same with many channels behind one limit. Their set is opened, and its channels are not moved.
 #[test]
-fn failure_04_room_under_a_crowded_limit_reaches_the_consumer_that_can_use_it() {
+fn failure_04_capacity_under_a_contended_limit_reaches_the_consumer_that_can_use_it() {
     let mut bench = Bench::new(config());
     bench.rule("r", "_willow_queue_name=q", 1);
     for at in 0..20 {
@@ -274,7 +274,7 @@ fn failure_04_room_under_a_crowded_limit_reaches_the_consumer_that_can_use_it() 
     let waiter = bench.wait(dequeue("job = \"j13\"", 1, 60_000));
     bench.ack(&running);
     assert_eq!(bench.handed(), [(waiter, vec!["13".to_owned()])]);
-    // The room is used again, so nobody else gets anything, and nobody is asked twice.
+    // The capacity is used again, so nobody else gets anything, and nobody is asked twice.
     let second = bench.wait(dequeue("job = \"j7\"", 1, 60_000));
     let third = bench.wait(dequeue("job = \"j3\"", 1, 60_000));
     bench.logged.pass(LEASE_MS);
@@ -433,7 +433,7 @@ fn failure_17_an_item_that_needs_two_limits_does_not_starve() {
             check_replay_and_restore(&mut bench.logged, 650);
             return;
         }
-        assert!(!running.is_empty(), "room is kept for nobody");
+        assert!(!running.is_empty(), "capacity is kept for nobody");
     }
     panic!("250 others went first");
 }

@@ -157,7 +157,7 @@ impl Run {
 
     fn take(&mut self, order: usize) {
         let before = self.counts();
-        let (room, rest) = (LIMIT - before.running, self.rest(before));
+        let (headroom, rest) = (LIMIT - before.running, self.rest(before));
         let order = match order {
             0 => Order::Oldest,
             1 => Order::Priority,
@@ -166,9 +166,9 @@ impl Run {
         };
         let taken: Vec<Delivery> = self.bench.take(willow_core::queue::Dequeue { order, ..dequeue("", 1, 0) });
         match taken.first() {
-            None => assert!(before.waiting == 0 || room == 0, "left lying: {before:?}"),
+            None => assert!(before.waiting == 0 || headroom == 0, "left lying: {before:?}"),
             Some(delivery) if !is_own(&delivery.key_values) => {
-                let owner_goes_first = before.own_waiting > 0 && rest > 0 && room < rest + 1;
+                let owner_goes_first = before.own_waiting > 0 && rest > 0 && headroom < rest + 1;
                 assert!(!owner_goes_first, "the owner should have gone first: {before:?}");
             }
             Some(_) => {}
@@ -215,7 +215,7 @@ pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 400, rng_seed: RngSeed::Fixed(7), ..ProptestConfig::default() })]
     #[test]
-    fn guaranteed_work_goes_first_and_gets_its_room_back(
+    fn guaranteed_work_goes_first_and_gets_its_capacity_back(
         ops in prop::collection::vec(op(), 1..80),
         guarantee in 0..=LIMIT,
         seed in any::<u64>(),

@@ -34,7 +34,7 @@
 //! due KEY=VALUE… --at MS [--next MS] [--skip]              a node says that the item is due
 //! repeat-no-more KEY=VALUE…
 //! rule | limit NAME KEY=VALUE… --limit N [--per MS]
-//! override | edit | delete | room …       as `override`, `edit`, `delete` and `explain` of the Limiter
+//! override | edit | delete | headroom …   as `override`, `edit`, `delete` and `explain` of the Limiter
 //! begun KEY=VALUE… [--amount N]           sets what has started in the windows of this counter
 //! explain KEY=VALUE…
 //! remember BYTES                          sets the size of the history; with 0, no finished items are kept either
@@ -339,7 +339,7 @@ impl Vocabulary {
                 let nothing = |_| vec!["no such channel".to_owned()];
                 return Ok(Some(explained.map_or_else(nothing, |explained| queue_text::explanation(&explained))));
             }
-            "room" => return super::limiter::explain(words, logged).map(Some),
+            "headroom" => return super::limiter::explain(words, logged).map(Some),
             "count" => {
                 let states = vec![ItemState::Waiting, ItemState::Delayed];
                 let count = CountItems { queue: q(), query: query(words)?, states };

@@ -1,4 +1,4 @@
-//! Rules over many counters, many callers that wait for room, and holds that end at the same time.
+//! Rules over many counters, many callers that wait for capacity, and holds that end at the same time.
 
 use willow_core::{
     Command, LogVersion,
@@ -116,7 +116,7 @@ fn rules_over_many_counters() {
 }
 
 #[test]
-fn crowds_that_wait_for_room() {
+fn many_callers_wait_for_capacity() {
     let mut world = World::new();
     world.fill([rule("r", "pool=*", 1)]);
     world.fill([increment("pool=1", None, 0)]);
@@ -125,9 +125,9 @@ fn crowds_that_wait_for_room() {
             .map(|number| increment(&format!("pool=1 job={number}"), None, limits::wait_max_ms(LogVersion::FIRST))),
     );
     world.call("refuse 200 under a limit that 20,000 wait for", vec![increment("pool=1", None, 0); 200]);
-    let room = Decrement { key_values: kv("pool=1"), amount: 1, costs: Default::default() };
-    world.call("make room for one of 20,000", vec![limit(limiter::Command::Decrement(room))]);
-    world.call("make room for 5,000 of 20,000", vec![set_limit("r", 5_000)]);
+    let decrement = Decrement { key_values: kv("pool=1"), amount: 1, costs: Default::default() };
+    world.call("free capacity for one of 20,000", vec![limit(limiter::Command::Decrement(decrement))]);
+    world.call("free capacity for 5,000 of 20,000", vec![set_limit("r", 5_000)]);
     world.call("let all others in", vec![delete("r")]);
 
     world.fill([rule("s", "slot=*", CROWD as u64)]);

@@ -449,7 +449,7 @@ fn failure_52_a_restore_on_a_full_disk_says_so_and_can_be_stopped() {
                 }
             };
             let waits = tokio::select! {
-                restored = &mut restoring => panic!("there is no room: {restored:?}"),
+                restored = &mut restoring => panic!("there is no space: {restored:?}"),
                 waits = waits => waits,
             };
             assert!(waits.starts_with("node 1 cannot write the space to its disk: "), "{waits}");

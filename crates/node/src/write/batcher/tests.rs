@@ -221,7 +221,7 @@ fn failure_16_a_small_call_waits_for_one_long_write_at_most() {
 fn failure_16_a_full_queue_refuses_the_caller_that_fills_it() {
     let mut batcher = batcher(|config| config.queue_commands = 3);
     let mut busy_callers: Vec<_> = ["a", "b", "c"].map(|id| push_from(&mut batcher, 1, id).unwrap()).into();
-    push_from(&mut batcher, 2, "light").expect("there is room for somebody else");
+    push_from(&mut batcher, 2, "light").expect("there is space for somebody else");
     assert!(matches!(failure(&mut busy_callers[2]), ProposeError::Overloaded { .. }));
     assert!(matches!(push_from(&mut batcher, 1, "d"), Err(ProposeError::Overloaded { .. })));
     assert_eq!(names(&next_batch(&mut batcher).unwrap().1), ["a", "light", "b"]);
@@ -341,7 +341,7 @@ fn failure_49_a_full_disk_takes_what_frees_space() {
     assert_eq!(names(&builder.build(5).unwrap()).len(), 1);
     assert_eq!(batcher.give_up(batch_id), refusal);
     batcher.request_tick();
-    assert!(!batcher.is_ready(), "time alone is not worth the room");
+    assert!(!batcher.is_ready(), "time alone is not worth the space");
     batcher.resume();
     assert!(batcher.is_ready() && push(&mut batcher, "c").is_ok());
     // Without capacity on most nodes, nothing could be committed.

@@ -48,9 +48,9 @@ pub(super) enum NoHead {
 /// Reads a plain head, and says where its body is, whatever its size.
 #[inline]
 pub(super) fn head(bytes: &Bytes) -> Result<(Request<()>, Range<usize>), NoHead> {
-    let mut room = [const { MaybeUninit::uninit() }; HEADERS];
+    let mut header_slots = [const { MaybeUninit::uninit() }; HEADERS];
     let mut parsed = httparse::Request::new(&mut []);
-    let head_bytes = match parsed.parse_with_uninit_headers(&bytes[..bytes.len().min(HEAD_BYTES)], &mut room) {
+    let head_bytes = match parsed.parse_with_uninit_headers(&bytes[..bytes.len().min(HEAD_BYTES)], &mut header_slots) {
         Ok(httparse::Status::Complete(head_bytes)) => head_bytes,
         Ok(httparse::Status::Partial) if bytes.len() < HEAD_BYTES => return Err(NoHead::Partial),
         _ => return Err(NoHead::Other),

@@ -497,7 +497,7 @@ async fn a_page_of_much_data_is_short_and_the_next_goes_on() {
     }
     assert_eq!(sizes, [3, 2]);
     let page = server.post("/v1/queues/q/items/query", &json!({})).await.ok(200);
-    assert_eq!(page["items"].as_array().unwrap().len(), 5, "what is not shown takes no room");
+    assert_eq!(page["items"].as_array().unwrap().len(), 5, "what is not shown takes no space");
 }
 
 #[tokio::test]

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 
 use willow_api::{Id, item::NewItem};
 
-use super::read::Found;
+use super::read::ParsedItem;
 
 /// What has become of the items whose old ids are in the file.
 #[derive(Default)]
@@ -20,7 +20,7 @@ enum Copy {
 }
 
 impl Copies {
-    pub(super) fn of(items: &[Found]) -> Self {
+    pub(super) fn of(items: &[ParsedItem]) -> Self {
         Self(items.iter().filter_map(|found| Some((found.id?, Copy::Expected))).collect())
     }
 
@@ -52,7 +52,7 @@ impl Copies {
 
 /// The same items, each behind those for which it waits. Apart from this, exported ones are in the order in which they were added,
 /// and others keep theirs.
-pub(super) fn in_order(mut items: Vec<Found>) -> Vec<Found> {
+pub(super) fn in_order(mut items: Vec<ParsedItem>) -> Vec<ParsedItem> {
     items.sort_by_key(|found| found.revision);
     let indexes: HashMap<Id, usize> =
         items.iter().enumerate().filter_map(|(at, found)| Some((found.id?, at))).collect();
@@ -73,7 +73,7 @@ pub(super) fn in_order(mut items: Vec<Found>) -> Vec<Found> {
             }
         }
     }
-    let mut items: Vec<Option<Found>> = items.into_iter().map(Some).collect();
+    let mut items: Vec<Option<ParsedItem>> = items.into_iter().map(Some).collect();
     order.into_iter().filter_map(|at| items[at].take()).collect()
 }
 
@@ -87,17 +87,17 @@ mod tests {
         let found = |line: usize, after: &[usize]| {
             let mut item: NewItem = "a=1".parse().unwrap();
             item.after = super::super::exported::earlier(after.iter().copied().map(id).collect());
-            Found { line, item, bytes: 0, id: Some(id(line)), revision: 0, is_in_front: false }
+            ParsedItem { line, item, bytes: 0, id: Some(id(line)), revision: 0, is_in_front: false }
         };
-        let lines = |items: Vec<Found>| in_order(items).iter().map(|found| found.line).collect::<Vec<_>>();
+        let lines = |items: Vec<ParsedItem>| in_order(items).iter().map(|found| found.line).collect::<Vec<_>>();
         assert_eq!(lines(vec![found(1, &[]), found(2, &[1]), found(3, &[1, 9])]), [1, 2, 3]);
-        let added = |line, revision| Found { revision, ..found(line, &[]) };
+        let added = |line, revision| ParsedItem { revision, ..found(line, &[]) };
         assert_eq!(lines(vec![added(1, 9), added(2, 7), added(3, 7), added(4, 8)]), [2, 3, 4, 1]);
         assert_eq!(lines(vec![found(1, &[3]), found(2, &[]), found(3, &[4]), found(4, &[])]), [4, 3, 1, 2]);
 
         let items = [found(1, &[]), found(2, &[1, 7])];
         let mut copies = Copies::of(&items);
-        let [_, Found { mut item, .. }] = items;
+        let [_, ParsedItem { mut item, .. }] = items;
         assert!(copies.must_wait(&item));
         copies.note(Some(id(1)), 1, Some(id(5)));
         assert!(!copies.must_wait(&item) && copies.rename(&mut item).is_ok());

@@ -9,17 +9,17 @@ use willow_api::{
 use willow_client::{Client, Error};
 use willow_query::Query;
 
-use super::read::Found;
+use super::read::ParsedItem;
 use crate::output::on_one_line;
 
 /// Ids in one query.
 const IDS: usize = 1000;
 
 /// Leaves out exported items that the queue still has. Importing them would add them a second time. Returns the others.
-pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<Found>) -> Result<Vec<Found>, Error> {
+pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<ParsedItem>) -> Result<Vec<ParsedItem>, Error> {
     let ids: Vec<Id> = items.iter().filter_map(|found| found.id).collect();
     let present = find(client, queue, &ids).await?;
-    let of = |found: &Found| found.id.and_then(|id| present.get(&id));
+    let of = |found: &ParsedItem| found.id.and_then(|id| present.get(&id));
     let changed = items.iter().filter(|found| of(found).is_some_and(|item| is_changed(&found.item, item))).count();
     let (still_there, others): (Vec<_>, Vec<_>) = items.into_iter().partition(|found| of(found).is_some());
     if !still_there.is_empty() {
@@ -38,16 +38,16 @@ pub(super) async fn leave_out(client: &Client, queue: &str, items: Vec<Found>) -
 }
 
 /// Names the exported items with a dependency that is neither in the file nor in the queue.
-pub(super) async fn note_lost_dependencies(client: &Client, queue: &str, items: &[Found]) {
+pub(super) async fn note_lost_dependencies(client: &Client, queue: &str, items: &[ParsedItem]) {
     let in_file: HashSet<Id> = items.iter().filter_map(|found| found.id).collect();
-    let outside = |found: &Found| -> Vec<Id> {
+    let outside = |found: &ParsedItem| -> Vec<Id> {
         found.item.after.iter().filter_map(|other| other.item).filter(|id| !in_file.contains(id)).collect()
     };
     let exported = || items.iter().filter(|found| found.id.is_some());
     // Permission to enqueue items does not imply permission to read them.
     let Ok(present) = find(client, queue, &exported().flat_map(outside).collect::<Vec<_>>()).await else { return };
     let mut lost = exported().filter(|found| outside(found).iter().any(|id| !present.contains_key(id)));
-    if let Some(Found { line, .. }) = lost.next() {
+    if let Some(ParsedItem { line, .. }) = lost.next() {
         let items = 1 + lost.count();
         eprintln!(
             "note: items with a dependency that is neither in the file nor in the queue: {items}, the first in line {line}; they are \

@@ -27,7 +27,7 @@ use crate::{
 };
 
 /// An item, and where it is in the file.
-pub(super) struct Found {
+pub(super) struct ParsedItem {
     pub(super) line: usize,
     pub(super) item: NewItem,
     /// Bytes of its data.
@@ -51,7 +51,7 @@ pub(super) struct Choice {
 
 /// All items of a file.
 pub(super) struct Read {
-    pub(super) items: Vec<Found>,
+    pub(super) items: Vec<ParsedItem>,
     /// How the file was read, for people.
     pub(super) read_as: String,
     /// What may be a mistake.
@@ -139,7 +139,7 @@ fn lacks_key(name: &str, what: &str, lines: &[usize]) -> Option<String> {
 }
 
 /// Items in the format of the API.
-pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<Found>, String> {
+pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<ParsedItem>, String> {
     let (text, _) = decode_any(bytes, None)?;
     if !text.trim().is_empty() && !text.trim_start().starts_with(['{', '[']) {
         return Err("this is not JSON; `willow item import` reads tables, too".to_owned());
@@ -147,20 +147,20 @@ pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<Found>, String> {
     Ok(of_json(&text, None)?.0)
 }
 
-fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<Found, String> {
+fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<ParsedItem, String> {
     let item = item.and_then(|(Before { id, revision, is_in_front }, item)| {
         item.key_values.check(Origin::User).map_err(|error| error.to_string())?;
         let bytes = item.data.as_ref().map_or(0, |data| data.get().len());
         if bytes > ITEM_DATA_BYTES {
             return Err(format!("the data has {bytes} bytes; the maximum is {ITEM_DATA_BYTES}"));
         }
-        Ok(Found { line, item, bytes, id, revision, is_in_front })
+        Ok(ParsedItem { line, item, bytes, id, revision, is_in_front })
     });
     item.map_err(|error| format!("line {line}: {error}"))
 }
 
 /// Without a choice, all objects must be items as the API has them. Also returns what may be a mistake.
-fn of_json(text: &str, choice: Option<&Choice>) -> Result<(Vec<Found>, Vec<String>), String> {
+fn of_json(text: &str, choice: Option<&Choice>) -> Result<(Vec<ParsedItem>, Vec<String>), String> {
     // Old programs end lines like this.
     let text = if text.contains('\n') { Cow::Borrowed(text) } else { Cow::Owned(text.replace('\r', "\n")) };
     let objects = objects(&text)?;

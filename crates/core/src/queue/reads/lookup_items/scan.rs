@@ -9,7 +9,7 @@ use crate::{
     paging::{
         PageRead,
         draw::Draw,
-        first_positions::{FirstPositions, Found, position_of},
+        first_positions::{FirstPositions, PagePositions, position_of},
     },
     queue::{
         ItemView,
@@ -124,7 +124,7 @@ fn scan_channel(channel: Slot<Channel>, selection: &Selection<'_>, scan: &mut It
 /// Shows the items that a scan has found.
 pub(super) fn show_found(
     selection: &Selection<'_>,
-    mut found: Found,
+    mut found: PagePositions,
     page: &mut PageRead<ItemView>,
     lookup: Lookup<'_>,
     rows: &mut usize,

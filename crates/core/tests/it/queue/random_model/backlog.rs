@@ -117,7 +117,7 @@ impl Run {
             Err(error) => error,
         };
         assert!(matches!(error, queue::Error::BacklogFull { .. }), "{error:?}");
-        assert!(!self.may_wait(channel), "there was room: {error}");
+        assert!(!self.may_wait(channel), "there was capacity: {error}");
         None
     }
 

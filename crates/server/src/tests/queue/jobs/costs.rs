@@ -39,7 +39,7 @@ async fn usage_counts_in_the_window_in_which_the_work_started() {
     jobs.server.clock.advance(15_000);
     let slow = jobs.next("q").await;
 
-    // A refund for a window that has passed does not make room in this one.
+    // A refund for a window that has passed does not free capacity in this one.
     jobs.server.clock.advance(70_000);
     for _ in 0..2 {
         jobs.add("a", json!({"costs": {"tokens": 600}})).await;

@@ -11,7 +11,7 @@ fn read(file: &str, keys: &[&str], data: &[&str]) -> Result<Vec<String>, String>
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let choice = Choice { keys: names(keys), data: names(data), text: vec![] };
     let found = items(file.as_bytes(), &choice, &Hints::default())?.items;
-    let shown = |found: &Found| {
+    let shown = |found: &ParsedItem| {
         let key_values = found.item.key_values.check(Origin::User).unwrap();
         format!("{}: {key_values} {}", found.line, found.item.data.as_ref().map_or("-", |data| data.get()))
     };
@@ -217,7 +217,7 @@ proptest! {
             let found = items(file.as_bytes(), &Choice::default(), &Hints::default());
             let found = found.map_err(|error| TestCaseError::fail(format!("{error}\n{file}")))?.items;
             prop_assert_eq!(found.len(), listed.len());
-            for (Found { item, id, revision, .. }, old) in found.iter().zip(&listed) {
+            for (ParsedItem { item, id, revision, .. }, old) in found.iter().zip(&listed) {
                 prop_assert_eq!((*id, *revision), (Some(old.id), old.revision.0));
                 prop_assert_eq!(&item.key_values.check(Origin::User).unwrap(), &old.key_values, "{}", file);
                 prop_assert_eq!(&item.data, &old.data, "{}", file);
