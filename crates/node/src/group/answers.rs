@@ -94,12 +94,11 @@ impl Group {
         is_cut_off && !bugs::is_on(Bug::CutOffLeaderKeepsRequests)
     }
 
-    /// Converts a log time of the first data group. A group that was down is behind by that time. The difference is rounded to
-    /// seconds, so that all pages of a query compute the same ages.
+    /// Converts a log time of the first data group.
     fn on_own_clock(&self, time_ms: u64) -> u64 {
         let Some(node) = self.finder.get().and_then(std::sync::Weak::upgrade) else { return time_ms };
         let ahead_ms = self.clock.now_ms().wrapping_sub(node.log_time_ms()).cast_signed();
-        time_ms.saturating_add_signed((ahead_ms + 500).div_euclid(1000) * 1000)
+        self.clock_offsets.lock().convert(time_ms, ahead_ms)
     }
 
     /// Reads a space. Commands can be applied between two steps of a long read, and other long reads have their turns.
