@@ -254,8 +254,8 @@ features! {
     SpreadWaiters = 18,
     /// The home of a partitioned space commits or aborts each transfer. An isolation can be taken back, and a lost partition given up.
     AbortableTransfers = 18,
-    /// Queries over all spaces can have fields. It changes no entry. The first builds of this version reject the read as malformed.
-    FieldsInAllSpaces = 18,
+    /// Queries over several spaces can have fields and cursors. It changes no entry. The first builds of this version reject these reads.
+    ShardedQueries = 18,
 }
 
 /// This build is too old for the log.

@@ -31,7 +31,7 @@ use willow_core::{
     space_list::{DEFAULT_NAME, SpaceRecord},
 };
 use willow_model::{KeyValues, ValueRef, reserved};
-use willow_query::{Pick, Query};
+use willow_query::Query;
 
 use crate::{
     app::{App, reply_to},
@@ -199,15 +199,6 @@ impl InSpace {
     /// The rights of the caller, if access control is on.
     pub(crate) fn right(&self) -> Option<Right> {
         self.principal.right()
-    }
-
-    /// Keeps the cursor of a restricted caller apart from those of others, for a query that does not go through [`Self::read`].
-    pub(crate) fn own_cursor(&self, query: &mut Query) {
-        if let Some(Pick::RoundRobin { cursor }) = &mut query.pick
-            && let Some(own) = self.principal.own(cursor).filter(|_| self.is_restricted())
-        {
-            *cursor = own.into();
-        }
     }
 
     /// See [`App::check_stale`].

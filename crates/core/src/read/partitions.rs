@@ -90,7 +90,7 @@ pub struct PartByFields {
 
 declare_read! {
     PartByFields as it;
-    since: it.read.since().max(Feature::FieldsInAllSpaces.since()),
+    since: it.read.since().max(Feature::ShardedQueries.since()),
     queue: None,
     with_isolated: false,
     route: ReadRoute::Custom,

@@ -18,7 +18,7 @@ use willow_core::{
 use willow_node::shards::{ShardRead, ShardReply, ShardSet, TokenLayout, erase};
 use willow_query::Query;
 
-use super::shards::ServerCoordinator;
+use super::shards::{Cursors, ServerCoordinator};
 use crate::{app::App, convert::refusal, reply::Failure};
 
 /// The most parts that one query reads at once. While one of them waits for another node, the others continue.
@@ -28,7 +28,7 @@ const TURN: Duration = Duration::from_micros(500);
 
 /// All spaces, for one query.
 pub(crate) struct AllSpaces<'a> {
-    pub(crate) coordinator: ServerCoordinator<'a>,
+    coordinator: ServerCoordinator<'a>,
     listed: BTreeMap<SpaceNumber, SpaceRecord>,
     turn_began: Mutex<Instant>,
 }
@@ -38,7 +38,7 @@ impl<'a> AllSpaces<'a> {
         let listed = app.backend.spaces(consistency).await.map_err(refusal::read_error)?;
         let listed = listed.into_iter().filter(|space| space.state != SpaceState::Deleting);
         Ok(Self {
-            coordinator: ServerCoordinator { app, consistency },
+            coordinator: ServerCoordinator { app, consistency, cursors: Cursors::OfAllSpaces },
             listed: listed.map(|space| (space.space, space)).collect(),
             turn_began: Mutex::new(Instant::now()),
         })
@@ -55,28 +55,42 @@ impl<'a> AllSpaces<'a> {
         PartOf<Q>: ReadOperation<Reply = Part<Q::View>>,
     {
         let has_fields = query.fields().next().is_some();
+        let tokens = if has_fields { TokenLayout::ShardAndTime } else { TokenLayout::Shard };
+        let part = |space, part, at_ms| self.part::<Q>(space, part, has_fields.then_some(at_ms));
+        self.query_with((Q::NAME, tokens), &query, part).await
+    }
+
+    /// Runs a query over a collection with this name, whose parts `read` provides.
+    pub(crate) async fn query_with<V: Send + Sync + 'static, F: Future<Output = Result<Part<V>, Failure>> + Send>(
+        &self,
+        (name, tokens): (&[u8], TokenLayout),
+        query: &Query,
+        read: impl Fn(SpaceNumber, PartOf<Query>, u64) -> F + Sync,
+    ) -> Result<Listing<(SpaceNumber, V)>, Failure> {
+        let read = &read;
         let read_part = |space, part, at_ms| -> ShardRead<'_, _, _> {
             Box::pin(async move {
                 self.take_turns().await;
-                match self.part::<Q>(space, part, has_fields.then_some(at_ms)).await {
-                    Ok(part) => Ok(ShardReply::Found(erase(part))),
-                    Err(failure) => self.gone_or(space, failure).await.map(|()| ShardReply::Gone),
-                }
+                let failure = match read(space, part, at_ms).await {
+                    Ok(part) => return Ok(ShardReply::Found(erase(part))),
+                    Err(failure) => failure,
+                };
+                self.gone_or(space, failure).await.map(|()| ShardReply::Gone)
             })
         };
         let set = ShardSet {
             coordinator: &self.coordinator,
             shards: self.listed.keys().copied().collect(),
             concurrency: CONCURRENT_SPACES,
-            scope: Q::NAME.to_vec(),
-            tokens: if has_fields { TokenLayout::ShardAndTime } else { TokenLayout::Shard },
+            scope: name.to_vec(),
+            tokens,
             read_part: Box::new(read_part),
         };
-        Ok(set.query(&query).await?.views())
+        Ok(set.query(query).await?.views())
     }
 
-    /// `at_ms` is set for a query with fields.
-    async fn part<Q>(
+    /// The part of one space. `at_ms` is set for a query with fields.
+    pub(crate) async fn part<Q>(
         &self,
         space: SpaceNumber,
         part: PartOf<Query>,
@@ -86,7 +100,7 @@ impl<'a> AllSpaces<'a> {
         Q: Collection,
         PartOf<Q>: ReadOperation<Reply = Part<Q::View>>,
     {
-        let ServerCoordinator { app, consistency } = self.coordinator;
+        let ServerCoordinator { app, consistency, .. } = self.coordinator;
         let Some(at_ms) = at_ms else { return app.read(space, part.map(Q::new), consistency).await };
         let read =
             PartByFields { read: Box::new(Q::new(part.query).into()), page: PageStart { after: part.after, at_ms } };
@@ -106,7 +120,7 @@ impl<'a> AllSpaces<'a> {
     /// Succeeds if a space could not be read because it was deleted or is still being created. Anything else must not leave a gap
     /// in the result.
     async fn gone_or(&self, space: SpaceNumber, failure: Failure) -> Result<(), Failure> {
-        let (ServerCoordinator { app, consistency }, record) = (self.coordinator, &self.listed[&space]);
+        let (ServerCoordinator { app, consistency, .. }, record) = (self.coordinator, &self.listed[&space]);
         let is_gone = failure.0.code == ErrorCode::SpaceNotFound
             && (consistency == Consistency::Stale
                 || record.state == SpaceState::Creating

@@ -25,7 +25,7 @@ use willow_query::{Facets, Filter, Op, Position, Query};
 
 use super::{
     InSpace,
-    shards::{CONCURRENT_QUEUES, ServerCoordinator, of_isolated_queue},
+    shards::{CONCURRENT_QUEUES, Cursors, ServerCoordinator, of_isolated_queue},
 };
 use crate::{
     app::{App, reply_to},
@@ -178,7 +178,7 @@ impl<'a> WithIsolated<'a> {
     /// One page over all parts. `ask` gets the query, the position after which a part starts, and the name of its queue.
     async fn page<V: Send + Sync + 'static, R: ReadOperation<Reply = Part<V>>>(
         &self,
-        collection: &str,
+        collection: &'static str,
         query: Query,
         ask: impl Fn(Query, Option<Position>, Option<&str>) -> R + Send + Sync,
     ) -> Result<Listing<(SpaceNumber, V)>, Failure> {
@@ -187,7 +187,11 @@ impl<'a> WithIsolated<'a> {
             Box::pin(async { reading.await?.try_map(|reply| reply_to::<R>(reply).map(erase)) })
         };
         let set = ShardSet {
-            coordinator: &ServerCoordinator { app: self.app, consistency: self.consistency },
+            coordinator: &ServerCoordinator {
+                app: self.app,
+                consistency: self.consistency,
+                cursors: Cursors::OfCollection(self.home, collection.as_bytes()),
+            },
             shards: [self.home].into_iter().chain(self.queues.iter().map(|(_, space)| *space)).collect(),
             concurrency: CONCURRENT_QUEUES,
             scope: format!("{collection} of {:?}", self.home).into(),

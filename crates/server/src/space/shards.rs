@@ -1,4 +1,4 @@
-//! What the server's sets of shards have in common. The space `default` has their token key and their cursors.
+//! What the server's sets of shards have in common. The space `default` has the key of their page tokens.
 
 use std::time::Duration;
 
@@ -6,7 +6,6 @@ use willow_api::Consistency;
 use willow_core::{
     Outcome, SpaceNumber,
     all_spaces::{GetCursor, GetPageTokenKey, Place},
-    space_list::DEFAULT_NAME,
 };
 use willow_node::shards::{Coordinator, Cursor, CursorKey, ShardReply};
 use willow_query::Position;
@@ -21,6 +20,25 @@ pub(crate) const CONCURRENT_QUEUES: usize = 64;
 pub(crate) struct ServerCoordinator<'a> {
     pub(crate) app: &'a App,
     pub(crate) consistency: Consistency,
+    pub(crate) cursors: Cursors,
+}
+
+/// Where the cursors of round robins are stored.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Cursors {
+    /// In the space that the caller has named, as those of its collection with this name. They survive an isolation.
+    OfCollection(SpaceNumber, &'static [u8]),
+    /// In the space `default`.
+    OfAllSpaces,
+}
+
+impl Cursors {
+    fn find(self, CursorKey { scope, query, name }: CursorKey<'_>) -> (SpaceNumber, GetCursor) {
+        match self {
+            Self::OfCollection(space, collection) => (space, GetCursor::new(collection, query, name)),
+            Self::OfAllSpaces => (SpaceNumber::DEFAULT, GetCursor::new(&[b"all ", scope].concat(), query, name)),
+        }
+    }
 }
 
 impl Coordinator<Failure> for ServerCoordinator<'_> {
@@ -42,8 +60,8 @@ impl Coordinator<Failure> for ServerCoordinator<'_> {
 
     fn cursor<'a>(&'a self, key: CursorKey<'a>) -> BoxFuture<'a, Result<Cursor, Failure>> {
         Box::pin(async move {
-            let read = GetCursor::new(key.scope, key.query, key.name);
-            let last = self.app.read(SpaceNumber::DEFAULT, read, Consistency::Linearizable).await?;
+            let (space, read) = self.cursors.find(key);
+            let last = self.app.read(space, read, Consistency::Linearizable).await?;
             let after = last.map(|(id, space)| Place { position: Position { values: Vec::new(), id }, space });
             Ok(Cursor { after, revision: None })
         })
@@ -53,11 +71,16 @@ impl Coordinator<Failure> for ServerCoordinator<'_> {
         &'a self,
         key: CursorKey<'a>,
         from: Cursor,
-        page: Vec<Place>,
+        mut page: Vec<Place>,
     ) -> BoxFuture<'a, Result<bool, Failure>> {
-        let advance = GetCursor::new(key.scope, key.query, key.name).advance(from.after.as_ref(), &page);
+        if matches!(self.cursors, Cursors::OfCollection(..)) {
+            page.iter_mut().for_each(|place| place.space = Place::ANY_SPACE);
+        }
+        let (space, cursor) = self.cursors.find(key);
+        let advance = cursor.advance(from.after.as_ref(), &page);
         Box::pin(async move {
-            match self.app.propose((DEFAULT_NAME, SpaceNumber::DEFAULT), advance.into(), Caller::default()).await? {
+            // The name of the space matters only for reserved keys.
+            match self.app.propose(("", space), advance.into(), Caller::default()).await? {
                 Outcome::Cursor(advanced) => Ok(advanced.id.is_some()),
                 outcome => Err(Failure::unexpected(&outcome)),
             }

@@ -78,17 +78,17 @@ async fn failure_151_every_kind_of_query_works_on_every_set_of_shards() {
     for spread in Spread::ALL {
         let server = filled(spread).await;
         for (collection, field) in COLLECTIONS {
+            let mut turns = Vec::new();
+            for limit in ["", "limit 5", "limit 10", "", "limit 7"] {
+                turns.extend(values(&server, collection, &format!("pick round robin \"c\" {limit}")).await);
+            }
+            assert_eq!(turns, values(&server, collection, "limit 5").await.repeat(2), "{spread:?}, {collection}");
+
             for filter in [String::new(), format!("@{field} > 0")] {
                 let list = async |clauses: &str| values(&server, collection, &format!("{filter} {clauses}")).await;
                 let case = format!("{spread:?}, {collection}, `{filter}`");
                 assert_eq!(list(&format!("order by @{field}, n limit 5")).await, all, "{case}");
                 assert!(list("order by n desc limit 7 count").await.iter().eq(all.iter().rev()), "{case}");
-
-                let mut turns = Vec::new();
-                for limit in ["", "limit 5", "limit 10", "", "limit 7"] {
-                    turns.extend(list(&format!("pick round robin \"c{}\" {limit}", filter.len())).await);
-                }
-                assert_eq!(turns, list("limit 5").await.repeat(2), "{case}");
 
                 let mut seen = BTreeSet::new();
                 // The chance that so many samples miss a resource is below 10^-45.
@@ -118,4 +118,14 @@ async fn concurrent_callers_of_a_round_robin_get_different_turns() {
         turns.sort_unstable();
         assert_eq!(turns, Vec::from_iter(0..VALUES), "{spread:?}");
     }
+}
+
+#[tokio::test]
+async fn a_round_robin_continues_after_a_queue_is_isolated() {
+    let server = filled(Spread::OneSpace).await;
+    let turns =
+        async |limit| values(&server, "limiter/counters", &format!("pick round robin \"c\" limit {limit}")).await;
+    let before = turns(5).await;
+    placement::isolate(&server.faults.node, "of-0").await;
+    assert_eq!([before, turns(7).await].concat(), values(&server, "limiter/counters", "").await);
 }

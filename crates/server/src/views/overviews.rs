@@ -22,7 +22,7 @@ use willow_core::{
     limiter::{BucketView, NamedBucket, QueryBuckets, Selector},
     queue::{self, GetOverview},
 };
-use willow_node::shards::gather;
+use willow_node::shards::{ShardReply, gather};
 use willow_query::{Filter, Query};
 
 use super::chains;
@@ -116,7 +116,10 @@ async fn add_isolated(sum: &mut queue::Overview, app: &InSpace, consistency: Con
     let isolated = std::mem::take(&mut sum.moved);
     let replies = gather(&isolated, CONCURRENT_QUEUES, |(space, queue)| {
         let read = App::read(app, *space, GetOverview { queues: Some(vec![*queue]) }, consistency);
-        Box::pin(of_isolated_queue(Some(MOVED_QUEUE), read))
+        // The overview matters most when something fails.
+        Box::pin(async {
+            of_isolated_queue(Some(MOVED_QUEUE), read).await.or(Ok::<_, Failure>(ShardReply::Unreachable))
+        })
     });
     let mut missing_queues = 0;
     for reply in replies.await? {

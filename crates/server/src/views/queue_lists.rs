@@ -5,15 +5,13 @@
 //!  a query by fields ──► all queues with suitable labels ──► read the isolated ones ──► index their fields, and run the query
 //! ```
 
-use std::collections::BTreeMap;
-
 use willow_api::{
     Consistency,
     queue::{Queue, QueueState},
 };
 use willow_core::{
-    Listing, Refusal, SpaceNumber,
-    all_spaces::{Part, PartEnd, PartOf, Placed},
+    Listing, Refusal,
+    all_spaces::{Collection as _, Part, PartEnd, PartOf, Placed},
     facets::{FacetRead, FindFacets},
     limiter::Selector,
     limits::READ_ROWS,
@@ -21,7 +19,7 @@ use willow_core::{
 };
 use willow_model::{Key, KeyValues, ValueRef, fields, limits::PAGE_LIMIT, reserved};
 use willow_node::shards::{ShardRead, ShardReply, ShardSet, TokenLayout, erase, gather};
-use willow_query::{Count, Facets, Filter, Index, Op, Options, Query, Run};
+use willow_query::{Facets, Filter, Index, Op, Options, Query, Run};
 
 use crate::{
     app::App,
@@ -29,7 +27,7 @@ use crate::{
     reply::Failure,
     space::{
         AllSpaces, InSpace, InSpaces,
-        shards::{CONCURRENT_QUEUES, ServerCoordinator, of_isolated_queue},
+        shards::{CONCURRENT_QUEUES, Cursors, ServerCoordinator, of_isolated_queue},
     },
 };
 
@@ -71,31 +69,27 @@ pub(crate) async fn facets(app: &InSpace, find: FindFacets, consistency: Consist
     }
 }
 
-/// All queues that a query may match, whatever their fields are. Also returns the keys that no queue has.
-async fn all_pages<V, F: Future<Output = Result<Listing<V>, Failure>>>(
-    query: &Query,
-    read: impl Fn(Query) -> F,
-) -> Result<(Vec<V>, Vec<Key>), Failure> {
+/// Selects all queues that a query may match, whatever their fields are.
+fn by_labels(query: &Query) -> Query {
     let Query { filter, key_count, matching, ids, .. } = query.divide().keys;
-    let mut labels = Query { filter, key_count, matching, ids, limit: PAGE_LIMIT, ..Query::default() };
-    let mut views = Vec::new();
-    loop {
-        let page = read(labels.clone()).await?;
-        views.extend(page.items);
-        labels.page_token = page.next_page_token;
-        if labels.page_token.is_none() {
-            return Ok((views, page.unknown_keys));
-        }
-    }
+    Query { filter, key_count, matching, ids, limit: PAGE_LIMIT, ..Query::default() }
 }
 
-/// [`all_pages`] of one space.
+/// The queues of [`by_labels`], and the keys that no queue has.
 async fn with_suitable_labels(
     app: &InSpace,
     query: &Query,
     consistency: Consistency,
 ) -> Result<(Vec<Queue>, Vec<Key>), Failure> {
-    let (views, unknown_keys) = all_pages(query, |query| app.read(QueryQueues { query }, consistency)).await?;
+    let (mut labels, mut views) = (by_labels(query), Vec::new());
+    let unknown_keys = loop {
+        let page = app.read(QueryQueues { query: labels.clone() }, consistency).await?;
+        views.extend(page.items);
+        labels.page_token = page.next_page_token;
+        if labels.page_token.is_none() {
+            break page.unknown_keys;
+        }
+    };
     Ok((with_isolated(app, views, consistency).await?, unknown_keys))
 }
 
@@ -103,42 +97,41 @@ async fn in_space_by_fields(app: &InSpace, query: Query, consistency: Consistenc
     let (queues, unknown_keys) = with_suitable_labels(app, &query, consistency).await?;
     let state = Key::new(fields::key_of("state")).expect("the name of a field is a key");
     let is_unreachable = Filter::term(state, Op::Eq(name_of(QueueState::Unreachable).into()));
-    let mut query = Query { filter: Filter::or([query.filter, is_unreachable]), ..query };
-    app.own_cursor(&mut query);
-    let (coordinator, scope) = (ServerCoordinator { app, consistency }, format!("queues of {}", app.space_name()));
-    let page = by_fields(&coordinator, [(app.number(), queues)].into(), (scope, TokenLayout::Position), &query).await?;
-    Ok(Listing { unknown_keys, ..page })
+    let query = Query { filter: Filter::or([query.filter, is_unreachable]), ..query };
+    let read_part = |_, ask, _| -> ShardRead<'_, _, _> {
+        Box::pin(std::future::ready(part(&queues, ask).map(|part| ShardReply::Found(erase(part)))))
+    };
+    let cursors = Cursors::OfCollection(app.number(), QueryQueues::NAME);
+    let set = ShardSet {
+        coordinator: &ServerCoordinator { app, consistency, cursors },
+        shards: vec![app.number()],
+        concurrency: 1,
+        scope: format!("queues of {}", app.space_name()).into(),
+        tokens: TokenLayout::Position,
+        read_part: Box::new(read_part),
+    };
+    Ok(Listing { unknown_keys, ..set.query(&query).await?.views().map(|(_, queue)| queue) })
 }
 
 async fn in_all_spaces_by_fields(spaces: &AllSpaces<'_>, query: Query) -> Result<Listing<Queue>, Failure> {
-    let (views, unknown_keys) = all_pages(&query, |labels| spaces.query::<QueryQueues>(labels)).await?;
-    let mut queues = BTreeMap::<_, Vec<_>>::new();
-    for (space, view) in views {
-        queues.entry(space).or_default().push(Queue { space: Some(spaces.name(space)), ..to::queue(view) });
-    }
-    let page = by_fields(&spaces.coordinator, queues, ("queues by fields".into(), TokenLayout::Shard), &query).await?;
-    Ok(Listing { unknown_keys, ..page })
-}
-
-/// Runs a query over queues that were read already. Each space is a shard.
-async fn by_fields(
-    coordinator: &ServerCoordinator<'_>,
-    queues: BTreeMap<SpaceNumber, Vec<Queue>>,
-    (scope, tokens): (String, TokenLayout),
-    query: &Query,
-) -> Result<Listing<Queue>, Failure> {
-    let read_part = |space, ask, _| -> ShardRead<'_, _, _> {
-        Box::pin(std::future::ready(part(&queues[&space], ask).map(|part| ShardReply::Found(erase(part)))))
+    let labels = &by_labels(&query);
+    let read = |space, ask, _| async move {
+        let (mut queues, mut after) = (Vec::new(), None);
+        loop {
+            let found =
+                spaces.part::<QueryQueues>(space, PartOf { query: labels.clone(), after, until: None }, None).await?;
+            queues.extend(found.items.into_iter().map(|placed| to::queue(placed.view)));
+            let PartEnd::At(end) = found.end else {
+                return Ok(Part { unknown_keys: found.unknown_keys, ..part(&queues, ask)? });
+            };
+            after = Some(end);
+        }
     };
-    let shards = queues.keys().copied().collect();
-    let set =
-        ShardSet { coordinator, shards, concurrency: 1, scope: scope.into(), tokens, read_part: Box::new(read_part) };
-    let mut page = set.query(query).await?.views().map(|(_, queue)| queue);
-    // No space may have a queue.
-    page.count = page.count.or_else(|| query.count.then_some(Count { value: 0, exact: true }));
-    Ok(page)
+    let page = spaces.query_with((b"queues by fields", TokenLayout::Shard), &query, read).await?;
+    Ok(page.map(|(space, queue)| Queue { space: Some(spaces.name(space)), ..queue }))
 }
 
+/// Runs a query over queues that were read already.
 fn part(queues: &[Queue], PartOf { query, after, .. }: PartOf<Query>) -> Result<Part<Queue>, Failure> {
     let index = index(queues);
     let mut search = match query.pick {

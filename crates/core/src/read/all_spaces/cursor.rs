@@ -1,4 +1,4 @@
-//! The cursor of a round robin over several spaces. It is an ordinary cursor of the space `default`.
+//! The cursor of a round robin over several spaces. It is an ordinary cursor of one of them.
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
@@ -11,7 +11,7 @@ use crate::{
     cursor::{AdvanceCursor, CursorName, Match, PageSize, Stop},
 };
 
-/// Reads the last resource that a cursor has picked, and its space. Every node has the space `default`, so it answers this itself.
+/// Reads the last resource that a cursor has picked, and its space.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GetCursor {
     name: CursorName,
@@ -20,7 +20,7 @@ pub struct GetCursor {
 
 declare_read! {
     GetCursor as it;
-    since: LogVersion::FIRST,
+    since: Feature::ShardedQueries.since(),
     queue: None,
     with_isolated: false,
     route: ReadRoute::Home,
@@ -30,14 +30,17 @@ impl GetCursor {
     /// The cursor with this name, for a query over the collection that `scope` names.
     #[must_use]
     pub fn new(scope: &[u8], query: &Query, name: &str) -> Self {
-        let shared = CursorName::new(&[b"shards of ", scope].concat(), name);
+        let shared = CursorName::new(scope, name);
         Self { name: shared.for_conditions(&query.hash_of_conditions()), shared }
     }
 
     /// Moves the cursor to the end of a page that was read after `from`, unless another caller has taken a part of it.
     #[must_use]
     pub fn advance(self, from: Option<&Place>, page: &[Place]) -> AdvanceCursor {
-        let stop = |place: &Place| Stop::within(place.position.id, (0, place.space.0.cast_signed()));
+        let stop = |Place { position, space }: &Place| match *space {
+            Place::ANY_SPACE => Stop::at(position.id),
+            space => Stop::within(position.id, (0, space.0.cast_signed())),
+        };
         AdvanceCursor {
             name: self.name,
             from: from.map(stop),
@@ -56,6 +59,7 @@ impl Answer for GetCursor {
 
     fn answer(&self, (): &mut (), _: &Space, lookup: Lookup<'_>) -> Answered<Self::Reply> {
         let last = lookup.cursors.last(&self.name).or_else(|| lookup.cursors.last(&self.shared));
-        Ok(Step::Done(last.and_then(|stop| Some((stop.id, SpaceNumber(stop.place?.1.cast_unsigned()))))))
+        let space = |stop: Stop| stop.place.map_or(Place::ANY_SPACE, |(_, space)| SpaceNumber(space.cast_unsigned()));
+        Ok(Step::Done(last.map(|stop| (stop.id, space(stop)))))
     }
 }

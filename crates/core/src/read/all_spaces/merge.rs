@@ -31,10 +31,13 @@ pub struct Place {
 }
 
 impl Place {
+    /// Comes after all spaces.
+    pub const ANY_SPACE: SpaceNumber = SpaceNumber(u64::MAX);
+
     /// A position in a set of spaces whose resources all have different ids.
     #[must_use]
     pub const fn in_any_space(position: Position) -> Self {
-        Self { position, space: SpaceNumber(u64::MAX) }
+        Self { position, space: Self::ANY_SPACE }
     }
 
     fn compare(&self, other: &Self, order_by: &[OrderBy]) -> Ordering {
