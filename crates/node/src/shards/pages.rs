@@ -15,9 +15,11 @@ pub enum TokenLayout {
     Position,
     /// The shard, for sets in which two resources can have the same id.
     Shard,
+    /// A shard that is ignored, for resources that have different ids and can move.
+    IgnoredShard,
     /// The time of the first page, to which ages refer. Without a shard, the token stays valid when resources move.
     Time,
-    /// Both.
+    /// The shard and the time.
     ShardAndTime,
 }
 
@@ -30,6 +32,7 @@ impl TokenLayout {
                 let (position, space) = tokens.open_with(token)?;
                 (Place { position, space }, None)
             }
+            Self::IgnoredShard => (Place::in_any_space(tokens.open_with::<SpaceNumber>(token)?.0), None),
             Self::Time => {
                 let (mut position, (within, at_ms)): (_, (Vec<_>, u64)) = tokens.open_with(token)?;
                 position.values.extend(within);
@@ -45,7 +48,7 @@ impl TokenLayout {
     fn seal(self, tokens: &PageTokens<'_>, query: &Query, Place { mut position, space }: Place, at_ms: u64) -> String {
         match self {
             Self::Position => tokens.seal(&position),
-            Self::Shard => tokens.seal_with(&position, &space),
+            Self::Shard | Self::IgnoredShard => tokens.seal_with(&position, &space),
             Self::Time => {
                 // The position of an item has one more value than the query has order keys.
                 let within = position.values.split_off(query.order_by.len());

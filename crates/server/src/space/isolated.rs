@@ -124,7 +124,7 @@ impl<'a> WithIsolated<'a> {
             };
             BucketsAfter { read: QueryBuckets { query, of_rules: read.of_rules.clone() }, after, rate_limits }
         };
-        let page = self.page("buckets", read.ordered().into_owned(), ask).await?;
+        let page = self.page(("buckets", TokenLayout::Shard), read.ordered().into_owned(), ask).await?;
         Ok(page.map(|(space, view)| BucketView { isolated_queue: self.queue_in(space).map(Into::into), ..view }))
     }
 
@@ -133,7 +133,7 @@ impl<'a> WithIsolated<'a> {
             read: QueryCounters { query: counters_of(queue, query) },
             after,
         };
-        Ok(self.page("counters", query, ask).await?.map(|(_, view)| view))
+        Ok(self.page(("counters", TokenLayout::IgnoredShard), query, ask).await?.map(|(_, view)| view))
     }
 
     async fn counter(&self, read: GetCounter) -> Result<CounterView, Failure> {
@@ -178,7 +178,7 @@ impl<'a> WithIsolated<'a> {
     /// One page over all parts. `ask` gets the query, the position after which a part starts, and the name of its queue.
     async fn page<V: Send + Sync + 'static, R: ReadOperation<Reply = Part<V>>>(
         &self,
-        collection: &'static str,
+        (collection, tokens): (&'static str, TokenLayout),
         query: Query,
         ask: impl Fn(Query, Option<Position>, Option<&str>) -> R + Send + Sync,
     ) -> Result<Listing<(SpaceNumber, V)>, Failure> {
@@ -195,7 +195,7 @@ impl<'a> WithIsolated<'a> {
             shards: [self.home].into_iter().chain(self.queues.iter().map(|(_, space)| *space)).collect(),
             concurrency: CONCURRENT_QUEUES,
             scope: format!("{collection} of {:?}", self.home).into(),
-            tokens: TokenLayout::Shard,
+            tokens,
             read_part: Box::new(read_part),
         };
         let mut listing = set.query(&query).await?.views();

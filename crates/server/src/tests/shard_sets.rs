@@ -129,3 +129,14 @@ async fn a_round_robin_continues_after_a_queue_is_isolated() {
     placement::isolate(&server.faults.node, "of-0").await;
     assert_eq!([before, turns(7).await].concat(), values(&server, "limiter/counters", "").await);
 }
+
+#[tokio::test]
+async fn a_counter_is_listed_once_if_its_queue_is_isolated_between_two_pages() {
+    let server = filled(Spread::IsolatedQueues).await;
+    let (path, all) = ("/v1/limiter/counters/query", values(&server, "limiter/counters", "").await);
+    let moving = all.iter().position(|n| n % 4 != 0).unwrap();
+    let first = server.post(path, &json!({"limit": moving + 1})).await.ok(200);
+    placement::isolate(&server.faults.node, &format!("of-{}", all[moving])).await;
+    let rest = server.post(path, &json!({"page_token": first["next_page_token"]})).await.ok(200);
+    assert_eq!(rest["items"].as_array().unwrap().len(), VALUES - moving - 1);
+}
