@@ -25,10 +25,10 @@ pub(crate) fn run(sh: &Shell, old: &Path) -> anyhow::Result<()> {
     let (servers, is_over) = (uses.cluster.urls(), AtomicBool::new(false));
     let (servers, is_over) = (&servers, &is_over);
     let enqueued = thread::scope(|scope| {
-        let loads = [&old, &new].map(|program| scope.spawn(move || load(program, servers, is_over)));
+        let load = scope.spawn(|| load([&old, &new], servers, is_over));
         let upgraded = uses.upgrade_all(&old, &new);
         is_over.store(true, Ordering::Relaxed);
-        let enqueued = loads.map(|load| load.join().expect("no panic")).into_iter().sum::<anyhow::Result<u64>>();
+        let enqueued = load.join().expect("no panic");
         upgraded.and(enqueued)
     })?;
     let waiting = waiting(&new, servers, "load")?;
@@ -40,9 +40,11 @@ pub(crate) fn run(sh: &Shell, old: &Path) -> anyhow::Result<()> {
 }
 
 /// Runs `willow bench`, and enqueues an item, until the upgrade is over. Returns the number of these items.
-fn load(program: &Path, servers: &str, is_over: &AtomicBool) -> anyhow::Result<u64> {
+fn load(programs: [&Path; 2], servers: &str, is_over: &AtomicBool) -> anyhow::Result<u64> {
     let mut enqueued = 0;
     while !is_over.load(Ordering::Relaxed) {
+        // They take turns, because two benchmarks would use the same locks.
+        let program = programs[enqueued as usize % 2];
         call(program, servers, &["bench", "lock", "counter", "queue", "--clients", "8", "--duration", "300ms"])?;
         call(program, servers, &["item", "enqueue", "load", "n=1", "--data", "1"])?;
         enqueued += 1;
