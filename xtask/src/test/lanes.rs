@@ -87,7 +87,7 @@ impl Lane {
         let slow = SLOW.iter().map(|name| format!("test({name})")).collect::<Vec<_>>().join(" | ");
         match self {
             Self::Format => if_installed(sh, "fmt", &["--all", "--check"]),
-            Self::Lints => if_installed(sh, "clippy", &["--workspace", "--all-targets", "--", "-D", "warnings"]),
+            Self::Lints => lints(sh),
             Self::Unit => {
                 nextest(sh, &format!("not ({PROCESS} | {slow})"), 2)?;
                 Ok(cmd!(sh, "cargo test --workspace --doc -- --quiet").run()?)
@@ -114,6 +114,15 @@ impl Lane {
 /// this `willow` contains the simulator's hooks. Nothing in it turns them on.
 pub(super) fn build_programs(sh: &Shell) -> anyhow::Result<()> {
     Ok(cmd!(sh, "cargo build --workspace --bins --examples").run()?)
+}
+
+/// In `.ci/run`, Clippy is the compiler and warnings are errors. Then only what no test needs, such as benchmarks, is left to lint.
+fn lints(sh: &Shell) -> anyhow::Result<()> {
+    let has = |variable: &str, text: &str| sh.var(variable).is_ok_and(|value| value.contains(text));
+    if has("RUSTC_WORKSPACE_WRAPPER", "clippy-driver") && has("RUSTFLAGS", "-D warnings") {
+        return Ok(cmd!(sh, "cargo build --workspace --all-targets").run()?);
+    }
+    if_installed(sh, "clippy", &["--workspace", "--all-targets", "--", "-D", "warnings"])
 }
 
 /// Tests that wait for servers can have more threads than there are cores.
