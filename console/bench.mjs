@@ -3,7 +3,7 @@
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { chromium } from 'playwright-core'
+import { launch } from './tests/browser.mjs'
 import { call, start, until } from './tests/servers.mjs'
 
 const CHANNELS = 100_000
@@ -12,7 +12,7 @@ const BATCH = 1000
 const SENDERS = 8
 const WORKERS = 20
 
-const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
+const browser = await launch()
 const folder = mkdtempSync(join(tmpdir(), 'willow-bench-'))
 const server = await start('server', '--data-dir', folder, '--listen', '127.0.0.1:0')
 const { url } = server

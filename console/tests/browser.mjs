@@ -1,12 +1,14 @@
 // A real browser for the tests of the console.
-import { readFileSync } from 'node:fs'
+import { existsSync, readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { chromium } from 'playwright-core'
 
 // A busy machine may take long. Nothing waits for longer than it must.
 export const PATIENCE = 60_000
 
-export const launch = () => chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
+const executablePath = process.env.CHROMIUM ?? ['/usr/bin/chromium-headless-shell', '/usr/bin/chromium'].find(existsSync)
+
+export const launch = () => chromium.launch({ executablePath, args: ['--no-sandbox'] })
 
 /** Opens a screen of the console. Errors of its scripts are in `faults`. */
 export async function openPage(browser, url, hash = '', options = {}) {

@@ -1,11 +1,11 @@
 // The console of a cluster, while one of its nodes fails.
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { chromium } from 'playwright-core'
+import { launch } from './browser.mjs'
 import { call, startCluster } from './servers.mjs'
 
 test('the page goes on while another node takes over', async () => {
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
+  const browser = await launch()
   const cluster = await startCluster()
   try {
     const status = await call(cluster.nodes[0].url, '/v1/cluster')

@@ -5,7 +5,7 @@ import { createServer } from 'node:http'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { chromium } from 'playwright-core'
+import { launch } from './browser.mjs'
 import { start } from './servers.mjs'
 
 /** Serves an empty page on a free port. */
@@ -41,7 +41,7 @@ test('only pages of allowed origins can call the server', async () => {
   const [mine, foreign] = await Promise.all([page(), page()])
   const folder = mkdtempSync(join(tmpdir(), 'willow-pages-'))
   const server = await start('server', '--data-dir', folder, '--listen', '127.0.0.1:0', '--allow-origin', mine.origin)
-  const browser = await chromium.launch({ executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium', args: ['--no-sandbox'] })
+  const browser = await launch()
   try {
     const tab = await browser.newPage()
     await tab.goto(mine.origin)

@@ -95,13 +95,15 @@ pub(crate) fn valgrind(sh: &Shell) -> anyhow::Result<()> {
     apt(sh, &["valgrind"])
 }
 
-/// Installs a browser for the tests of the console, and returns the path of its program.
+/// Installs a browser for the tests of the console, unless there is one, and returns the path of its program.
 pub(crate) fn chromium(sh: &Shell) -> anyhow::Result<String> {
-    const PROGRAM: &str = "/usr/bin/chromium";
-    if !sh.path_exists(PROGRAM) {
-        apt(sh, &["chromium"])?;
+    // The shell builds no window for each page, which saves a third of the time. Not every distribution has it.
+    const PACKAGES: [&str; 2] = ["chromium-headless-shell", "chromium"];
+    let installed = || PACKAGES.iter().map(|name| format!("/usr/bin/{name}")).find(|program| sh.path_exists(program));
+    if installed().is_none() {
+        apt(sh, &PACKAGES[..1]).or_else(|_| apt(sh, &PACKAGES[1..]))?;
     }
-    Ok(PROGRAM.to_owned())
+    installed().context("apt has installed no Chromium in /usr/bin")
 }
 
 /// Installs schemathesis in its own virtual environment, and returns the path of its program.
