@@ -102,7 +102,7 @@ impl Place {
         let place = Self { sh: Shell::new()?, root: sh.current_dir(), folder: sh.create_temp_dir()? };
         let (sh, root, repository) = (&place.sh, &place.root, place.path("repository"));
         let settings = format!(
-            "[user]\nname = Test\nemail = test@example.com\n[url \"file://{}\"]\ninsteadOf = {}\n",
+            "[core]\ncompression = 0\n[user]\nname = Test\nemail = test@example.com\n[url \"file://{}\"]\ninsteadOf = {}\n",
             repository.display(),
             site::REPOSITORY
         );
