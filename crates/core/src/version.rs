@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(18);
+    pub const NEWEST: Self = Self(19);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -256,6 +256,8 @@ features! {
     AbortableTransfers = 18,
     /// Queries over several spaces can have fields and cursors. It changes no entry. The first builds of this version reject these reads.
     ShardedQueries = 18,
+    /// The stored reason of an item whose dependency has failed says "its dependency".
+    DependencyReasons = 19,
 }
 
 /// This build is too old for the log.

@@ -148,21 +148,32 @@ fn items_of(queues: &Queues, queue: Slot<QueueRow>, key_values: &KeyValues) -> V
     items.take(limits::WAITED_FOR + 1).map(|entry| queues.item_row(entry.item).id).collect()
 }
 
-/// Says for people what has become of an item that another one has waited for.
-fn why_not_done(queues: &Queues, id: Id) -> String {
-    if let Some(group) = queues.item_groups.by_id(id) {
-        let how = match group.state() {
-            ItemGroupState::Cancelled => "was cancelled",
-            ItemGroupState::Deleting => "was deleted",
-            ItemGroupState::Open | ItemGroupState::Running => "cannot end before this item has (a deadlock)",
-            _ => "has failed",
-        };
-        return format!("it was to begin after {}, which {how}", name_of_dependency(queues, id));
+/// The reason of an item whose dependency has not succeeded.
+fn why_not_done(queues: &Queues, id: Id, is_group: bool, cx: &Context) -> String {
+    let has_new_wording = cx.has(Feature::DependencyReasons);
+    let (name, how) = match queues.item_groups.by_id(id).map(|group| group.state()) {
+        Some(state) => {
+            let how = match state {
+                ItemGroupState::Cancelled => "was cancelled",
+                ItemGroupState::Deleting => "was deleted",
+                ItemGroupState::Open | ItemGroupState::Running => "cannot end before this item has (a deadlock)",
+                _ => "has failed",
+            };
+            (name_of_dependency(queues, id), how)
+        }
+        None if is_group && has_new_wording => (format!("group {id}"), "was deleted"),
+        None if is_group => return "it was to begin after a group that was deleted".into(),
+        None => {
+            let letter = queues.dead_letters.slot(&id).map(|slot| queues.dead_letter(slot).key_values.to_string());
+            let how = if letter.is_some() { "has failed" } else { "was cancelled" };
+            (letter.filter(|name| name.len() <= limits::LABEL_BYTES / 2).unwrap_or_else(|| format!("item {id}")), how)
+        }
+    };
+    if has_new_wording {
+        format!("its dependency {name} {how}")
+    } else {
+        format!("it was to begin after {name}, which {how}")
     }
-    let letter = queues.dead_letters.slot(&id).map(|slot| queues.dead_letter(slot).key_values.to_string());
-    let how = if letter.is_some() { "has failed" } else { "was cancelled" };
-    let name = letter.filter(|name| name.len() <= limits::LABEL_BYTES / 2).unwrap_or_else(|| format!("item {id}"));
-    format!("it was to begin after {name}, which {how}")
 }
 
 /// What holds back a dead letter that comes back: those that are here again.
@@ -196,10 +207,7 @@ pub(super) fn dead_letter_after_failure(
     let failed = item.after.as_ref().and_then(|held| held.failed);
     let groups = item.notes.iter().flat_map(|notes| &notes.awaited_groups);
     let is_group = groups.map(|(group, _)| Some(*group)).any(|group| group == failed);
-    let because = failed.map(|failed| match queues.item_groups.by_id(failed) {
-        None if is_group => "it was to begin after a group that was deleted".into(),
-        _ => why_not_done(queues, failed).into(),
-    });
+    let because = failed.map(|failed| why_not_done(queues, failed, is_group, cx).into());
     queues.item_mut(slot).reason = because;
     queues.remember_unworked(slot, WorkResult::Dead, cx);
     queues.unlink_fired_item(slot, cx, true);
