@@ -20,7 +20,7 @@ use crate::{
     answer::{Answer, Answered, Lookup, Step},
     limiter::{QueryCounters, QueryRules},
     locker::QueryLocks,
-    paging::{PageRead, Shown, indexed::Indexed},
+    paging::{Listing, PageRead, Shown, indexed::Indexed},
     queue::QueryQueues,
 };
 
@@ -124,6 +124,21 @@ impl<Q> PartOf<Q> {
     /// The same part of another read.
     pub fn map<R>(self, read: impl FnOnce(Q) -> R) -> PartOf<R> {
         PartOf { query: read(self.query), after: self.after, until: self.until }
+    }
+}
+
+impl<V: Shown> Part<V> {
+    /// A listing with the positions of its resources. If it has a page token, the part ends at `last`.
+    pub(super) fn of_listing(
+        listing: Listing<V>,
+        positions: impl IntoIterator<Item = Position>,
+        last: Option<Position>,
+    ) -> Self {
+        let Listing { items, next_page_token, count, plan, unknown_keys, .. } = listing;
+        let place = |(view, position): (V, Position)| Placed { position, bytes: view.bytes(), view };
+        let items = items.into_iter().zip(positions).map(place).collect();
+        let end = last.filter(|_| next_page_token.is_some()).map_or(PartEnd::NoMore, PartEnd::At);
+        Self { items, end, count, plan, unknown_keys: Some(unknown_keys) }
     }
 }
 

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_query::{Filter, Position};
 
-use super::all_spaces::{Part, PartEnd, PartOf, Placed};
+use super::all_spaces::{Part, PartOf, Placed};
 use crate::{
     Space,
     answer::{Answer, Answered, Lookup, Step},
@@ -83,10 +83,8 @@ fn as_part<V: Shown>(
     page.positions.get_or_insert_with(|| Box::new(Positions { after: after.cloned(), ..Positions::default() }));
     let Step::Done(listing) = read(page)? else { return Ok(Step::Continue) };
     let Positions { shown, last, .. } = *page.positions.take().unwrap_or_default();
-    let Listing { items, next_page_token, count, plan, unknown_keys, .. } = listing;
-    let end = last.filter(|_| next_page_token.is_some()).map_or(PartEnd::NoMore, PartEnd::At);
+    let mut part = Part::of_listing(listing, shown, last);
     // A space without any such resource reports no unknown keys, although it knows none.
-    let unknown_keys = (!items.is_empty() || !unknown_keys.is_empty()).then_some(unknown_keys);
-    let place = |(view, position): (V, Position)| Placed { position, bytes: view.bytes(), view };
-    Ok(Step::Done(Part { items: items.into_iter().zip(shown).map(place).collect(), end, count, plan, unknown_keys }))
+    part.unknown_keys.take_if(|keys| keys.is_empty() && part.items.is_empty());
+    Ok(Step::Done(part))
 }

@@ -6,10 +6,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision, Value};
 use willow_query::Position;
 
-use super::{
-    Answer, Answered, Lookup, Read, ReadOperation, ReadReply, State, Step,
-    all_spaces::{Part, PartEnd, Placed},
-};
+use super::{Answer, Answered, Lookup, Read, ReadOperation, ReadReply, State, Step, all_spaces::Part};
 use crate::Feature;
 use crate::types::partition::TotalUsage;
 use crate::{
@@ -68,14 +65,10 @@ impl RoutedReply {
     /// The part of a page. `None` if it is the reply to another read than `R`.
     #[must_use]
     pub fn into_part<V: Shown, R: ReadOperation<Reply = Listing<V>>>(self) -> Option<Part<V>> {
-        let Listing { items, next_page_token, count, plan, unknown_keys, .. } = R::reply(*self.reply)?;
         // A sample needs no positions, and may have none.
         let none = Position { values: Vec::new(), id: Id::from_u128(0) };
         let positions = self.positions.into_iter().chain(std::iter::repeat(none));
-        let place = |(view, position): (V, Position)| Placed { position, bytes: view.bytes(), view };
-        let items = items.into_iter().zip(positions).map(place).collect();
-        let end = self.end.filter(|_| next_page_token.is_some()).map_or(PartEnd::NoMore, PartEnd::At);
-        Some(Part { items, end, count, plan, unknown_keys: Some(unknown_keys) })
+        Some(Part::of_listing(R::reply(*self.reply)?, positions, self.end))
     }
 }
 

@@ -20,7 +20,7 @@ use crate::{
 /// How long a query waits to tell that no partition knows a key.
 const HINT_MS: u64 = 2_000;
 /// The shard of the rows that this node has computed. No space has this number.
-const OWN_ROWS: SpaceNumber = SpaceNumber(u64::MAX);
+const OWN_ROWS: SpaceNumber = Place::ANY_SPACE;
 
 /// Answers a part from rows that this node has.
 type OwnRows<'a> = Box<dyn Fn(&PartOf<Query>) -> Part<AnyView> + Send + Sync + 'a>;
