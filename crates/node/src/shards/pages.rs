@@ -15,8 +15,9 @@ pub enum TokenLayout {
     Position,
     /// The shard, for sets in which two resources can have the same id.
     Shard,
-    /// A shard that is ignored, for resources that have different ids and can move.
-    IgnoredShard,
+    /// The shard, for resources that move out of this space. The set calls it [`Place::ANY_SPACE`], so that it comes last among
+    /// equal positions: a page that ends there does not start again with the same resource in another shard.
+    MovingFrom(SpaceNumber),
     /// The time of the first page, to which ages refer. Without a shard, the token stays valid when resources move.
     Time,
     /// The shard and the time.
@@ -32,7 +33,11 @@ impl TokenLayout {
                 let (position, space) = tokens.open_with(token)?;
                 (Place { position, space }, None)
             }
-            Self::IgnoredShard => (Place::in_any_space(tokens.open_with::<SpaceNumber>(token)?.0), None),
+            Self::MovingFrom(home) => match tokens.open_with::<SpaceNumber>(token)? {
+                // Older nodes call it by its number.
+                (position, space) if space == home => (Place::in_any_space(position), None),
+                (position, space) => (Place { position, space }, None),
+            },
             Self::Time => {
                 let (mut position, (within, at_ms)): (_, (Vec<_>, u64)) = tokens.open_with(token)?;
                 position.values.extend(within);
@@ -48,7 +53,7 @@ impl TokenLayout {
     fn seal(self, tokens: &PageTokens<'_>, query: &Query, Place { mut position, space }: Place, at_ms: u64) -> String {
         match self {
             Self::Position => tokens.seal(&position),
-            Self::Shard | Self::IgnoredShard => tokens.seal_with(&position, &space),
+            Self::Shard | Self::MovingFrom(_) => tokens.seal_with(&position, &space),
             Self::Time => {
                 // The position of an item has one more value than the query has order keys.
                 let within = position.values.split_off(query.order_by.len());

@@ -11,7 +11,7 @@ use std::time::Duration;
 use willow_api::{Consistency, ErrorCode, Problem};
 use willow_core::{
     Listing, Read, ReadOperation, ReadReply, SpaceNumber,
-    all_spaces::{Part, PartOf},
+    all_spaces::{Part, PartOf, Place},
     chain::{Deadlocks, FindDeadlocks},
     facets::FindFacets,
     isolated::{BucketsAfter, CountersAfter},
@@ -133,7 +133,7 @@ impl<'a> WithIsolated<'a> {
             read: QueryCounters { query: counters_of(queue, query) },
             after,
         };
-        Ok(self.page(("counters", TokenLayout::IgnoredShard), query, ask).await?.map(|(_, view)| view))
+        Ok(self.page(("counters", TokenLayout::MovingFrom(self.home)), query, ask).await?.map(|(_, view)| view))
     }
 
     async fn counter(&self, read: GetCounter) -> Result<CounterView, Failure> {
@@ -182,7 +182,9 @@ impl<'a> WithIsolated<'a> {
         query: Query,
         ask: impl Fn(Query, Option<Position>, Option<&str>) -> R + Send + Sync,
     ) -> Result<Listing<(SpaceNumber, V)>, Failure> {
-        let read_part = |space, part: PartOf<Query>, _| -> ShardRead<'_, _, _> {
+        let home_shard = if matches!(tokens, TokenLayout::MovingFrom(_)) { Place::ANY_SPACE } else { self.home };
+        let read_part = |shard, part: PartOf<Query>, _| -> ShardRead<'_, _, _> {
+            let space = if shard == home_shard { self.home } else { shard };
             let reading = self.read_shard(space, ask(part.query, part.after, self.queue_in(space)).into());
             Box::pin(async { reading.await?.try_map(|reply| reply_to::<R>(reply).map(erase)) })
         };
@@ -192,7 +194,7 @@ impl<'a> WithIsolated<'a> {
                 consistency: self.consistency,
                 cursors: Cursors::OfCollection(self.home, collection.as_bytes()),
             },
-            shards: [self.home].into_iter().chain(self.queues.iter().map(|(_, space)| *space)).collect(),
+            shards: [home_shard].into_iter().chain(self.queues.iter().map(|(_, space)| *space)).collect(),
             concurrency: CONCURRENT_QUEUES,
             scope: format!("{collection} of {:?}", self.home).into(),
             tokens,

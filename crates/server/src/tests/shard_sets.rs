@@ -140,3 +140,21 @@ async fn a_counter_is_listed_once_if_its_queue_is_isolated_between_two_pages() {
     let rest = server.post(path, &json!({"page_token": first["next_page_token"]})).await.ok(200);
     assert_eq!(rest["items"].as_array().unwrap().len(), VALUES - moving - 1);
 }
+
+#[tokio::test]
+async fn a_counter_that_a_space_and_its_isolated_queue_both_have_is_listed_for_each() {
+    let server = filled(Spread::IsolatedQueues).await;
+    let path = "/v1/limiter/counters/query";
+    let all = server.post(path, &json!({})).await.ok(200);
+    let isolated = all["items"].as_array().unwrap().iter().find(|counter| counter["key_values"]["n"] == 0).unwrap();
+    let twin = json!({"key_values": isolated["key_values"], "amount": 1});
+    server.post("/v1/limiter/counters/increment", &twin).await.ok(200);
+    let (mut query, mut listed) = (json!({"limit": 1}), 0);
+    loop {
+        let page = server.post(path, &query).await.ok(200);
+        listed += page["items"].as_array().unwrap().len();
+        let Some(token) = page["next_page_token"].as_str() else { break };
+        query = json!({"limit": 1, "page_token": token});
+    }
+    assert_eq!(listed, VALUES + 1);
+}
