@@ -97,7 +97,7 @@ pub(crate) fn valgrind(sh: &Shell) -> anyhow::Result<()> {
 
 /// Installs a browser for the tests of the console, unless there is one, and returns the path of its program.
 pub(crate) fn chromium(sh: &Shell) -> anyhow::Result<String> {
-    // The shell builds no window for each page, which saves a third of the time. Not every distribution has it.
+    // The headless shell builds no window for each page, which saves a third of the time. Not every distribution has it.
     const PACKAGES: [&str; 2] = ["chromium-headless-shell", "chromium"];
     let installed = || PACKAGES.iter().map(|name| format!("/usr/bin/{name}")).find(|program| sh.path_exists(program));
     if installed().is_none() {

@@ -15,8 +15,8 @@ pub enum TokenLayout {
     Position,
     /// The shard, for sets in which two resources can have the same id.
     Shard,
-    /// The shard, for resources that move out of this space. The set calls it [`Place::ANY_SPACE`], so that it comes last among
-    /// equal positions: a page that ends there does not start again with the same resource in another shard.
+    /// The shard, for resources that can move from this home space to another shard. The home's shard number must be
+    /// [`Place::ANY_SPACE`], which sorts last. Then a resource that ends a page is not listed again after it has moved.
     MovingFrom(SpaceNumber),
     /// The time of the first page, to which ages refer. Without a shard, the token stays valid when resources move.
     Time,
@@ -34,7 +34,7 @@ impl TokenLayout {
                 (Place { position, space }, None)
             }
             Self::MovingFrom(home) => match tokens.open_with::<SpaceNumber>(token)? {
-                // Older nodes call it by its number.
+                // Tokens of older nodes have the home's own number.
                 (position, space) if space == home => (Place::in_any_space(position), None),
                 (position, space) => (Place { position, space }, None),
             },
