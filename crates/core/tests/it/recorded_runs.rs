@@ -54,7 +54,9 @@ fn failure_28_recorded_runs_of_all_log_versions_give_the_same_results() {
     }
     let (mut recorded, mut differences) = (BTreeSet::new(), Vec::new());
     for build in (2..=newest).filter(|version| path_of(*version).exists()) {
-        for run in read(&path_of(build)) {
+        let runs = read(&path_of(build));
+        println!("log-version-{build}: {} runs, {} entries", runs.len(), runs.iter().map(Run::entries).sum::<usize>());
+        for run in runs {
             match run.check(|command, version| is_known_difference(build, command, version)) {
                 Ok(version) => recorded.extend([version]),
                 Err(difference) => differences.push(format!("log-version-{build}, {}: {difference}", run.name)),

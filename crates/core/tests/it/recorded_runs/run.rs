@@ -60,6 +60,10 @@ impl Bounds {
 }
 
 impl Run {
+    pub(super) const fn entries(&self) -> usize {
+        self.entries.len()
+    }
+
     /// Applies the log with this build, and records the results.
     pub(super) fn record(name: String, bounds: Bounds, log: &[Batch]) -> Self {
         bounds.install();
