@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(20);
+    pub const NEWEST: Self = Self(21);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -263,6 +263,10 @@ features! {
     Records = 20,
     /// The ids of new items differ between clusters and between spaces.
     SaltedItemIds = 20,
+    /// Archived dead letters learn that a dependency has succeeded.
+    ArchivedDependents = 21,
+    /// The counts of bulk operations move with the last values of a partition.
+    MovedOperations = 21,
 }
 
 /// This build is too old for the log.

@@ -226,6 +226,7 @@ pub struct Queues {
     cursors: Cursors,
     /// Not replicated.
     recent_requests: RecentRequests,
+    returned: state::returned_items::ReturnedItems,
     /// Items that were added, changed or removed. Empty between applies.
     changes: NewChanges,
     /// For the journal. Empty between applies, too.

@@ -27,6 +27,7 @@ pub(super) mod query_taints;
 pub(super) mod queues;
 pub(super) mod receipts;
 pub(super) mod records;
+pub(super) mod returned_items;
 pub(crate) mod rows;
 pub(crate) mod schedules;
 mod shift;

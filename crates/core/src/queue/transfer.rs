@@ -58,10 +58,7 @@ pub(super) fn next_row(queues: &Queues, kind: QueueRows, from: u64) -> Option<u6
 
 pub(super) fn owner_of_row(queues: &Queues, kind: QueueRows, row: u64) -> RowOwner<'_> {
     RowOwner::Resource(match kind {
-        // Workers pause their own values, and only in their partition.
-        QueueRows::Queues if queues.queues.at(row).pauses.iter().any(|pause| pause.until_ms.is_some()) => {
-            return RowOwner::Everyone;
-        }
+        QueueRows::Queues if has_own_state(queues.queues.at(row)) => return RowOwner::Everyone,
         QueueRows::Queues => return RowOwner::Definition,
         QueueRows::Groups => &queues.item_groups.rows().at(row).key_values,
         QueueRows::Channels => &queues.channels.at(row).key_values,
@@ -79,6 +76,11 @@ pub(super) fn owner_of_row(queues: &Queues, kind: QueueRows, row: u64) -> RowOwn
             return key.value_hash.map_or_else(by_item, RowOwner::Value);
         }
     })
+}
+
+/// Whether a queue has more than its definition. Workers pause their own values, and only in their partition.
+fn has_own_state(queue: &QueueRow) -> bool {
+    queue.pauses.iter().any(|pause| pause.until_ms.is_some()) || !queue.operations.is_empty()
 }
 
 /// The owner of the channel, schedule, item or group with this id. The history of `queue` is searched, too.
@@ -304,7 +306,9 @@ fn import_queue(
     (row, taints, Count(history_bytes)): (QueueRow, Vec<QueryTaints>, Count),
     cx: &mut Context,
 ) {
+    let imported_operations = if cx.has(Feature::MovedOperations) { row.operations.clone() } else { Vec::new() };
     if let Some(slot) = queues.queues.slot(&row.id) {
+        queues.queue_mut(slot).imported_operations = imported_operations;
         for pause in row.pauses.into_iter().filter(|pause| pause.until_ms.is_some()) {
             // As for a worker's own request, there may be too many pauses.
             let _full = set_pause(
@@ -324,6 +328,7 @@ fn import_queue(
         finished_check_ms: None,
         evicted_results: 0,
         operations: Vec::new(),
+        imported_operations,
         sources,
         receipts,
         ..row

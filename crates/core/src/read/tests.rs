@@ -285,7 +285,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
             .into(),
         FindEndedItems { items: vec![finished] }.into(),
         GetBulkOperation { queue: queue.clone(), operation: Id::from_u128(1) }.into(),
-        CountArchivedLetters { queue: queue.clone(), query: query() }.into(),
+        CountArchivedLetters { queue: queue.clone(), query: query(), redrives: false }.into(),
         GetMeters.into(),
         FindUnknownKeys { queue: queue.clone(), query: "jbo = \"a\"".parse().unwrap() }.into(),
         CountItemsAhead { queue: queue.clone(), channel, item: Some(item), query: None }.into(),

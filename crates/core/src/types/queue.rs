@@ -139,6 +139,18 @@ pub struct BulkProgress {
     pub blocked: u64,
 }
 
+impl BulkProgress {
+    /// With the part of another partition.
+    pub(crate) const fn plus(self, other: Self) -> Self {
+        Self {
+            items: self.items + other.items,
+            is_done: self.is_done && other.is_done,
+            more: self.more || other.more,
+            blocked: self.blocked + other.blocked,
+        }
+    }
+}
+
 /// What a queue keeps of its finished items.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FinishedCounts {

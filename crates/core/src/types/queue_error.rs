@@ -187,6 +187,9 @@ pub enum Error {
         /// The time since the newest of them, in ms.
         ago_ms: u64,
     },
+    /// A slow read needs a segment of dead letters that was rewritten and freed meanwhile.
+    #[error("dead letters were redriven or removed while the query was reading them; retry it")]
+    RecordsMoved,
 }
 
 /// Why an item group refuses a request.

@@ -351,6 +351,7 @@ fn queue(error: queue::Error, detail: String) -> Problem {
         E::NoSuchItemGroup { .. } => plain(ErrorCode::ItemGroupNotFound),
         E::ItemGroupConflict { .. } => plain(ErrorCode::ItemGroupConflict),
         E::RecordsLost { .. } => plain(ErrorCode::Internal),
+        E::RecordsMoved => plain(ErrorCode::Overloaded),
         E::TooManySchedules => plain(ErrorCode::TooManySchedules),
         E::AlreadyAdded { .. } => plain(ErrorCode::AlreadyAdded),
         E::PositionPassed { .. } => plain(ErrorCode::PositionPassed)

@@ -173,6 +173,7 @@ fn take(
         return_dead_letter(queues, letter, added_by, false, limiter, cx);
     } else {
         // The passes over the dead letters in memory return it after its dependencies.
+        queues.returned.push(letter.item.id);
         queues.insert_dead_letter(letter, added_by);
         return 0;
     }

@@ -81,6 +81,7 @@ impl CreateQueue {
             finished_check_ms: None,
             evicted_results: 0,
             operations: Vec::new(),
+            imported_operations: Vec::new(),
         });
         queues.link_queue(slot, cx);
         Ok(Outcome::Queue(Box::new(queue_view(queues, slot))).into())

@@ -66,6 +66,7 @@ pub(in crate::queue) fn return_dead_letter(
         is_oversized: false,
         ..item
     };
+    queues.returned.push(item.id);
     let slot = queues.insert_item(item, cx);
     if let Some((id, stored)) = older {
         // The newer item takes over the dependents first, because the entry would fail them.

@@ -14,10 +14,11 @@ use super::{
     },
 };
 use crate::{
+    Refusal,
     answer::{Answer, Answered, Lookup, Step},
     ids::Selector,
     queue::{
-        BulkProgress, Queues,
+        BulkProgress, Error, Queues,
         state::records::{
             reader::Reader,
             record::{Class, Record},
@@ -40,14 +41,7 @@ declare_read! {
     since: Feature::Records.since(),
     queue: Some(id_of(&it.queue)),
     with_isolated: false,
-    route: ReadRoute::Sum(None, |sum, part| {
-        *sum = sum.iter().copied().chain(part).reduce(|sum, part| BulkProgress {
-            items: sum.items + part.items,
-            is_done: sum.is_done && part.is_done,
-            more: sum.more || part.more,
-            blocked: sum.blocked + part.blocked,
-        });
-    }),
+    route: ReadRoute::Sum(None, |sum, part| *sum = sum.iter().copied().chain(part).reduce(BulkProgress::plus)),
 }
 
 impl Answer for GetBulkOperation {
@@ -60,13 +54,16 @@ impl Answer for GetBulkOperation {
     }
 }
 
-/// Counts the archived dead letters that a redrive or a purge would select.
+/// Counts the archived dead letters that a redrive or a purge would take. Like them, it skips those of lost segments.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CountArchivedLetters {
     /// The queue.
     pub queue: Selector,
     /// Conditions, with the fields of dead letters.
     pub query: Query,
+    /// Whether it is for a redrive. Only a purge of everything takes dead letters without reading them.
+    #[serde(rename = "+21 redrives")]
+    pub redrives: bool,
 }
 
 declare_read! {
@@ -94,7 +91,7 @@ impl Answer for CountArchivedLetters {
 
     fn answer(&self, progress: &mut ArchiveCount, queues: &Queues, lookup: Lookup<'_>) -> Answered<u64> {
         let (queue, ArchiveCount { segments, records, loader, count }) = (queues.queue_to_read(&self.queue)?, progress);
-        if self.query.conditions() == Query::default() {
+        if !self.redrives && self.query.conditions() == Query::default() {
             return Ok(Step::Done(queues.records.counts(queue).archived_dead_letters));
         }
         let segments = segments.get_or_insert_with(|| {
@@ -102,7 +99,11 @@ impl Answer for CountArchivedLetters {
             records.extend(stream.clone().flat_map(|it| &it.open).map(|it| Arc::clone(queues.records.record(it.slot))));
             stream.flat_map(|it| it.segments.values()).map(|slot| Arc::clone(queues.records.segment(*slot))).collect()
         });
-        loader.receive(queues, queue, lookup)?;
+        match loader.receive(queues, queue, lookup) {
+            // It asks for one segment at a time, so no other one is left out.
+            Err(Refusal::Queue(Error::RecordsLost { .. })) => {}
+            received => received?,
+        }
         if let Some((segment, parts)) = loader.loaded.pop_front() {
             records.extend(Reader::new(&segment, &parts).records().map(Arc::new));
         }

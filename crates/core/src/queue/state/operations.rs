@@ -3,7 +3,7 @@
 use willow_model::Id;
 
 use super::rows::{PurgePosition, QueueRow};
-use crate::{limits, types::queue::BulkProgress};
+use crate::{limits, queue::Queues, types::queue::BulkProgress};
 
 impl QueueRow {
     /// Whether a redrive or a purge of dead letters is running. Until it ends, no dead letter moves to the records, where it would
@@ -27,5 +27,21 @@ impl QueueRow {
         }
         self.operations.push((id, step));
         step
+    }
+}
+
+impl Queues {
+    /// A transfer to this partition has ended. If the sender is gone, its counts are added to those here.
+    pub(crate) fn end_import_of_operations(&mut self, is_sender_gone: bool) {
+        let importing = self.queues.iter().filter(|(_, row)| !row.imported_operations.is_empty());
+        for queue in importing.map(|(slot, _)| slot).collect::<Vec<_>>() {
+            let row = self.queue_mut(queue);
+            for (id, part) in std::mem::take(&mut row.imported_operations).into_iter().filter(|_| is_sender_gone) {
+                match row.operations.iter_mut().find(|(other, _)| *other == id) {
+                    Some((_, own)) => *own = own.plus(part),
+                    None => _ = row.note_progress(id, part),
+                }
+            }
+        }
     }
 }

@@ -74,6 +74,9 @@ pub(crate) struct QueueRow {
     /// Its running and its latest bulk operations.
     #[serde(rename = "+20 operations")]
     pub(in crate::queue) operations: Vec<(Id, BulkProgress)>,
+    /// During a transfer to this partition: those of the sender.
+    #[serde(rename = "+21 imported_operations")]
+    pub(in crate::queue) imported_operations: Vec<(Id, BulkProgress)>,
 }
 
 /// A search for all waiting consumers, by age. See [`crate::queue::dispatch::background_search`].

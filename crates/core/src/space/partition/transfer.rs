@@ -220,6 +220,7 @@ impl Space {
 
     pub(super) fn discard(&mut self, transfer: Transfer) -> Reply {
         if self.is_frozen() {
+            self.queues.end_import_of_operations(false);
             // The last transfer of a partition merges whole global windows into those of the receiver. They cannot be told apart
             // again, so that usage counts twice until it leaves its window. This can only refuse more.
             let moves_charges = transfer.moves_charges && !transfer.is_last;
@@ -286,6 +287,7 @@ impl Space {
         }
         self.partition_mut().owns.assign(transfer.range, true);
         self.cx.revision = self.cx.revision.max(transfer.lost.map_or(0, |lost| lost.revision.0));
+        self.queues.end_import_of_operations(transfer.is_last);
         self.resume(transfer.epoch);
         Ok(())
     }

@@ -1,13 +1,14 @@
 //! Dead letters beyond `max_dead_letters`, and the bulk operations that cover them.
 
 use willow_core::{
-    LogVersion, Refusal,
+    LogVersion, Reading, Refusal,
     journal::QueryJournal,
     queue::{
         After, BulkProgress, ChangeItemGroup, CountArchivedLetters, CreateItemGroup, CreateQueue, Error,
         GetBulkOperation, GroupChange, JobState, Member, NewItem, OnFailure, Other, PurgeDeadLetters, QueryJobs,
         QueueConfig, Redrive, Removed, SupplySegment, Timing,
     },
+    read::{ReadOperation, Step},
 };
 use willow_model::{Id, visits};
 
@@ -70,7 +71,8 @@ fn archived_dead_letters_come_back_oldest_first_with_their_data() {
     let ids = die(&mut bench, 17);
     let archived: Vec<_> = bench.jobs("@state = \"dead\"").iter().rev().map(|job| job.is_archived).collect();
     assert_eq!(archived, [[true; 14].as_slice(), &[false; 3]].concat());
-    assert_eq!(bench.logged.read(CountArchivedLetters { queue: q(), query: query("n >= 2 and @attempts = 1") }), 12);
+    let count = CountArchivedLetters { queue: q(), query: query("n >= 2 and @attempts = 1"), redrives: true };
+    assert_eq!(bench.logged.read(count), 12);
     bench.restart();
 
     redrive(&mut bench, "n != 1", 5);
@@ -135,6 +137,8 @@ fn a_lost_segment_fails_reads_and_is_reported_by_a_redrive() {
     let read = |text| bench.logged.try_look(&QueryJobs { queue: q(), query: query(text), with_data: false });
     assert!(matches!(read(""), Err(Refusal::Queue(Error::RecordsLost { .. }))));
     assert_eq!(read("n = 9").map(|page| page.items.len()), Ok(1));
+    let dry_run = |redrives| bench.logged.look(&CountArchivedLetters { queue: q(), query: query(""), redrives });
+    assert_eq!((dry_run(true), dry_run(false)), (1, 5));
     redrive(&mut bench, "", u32::MAX);
     assert_eq!(final_progress(&mut bench), BulkProgress { items: 1, is_done: true, more: false, blocked: 4 });
     let operation = Some(Id::from_u128(77));
@@ -164,6 +168,53 @@ fn an_archived_dependent_comes_back_after_its_archived_dependency() {
         let delivery = bench.take_one("");
         assert_eq!(data(&delivery), expected);
         bench.ack(&delivery);
+    }
+}
+
+#[test]
+fn an_archived_dependent_learns_that_its_dependency_has_succeeded() {
+    // With two more dead letters, its record is sealed.
+    for others in [0, 2] {
+        let mut bench = bench(without_dead_letters_in_memory());
+        let first = bench.enqueue(item("a=1", "first")).item;
+        bench.enqueue(after(Other::Item(first), item("a=2", "second")));
+        let delivery = bench.take_one("");
+        bench.settle(&delivery, nack("no", true), None);
+        bench.logged.pass(0);
+        die(&mut bench, others);
+        bench.restart();
+
+        bench.logged.call(Redrive::new(q(), Some(query("a = 1")), u32::MAX));
+        bench.logged.finish_jobs();
+        let delivery = bench.take_one("");
+        bench.ack(&delivery);
+        bench.end_many(2000, &super::ack(None));
+        bench.restart();
+        redrive(&mut bench, "a = 2", u32::MAX);
+        assert_eq!(final_progress(&mut bench), BulkProgress { items: 1, is_done: true, more: false, blocked: 0 });
+        assert_eq!(data(&bench.take_one("")), "second");
+    }
+}
+
+#[test]
+fn a_query_finds_jobs_that_are_redriven_between_its_steps() {
+    // The second number is more than a scan can look up by their ids.
+    for (dead, max_dead_letters) in [(3000, 2000), (20_000, 20_000)] {
+        let mut bench = bench(QueueConfig { max_dead_letters, ..config() });
+        visits::use_small_bounds(false);
+        bench.end_many(dead, &nack("no", true));
+        let query = willow_query::Query { count: true, limit: 1, ..query("") };
+        let mut reading = Reading::new(QueryJobs { queue: q(), query, with_data: false }.into(), 0);
+        assert_eq!(reading.step(&bench.logged.machine, 0), Ok(Step::Continue));
+        redrive(&mut bench, "", u32::MAX);
+        assert_eq!(final_progress(&mut bench).items, dead as u64);
+        let reply = loop {
+            if let Step::Done(reply) = reading.step(&bench.logged.machine, 0).expect("the queue is there") {
+                break reply;
+            }
+        };
+        let page = <QueryJobs as ReadOperation>::reply(reply).expect("it is a page of jobs");
+        assert_eq!(page.count.map(|count| count.value), Some(dead as u64));
     }
 }
 

@@ -115,7 +115,7 @@ fn failure_16_archived_dead_letters_are_counted_redriven_and_purged_in_steps() {
     settle_all(&mut world, "fail items", &give_up);
     assert_eq!(records(&world).archived_dead_letters, JOBS as u64 / 2 - 10);
     let query = |text: &str| text.parse().expect("a well-formed query");
-    let (steps, _) = cost_of(&world, CountArchivedLetters { queue: q(), query: query("n > 5") });
+    let (steps, _) = cost_of(&world, CountArchivedLetters { queue: q(), query: query("n > 5"), redrives: true });
     assert!(steps >= JOBS / 2 / limits::archive_segment_rows(), "{steps}");
     world.call("redrive most", vec![Redrive::new(q(), Some(query("n >= 10")), u32::MAX).into()]);
     assert_eq!(records(&world).archived_dead_letters, JOBS as u64 / 20);

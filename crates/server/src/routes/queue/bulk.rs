@@ -64,7 +64,7 @@ async fn completed(
 ) -> RemovedReply {
     let later = if continuing { follow(app, queue, operation).await } else { None };
     later.map_or(RemovedReply { items, continuing, operation: None }, |it| RemovedReply {
-        // A partition that has ended its part may be gone.
+        // Before log version 21, a partition that is removed takes its count along.
         items: it.items.max(items),
         continuing: !it.is_done || it.more,
         operation: (!it.is_done).then_some(operation),
@@ -192,16 +192,24 @@ fn max_items(max_items: Option<u32>) -> Result<u32, Failure> {
 }
 
 /// How many dead letters match, in memory and in the records.
-async fn count_dead_letters(app: &InSpace, queue: Selector, query: Option<Query>) -> Result<u64, Failure> {
+async fn count_dead_letters(
+    app: &InSpace,
+    queue: Selector,
+    query: Option<Query>,
+    redrives: bool,
+) -> Result<u64, Failure> {
     let query = query.unwrap_or_default();
-    let archived = CountArchivedLetters { queue: queue.clone(), query: query.clone() };
+    let archived = CountArchivedLetters { queue: queue.clone(), query: query.clone(), redrives };
     let query = Query { limit: 1, count: true, ..query };
     let page = app.read(QueryDeadLetters { queue, query, with_data: false }, Consistency::Linearizable).await?;
-    let archived = match app.read(archived, Consistency::Linearizable).await {
-        // An older log has no archive.
-        Err(failure) if failure.0.code == ErrorCode::ChangePending => 0,
-        archived => archived?,
-    };
+    let is_pending =
+        |count: &Result<u64, Failure>| count.as_ref().is_err_and(|failure| failure.0.code == ErrorCode::ChangePending);
+    let mut count = app.read(archived.clone(), Consistency::Linearizable).await;
+    if is_pending(&count) {
+        count = app.read(CountArchivedLetters { redrives: false, ..archived }, Consistency::Linearizable).await;
+    }
+    // An even older log has no archive.
+    let archived = if is_pending(&count) { 0 } else { count? };
     Ok(archived + page.count.map_or(0, |count| count.value))
 }
 
@@ -213,7 +221,7 @@ pub(crate) async fn redrive_dead_letters(
     let query = convert::condition(body.value.query.as_ref(), &fields::DEAD_LETTERS)?;
     let max_items = max_items(body.value.max_items)?;
     if body.value.dry_run {
-        let (all, most) = (count_dead_letters(&app, queue, query).await?, max_items.into());
+        let (all, most) = (count_dead_letters(&app, queue, query, true).await?, max_items.into());
         return Ok(reply::json(&RedriveReply {
             items: all.min(most),
             more: all > most,
@@ -255,7 +263,7 @@ pub(crate) async fn purge_dead_letters(
         return Err(convert::misplaced("if_failed", "`if_failed` belongs to a redrive"));
     }
     if body.value.dry_run {
-        let items = count_dead_letters(&app, queue, query).await?.min(max_items.into());
+        let items = count_dead_letters(&app, queue, query, false).await?.min(max_items.into());
         return Ok(reply::json(&RemovedReply { items, continuing: false, operation: None }));
     }
     let id = operation_of(&body.caller);

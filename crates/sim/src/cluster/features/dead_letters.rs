@@ -200,19 +200,18 @@ impl Letters {
                 (item.state, item.batch, selected) = (next, None, selected + 1);
             }
         }
-        self.await_operation(id, selected, batch.is_none() || !client.world.is_partitioned).await?;
+        self.await_operation(id, selected).await?;
         self.work().await
     }
 
-    /// A partition that is removed takes its part of the count with it. So the count is exact only if no value moves.
-    async fn await_operation(&self, operation: Id, selected: u64, is_exact: bool) -> Verdict {
+    async fn await_operation(&self, operation: Id, selected: u64) -> Verdict {
         let give_up_us = time::now_us() + FINISH_US;
         loop {
             let progress = self.client.read(GetBulkOperation { queue: queue(), operation }).await?;
             let what = || format!("an operation on {selected} dead letters reports {progress:?}");
             if progress.is_none_or(|progress| progress.is_done) {
                 let (items, is_complete) = progress.map_or((0, true), |it| (it.items, !it.more && it.blocked == 0));
-                return self.client.ensure(is_complete && (items == selected || !is_exact && items < selected), what);
+                return self.client.ensure(is_complete && items == selected, what);
             }
             self.client.ensure(time::now_us() < give_up_us, what)?;
             time::sleep_us(PAUSE_US).await;

@@ -8,7 +8,10 @@ use crate::{
     payload::{Blob, HasPayload, PayloadRef},
     queue::{
         Error, Queues,
-        state::{records::segment::Segment, rows::QueueRow},
+        state::{
+            records::{record::Class, segment::Segment},
+            rows::QueueRow,
+        },
     },
     table::Slot,
     types::item::Data,
@@ -53,7 +56,7 @@ impl Loader {
     /// What retention has removed meanwhile is left out.
     ///
     /// # Errors
-    /// If a part is lost that the queue still refers to. An answer without it would be wrong.
+    /// If a part is lost that the queue still refers to, or if dead letters have left it. An answer without them would be wrong.
     pub(in crate::queue) fn receive(
         &mut self,
         queues: &Queues,
@@ -69,6 +72,9 @@ impl Loader {
                     (Blob::Stored(lost), None) if is_part(queues, queue, *lost) => {
                         let ago_ms = lookup.now_ms.saturating_sub(segment.ended_ms().last);
                         return Err(Error::RecordsLost { ago_ms }.into());
+                    }
+                    (Blob::Stored(_), None) if segment.class == Class::DeadLetters => {
+                        return Err(Error::RecordsMoved.into());
                     }
                     (Blob::Stored(_), None) => is_complete &= at >= Parts::Wide as usize,
                 }

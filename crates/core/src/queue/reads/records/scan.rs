@@ -1,7 +1,7 @@
 //! Goes through everything that a query over jobs, finished items or attempts may match, in bounded steps.
 //!
-//! An item only moves forward through the sources, unless it is redriven. So one that ends during a scan is never missed, and the
-//! ids of the matches in memory keep it from counting twice.
+//! An item that ends moves forward through the sources, so it is never missed. One that is redriven moves back, so the scan looks it
+//! up by its id. The ids of the matches in memory keep either from counting twice.
 
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
 
@@ -121,6 +121,8 @@ pub(in crate::queue) struct Scan {
     next: Option<u64>,
     ids: Option<BTreeSet<Id>>,
     started_ms: u64,
+    /// How many of the redriven items it has looked up, or were redriven before it began.
+    returned: u64,
     /// The matches that were found in memory.
     seen: BTreeSet<Id>,
     /// The records are listed in one step, so none is missed when it is sealed. The last come first.
@@ -157,7 +159,9 @@ impl Scan {
             if pass.rows == 0 {
                 return Ok(self.loader.step());
             }
-            if self.source != Source::Records {
+            if self.has_missed_return(&pass) {
+                self.read_returned(&mut pass);
+            } else if self.source != Source::Records {
                 self.read_memory(&mut pass);
             } else if let Some(record) = self.open.pop() {
                 self.test_open(record, &mut pass);
@@ -222,6 +226,32 @@ impl Scan {
         };
         let Some((next, record)) = found else { return self.next_source(pass) };
         self.next = Some(next);
+        self.test_in_memory(record, pass);
+    }
+
+    fn has_missed_return(&self, pass: &Pass<'_, impl Visitor>) -> bool {
+        pass.search.subject == Subject::Jobs
+            && !matches!(self.source, Source::Start | Source::Records)
+            && self.returned != pass.queues.returned.total()
+    }
+
+    /// Tests the next item that was redriven during the scan. If it is no longer in memory, it is among the records, which come last.
+    fn read_returned(&mut self, pass: &mut Pass<'_, impl Visitor>) {
+        let queues = pass.queues;
+        let Some(id) = queues.returned.get(self.returned) else {
+            // Too many were redriven between two steps.
+            (self.source, self.next, self.returned) = (Source::Items, None, queues.returned.total());
+            return;
+        };
+        self.returned += 1;
+        let is_own = queues.find_anywhere(id).is_some_and(|(queue, ..)| queue == pass.search.queue);
+        let item = queues.items.slot(&id).map(|slot| queues.record_of_item(slot, pass.now_ms));
+        let dead = || queues.dead_letters.by_key(&id).map(|letter| queues.record_of_dead_letter(letter));
+        let finished = || queues.finished.rows().by_key(&id).map(|row| queues.record_of_finished(row));
+        self.test_in_memory(item.or_else(dead).or_else(finished).filter(|_| is_own), pass);
+    }
+
+    fn test_in_memory(&mut self, record: Option<Record>, pass: &mut Pass<'_, impl Visitor>) {
         pass.spend(2);
         if let Some(record) = record.filter(|record| self.matches(record, pass))
             && (pass.search.subject == Subject::Attempts || self.seen.insert(record.item))
@@ -237,7 +267,7 @@ impl Scan {
             self.ids = query.ids.as_ref().map(|ids| ids.iter().copied().collect());
             let keys = query.keys().filter(|key| matches!(Field::named(key), Field::Key(_)));
             self.unknown_keys = keys.cloned().collect::<BTreeSet<_>>().into_iter().collect();
-            self.started_ms = pass.machine_ms;
+            (self.started_ms, self.returned) = (pass.machine_ms, pass.queues.returned.total());
         }
         let (source, rows, states): (_, _, &[_]) = match (self.source, subject) {
             (Source::Start, Subject::Jobs) => {

@@ -121,6 +121,9 @@ impl Queues {
     /// The work on an item or a group has ended. Those that have waited only for this one are due.
     pub(in crate::queue) fn end_dependency(&mut self, id: Id, result: WorkResult, cx: &mut Context) {
         let (count, has_failed) = (self.dependents.count(id), result != WorkResult::Done);
+        if !has_failed && cx.has(Feature::ArchivedDependents) {
+            self.records.note_success(id, cx);
+        }
         // After a failed attempt, it is tried again.
         if count == 0 || result == WorkResult::Failed {
             return;
@@ -137,6 +140,10 @@ impl Queues {
         self.change_held(id, None, at, cx, |_, held| held.end(id, has_failed));
         if !has_failed && cx.has(Feature::VerifiedDependencies) {
             self.note_success_for_redrive(id, cx);
+        }
+        // A dead letter may have been archived while this ending was in the backlog.
+        if !has_failed && cx.has(Feature::ArchivedDependents) {
+            self.records.note_success(id, cx);
         }
     }
 

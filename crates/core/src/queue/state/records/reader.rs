@@ -100,6 +100,7 @@ impl<'a> Reader<'a> {
             body: bytes(Name::Body).map(|bytes| from_bytes(Layout::Growing, bytes).expect(WRITTEN)),
         };
         record.shift(self.segment.clock());
+        record.drop_dependencies(|id| self.segment.has_succeeded(id));
         record
     }
 

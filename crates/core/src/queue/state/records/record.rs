@@ -149,6 +149,16 @@ impl Record {
         self.details.as_ref()?.letter.as_deref()
     }
 
+    /// What an archived dead letter needs before it can run again.
+    pub(super) fn dependencies(&self) -> &[Id] {
+        self.letter().map_or(&[], |letter| letter.item.dependencies())
+    }
+
+    pub(super) fn drop_dependencies(&mut self, has_succeeded: impl Fn(Id) -> bool) {
+        let held = self.details.as_mut().and_then(|details| details.letter.as_mut()?.item.after.as_mut());
+        held.into_iter().for_each(|held| held.others.retain(|other| !has_succeeded(*other)));
+    }
+
     pub(in crate::queue) fn payloads(&self) -> impl Iterator<Item = PayloadRef> {
         self.body.iter().flat_map(Body::blobs).filter_map(HasPayload::payload)
     }

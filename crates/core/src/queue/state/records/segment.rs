@@ -12,7 +12,7 @@ use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
 use willow_encoding::{Layout, to_vec};
-use willow_model::{Key, KeyValues, ValueRef};
+use willow_model::{Id, Key, KeyValues, ValueRef};
 
 use super::{
     bloom::{Bloom, hash_of, hash_of_id, hash_of_pair},
@@ -20,7 +20,7 @@ use super::{
     record::{Class, Record},
 };
 use crate::{
-    Context,
+    Context, Feature,
     partition_map::{HashRange, ValueHash},
     payload::{Blob, HasPayload, PayloadRef},
     time_shift::{Shift, TimeShift},
@@ -35,6 +35,8 @@ const NARROW_BYTES_PER_ROW: usize = 2;
 const TINY_DICTIONARY_BYTES: usize = 256;
 /// Bounds the memory for a record whose values are all unique.
 const PAIR_FILTER_BYTES_PER_ROW: usize = 2;
+/// The memory for a dependency of a dead letter, with its entry in the index.
+const DEPENDENCY_BYTES: usize = 64;
 /// The cost of sealing a record, in rows.
 const SEALED: usize = 4;
 
@@ -151,6 +153,9 @@ pub(in crate::queue) struct Segment {
     pub(in crate::queue) common_keys: Vec<Key>,
     /// The hashes of the partition key in its records, once a transfer has needed them.
     pub(in crate::queue) hashes: Option<(ValueHash, ValueHash)>,
+    /// For dead letters: their dependencies by id, and whether each has succeeded since the parts were written.
+    #[serde(rename = "+21 dependencies")]
+    pub(super) dependencies: Vec<(Id, bool)>,
 }
 
 /// The bodies of a segment.
@@ -184,6 +189,8 @@ impl Segment {
         let anchor = shortest.expect("a segment has a record");
         let mut tags: Vec<u16> = records.iter().map(|record| record.tag.code()).collect();
         tags.dedup();
+        let dependents = records.iter().filter(|_| cx.has(Feature::ArchivedDependents));
+        let dependencies: BTreeSet<Id> = dependents.flat_map(|record| record.dependencies()).copied().collect();
         Self {
             class: anchor.class(),
             rows: rows as u32,
@@ -204,7 +211,13 @@ impl Segment {
             anchor: anchor.key_values.clone(),
             common_keys: if anchor.class() == Class::DeadLetters { common_keys(records) } else { Vec::new() },
             hashes: None,
+            dependencies: dependencies.into_iter().map(|id| (id, false)).collect(),
         }
+    }
+
+    /// Whether this dependency of its dead letters has succeeded since it was sealed.
+    pub(super) fn has_succeeded(&self, dependency: Id) -> bool {
+        self.dependencies.binary_search(&(dependency, true)).is_ok()
     }
 
     /// Converts the stored times.
@@ -257,7 +270,7 @@ impl Segment {
         // A summary counts more than it takes, so that the byte limit also bounds the memory for small segments.
         // Transfers split those of dead letters, which must not make the limit discard any.
         let summary = if self.class == Class::DeadLetters { 256 } else { 4096 };
-        let filters = self.ids.bytes() + self.pairs.bytes();
+        let filters = self.ids.bytes() + self.pairs.bytes() + DEPENDENCY_BYTES * self.dependencies.len();
         (summary + self.anchor.as_bytes().len() + filters + self.narrow.size() + self.wide.size()) as u64
     }
 }

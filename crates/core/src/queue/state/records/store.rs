@@ -163,6 +163,8 @@ pub(in crate::queue) struct Records {
     /// Of all queues, by [`Class`].
     pub(super) sizes: [Sizes; 4],
     pub(super) open_bytes: u64,
+    /// The units with dead letters, by their dependencies that have not succeeded.
+    dependents: BTreeSet<(Id, Unit)>,
 }
 
 impl Records {
@@ -239,6 +241,9 @@ impl Records {
     /// Adds a row to what is derived, or takes it out. Returns its sizes.
     fn link(&mut self, unit: Unit, is_added: bool) -> Sizes {
         let change = |sum: u64, part: u64| if is_added { sum + part } else { sum - part };
+        let mut link_dependency = |id: &Id| {
+            _ = if is_added { self.dependents.insert((*id, unit)) } else { self.dependents.remove(&(*id, unit)) };
+        };
         let (stream, class, sizes) = match unit {
             Unit::Open(slot) => {
                 let OpenRecord { queue, sequence, record } = self.open.get(slot).expect("the caller's row is stored");
@@ -246,6 +251,7 @@ impl Records {
                 let stream = &mut self.streams.entry(*queue).or_default()[class as usize];
                 let entry = OpenEntry { sequence: *sequence, item: record.item, slot, has_body: record.body.is_some() };
                 stream.link_open(entry, is_added);
+                record.dependencies().iter().for_each(&mut link_dependency);
                 stream.open_bytes = change(stream.open_bytes, sizes.bytes);
                 self.open_bytes = change(self.open_bytes, sizes.bytes);
                 (stream, class, sizes)
@@ -260,6 +266,8 @@ impl Records {
                     stream.segments.remove(&row.age());
                     stream.with_bodies.remove(&row.age());
                 }
+                let unmet = row.segment.dependencies.iter().filter(|(_, has_succeeded)| !has_succeeded);
+                unmet.for_each(|(id, _)| link_dependency(id));
                 (stream, row.segment.class, Sizes::of_segment(&row.segment))
             }
         };
@@ -294,6 +302,29 @@ impl Records {
         }
         self.link(unit, true);
         sizes
+    }
+
+    /// Archived dead letters no longer need this item. The history may have forgotten it when they are redriven.
+    pub(in crate::queue) fn note_success(&mut self, done: Id, cx: &mut Context) {
+        while let Some(&(id, unit)) = self.dependents.range((done, Unit::Sealed(Slot::MIN))..).next()
+            && id == done
+        {
+            cx.work.spend(1);
+            self.dependents.remove(&(done, unit));
+            match unit {
+                Unit::Open(slot) => {
+                    self.link(unit, false);
+                    let record = self.open.get_mut(slot).map(|row| Arc::make_mut(&mut row.record));
+                    record.into_iter().for_each(|record| record.drop_dependencies(|id| id == done));
+                    self.link(unit, true);
+                }
+                Unit::Sealed(slot) => {
+                    let row = self.segments.get_mut(slot).expect("an indexed segment is stored");
+                    let dependencies = &mut Arc::make_mut(&mut row.segment).dependencies;
+                    dependencies.binary_search(&(done, false)).into_iter().for_each(|at| dependencies[at].1 = true);
+                }
+            }
+        }
     }
 
     /// Seals the oldest open records of a class, as many as a segment takes.
