@@ -111,6 +111,8 @@ func (t *Transport) newHTTPRequest(ctx context.Context, server server, call *Req
 	if len(call.Body) > 0 {
 		set("Content-Type", "application/json")
 	}
+	// Without this header, a proxy may use any coding (RFC 9110, 12.5.3).
+	set("Accept-Encoding", "identity")
 	set("Idempotency-Key", call.Key)
 	set("If-Match", call.IfMatch)
 	set("Last-Event-ID", call.LastEventID)

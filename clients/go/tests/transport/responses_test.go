@@ -5,10 +5,12 @@ import (
 	"io"
 	"log/slog"
 	"net"
+	"net/http"
 	"strings"
 	"testing"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/testkit/fake"
 )
 
 // badServer answers each request with the next of these texts, and closes the connection. The last one is reused.
@@ -63,5 +65,17 @@ func TestBrokenAnswers(t *testing.T) {
 		if !errors.As(err, &unexpected) || !strings.Contains(err.Error(), "http://127.0.0.1") {
 			t.Errorf("%q: %v", wrong, err)
 		}
+	}
+}
+
+func TestRequestsRuleOutCompression(t *testing.T) {
+	servers := fake.NewServers(map[string]fake.Handler{"a": func(request *http.Request) (*http.Response, error) {
+		if coding := request.Header.Get("Accept-Encoding"); coding != "identity" {
+			t.Errorf("Accept-Encoding is %q", coding)
+		}
+		return fake.Responds(200, fake.Acquired)(request)
+	}})
+	if err := fake.Acquire(servers.Client(t, "a"), 0); err != nil {
+		t.Error(err)
 	}
 }
