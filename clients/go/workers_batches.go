@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/willow-project/willow/clients/go/internal/leases"
 	"github.com/willow-project/willow/clients/go/internal/policy"
 	"github.com/willow-project/willow/clients/go/internal/transport/batcher"
 	"github.com/willow-project/willow/clients/go/internal/workers"
@@ -113,7 +114,7 @@ func (w *Worker) workOnBatch(run workerRun, items []*Item, ended chan<- []*compl
 		}
 		cancel(context.Cause(items[0].Context()))
 	}()
-	err := w.workBatch(workingOn(ctx, w.queue.client, items...), slices.Clone(items))
+	err := w.workBatch(workingOn(leases.WithTimeout(ctx, lastTimeout(items)), w.queue.client, items...), slices.Clone(items))
 	each, isForEach := errors.AsType[BatchErrors](err)
 	for _, item := range items {
 		if isForEach {
@@ -121,4 +122,18 @@ func (w *Worker) workOnBatch(run workerRun, items []*Item, ended chan<- []*compl
 		}
 		completions = append(completions, w.completionOf(item, w.settlementOf(run, item, err)))
 	}
+}
+
+// lastTimeout returns when all items have timed out, or the zero time if one never does.
+func lastTimeout(items []*Item) (last time.Time) {
+	for _, item := range items {
+		timeout := item.lease.Timeout()
+		if timeout.IsZero() {
+			return timeout
+		}
+		if timeout.After(last) {
+			last = timeout
+		}
+	}
+	return last
 }

@@ -20,7 +20,7 @@ var ErrStopping = errors.New("the worker is stopping")
 var ErrRelease = errors.New("the item was not worked on")
 
 // ErrMaxRuntime is the cause of the context of work that has exceeded the MaxRuntime of its item. The attempt has failed. It
-// is also an [ErrLeaseLost].
+// is also an [ErrLeaseLost] and a [context.DeadlineExceeded].
 var ErrMaxRuntime = leases.ErrMaxRuntime
 
 // An Item is in the hands of your function. The client renews its lease until the function returns.

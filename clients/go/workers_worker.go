@@ -338,7 +338,7 @@ func (w *Worker) workOn(run workerRun, item *Item) (settlement Settlement) {
 // start gives an item its context, and watches it until stop is called.
 func (w *Worker) start(run workerRun, item *Item, logs *workers.Logs) (stop func()) {
 	ctx, cancel := item.lease.Context(run.working)
-	ctx, item.logs = workers.WithLogs(ctx, logs), logs
+	ctx, item.logs = workers.WithLogs(leases.WithTimeout(ctx, item.lease.Timeout()), logs), logs
 	item.reporter = &workers.Reporter{Working: ctx, Send: func(ctx context.Context, progress string) { w.sendProgress(ctx, item, progress) }}
 	unwatch := run.watcher.Watch(&workers.Delivery{Item: string(item.Item), LeaseToken: string(item.LeaseToken), Lease: item.lease})
 	return func() {

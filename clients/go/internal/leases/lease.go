@@ -31,14 +31,14 @@ func (c *cancellation) Error() string { return "it was cancelled, so stop: " + c
 
 func (c *cancellation) Unwrap() []error { return []error{ErrLost, c.why} }
 
-// ErrMaxRuntime is published as willow.ErrMaxRuntime. It is also an [ErrLost].
+// ErrMaxRuntime is published as willow.ErrMaxRuntime. It is also an [ErrLost] and a [context.DeadlineExceeded].
 var ErrMaxRuntime error = maxRuntimeError{}
 
 type maxRuntimeError struct{}
 
 func (maxRuntimeError) Error() string { return "timed out: the attempt exceeded its maximum runtime" }
 
-func (maxRuntimeError) Unwrap() error { return ErrLost }
+func (maxRuntimeError) Unwrap() []error { return []error{ErrLost, context.DeadlineExceeded} }
 
 // ErrSuspended is why a lease is lost if the program could not renew it.
 var ErrSuspended = errors.New("this program could not renew it in time, because it was suspended: " +
@@ -158,6 +158,14 @@ func (l *Lease) Cause() error { return context.Cause(l.lost) }
 
 // SetTimeout says when the maximum runtime of the work ends at the latest.
 func (l *Lease) SetTimeout(at time.Time) { l.timeout.Store(&at) }
+
+// Timeout returns the time of [Lease.SetTimeout], or the zero time.
+func (l *Lease) Timeout() time.Time {
+	if timeout := l.timeout.Load(); timeout != nil {
+		return *timeout
+	}
+	return time.Time{}
+}
 
 // SimulateSuspend is for tests. It lets the machine sleep for this time, as far as the lease sees it.
 func (l *Lease) SimulateSuspend(duration time.Duration) {
