@@ -11,6 +11,8 @@ package otelwillow
 
 import (
 	"context"
+	"errors"
+	"fmt"
 
 	"go.opentelemetry.io/otel"
 	"go.opentelemetry.io/otel/attribute"
@@ -67,6 +69,7 @@ func inSpan(
 	defer func() {
 		if !hasReturned {
 			span.SetStatus(codes.Error, "panic")
+			span.SetAttributes(attribute.String("error.type", "panic"))
 		}
 	}()
 	err := work(ctx, span)
@@ -74,6 +77,18 @@ func inSpan(
 	if willow.IsFailure(err) {
 		span.RecordError(err)
 		span.SetStatus(codes.Error, err.Error())
+		span.SetAttributes(attribute.String("error.type", typeOf(err)))
 	}
 	return err
+}
+
+// typeOf returns the code of a refusal, or else the type of the innermost error. Wrappers would all have the same few types.
+func typeOf(err error) string {
+	if refusal, isRefusal := errors.AsType[*willow.Error](err); isRefusal {
+		return string(refusal.Code)
+	}
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return fmt.Sprintf("%T", err)
 }

@@ -3,10 +3,12 @@ package otelwillow_test
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
 	"go.opentelemetry.io/otel"
+	"go.opentelemetry.io/otel/attribute"
 	"go.opentelemetry.io/otel/codes"
 	"go.opentelemetry.io/otel/sdk/trace"
 	"go.opentelemetry.io/otel/sdk/trace/tracetest"
@@ -51,6 +53,9 @@ func TestTheWorkOnAnItemIsPartOfTheTraceThatAddedIt(t *testing.T) {
 			t.Error("this is no part of the trace:", span.Name, span.Parent)
 		}
 		seen = append(seen, span.Status.Code)
+		if slices.Contains(span.Attributes, attribute.String("error.type", "*errors.errorString")) != (span.Status.Code == codes.Error) {
+			t.Error("only a failure has the type of its cause:", span.Attributes)
+		}
 	}
 	if len(seen) != 3 || seen[0] != codes.Error || seen[1] != codes.Unset || seen[2] != codes.Unset {
 		t.Error("only the first try has failed:", seen)
