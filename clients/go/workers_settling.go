@@ -3,10 +3,13 @@ package willow
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
 
+	"github.com/willow-project/willow/clients/go/internal/calls"
 	"github.com/willow-project/willow/clients/go/internal/clock"
 	"github.com/willow-project/willow/clients/go/internal/policy"
 	"github.com/willow-project/willow/clients/go/internal/transport"
@@ -17,6 +20,8 @@ import (
 type completion struct {
 	item       *Item
 	settlement Settlement
+	// Whether it stands in for a settlement that the server has refused.
+	isFallback bool
 }
 
 // completionOf adds to a settlement what the work has reported.
@@ -26,7 +31,7 @@ func (w *Worker) completionOf(item *Item, settlement Settlement) *completion {
 		settlement.Progress = item.newestProgress()
 	}
 	settlement.Logs = w.logsFor(item, settlement.Action)
-	return &completion{item, settlement}
+	return &completion{item: item, settlement: settlement}
 }
 
 func (e *completion) Size() int {
@@ -77,7 +82,7 @@ func (w *Worker) settle(run workerRun, batch []*completion, wanted int) []taken 
 		sent := clock.Now()
 		reply, err := w.sendSettle(run, &request)
 		if err == nil {
-			return w.settled(batch, reply, sent)
+			return w.settled(run, batch, reply, sent)
 		}
 		isRefused := asRefusal(err) != nil && !Retryable(err)
 		// A proxy may refuse a large call, and its reply has no error code of Willow.
@@ -107,17 +112,37 @@ func (w *Worker) settle(run workerRun, batch []*completion, wanted int) []taken 
 		if request.Next != nil && !hadNoEffect(err) {
 			w.cancelRequest(request.RequestID)
 		}
-		if (isRefused || isFromProxy) && len(batch) > 1 {
+		isInvalid := isRefused && slices.Contains([]int{http.StatusBadRequest, http.StatusUnprocessableEntity}, asRefusal(err).Status)
+		switch {
+		case (isRefused || isFromProxy) && len(batch) > 1, isInvalid && request.Next != nil:
 			w.settleEach(run, batch)
-			return nil
-		}
-		for _, end := range batch {
-			if !end.item.lease.IsCancelled() {
-				w.log.Warn("willow: the result of an item is lost, so it will be redelivered", "item", end.settlement.Item, "error", err)
-			}
+		case isInvalid && !batch[0].isFallback:
+			w.failRefused(run, batch[0], asRefusal(err))
+		default:
+			w.reportLost(batch, err)
 		}
 		return nil
 	}
+}
+
+func (w *Worker) reportLost(batch []*completion, err error) {
+	for _, end := range batch {
+		if !end.item.lease.IsCancelled() {
+			w.log.Warn("willow: the result of an item is lost, so it will be redelivered", "item", end.settlement.Item, "error", err)
+		}
+	}
+}
+
+// failRefused fails an attempt whose settlement the server will never accept. Otherwise, the item would keep its limits until
+// its lease expires, and that would be its reason.
+func (w *Worker) failRefused(run workerRun, refused *completion, refusal *Error) {
+	w.logFor(refused.item).Warn("willow: the result of an item was refused, so the attempt has failed", "error", refusal)
+	reason := fmt.Sprintf("the server refused the %s: %v", refused.settlement.Action, refusal)
+	end := w.completionOf(refused.item, Settlement{Action: SettleActionNack, Reason: calls.Truncate(reason)})
+	if end.isFallback = true; strings.Contains(refusal.Field, "used") {
+		end.settlement.Used = nil
+	}
+	w.settle(run, []*completion{end}, 0)
 }
 
 // sendSettle sends a request. If an older server, or a cluster during an upgrade, may have rejected it for fields that the
@@ -170,24 +195,27 @@ func removeHints(request *SettleRequest) (hadHints bool) {
 	return hadHints
 }
 
-// settleEach gives each result a call of its own, because one of them may be why the server has refused all.
+// settleEach gives each result a call of its own, because another one, or the request for next items, may be what was refused.
 func (w *Worker) settleEach(run workerRun, batch []*completion) {
-	var calls sync.WaitGroup
+	var requests sync.WaitGroup
 	for _, end := range batch {
-		calls.Go(func() { w.settle(run, []*completion{end}, 0) })
+		requests.Go(func() { w.settle(run, []*completion{end}, 0) })
 	}
-	calls.Wait()
+	requests.Wait()
 }
 
-// settled reports the results that did not count, and returns the next items.
-func (w *Worker) settled(batch []*completion, reply *SettleReply, sent clock.Moment) []taken {
-	for i, result := range reply.Results {
-		// No producer waits for the result of a cancelled or timed-out attempt, and its delivery may have ended already.
-		isStopped := i < len(batch) && (batch[i].item.lease.IsCancelled() || batch[i].item.lease.HasTimedOut())
-		if result.Error != nil && result.Error.Code == ErrOutOfBounds {
-			w.log.Warn("willow: the result of an item was refused", "item", result.Item, "error", result.Error)
-		} else if result.Error != nil && !isStopped {
-			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", result.Error)
+// settled deals with the results that did not count, and returns the next items.
+func (w *Worker) settled(run workerRun, batch []*completion, reply *SettleReply, sent clock.Moment) []taken {
+	for i, result := range reply.Results[:min(len(reply.Results), len(batch))] {
+		switch end, refusal := batch[i], result.Error; {
+		case refusal == nil, end.item.lease.IsCancelled(), end.item.lease.HasTimedOut():
+			// No producer waits for the result of a cancelled or timed-out attempt, and its delivery may have ended already.
+		case slices.Contains([]Code{ErrStaleLease, ErrItemNotFound, ErrItemCancelled}, refusal.Code):
+			w.log.Warn("willow: the result of an item came too late", "item", result.Item, "error", refusal)
+		case refusal.Retryable || end.isFallback:
+			w.reportLost(batch[i:i+1], refusal)
+		default:
+			w.failRefused(run, end, refusal)
 		}
 	}
 	next := make([]taken, len(reply.Next))

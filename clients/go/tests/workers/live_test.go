@@ -141,3 +141,16 @@ func TestAConsumerCanWatchItsDeliveries(t *testing.T) {
 		t.Error(err, reply)
 	}
 }
+
+func TestARefusedSettlementFailsTheAttemptAtOnce(t *testing.T) {
+	client, queue := live.NewQueue(t)
+	const tooLong = 4000 * 24 * time.Hour
+	for action, end := range map[string]error{"snooze": willow.Snooze(tooLong), "nack": willow.RetryIn(tooLong, errors.New("busy"))} {
+		id := addOnce(t, queue, acme, nil)
+		live.Work(t, queue, client, func(context.Context, *willow.Item) error { return end })
+		result := must(queue.GetItemResult(t.Context(), id))(t)
+		if !result.Ended || !strings.HasPrefix(result.Reason, "the server refused the "+action+": OUT_OF_BOUNDS") {
+			t.Errorf("%+v", result)
+		}
+	}
+}

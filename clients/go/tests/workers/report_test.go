@@ -58,3 +58,23 @@ func TestAnOlderServerStillLearnsHowTheWorkHasEnded(t *testing.T) {
 		}
 	})
 }
+
+func TestASettlementThatIsRefusedInTheReplyFailsTheAttempt(t *testing.T) {
+	for code, want := range map[string][]string{"OUT_OF_BOUNDS": {"1 nack the server refused the snooze: OUT_OF_BOUNDS: no"}, "STALE_LEASE": nil} {
+		synctest.Test(t, func(t *testing.T) {
+			queue := &fakeQueue{items: 1}
+			client := fake.NewServers(map[string]fake.Handler{"a": func(request *http.Request) (*http.Response, error) {
+				if strings.Contains(fake.BodyOf(request), `"action":"snooze"`) {
+					return fake.Responds(200, `{"results": [{"item": "1", "error": {"code": "`+code+`", "detail": "no"}}]}`)(request)
+				}
+				return queue.answer(request)
+			}}).Client(t, "a")
+			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+			defer stop()
+			err := client.Worker("q", func(context.Context, *willow.Item) error { return willow.Snooze(time.Hour) }).Run(ctx)
+			if got := queue.results(); err != nil || !slices.Equal(got, want) {
+				t.Error(err, got)
+			}
+		})
+	}
+}
