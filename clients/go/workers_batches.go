@@ -62,9 +62,16 @@ func (w *Worker) finishBatch(run workerRun, batch taken) {
 		return
 	}
 	// The function has a goroutine of its own, because it may end it, as testing.T.FailNow does.
-	ended := make(chan []*completion)
+	ended, wasAbandoned := make(chan []*completion), w.releaseIfAbandoned(run, items...)
 	go w.workOnBatch(run, items, ended)
-	for rest := <-ended; len(rest) > 0; {
+	if completions := <-ended; !wasAbandoned() {
+		w.settleAll(run, completions)
+	}
+}
+
+// settleAll settles items in as few calls as possible, and ends their heartbeats.
+func (w *Worker) settleAll(run workerRun, completions []*completion) {
+	for rest := completions; len(rest) > 0; {
 		var part []*completion
 		part, rest = batcher.Split(rest, policy.SettleMaxItems, policy.SettleMaxBytes)
 		w.settle(run, part, 0)

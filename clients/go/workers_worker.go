@@ -15,7 +15,6 @@ import (
 	"github.com/willow-project/willow/clients/go/internal/clock"
 	"github.com/willow-project/willow/clients/go/internal/leases"
 	"github.com/willow-project/willow/clients/go/internal/transport"
-	"github.com/willow-project/willow/clients/go/internal/wait"
 	"github.com/willow-project/willow/clients/go/internal/workers"
 )
 
@@ -24,8 +23,6 @@ const (
 	workerWait = 5 * time.Minute
 	// firstWait is shorter, because only the end of a wait says whether the query has misspelled keys.
 	firstWait = 20 * time.Second
-	// defaultGrace is how long work may go on after the worker was stopped. Kubernetes kills a program after 30 s.
-	defaultGrace = 20 * time.Second
 )
 
 // A WorkerOption changes a [Worker]. Also [Lease], [KeepLogs], a [Search] and a [DequeueOrder] are such options.
@@ -47,12 +44,6 @@ func Concurrency(items int) WorkerOption {
 // this costs neither an attempt nor quota. An item is not prefetched for its last attempt.
 func Prefetch(items int) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.prefetch = min(max(items, 0), math.MaxInt32) })
-}
-
-// Grace sets how long work may go on after the context of [Worker.Run] has ended. Then the context of the work ends,
-// too. The default is 20 s.
-func Grace(duration time.Duration) WorkerOption {
-	return workerOption(func(worker *Worker) { worker.grace = duration })
 }
 
 // Consumer names the worker for people who look at the queue. The default names this process, such as ann@build-7:4711.
@@ -81,6 +72,7 @@ type Worker struct {
 	concurrency int
 	prefetch    int
 	grace       time.Duration
+	graceEnd    <-chan struct{}
 	keepLogs    KeepLogs
 	log         *slog.Logger
 	// So that it reports only once that an output cannot be sent.
@@ -104,8 +96,8 @@ func (c *Client) Worker(queue string, work func(ctx context.Context, item *Item)
 	return worker
 }
 
-// Run works until ctx ends. Then it takes nothing new, lets the running work end, and returns nil. If the server
-// refuses the worker, for example because there is no such queue, it stops in the same way, and returns the reason.
+// Run works until ctx ends. Then it takes nothing new, lets the running work end within its [Grace], and returns nil. If the
+// server refuses the worker, for example because there is no such queue, it stops in the same way, and returns the reason.
 //
 // If no server can be reached, the worker goes on trying.
 func (w *Worker) Run(ctx context.Context) error { return w.run(ctx, nil) }
@@ -121,37 +113,24 @@ func (w *Worker) run(ctx context.Context, drain *workers.DrainTracker) error {
 	}
 	taking, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
-	working, interrupt := context.WithCancelCause(context.WithoutCancel(ctx))
-	defer interrupt(nil)
-	settling, giveUp := context.WithCancel(context.WithoutCancel(ctx))
-	defer giveUp()
 	var slots, stages sync.WaitGroup
 	done := make(chan struct{})
-	stages.Go(func() {
-		select {
-		case <-taking.Done():
-		case <-done:
-			return
-		}
-		if wait.For(done, w.grace) {
-			return
-		}
-		interrupt(ErrStopping)
-		if !wait.For(done, calls.CancelTimeout) {
-			giveUp()
-		}
-	})
-	run := workerRun{request, taking, working, settling, drain, w.newWatcher()}
-	watching, stopWatching := context.WithCancel(working)
+	run := workerRun{request: request, taking: taking, drain: drain, watcher: w.newWatcher()}
+	stages.Go(w.stopInStages(&run, done))
+	watching, stopWatching := context.WithCancel(run.working)
 	stages.Go(func() { run.watcher.Run(watching) })
 	prefetcher := w.newPrefetcher(run)
 	var startSlot func(first *taken)
 	startSlot = func(first *taken) {
-		slots.Go(func() {
+		slots.Add(1)
+		run := run
+		run.endSlot = sync.OnceFunc(slots.Done)
+		go func() {
+			defer run.endSlot()
 			if err := w.runSlot(run, prefetcher, first, startSlot); err != nil {
 				stop(err)
 			}
-		})
+		}()
 	}
 	for range w.concurrency {
 		startSlot(nil)
@@ -175,12 +154,16 @@ type workerRun struct {
 	taking context.Context
 	// Whether to work on items.
 	working context.Context
+	// Whether to wait for functions to return.
+	waiting context.Context
 	// Whether to report how the work has ended.
 	settling context.Context
 	// Says when to end. Without it, the worker waits for more items.
 	drain *workers.DrainTracker
 	// Notices cancelled items.
 	watcher *workers.Watcher
+	// Lets the worker end without this slot. Each slot has its own copy of the struct.
+	endSlot func()
 }
 
 // taken is an item that no slot has started.
@@ -200,6 +183,9 @@ func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher, next *taken, rep
 		take = w.takeIfAny
 	}
 	for {
+		if next == nil && run.waiting.Err() != nil {
+			return nil
+		}
 		if next == nil {
 			var err error
 			if next, err = take(run); err != nil {
@@ -225,15 +211,17 @@ func (w *Worker) runSlot(run workerRun, prefetcher *prefetcher, next *taken, rep
 
 // finish works on an item, hands in the result, and returns the next item.
 func (w *Worker) finish(run workerRun, prefetcher *prefetcher, item *Item, replace func(*taken)) *taken {
-	began, hasReturned := time.Now(), false
+	began, hasReturned, wasAbandoned := time.Now(), false, w.releaseIfAbandoned(run, item)
 	defer func() {
 		// The function can also end its goroutine, as testing.T.FailNow does.
-		if !hasReturned {
+		if !hasReturned && !wasAbandoned() {
 			replace(prefetcher.Exchange(w.completionOf(item, crashed(w.logFor(item), nil)), time.Since(began)))
 		}
 	}()
 	settlement := w.workOn(run, item)
-	hasReturned = true
+	if hasReturned = true; wasAbandoned() {
+		return nil
+	}
 	return prefetcher.Exchange(w.completionOf(item, settlement), time.Since(began))
 }
 

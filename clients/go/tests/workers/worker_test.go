@@ -147,6 +147,30 @@ func TestWorkThatOutlastsTheGraceIsInterruptedAndGoesBack(t *testing.T) {
 	})
 }
 
+func TestWorkThatIgnoresItsContextIsReleasedAfterTheGrace(t *testing.T) {
+	for _, isBatch := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			queue, hangs, signal := &fakeQueue{items: 1}, make(chan struct{}), make(chan struct{})
+			client := fake.NewServers(map[string]fake.Handler{"a": queue.answer}).Client(t, "a")
+			worker := client.Worker("q", func(context.Context, *willow.Item) error { <-hangs; return nil }, willow.Grace(10*time.Second))
+			if isBatch {
+				work := func(context.Context, []*willow.Item) error { <-hangs; return nil }
+				worker = client.WorkBatches("q", work, willow.Batch{}, willow.Grace(time.Hour), willow.EndGraceOn(signal))
+			}
+			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
+			defer stop()
+			time.AfterFunc(70*time.Second, func() { close(signal) })
+			began := time.Now()
+			err := worker.Run(ctx)
+			close(hangs)
+			synctest.Wait()
+			if got := queue.results(); err != nil || !slices.Equal(got, []string{"1 release "}) || time.Since(began) != 72*time.Second {
+				t.Error(err, got, time.Since(began))
+			}
+		})
+	}
+}
+
 func TestAWorkerRetriesTheSameCallUntilAServerAnswers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		servers := fake.NewServers(map[string]fake.Handler{"a": fake.HangsUp})
