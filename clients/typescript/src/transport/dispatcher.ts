@@ -1,7 +1,7 @@
 // The default transport. In Node.js, it calls the undici dispatcher that `fetch` itself would call, without the web streams
 // around it. Connections, proxies (`setGlobalDispatcher`, `NODE_USE_ENV_PROXY`), CAs and tracing are therefore those of `fetch`.
 
-import { type Cancellation, fetchTransport, type HttpResponse, type Transport } from "./http.js";
+import { type Cancellation, fetchTransport, type HttpResponse, type Transport, uncompressed } from "./http.js";
 import { dispatcherKey, isFetchReplaced } from "./observers.js";
 
 /** Version 1 of undici's `Dispatcher`. An incompatible version gets another global key. */
@@ -37,7 +37,7 @@ export function defaultTransport(servers: string[]): Transport {
     const { origin, prefix } = addresses.get(request.server)!;
     const { method, space, path, body } = request;
     // Firewalls often refuse a request without a user agent. This is the one of `fetch`.
-    const headers = { "User-Agent": "node", ...request.headers };
+    const headers = { "User-Agent": "node", ...uncompressed, ...request.headers };
     return new Promise((resolve, reject) => {
       const reader = new ResponseReader(cancellation, resolve, reject);
       // Each attempt has its own timer, so those of undici are off.

@@ -27,6 +27,9 @@ export interface HttpResponse {
 /** Sends one request. It follows no redirects, and rejects as soon as it is cancelled. */
 export type Transport = (request: HttpRequest, cancellation: Cancellation) => Promise<HttpResponse>;
 
+/** For transports that do not decompress. A request without this header allows any coding (RFC 9110, 12.5.3). */
+export const uncompressed = { "Accept-Encoding": "identity" };
+
 /** Ends one attempt. In Node.js, an `AbortController` costs a large part of the CPU time of a request. */
 export class Cancellation {
   isCancelled = false;

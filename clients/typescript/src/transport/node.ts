@@ -1,7 +1,7 @@
 // What only Node.js has: files, environment variables, and connections with certificates of their own. The modules of
 // Node.js are loaded only when they are needed, so that browsers can do without them.
 
-import type { Transport } from "./http.js";
+import { type Transport, uncompressed } from "./http.js";
 import { traceHeaders } from "./observers.js";
 import type { Options } from "./options.js";
 
@@ -62,11 +62,12 @@ export function tlsTransport({ caFile, certFile, keyFile }: Files, plain: Transp
     throw new TypeError(`these files cannot be used for TLS: ${names}: ${(error as Error).message}`, { cause: error });
   }
   // With the files instead of a context, the agent would build the name of its pool from them for each request.
-  const agent = new https.Agent({ secureContext, keepAlive: true });
+  // Bun ignores a context.
+  const agent = new https.Agent({ ...(process.versions.bun ? files : { secureContext }), keepAlive: true });
   return (httpRequest, cancellation) => {
     const { method, server, space, path, body, isStream } = httpRequest;
     if (!server.startsWith("https:")) return plain(httpRequest, cancellation);
-    const headers = { ...traceHeaders(), ...httpRequest.headers };
+    const headers = { ...traceHeaders(), ...uncompressed, ...httpRequest.headers };
     return new Promise((resolve, reject) => {
       const request = https.request(server + space + path, { agent, method, headers }, (message) => {
         const { statusCode: status = 0, headers } = message;

@@ -37,6 +37,11 @@ test("it bypasses fetch, keeps the path of the address, and joins the parts of a
   assert.deepEqual(await get(`${url}/willow/`), ["é", "/willow/v1/queues/a%2F%C3%A9", false]);
 });
 
+test("it allows no compression, because it cannot read any", async (t) => {
+  const { url } = await serve(t, ({ headers }, response) => response.end(JSON.stringify([headers["accept-encoding"]])));
+  assert.deepEqual(await get(url), ["identity"]);
+});
+
 test("it uses the proxy of fetch", async (t) => {
   const [target, proxy] = [await serve(t, (_, response) => response.end("1")), await serve(t)];
   const tunnels: string[] = [];
