@@ -1,7 +1,7 @@
 // Runs one attempt in this process: input, middleware, function, result.
 
 import { resultError } from "../workers/failures.js";
-import { GiveUp } from "../workers/worker.js";
+import { GiveUp } from "../workers/outcomes.js";
 import { InvalidDataError } from "./codec.js";
 import type { Definition } from "./definition.js";
 import { type Attempt, Job } from "./job.js";

@@ -19,4 +19,4 @@ export type {
 } from "./options.js";
 export type { JobHandle, JobHandleWithLogs } from "./handle.js";
 export type { DeclaredTask, Task } from "./task.js";
-export { GiveUp } from "../workers/worker.js";
+export { GiveUp } from "../workers/outcomes.js";

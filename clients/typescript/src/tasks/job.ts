@@ -2,8 +2,8 @@
 
 import { type Costs, mergeUsage } from "../common/costs.js";
 import type { Delivery, Id, KeyValues } from "../common/types.js";
-import { describe, type Item, Snooze, type SnoozeOptions } from "../workers/item.js";
-import { Retry } from "../workers/worker.js";
+import { describe, type Item } from "../workers/item.js";
+import { Retry, Snooze, type SnoozeOptions } from "../workers/outcomes.js";
 import type { Limit } from "./limits.js";
 import { type Duration, type Logger, toMs } from "./options.js";
 

@@ -4,8 +4,7 @@ import type { Costs } from "../common/costs.js";
 import * as errors from "../common/errors.js";
 import { milliseconds } from "../common/time.js";
 import { maxTraceback, reasonOf, stackOf } from "../workers/failures.js";
-import { Snooze } from "../workers/item.js";
-import { GiveUp, Release, Retry } from "../workers/worker.js";
+import { GiveUp, Release, Retry, Snooze } from "../workers/outcomes.js";
 import type { Attempt } from "./job.js";
 
 export type ToChild =

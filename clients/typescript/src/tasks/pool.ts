@@ -6,7 +6,7 @@ import type { ChildProcess } from "node:child_process";
 import { parse } from "../common/json.js";
 import { after, onAbort } from "../common/time.js";
 import { Item } from "../workers/item.js";
-import { Release } from "../workers/worker.js";
+import { Release } from "../workers/outcomes.js";
 import type { Definition } from "./definition.js";
 import { logLine } from "./job.js";
 import { packError, type ToChild, type ToParent, unpackError } from "./messages.js";

@@ -1,7 +1,7 @@
 // Spans for producers and jobs, if the program has registered OpenTelemetry. Names follow its conventions for messaging.
 
 import { openTelemetry } from "../transport/observers.js";
-import { Snooze } from "../workers/item.js";
+import { Snooze } from "../workers/outcomes.js";
 import type { Definition } from "./definition.js";
 import type { Attempt } from "./job.js";
 

@@ -3,9 +3,9 @@
 import { NotDoneError, OutputError, WillowError } from "../common/errors.js";
 import { LinkedController, sleep } from "../common/time.js";
 import { untraced } from "../transport/observers.js";
-import { type Item, Snooze } from "../workers/item.js";
+import type { Item } from "../workers/item.js";
 import { checkKeepLogs } from "../workers/logs.js";
-import { GiveUp, Retry } from "../workers/worker.js";
+import { GiveUp, Retry, Snooze } from "../workers/outcomes.js";
 import { apply, byQueue } from "./apply.js";
 import type { Definition } from "./definition.js";
 import { execute } from "./execute.js";

@@ -3,36 +3,16 @@
 import { type Costs, mergeUsage } from "../common/costs.js";
 import { refusal, RefusedError } from "../common/errors.js";
 import { stringify } from "../common/json.js";
-import { type Duration, milliseconds } from "../common/time.js";
+import type { Duration } from "../common/time.js";
 import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "../common/types.js";
 import { cancellation, Lease } from "../leases/lease.js";
 import type { HeldResource } from "../transport/context.js";
 import type { Core } from "../transport/core.js";
 import { lineOf, type LogTail } from "./logs.js";
+import { Snooze, type SnoozeOptions } from "./outcomes.js";
 
 /** How many bytes of an error or of a progress the server keeps. */
 const maxReason = 256;
-
-export interface SnoozeOptions {
-  /** A key of the item, such as `tenant`. All items of the queue with the same value are paused for the delay, too. */
-  pauseKey?: string;
-}
-
-/**
- * Throw this in the function of a worker to get an item again after a delay, without counting an attempt. In strict order, it
- * keeps its place.
- */
-export class Snooze extends Error {
-  /** In ms. */
-  readonly delay: number;
-  readonly pauseKey?: string;
-
-  constructor(delay: Duration, { pauseKey }: SnoozeOptions = {}) {
-    super("snooze requested");
-    this.delay = milliseconds(delay);
-    this.pauseKey = pauseKey;
-  }
-}
 
 /** An item that your function works on. The client renews its lease until the function has ended. */
 export class Item<T = any> extends Lease {

@@ -1,11 +1,12 @@
 // Gives the slots of a worker their next items, and holds the prefetched ones.
 
+import { refusal } from "../common/errors.js";
 import type { Instant } from "../common/instant.js";
 import { prefetchHold, prefetchMaxItems, prefetchWindow } from "../common/policy.js";
 import { atEndOfTurn, onAbort } from "../common/time.js";
 import type { Delivery, Problem, Settlement, SettleReply } from "../common/types.js";
 import type { Item } from "./item.js";
-import { type Completion, fallbacks, releaseUnstarted, settle, type SettleContext, split } from "./settling.js";
+import { asFailure, type Completion, fallbacks, releaseUnstarted, settle, type SettleContext, split } from "./settling.js";
 
 /** An item that no slot has started, and when its request was sent. */
 export type Dequeued = { delivery: Delivery; sent: Instant } | undefined;
@@ -139,8 +140,14 @@ export class Prefetcher {
 
   private accept(part: PendingCompletion[], { results, next = [] }: SettleReply, sent: Instant): void {
     const { taking, onLate, onEnd } = this.options;
-    for (const [index, { item }] of part.entries()) {
-      const error = results[index]?.error;
+    const failures: PendingCompletion[] = [];
+    for (const [index, one] of part.entries()) {
+      const [{ item }, error] = [one, results[index]?.error];
+      const [failure] = error ? asFailure(this.options, one, refusal(error)) : [];
+      if (failure) {
+        failures.push(failure);
+        continue;
+      }
       // If the work was told to stop, its result is not expected.
       if (error && !item.signal.aborted) onLate(item, error);
       onEnd(item);
@@ -154,6 +161,10 @@ export class Prefetcher {
       if (taking.aborted) void this.release(delivery);
       else if (slot) this.give(slot, { delivery, sent });
       else this.prefetched.push({ dequeued: { delivery, sent }, until: performance.now() + prefetchHold });
+    }
+    for (const failure of failures) {
+      if (this.waiting.has(failure.slot)) this.waiting.set(failure.slot, true);
+      void this.send([failure], false);
     }
     this.planRelease();
   }

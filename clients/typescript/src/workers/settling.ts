@@ -7,7 +7,7 @@ import { settleItemBytes, settleMaxBytes, settleMaxItems } from "../common/polic
 import { sleep } from "../common/time.js";
 import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "../common/types.js";
 import { type Core, isDefiniteRefusal } from "../transport/core.js";
-import type { Item } from "./item.js";
+import { type Item, truncated } from "./item.js";
 
 /** The pause between two tries to settle an item, in ms. */
 export const settlePause = 500;
@@ -30,6 +30,8 @@ export interface SettleContext {
 export interface Completion {
   item: Item;
   end: Settlement;
+  /** Whether `end` replaces a settlement that was refused. */
+  isFailure?: boolean;
 }
 
 /** Sends a call until a server answers, and also returns when it was sent last. */
@@ -111,7 +113,8 @@ function withoutHints<B extends SettleRequest>(body: B, error: unknown): B | und
 }
 
 /** Returns what to send after a call has failed, each in a call of its own. */
-export function fallbacks<E extends Completion>({ warnOfOutput, warn }: SettleContext, part: E[], error: unknown): E[] {
+export function fallbacks<E extends Completion>(context: SettleContext, part: E[], error: unknown): E[] {
+  const { warnOfOutput, warn } = context;
   const isRefused = error instanceof RefusedError && !error.isRetryable;
   // One of them may be the cause, or their size, which a proxy refuses in its own words.
   if (part.length > 1) return isRefused || error instanceof ReplyError ? part : [];
@@ -121,11 +124,21 @@ export function fallbacks<E extends Completion>({ warnOfOutput, warn }: SettleCo
     return [{ ...part[0]!, end: { ...part[0]!.end, used: undefined } }];
   }
   const isTooLarge = error instanceof ReplyError && byteLength(stringify([output])) > settleMaxBytes;
-  if (!(isRefused || isTooLarge) || (output === undefined && !give_up)) return [];
+  if (!(isRefused || isTooLarge) || (output === undefined && !give_up)) return asFailure(context, part[0]!, error);
   // The server does not know this, or the output is nested too deeply. The work still counts.
   if (output === undefined || outputErrorField in Object(output)) return [{ ...part[0]!, end }];
   warnOfOutput(error);
   return [{ ...part[0]!, end: { ...part[0]!.end, output: outputError(error) } }];
+}
+
+/** Returns a failure in place of a settlement that the server will never accept, so that the item need not wait for its lease. */
+export function asFailure<E extends Completion>({ warn }: SettleContext, refused: E, error: unknown): E[] {
+  if (!(error instanceof RefusedError) || error.isRetryable || refused.isFailure) return [];
+  if (![400, 403, 413].includes(error.problem.status) && error.code !== "CHANGE_PENDING") return [];
+  const { item, lease_token, action, give_up, logs } = refused.end;
+  const reason = `the server refused to ${action} it: ${error.message}`;
+  warn(`the attempt of the item ${item} fails, because ${reason}`, undefined);
+  return [{ ...refused, isFailure: true, end: { item, lease_token, action: "nack", reason: truncated(reason), give_up, logs } }];
 }
 
 const outputErrorField = "_willow_result_error";

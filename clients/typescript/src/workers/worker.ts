@@ -10,8 +10,9 @@ import { Lease } from "../leases/lease.js";
 import { workingOn } from "../leases/within.js";
 import { type Core, withOwnOptions } from "../transport/core.js";
 import { isGeneratorFunction, maxTraceback, reasonOf, resultError, stackOf } from "./failures.js";
-import { describe, Item, Snooze, truncated } from "./item.js";
+import { describe, Item, truncated } from "./item.js";
 import { captureConsole, checkKeepLogs, type KeepLogs, LogTail } from "./logs.js";
+import { Again, GiveUp, isRequest, Release, Retry, Snooze, unwrap } from "./outcomes.js";
 import { type Dequeued, Prefetcher } from "./prefetch.js";
 import { outputError, settlePause } from "./settling.js";
 import { Watch } from "./watch.js";
@@ -25,34 +26,11 @@ const firstWait = 20_000;
 /** The longest pause between two tries to reach a server, in ms. */
 const maxPause = 5000;
 
+/** How long work may ignore its signal after the grace period, in ms. */
+const stopDelay = 1000;
+
 /** How many bytes of JSON a function can return for the producer. */
 const maxOutput = 1024 * 1024;
-
-/** Return this from the function of a worker if an item is done, and has to be done again after some time. */
-export class Again {
-  constructor(readonly delay: Duration) {}
-}
-
-/** Throw this in the function of a worker to choose when an item is tried again. Otherwise, its backoff decides. */
-export class Retry extends Error {
-  constructor(
-    readonly delay: Duration,
-    reason = "retry requested",
-  ) {
-    super(reason);
-  }
-}
-
-/**
- * Throw this in the function of a worker if an item can never succeed. It becomes a dead letter at once, with this reason.
- */
-export class GiveUp extends Error {}
-
-/** Throw this in the function of a worker to return an item to its queue, without counting a failed attempt. */
-export class Release extends Error {}
-
-/** These count as thrown if a function returns them. */
-const requests = [Retry, GiveUp, Release, Snooze];
 
 /** The options of a worker. Those of a dequeue, such as `query`, are options, too. */
 export interface WorkerOptions extends Omit<
@@ -71,7 +49,10 @@ export interface WorkerOptions extends Omit<
   prefetch?: number;
   /** How long an item stays with a program that ends without a word. The default is the lease of the item. */
   lease?: Duration;
-  /** How long work may go on after the worker was stopped. The default is 20 s. Kubernetes allows 30 s. */
+  /**
+   * How long work may go on after the worker was stopped. The default is 20 s. Kubernetes allows 30 s. A second later, the
+   * worker releases the items whose functions still run, and returns.
+   */
   grace?: Duration;
   /** For which attempts the server gets the last 64 KiB from `console` and `item.log`. The default is `"failed"`. */
   keepLogs?: KeepLogs;
@@ -96,6 +77,8 @@ type Handler<T> =
 interface Run {
   /** The items that are not settled yet. */
   items: Set<Item>;
+  /** For each item whose function runs, a function that ends the wait for it. */
+  abandon: Map<Item, () => void>;
   /** Ends the lease of an item that is settled, or lost because of an error. */
   onEnd: (item: Item, error?: unknown) => void;
   prefetcher: Prefetcher;
@@ -199,6 +182,8 @@ export class Worker<T> {
     const interruptLater = async () => {
       await sleep(this.grace, done.signal);
       for (const item of run.items) item.interrupt(new StoppingError("the worker is stopping"));
+      await sleep(stopDelay, done.signal);
+      for (const abandon of run.abandon.values()) abandon();
     };
     taking.signal.addEventListener("abort", interruptLater);
     if (taking.signal.aborted) return;
@@ -231,7 +216,7 @@ export class Worker<T> {
 
   private newRun(taking: AbortSignal, fail: (error: unknown) => void): Run {
     const { core, queue, request, concurrency, prefetch } = this;
-    const items = new Set<Item>();
+    const [items, abandon] = [new Set<Item>(), new Map<Item, () => void>()];
     // The caller's `warn` may throw. That ends the worker, also if it happens in the background.
     const guarded = (report: () => void) => {
       try {
@@ -242,6 +227,7 @@ export class Worker<T> {
     };
     const onEnd = (item: Item, error?: unknown) => {
       items.delete(item);
+      abandon.delete(item);
       item.stop();
       if (!error || Lease.isCancelled(item)) return;
       guarded(() => core.warn(`the item ${item.id} is lost, so it will be redelivered (${describe(queue, item.delivery)})`, error));
@@ -254,7 +240,7 @@ export class Worker<T> {
     const warnOfOutput = (error: unknown) => guarded(() => this.warnOfOutput(error));
     const settling = { core, queue, request, prefetch, warnOfOutput, warn };
     const prefetcher = new Prefetcher({ ...settling, concurrency, isBatch: !!this.handler.batch, taking, onLate, onEnd });
-    return { items, onEnd, prefetcher, watch: new Watch(core, queue) };
+    return { items, abandon, onEnd, prefetcher, watch: new Watch(core, queue) };
   }
 
   /** Waits for an item. There is none if the worker was stopped. */
@@ -351,7 +337,7 @@ export class Worker<T> {
     try {
       if (!Lease.beginIfFresh(item, sent, delivery.expires_in_ms)) await item.begin(sent, delivery.expires_in_ms);
       watch.add(item);
-      end = await this.settlementOf(item, workingOn([item], logs, () => Promise.resolve(work(item)).then(awaitParts)));
+      end = await this.settlementOf(item, workingOn([item], logs, () => Promise.resolve(work(item)).then(awaitParts)), run);
       logs?.attach(end, this.keepLogs);
     } catch (error) {
       onEnd(item, error);
@@ -385,7 +371,7 @@ export class Worker<T> {
     const outcomes = workingOn(batch, logs, async () => outcomesOf(given, batch.length, await work(given)));
     const finish = async (item: Item<T>) => {
       const outcome = outcomes.then((all) => all.get(item));
-      const end = await this.settlementOf(item, outcome).catch((error: unknown) => void onEnd(item, error));
+      const end = await this.settlementOf(item, outcome, run).catch((error: unknown) => void onEnd(item, error));
       if (end) logs?.attach(end, this.keepLogs, batch.length);
       watch.delete(item);
       await prefetcher.finish(item, end, 0);
@@ -398,8 +384,11 @@ export class Worker<T> {
   }
 
   /** Waits for the work on an item, and says how to settle it. */
-  private settlementOf(item: Item<T>, work: Promise<unknown>): Promise<Settlement> {
-    return work.then(
+  private settlementOf(item: Item<T>, work: Promise<unknown>, { abandon }: Run): Promise<Settlement> {
+    return new Promise((resolve, reject) => {
+      abandon.set(item, () => reject(item.signal.reason));
+      work.then(resolve, reject);
+    }).then(
       (result) => this.conclude(item, result, false),
       (error) => this.conclude(item, error, true),
     );
@@ -409,7 +398,7 @@ export class Worker<T> {
     const { used, progress, snoozed } = Item.notesOf(item);
     try {
       const override = Lease.timeoutOf(item) ?? snoozed;
-      if (override || isThrown || requests.some((type) => outcome instanceof type)) throw override ?? outcome;
+      if (override || isThrown || isRequest(outcome)) throw override ?? outcome;
       if (outcome === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
       const invalid = resultError(outcome);
       if (invalid) throw invalid;
@@ -418,7 +407,7 @@ export class Worker<T> {
       else end.output = this.outputOf(outcome);
       return end;
     } catch (error) {
-      return { ...this.actionFor(item, error), used, progress };
+      return { ...this.actionFor(item, unwrap(error)), used, progress };
     }
   }
 

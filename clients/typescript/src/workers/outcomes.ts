@@ -1,0 +1,104 @@
+// What the function of a worker returns or throws to choose how its item is settled.
+
+import { brand } from "../common/brand.js";
+import { type Duration, milliseconds } from "../common/time.js";
+
+/** How many errors inside another one are examined. They can form a cycle. */
+const maxErrors = 1000;
+
+/** Return this from the function of a worker if an item is done, and has to be done again after some time. */
+export class Again {
+  static {
+    brand(this, "Again");
+  }
+
+  constructor(readonly delay: Duration) {}
+}
+
+/** Throw this in the function of a worker to choose when an item is tried again. Otherwise, its backoff decides. */
+export class Retry extends Error {
+  static {
+    brand(this, "Retry");
+  }
+
+  constructor(
+    readonly delay: Duration,
+    reason = "retry requested",
+  ) {
+    super(reason);
+  }
+}
+
+/**
+ * Throw this in the function of a worker if an item can never succeed. It becomes a dead letter at once, with this reason.
+ */
+export class GiveUp extends Error {
+  static {
+    brand(this, "GiveUp");
+  }
+}
+
+/** Throw this in the function of a worker to return an item to its queue, without counting a failed attempt. */
+export class Release extends Error {
+  static {
+    brand(this, "Release");
+  }
+}
+
+export interface SnoozeOptions {
+  /** A key of the item, such as `tenant`. All items of the queue with the same value are paused for the delay, too. */
+  pauseKey?: string;
+}
+
+/**
+ * Throw this in the function of a worker to get an item again after a delay, without counting an attempt. In strict order, it
+ * keeps its place.
+ */
+export class Snooze extends Error {
+  static {
+    brand(this, "Snooze");
+  }
+
+  /** In ms. */
+  readonly delay: number;
+  readonly pauseKey?: string;
+
+  constructor(delay: Duration, { pauseKey }: SnoozeOptions = {}) {
+    super("snooze requested");
+    this.delay = milliseconds(delay);
+    this.pauseKey = pauseKey;
+  }
+}
+
+/** Only for the task layer: leaves an item to another worker. With `inputSchema`, the reason is invalid input. */
+export class Decline extends Error {
+  constructor(
+    reason: string,
+    readonly inputSchema?: string,
+  ) {
+    super(reason);
+  }
+}
+
+/** Returns whether a value counts as thrown if a function returns it. */
+export function isRequest(value: unknown): boolean {
+  return !!value && [GiveUp, Snooze, Retry, Release, Decline].some((type) => value instanceof type);
+}
+
+/** Returns the `GiveUp`, or else the `Snooze`, `Retry` or `Release` that an error wraps. Otherwise, returns the error. */
+export function unwrap(thrown: unknown): unknown {
+  if (isRequest(thrown)) return thrown;
+  const errors = new Set<any>([thrown]);
+  try {
+    for (const error of errors) {
+      if (isRequest(error)) continue;
+      const grouped = Array.isArray(error?.errors) ? error.errors : [];
+      for (const inner of [...grouped, error?.cause]) if (inner && errors.size < maxErrors) errors.add(inner);
+    }
+    const [first] = [GiveUp, Snooze, Retry, Release].flatMap((type) => [...errors].filter((error) => error instanceof type));
+    return first ?? thrown;
+  } catch {
+    // A getter or a proxy has thrown.
+    return thrown;
+  }
+}
