@@ -1,4 +1,4 @@
-"""Fixtures for tests of tasks. pytest loads them when this package is installed.
+"""Fixtures for tests that use Willow. pytest loads them when this package is installed.
 
 The imports are inside the fixtures, because only tasks need Pydantic.
 """
@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import uuid
 from collections.abc import Iterator
+from contextlib import AbstractContextManager
 from typing import TYPE_CHECKING
 
 import pytest
@@ -28,8 +29,6 @@ def willow_server() -> Iterator[testing.Server]:
 @pytest.fixture
 def willow(willow_server: testing.Server, monkeypatch: pytest.MonkeyPatch) -> Iterator[Client]:
     """A client of a new, empty space. All apps use that space during the test, and the environment names it."""
-    from .tasks.testing import connect
-
     space = f"test-{uuid.uuid4().hex}"
     for variable in (*_environment.VARIABLES.values(), *_environment.TOKENS.values()):
         monkeypatch.delenv(variable, raising=False)
@@ -37,9 +36,20 @@ def willow(willow_server: testing.Server, monkeypatch: pytest.MonkeyPatch) -> It
     monkeypatch.setenv("WILLOW_SPACE", space)
     with Client(willow_server.url) as admin:
         admin.spaces.create(name=space)
-        with connect(willow_server.url, space=space) as client:
+        with _connect(willow_server.url, space) as client:
             yield client
         admin.spaces.delete(space, force=True)
+
+
+def _connect(url: str, space: str) -> AbstractContextManager[Client]:
+    try:
+        from .tasks.testing import connect
+    except ImportError as error:
+        if error.name != "pydantic":
+            raise
+        # Then there are no apps to redirect.
+        return Client(url).space(space)
+    return connect(url, space=space)
 
 
 @pytest.fixture
