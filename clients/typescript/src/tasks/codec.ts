@@ -1,6 +1,9 @@
 // Converts inputs and results to plain JSON and back, and validates them.
 
 import { WillowError } from "../common/errors.js";
+import { stringify } from "../common/json.js";
+import { tagOf } from "../workers/failures.js";
+import { changedNulls, Draft, isObject, type Issue, pathOf, type TextType, valueAt } from "./restore.js";
 
 /** A validator that implements Standard Schema (https://standardschema.dev), such as those of Zod, Valibot and ArkType. */
 export interface Schema<Input = unknown, Output = Input> {
@@ -15,14 +18,6 @@ interface ValidationResult {
   readonly value?: unknown;
   readonly issues?: readonly Issue[] | undefined;
 }
-
-interface Issue {
-  readonly message: string;
-  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
-}
-
-/** A class that travels as a string. */
-export type TextType = new (text: string) => { toJSON(): string };
 
 /** What a value becomes without a schema that restores it. */
 export type Json<T> = T extends void ? null : Plain<T>;
@@ -42,17 +37,24 @@ type Plain<T> = T extends Uint8Array
 /** An input or a result does not fit its schema, or cannot be written as JSON. */
 export class InvalidDataError extends WillowError {}
 
-const timestamp = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?(Z|[+-]\d\d:\d\d)$/i;
-const base64 = /^[A-Za-z\d+/]*={0,2}$/;
-
 /** Deeper values are taken for cycles. */
 const maxDepth = 100;
 
 /** How many issues an error names. */
 const maxIssues = 5;
 
+export interface DecodeOptions {
+  /** Wraps what the schema gets. */
+  view?: (value: unknown) => unknown;
+  /** Says that an issue at this path does not count. If there are only such issues, the result is not transformed. */
+  ignores?: (path: string[]) => boolean;
+}
+
 /** The input or the result of one task. */
 export class Codec {
+  /** Whether `encode` has converted a value that JSON has no type for. */
+  private hasMetSpecial = false;
+
   constructor(
     private readonly task: string,
     private readonly side: "input" | "result",
@@ -74,8 +76,7 @@ export class Codec {
       throw this.invalid(at(path, `JSON has no ${type === "number" ? value : type}; leave it out`));
     if (path.length > maxDepth) throw this.invalid("it has a cycle, or is nested too deeply");
     if (Array.isArray(value)) return Array.from(value, (part, index) => this.encode(part, [...path, `${index}`]));
-    // Unlike `instanceof`, the tag also works for values of another realm, as under Jest.
-    const tag = Object.prototype.toString.call(value).slice("[object ".length, -1);
+    const tag = tagOf(value);
     if (tag !== "Object" || typeof value.toJSON === "function") return this.encodeSpecial(value, tag, path);
     const copy = { ...value };
     for (const key of Object.keys(copy)) {
@@ -87,71 +88,64 @@ export class Codec {
 
   private encodeSpecial(value: any, tag: string, path: string[]): unknown {
     const refusal = (why: string) => this.invalid(at(path, `a ${value.constructor?.name ?? tag} ${why}`));
-    if (tag !== "Uint8Array" && tag !== "BigInt" && typeof value.toJSON !== "function")
+    if (!["Uint8Array", "BigInt", "Set"].includes(tag) && typeof value.toJSON !== "function")
       throw refusal("is not JSON; use an array, a plain object or a Uint8Array");
-    if (!this.schema && this.side === "input")
-      throw refusal("would arrive as another type; give the task an input schema");
+    if (!this.schema && (this.side === "input" || tag === "Set"))
+      throw refusal(`would arrive as another type; give the task an ${this.side === "input" ? "input" : "output"} schema`);
+    this.hasMetSpecial = true;
+    if (tag === "Set") return (this.encode([...value], path) as unknown[]).sort(compare);
     if (tag === "BigInt") return Number.isSafeInteger(Number(value)) ? Number(value) : value;
     if (tag === "Uint8Array") return Buffer.from(value).toString("base64");
     if (tag === "Date" && Number.isNaN(value.getTime())) throw refusal("must be a valid time");
     return this.encode(value.toJSON(), path);
   }
 
-  /**
-   * Validates JSON, and returns what the schema makes of it. The JSON has no type tags, and a Standard Schema cannot be
-   * inspected. So values are restored where the schema has rejected them and named the type that it expects.
-   */
-  async decode(json: unknown = null): Promise<unknown> {
+  /** Returns the JSON of a value, and what the receiver makes of it. It refuses a value that would arrive as another type. */
+  async roundTrip(given: unknown, options?: DecodeOptions): Promise<{ json: unknown; value: unknown }> {
+    this.hasMetSpecial = false;
+    const json = this.encode(given);
+    if (!this.schema) return { json, value: json };
+    const mayChange = this.hasMetSpecial;
+    const value = await this.decode(json, options);
+    const path = mayChange && lostType((await this.schema["~standard"].validate(given)).value, value);
+    if (path) throw this.invalid(at(path, "it would arrive as another type; let the schema accept only its type, or convert it"));
+    return { json, value };
+  }
+
+  /** Validates JSON, and returns what the schema makes of it. */
+  async decode(json: unknown = null, { view, ignores }: DecodeOptions = {}): Promise<unknown> {
     if (!this.schema) return json;
-    let root = { json };
-    for (let round = 0; ; round++) {
-      const { value, issues } = await this.schema["~standard"].validate(root.json);
-      if (!issues) return value;
-      if (!round) root = structuredClone(root);
-      // Each value is restored at most once, so this ends.
-      if (issues.filter((issue) => this.restore(root, issue)).length) continue;
-      const named = issues.slice(0, maxIssues).map((issue) => at(pathOf(issue), issue.message));
-      if (issues.length > maxIssues) named.push(`and ${issues.length - maxIssues} more`);
-      throw this.invalid(named.join("; "));
+    let draft: Draft | undefined;
+    const removed = new Set<string>();
+    for (;;) {
+      const current = draft ? draft.value : json;
+      const result = await this.schema["~standard"].validate(view ? view(current) : current);
+      if (result.issues) {
+        if ((draft ??= new Draft(json, this.types)).restore(result.issues)) continue;
+        const issues = result.issues.filter((issue) => !ignores?.(pathOf(issue)));
+        if (!issues.length && ignores) return draft.value;
+        throw this.invalid(describe(issues, removed));
+      }
+      const suspects = changedNulls(current, result.value);
+      const coerced = suspects.length ? await this.coerced(json, draft, suspects, result.value) : [];
+      if (!coerced.length) return result.value;
+      draft ??= new Draft(json, this.types);
+      for (const path of coerced) {
+        draft.replace(path, undefined);
+        removed.add(path.join("."));
+      }
     }
   }
 
-  /** Replaces the value that an issue is about. Returns whether it could. */
-  private restore(root: { json: unknown }, issue: Issue & { expected?: unknown }): boolean {
-    const path = ["json", ...pathOf(issue)];
-    const key = path.pop()!;
-    const own = (parent: any, key: string) => (parent && Object.hasOwn(parent, key) ? parent[key] : undefined);
-    const parent = path.reduce(own, root);
-    if (typeof parent !== "object") return false;
-    const json = own(parent, key);
-    const expected = String(issue.expected ?? /instance of (\w+)/.exec(issue.message)?.[1]);
-    // Other languages write null for an optional field.
-    if (json === null) parent[key] = undefined;
-    const value = this.convert(json, expected.toLowerCase().split(/\W+/));
-    if (value !== undefined) parent[key] = value;
-    return json === null || value !== undefined;
-  }
-
-  private convert(json: unknown, expected: string[]): unknown {
-    if (Number.isSafeInteger(json) && expected.includes("bigint")) return BigInt(json as number);
-    // The client reads a large whole number, such as 1e20, as a bigint.
-    if (typeof json === "bigint" && expected.includes("number")) {
-      const number = Number(json);
-      return !Number.isSafeInteger(number) && `${number}` === `${json}` ? number : undefined;
-    }
-    if (typeof json !== "string") return undefined;
-    if (expected.includes("date") && timestamp.test(json)) return new Date(json);
-    if (json.length % 4 === 0 && base64.test(json)) {
-      if (expected.includes("buffer")) return Buffer.from(json, "base64");
-      if (expected.includes("uint8array")) return new Uint8Array(Buffer.from(json, "base64"));
-    }
-    const Type = this.types.find(({ name }) => expected.includes(name.toLowerCase()));
-    try {
-      return Type && new Type(json);
-    } catch {
-      // The issue of the schema is reported.
-      return undefined;
-    }
+  /** A schema may mean to turn `null` into 0. One that merely coerces also accepts a value of another type in its place. */
+  private async coerced(json: unknown, draft: Draft | undefined, suspects: string[][], output: unknown): Promise<string[][]> {
+    const probe = draft ?? new Draft(json, this.types);
+    for (const path of suspects) probe.replace(path, valueAt(output, path) === false ? 0 : false);
+    const { issues = [] } = await this.schema!["~standard"].validate(probe.value);
+    for (const path of suspects) probe.replace(path, null);
+    const rejected = new Set(issues.map((issue) => pathOf(issue).join(".")));
+    // The issue of a union is about the whole value.
+    return suspects.filter((path) => !rejected.has("") && !path.some((_, at) => rejected.has(path.slice(0, at + 1).join("."))));
   }
 
   invalid(reason: string): InvalidDataError {
@@ -159,8 +153,39 @@ export class Codec {
   }
 }
 
-function pathOf({ path = [] }: Issue): string[] {
-  return Array.from(path, (part) => String(typeof part === "object" ? part.key : part));
+/** `removed` has the paths of nulls that the schema would have coerced. */
+function describe(issues: readonly Issue[], removed: Set<string>): string {
+  const named = issues.slice(0, maxIssues).map((issue) => {
+    const path = pathOf(issue);
+    return at(path, removed.has(path.join(".")) ? "it is null, which is not coerced; make it optional or nullable" : issue.message);
+  });
+  if (issues.length > maxIssues) named.push(`and ${issues.length - maxIssues} more`);
+  return named.join("; ");
+}
+
+/** The order of a set's members in all languages: numbers by value, and anything else by the code points of its text. */
+function compare(a: any, b: any): number {
+  const [isNumber, isOtherNumber] = [a, b].map((value) => typeof value === "number" || typeof value === "bigint");
+  if (isNumber || isOtherNumber) return isNumber && isOtherNumber ? Number(a > b) - Number(a < b) : isNumber ? -1 : 1;
+  const [one, other] = [a, b].map((value) => Buffer.from(typeof value === "string" ? value : stringify(value)));
+  return Buffer.compare(one!, other!);
+}
+
+/** Returns the path of an object that arrives as a string, or of a set that arrives as an array. */
+function lostType(sent: any, arrived: any, path: string[] = []): string[] | undefined {
+  if (!isObject(sent) || ArrayBuffer.isView(arrived)) return undefined;
+  if (typeof arrived === "string") return path;
+  if (tagOf(sent) === "Set") {
+    const texts = (set: Iterable<unknown>) => [...set].filter((member) => typeof member === "string").length;
+    return Array.isArray(arrived) || (tagOf(arrived) === "Set" && texts(arrived) > texts(sent as Set<unknown>)) ? path : undefined;
+  }
+  // What a transform has made may have a cycle.
+  if (!isObject(arrived) || !(Array.isArray(sent) || sent.constructor?.name === "Object") || path.length > maxDepth) return undefined;
+  for (const [key, part] of Object.entries(sent)) {
+    const found = lostType(part, arrived[key], [...path, key]);
+    if (found) return found;
+  }
+  return undefined;
 }
 
 function at(path: string[], message: string): string {

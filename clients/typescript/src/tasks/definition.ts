@@ -56,8 +56,7 @@ export class Definition {
 
   /** Validates an input as the worker will, and returns its job. */
   async newJob(given: unknown): Promise<NewJob> {
-    const data = this.input.encode(given);
-    const input = this.input.schema ? await this.input.decode(data) : data;
+    const { json: data, value: input } = await this.input.roundTrip(given);
     const key_values = this.keyValuesOf(Array.isArray(input) ? input[0] : input);
     const item = { key_values, data, costs: this.costsOf(input), ...this.itemOptions };
     return { task: this.name, queue: this.queue, input, item };

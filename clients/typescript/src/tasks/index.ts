@@ -1,7 +1,7 @@
 // Background jobs as typed functions. TASKS.md is the manual.
 
 export { App } from "./app.js";
-export { InvalidDataError, type Json, type Schema, type TextType } from "./codec.js";
+export { InvalidDataError, type Json, type Schema } from "./codec.js";
 export type { Job, Middleware } from "./job.js";
 export type { MapHandle, MapOptions, Mapping, Merging } from "./map.js";
 export type {
@@ -18,5 +18,7 @@ export type {
   WorkOptions,
 } from "./options.js";
 export type { JobHandle, JobHandleWithLogs } from "./handle.js";
+export type { TextType } from "./restore.js";
+export { TimeSpan } from "./span.js";
 export type { DeclaredTask, Task } from "./task.js";
 export { GiveUp } from "../workers/outcomes.js";

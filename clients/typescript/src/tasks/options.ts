@@ -5,7 +5,7 @@ import { type Duration as AnyDuration, milliseconds } from "../common/time.js";
 import type { JobState, KeyValues, NewItem } from "../common/types.js";
 import type { CallOptions } from "../transport/options.js";
 import type { KeepLogs } from "../workers/logs.js";
-import type { TextType } from "./codec.js";
+import type { TextType } from "./restore.js";
 
 /** A number with a unit, such as `"250ms"`, `"30s"`, `"5m"`, `"1.5h"` or `"7d"`. */
 export type Duration = Exclude<AnyDuration, number>;

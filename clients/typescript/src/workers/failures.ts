@@ -43,7 +43,7 @@ export function isGeneratorFunction(work: unknown): boolean {
   return tagOf(work).endsWith("GeneratorFunction");
 }
 
-function tagOf(value: unknown): string {
+export function tagOf(value: unknown): string {
   return Object.prototype.toString.call(value).slice("[object ".length, -1);
 }
 

@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { type } from "arktype";
 import { Decimal } from "decimal.js";
 import * as v from "valibot";
 import { z } from "zod";
 import { z as z3 } from "zod/v3";
 
-import { InvalidDataError, type Schema } from "../../src/tasks/index.js";
+import { InvalidDataError, type Schema, TimeSpan } from "../../src/tasks/index.js";
 import { capture, drain } from "../../src/tasks/testing.js";
 import { newApp, vectors } from "./setup.js";
 
@@ -31,6 +32,13 @@ const schemas: Record<string, Schema> = {
       text: z3.string(),
     }),
   ),
+  arktype: type({
+    at: "Date | null",
+    bytes: type.instanceOf(Uint8Array).or("null"),
+    price: type.instanceOf(Decimal),
+    ids: "bigint[]",
+    text: "string",
+  }).array(),
   valibot: v.array(
     v.object({
       at: v.nullable(v.date()),
@@ -90,6 +98,57 @@ test("values are those of the other languages", async () => {
   });
   assert.equal(await optional({ n: null as never }), 3);
   assert.equal(await optional({ n: (10n ** 20n) as never }), 1e20);
+});
+
+/** Returns the job of an input, with what its worker will get. */
+async function received(input: Schema, given: unknown): Promise<any> {
+  const { app } = newApp();
+  const task = app.task({ name: "echo", input });
+  return (await capture(app, () => task.enqueue(given)))[0]!;
+}
+
+test("null is an absent value, and is never coerced", async () => {
+  const optional = [
+    z.object({ a: z.coerce.date().optional() }),
+    z.object({ a: z.coerce.number().optional() }),
+    z.object({ a: z.coerce.boolean().optional() }),
+    z3.object({ a: z3.coerce.string().optional() }),
+    z.object({ a: z.string().exactOptional() }),
+    v.object({ a: v.exactOptional(v.string()) }),
+    type({ "a?": "string" }),
+  ];
+  for (const schema of optional) assert.deepEqual((await received(schema, { a: null })).input, {});
+  await assert.rejects(received(z.object({ a: z.coerce.date() }), { a: null }), /a: it is null, which is not coerced/);
+  const meant = z.object({ a: z.number().nullable().transform((n) => n ?? 0), b: z.coerce.date().nullable() });
+  assert.deepEqual((await received(meant, { a: null, b: null })).input, { a: 0, b: null });
+});
+
+test("durations and sets have the form of the other languages", async () => {
+  const span = z.instanceof(TimeSpan);
+  for (const { json, ms } of vectors.durations) {
+    const { item, input } = await received(span, (await received(span, json)).input);
+    assert.equal(input.milliseconds, ms);
+    assert.doesNotMatch(item.data, /Y/);
+  }
+  for (const json of [...vectors.invalid_durations, 30, "P1M"]) await assert.rejects(received(span, json), InvalidDataError);
+  assert.deepEqual([`${TimeSpan.from("36h")}`, `${new TimeSpan("PT10.000000001S")}`], ["P1DT43200S", "PT10.000000001S"]);
+  for (const { members, json } of vectors.sets) {
+    const { item, input } = await received(z.set(z.union([z.number(), z.string()])), new Set(members));
+    assert.deepEqual([item.data, input], [json, new Set(members)]);
+  }
+  const dates = new Set([new Date(0), new Date(1)]);
+  for (const schema of [z.set(z.date()), v.set(v.date())]) assert.deepEqual((await received(schema, dates)).input, dates);
+});
+
+test("a value that would arrive as another type is refused", async () => {
+  const at = new Date(0);
+  assert.deepEqual((await received(z.union([z.date(), z.number()]), at)).input, at);
+  for (const [schema, value] of [
+    [z.object({ at: z.union([z.date(), z.string()]) }), { at }],
+    [z.object({ at: z.unknown() }), { at: new Set() }],
+    [type({ at: "Set" }), { at: new Set([at]) }],
+  ] as const)
+    await assert.rejects(received(schema, value), /at: it would arrive as another type/);
 });
 
 test("types reach from enqueue to result", async () => {
