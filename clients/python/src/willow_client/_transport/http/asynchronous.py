@@ -12,13 +12,11 @@ from typing import Any, cast
 import httpx
 
 from ..runtime import CONNECT_TIMEOUT, Reply
+from .happy_eyeballs import open_socket
 from .messages import Origin, ResponseReader, raise_connect_error
 from .pool import Connection, Pool, readable_check
 
 READ_SIZE = 16 * 1024
-
-NEXT_ADDRESS_DELAY = 0.25
-"""After how many seconds the next address of a host is tried in parallel (RFC 8305)."""
 
 
 class AsyncConnection(asyncio.BufferedProtocol, Connection):
@@ -125,12 +123,13 @@ class AsyncConnection(asyncio.BufferedProtocol, Connection):
 class AsyncPool(Pool[AsyncConnection]):
     async def _connect(self, origin: Origin, limit: float) -> AsyncConnection:
         loop = asyncio.get_running_loop()
-        options: dict[str, Any] = {"ssl": self._tls} if origin.has_tls else {}
-        # uvloop does not have this option.
-        if isinstance(loop, asyncio.BaseEventLoop) and not origin.host.replace(".", "").isdecimal():
-            options["happy_eyeballs_delay"] = NEXT_ADDRESS_DELAY
+        options: dict[str, Any] = {"ssl": self._tls, "server_hostname": origin.host} if origin.has_tls else {}
         try:
             async with asyncio.timeout(min(limit, CONNECT_TIMEOUT)):
-                return (await loop.create_connection(AsyncConnection, origin.host, origin.port, **options))[1]
+                if origin.host.replace(".", "").isdecimal():
+                    options |= {"host": origin.host, "port": origin.port}
+                else:
+                    options["sock"] = await open_socket(origin.host, origin.port)
+                return (await loop.create_connection(AsyncConnection, **options))[1]
         except OSError as error:
             raise_connect_error(error)
