@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
+from collections.abc import Iterator
 from typing import Any
 
-from .failures import (
-    is_duration,
-)
+from .._calls.core import log
+from .failures import is_duration
 
 TIMED_OUT = "timed out: the attempt exceeded its maximum runtime"
 
@@ -55,3 +55,28 @@ class Snooze(Exception):
         super().__init__(seconds)
         self.seconds = seconds
         self.pause_key = pause_key
+
+
+OUTCOMES = (GiveUp, Snooze, Release, Retry)
+"""If an exception group has several of these, the first kind counts."""
+
+
+def unwrapped(error: BaseException) -> BaseException:
+    """Returns the outcome in an exception group or behind `raise … from`, or else the error itself."""
+    found = list(causes(error, set()))
+    outcome = next((cause for kind in OUTCOMES for cause in found if isinstance(cause, kind)), error)
+    if outcome is not error and not all(isinstance(cause, (*OUTCOMES, BaseExceptionGroup)) for cause in found):
+        log.warning("%r decides the outcome, although it came with another error", outcome, exc_info=error)
+    return outcome
+
+
+def causes(error: BaseException, seen: set[int]) -> Iterator[BaseException]:
+    if id(error) in seen:
+        return
+    seen.add(id(error))
+    yield error
+    if isinstance(error, BaseExceptionGroup):
+        for member in error.exceptions:
+            yield from causes(member, seen)
+    elif isinstance(error, Exception) and not isinstance(error, OUTCOMES) and error.__cause__:
+        yield from causes(error.__cause__, seen)

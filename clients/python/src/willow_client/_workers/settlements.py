@@ -17,7 +17,7 @@ from .failures import (
     truncated,
 )
 from .item import Item
-from .outcomes import TIMED_OUT, Again, GiveUp, Release, Retry, Snooze
+from .outcomes import TIMED_OUT, Again, GiveUp, Release, Retry, Snooze, unwrapped
 from .outputs import as_output
 from .returns import result_error
 from .settling import SettleContext, output_error
@@ -51,7 +51,7 @@ def returned(item: Item[Any], result: object, owner: SettleContext) -> Settlemen
 
 def raised(item: Item[Any], error: BaseException) -> Settlement:
     """Returns the settlement of an item whose function has raised this."""
-    end = item._settlement("nack")
+    end, error = item._settlement("nack"), unwrapped(error)
     # Read once, because the time can run out between two checks.
     is_lost = item.is_lost
     if item._has_timed_out:
