@@ -186,14 +186,23 @@ class Asyncio(Runtime):
     def detach(self, work: Work[None]) -> Callable[[], object]:
         return begin(work, self._here().endless).cancel
 
-    async def all(self, works: list[Work[None]], stop: Callable[[], None]) -> None:
+    async def all(self, works: list[Work[None]], stop: Callable[[], None], done: Event | None = None) -> None:
         tasks = [asyncio.create_task(work) for work in works]
+        running, ended = set(tasks), done or Event()
+
+        def note_end(task: asyncio.Task[None]) -> None:
+            running.discard(task)
+            if not running:
+                ended.set()
+
+        for task in tasks:
+            task.add_done_callback(note_end)
         try:
             # If this is cancelled, the tasks go on.
-            await asyncio.wait(tasks)
+            await self.wait(ended, None if tasks else 0)
         except asyncio.CancelledError:
             stop()
-            await asyncio.wait(tasks)
+            await self.wait(ended, None)
             raise
         finally:
             for task in tasks:

@@ -161,8 +161,11 @@ class Runtime(ABC):
         """Starts work that delays no end. Returns a function that cancels it, if that is possible."""
 
     @abstractmethod
-    async def all(self, works: list[Work[None]], stop: Callable[[], None]) -> None:
-        """Runs all of this at the same time. If it is cancelled, it calls `stop`, and still waits for the end."""
+    async def all(self, works: list[Work[None]], stop: Callable[[], None], done: Event | None = None) -> None:
+        """Runs all of this at the same time. If it is cancelled, it calls `stop`, and still waits for the end.
+
+        If the caller sets `done`, this returns without waiting for the rest.
+        """
 
     @abstractmethod
     async def call(self, function: Callable[[T], Any], argument: T, interrupts: list[Callable[[], object]]) -> Any:

@@ -182,12 +182,12 @@ class Threads(Runtime):
     def detach(self, work: Work[None]) -> None:
         Background(work).start()
 
-    async def all(self, works: list[Work[None]], stop: Callable[[], None]) -> None:
+    async def all(self, works: list[Work[None]], stop: Callable[[], None], done: Event | None = None) -> None:
         threads = [threading.Thread(target=run, args=(work,), name="willow worker", daemon=True) for work in works]
         for thread in threads:
             thread.start()
         for thread in threads:
-            while thread.is_alive():
+            while thread.is_alive() and not (done and done.is_set()):
                 thread.join(SIGNAL_PAUSE)
 
     async def call(self, function: Callable[[T], Any], argument: T, interrupts: list[Callable[[], object]]) -> Any:

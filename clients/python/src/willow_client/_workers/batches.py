@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 
-from .._calls.batcher import chunked
 from .._calls.methods import R
-from .._policy import SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS
 from .._transport.clock import now
 from ..errors import WillowError
 from ..types import Settlement
@@ -14,8 +12,8 @@ from .drain import DrainTracker
 from .item import Item
 from .outcomes import Again, GiveUp, Release, Retry, Snooze
 from .returns import result_error
-from .settlements import raised, returned
-from .settling import Dequeued, PendingSettlement, Settler, size
+from .settlements import returned
+from .settling import Dequeued, PendingSettlement, Settler, parts
 from .worker import Run, Worker
 
 
@@ -35,7 +33,8 @@ class BatchRun(Run[R]):
                 for item, end in zip(held, settlements, strict=True):
                     self._end_work(item)
                     held[0]._logs.attach(end, self._keep_logs, len(held))
-                for part in parts([PendingSettlement(*pair) for pair in zip(settlements, held, strict=True)]):
+                ends = zip(settlements, held, strict=True)
+                for part in parts([PendingSettlement(end, item) for end, item in ends if not item._is_abandoned]):
                     await self._settle(part)
         except WillowError as error:
             items[0]._warn("the batch of the item %s is lost, so it will be redelivered (%s): %s", error)
@@ -77,7 +76,7 @@ class BatchRun(Run[R]):
         except BaseException as error:
             results = [self._failure_of_work(error, are_all_lost())] * len(items)
         return [
-            raised(item, result) if isinstance(result, BaseException) else returned(item, result, self)
+            self._failed(item, result) if isinstance(result, BaseException) else returned(item, result, self)
             for item, result in zip(items, results, strict=True)
         ]
 
@@ -107,8 +106,3 @@ def one_for_each(result: object, count: int) -> list[object]:
     if len(result) != count:
         raise ValueError(f"the function returned {len(result)} results for {count} items; return one per item")
     return list(result)
-
-
-def parts(batch: list[PendingSettlement]) -> Iterator[list[PendingSettlement]]:
-    """Splits settlements into requests that every server accepts."""
-    return chunked(batch, lambda pending: size(pending.settlement), SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES)

@@ -35,6 +35,10 @@ class Item(Lease[R]):
         self._checkpoint = delivery.get("checkpoint")
         self._used: dict[str, int] = {}
         self._snooze: Snooze | None = None
+        self._is_running = False
+        """Whether the function has been called for it, and has not returned."""
+        self._is_abandoned = False
+        """Whether a stopping worker has released it although the function still ran."""
         self._logs = LogTail()
         """In a batch, the first item has the logs of all."""
         timeout_ms = delivery.get("timeout_in_ms")

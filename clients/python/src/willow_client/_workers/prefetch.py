@@ -47,7 +47,7 @@ class Prefetcher:
         prefetch: int,
     ) -> None:
         self._core, self._stopping, self._owner = core, stopping, owner
-        self._settler = Settler(core, queue, request | {"prefetch": True} if prefetch else request, owner)
+        self.settler = Settler(core, queue, request | {"prefetch": True} if prefetch else request, owner)
         self._slots, self._prefetch = slots, prefetch
         # Responses to calls that overlap can overtake each other, and a single slot gets its items in order.
         max_in_flight, delay = (1, math.inf) if slots == 1 else (MAX_IN_FLIGHT, MAX_DELAY)
@@ -102,7 +102,7 @@ class Prefetcher:
 
     async def release_unstarted(self, deliveries: list[Delivery]) -> None:
         """Returns the items that a dequeue has brought after the worker was stopped."""
-        await self._settler.settle([PendingSettlement(unstarted(delivery), None) for delivery in deliveries], 0)
+        await self.settler.settle([PendingSettlement(unstarted(delivery), None) for delivery in deliveries], 0)
 
     async def release_late_items(self, done: Event) -> None:
         """Gives back what no slot starts in time, so that other workers can have it."""
@@ -154,7 +154,7 @@ class Prefetcher:
         dequeued: list[Dequeued] = []
         is_refused = False
         try:
-            dequeued = await self._settler.settle(batch, wanted)
+            dequeued = await self.settler.settle(batch, wanted)
         except WillowError as error:
             # The cause may be one of the settlements, which must not fail the others.
             is_refused = len(batch) > 1 and not error.is_retryable

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import contextlib
 import json
+from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import Any, Protocol, cast
 
+from .._calls.batcher import chunked
 from .._calls.core import Core, log, random_id
 from .._calls.retries import is_definite_refusal
-from .._policy import SETTLE_ITEM_BYTES
+from .._policy import SETTLE_ITEM_BYTES, SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS
 from .._transport.clock import now
 from .._transport.event import Event
 from ..errors import RefusedError, ReplyError, WillowError, refusal
@@ -31,6 +33,9 @@ DIAGNOSTICS = ("traceback", "progress", "logs")
 
 TOO_OLD = ("INVALID_FIELD", "CHANGE_PENDING")
 """How an older server, or a cluster during an upgrade, rejects a field that it does not support."""
+
+INVALID = (400, 403, 413, 422)
+"""The statuses with which a server refuses a settlement although its lease may be valid."""
 
 OUTPUT_ERROR = "_willow_result_error"
 """The only field of an output that stands for one that cannot be stored."""
@@ -61,6 +66,9 @@ class Settler:
     def __init__(self, core: Core, queue: str, request: dict[str, Any], owner: SettleContext) -> None:
         self._core, self._queue, self._request, self._owner = core, queue, request, owner
 
+    def change_request(self, fields: dict[str, Any]) -> None:
+        self._request = self._request | fields
+
     async def settle(self, batch: list[PendingSettlement], wanted: int) -> list[Dequeued]:
         """Sends settlements until a server answers, or until they no longer count. Returns the next items."""
         # With a request id of our own, a retry gets the recorded response, however late it comes.
@@ -78,27 +86,31 @@ class Settler:
                     body = supported
                 elif len(batch) == 1 and (plain := without_newer(body["items"][0], error, batch[0].item, self._owner)):
                     body |= {"items": [plain], "request_id": random_id()}
+                elif len(batch) == 1 and (failure := as_failure(body["items"][0], error, batch[0].item)):
+                    body |= {"items": [failure], "request_id": random_id()}
                 elif not error.is_retryable or not await self._pause(batch):
                     if wanted and not is_definite_refusal(error):
                         self._core.cancel_grant(body["request_id"], has_own_id=True)
                     raise
-        for pending, result in zip(batch, reply["results"], strict=False):
+        for pending, settlement, result in zip(batch, body["items"], reply["results"], strict=False):
             if "error" in result:
-                await self._note_refusal(pending, refusal(result["error"]))
+                await self._note_refusal(settlement, pending.item, refusal(result["error"]))
         return [(delivery, sent) for delivery in reply.get("next", [])]
 
-    async def _note_refusal(self, pending: PendingSettlement, error: RefusedError) -> None:
+    async def _note_refusal(self, settlement: Settlement, item: Item[Any] | None, error: RefusedError) -> None:
         """Handles the refusal of a single settlement in a request that has succeeded."""
-        item = pending.item
         # For these items, the end of the delivery is no news.
         if not item or item._is_cancelled or item._has_timed_out:
             return
-        if error.code != "OUT_OF_BOUNDS":
+        if error.problem.get("status") not in INVALID:
             item._warn("the result of the item %s came too late (%s): %s", error)
-        elif field_of(error) == "output" and (plain := without_newer(pending.settlement, error, item, self._owner)):
-            # During an upgrade, a cluster still has the smaller bound. A failure here must not lose the next items.
+            return
+        # During an upgrade, a cluster still has the smaller bound for outputs.
+        plain = without_newer(settlement, error, item, self._owner) if field_of(error) == "output" else None
+        if other := plain or as_failure(settlement, error, item):
+            # A failure here must not lose the next items.
             with contextlib.suppress(WillowError):
-                await self.settle([PendingSettlement(plain, item)], 0)
+                await self.settle([PendingSettlement(other, item)], 0)
         else:
             item._warn("the item %s cannot be settled, so it will be redelivered (%s): %s", error)
 
@@ -116,10 +128,35 @@ def unstarted(delivery: Delivery) -> Settlement:
     return {"item": delivery["item"], "lease_token": delivery["lease_token"], "action": "release", "unstarted": True}
 
 
+def as_failure(settlement: Settlement, error: WillowError, item: Item[Any] | None) -> Settlement | None:
+    """Returns the failure that replaces an invalid settlement. Otherwise, the item would wait for its lease to end."""
+    if not item or not isinstance(error, RefusedError) or error.problem.get("status") not in INVALID:
+        return None
+    action = settlement["action"]
+    reason = truncated(f"the server refused the {action}: {error}")
+    failure: Settlement = {
+        "item": item.id,
+        "lease_token": settlement["lease_token"],
+        "action": "nack",
+        "reason": reason,
+    }
+    if settlement.get("give_up"):
+        failure["give_up"] = True
+    if action == "nack" and settlement.keys() <= failure.keys():
+        return None
+    item._warn("the attempt of the item %s fails (%s), because the server refused its %s: %s", action, error)
+    return failure
+
+
 def size(settlement: Settlement) -> int:
     """Returns at least the bytes of a settlement in a request."""
     is_small = settlement.keys().isdisjoint(("output", "reason", "used", "pause_key", *DIAGNOSTICS))
     return SETTLE_ITEM_BYTES if is_small else len(json.dumps(settlement)) + 2
+
+
+def parts(batch: list[PendingSettlement]) -> Iterator[list[PendingSettlement]]:
+    """Splits settlements into requests that every server accepts."""
+    return chunked(batch, lambda pending: size(pending.settlement), SETTLE_MAX_ITEMS, SETTLE_MAX_BYTES)
 
 
 def output_error(error: Exception) -> dict[str, str]:

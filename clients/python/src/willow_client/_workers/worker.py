@@ -16,7 +16,7 @@ from .._transport.asyncio_runtime import Asyncio
 from .._transport.clock import now
 from .._transport.event import Event
 from ..errors import RefusedError, StoppingError, WillowError, with_own_arguments
-from ..types import Delivery, Settlement
+from ..types import Delivery, Query, Settlement
 from . import logs
 from .drain import NOT_YET, DrainTracker
 from .failures import WrappedSystemExit, ends_event_loop
@@ -24,7 +24,7 @@ from .item import Item
 from .prefetch import Prefetcher
 from .returns import awaited, check_function, is_pending
 from .settlements import raised, returned
-from .settling import SETTLE_PAUSE, Dequeued
+from .settling import SETTLE_PAUSE, Dequeued, PendingSettlement, Settler, parts
 from .signals import WORKERS, is_from_signal_handler
 from .watch import Watch
 
@@ -36,6 +36,12 @@ FIRST_WAIT_MS = 20_000
 
 MAX_PAUSE = 5.0
 """The longest pause between two tries to reach a server, in seconds."""
+
+CLEANUP = 2.0
+"""How long interrupted work may take to save its state after the grace period, in seconds."""
+
+ABANDON_PAUSE = 0.05
+"""How often a worker that has abandoned work checks whether its other items are settled, in seconds."""
 
 
 class Worker(SubClient[R]):
@@ -70,7 +76,7 @@ class Worker(SubClient[R]):
     async def run(self, *, signals: bool = True, until_empty: bool = False) -> None:
         """Works until `stop` is called, or until the program is to end by SIGTERM or Ctrl-C. Then it takes nothing new,
         lets the running work end, and returns. Work that takes longer than `grace` is interrupted (see `Item.is_lost`),
-        and returned to the queue.
+        and returned to the queue. If the function has not ended two seconds later, `run` returns without it.
 
         With `until_empty`, it also returns when there is nothing to take now, and none of its work runs any more. Items
         that are delayed, or that others work on, stay in the queue.
@@ -169,6 +175,8 @@ class Run(SubClient[R]):
         """The request ids of the calls that wait for an item."""
         self._items: set[Item[R]] = set()
         """The items in work."""
+        self.has_abandoned_work = False
+        """Whether a call of the function has outlasted the grace period, and may still run."""
         self._failure: Exception | None = None
         self._has_warned_of_output = False
         """Whether the log says already that the function returns something that cannot be stored."""
@@ -182,7 +190,8 @@ class Run(SubClient[R]):
         if self._prefetch:
             runtime.start(self._prefetcher.release_late_items(self._done), must_end=False)
         try:
-            await runtime.all([self._run_slot(number == 0) for number in range(self._slots)], self._stopping.set)
+            slots = [self._run_slot(number == 0) for number in range(self._slots)]
+            await runtime.all(slots, self._stopping.set, self._done)
         finally:
             self._stopping.set()
             self._done.set()
@@ -195,11 +204,50 @@ class Run(SubClient[R]):
         await runtime.wait(self._stopping, None)
         if self._drain:
             self._drain.stop(self)
-        while self._waiting:
-            self._cancel_dequeue(self._waiting.pop())
-        if not await runtime.wait(self._done, self._grace):
-            for item in list(self._items):
-                item._interrupt(StoppingError("the worker is stopping"))
+        self._cancel_dequeues()
+        if await runtime.wait(self._done, self._grace):
+            return
+        for item in list(self._items):
+            item._interrupt(StoppingError("the worker is stopping"))
+        pause = CLEANUP
+        while not await runtime.wait(self._done, pause):
+            for item in await self.release_running(self._core):
+                self.forget(item)
+            if self.has_abandoned_work and not self._items:
+                self._done.set()
+            pause = ABANDON_PAUSE
+
+    async def release_running(self, core: Core) -> list[Item[R]]:
+        """Releases the items whose function ignores the interruption, before a SIGKILL costs them an attempt."""
+        items = [item for item in list(self._items) if item._is_running and not item._is_abandoned]
+        for item in items:
+            self.has_abandoned_work = item._is_abandoned = True
+            item._warn("releasing the item %s (%s), whose work has outlasted the grace period")
+        for part in parts([PendingSettlement(item._settlement("release"), None) for item in items]):
+            try:
+                await Settler(core, self._queue, {}, self).settle(part, 0)
+            except WillowError as error:
+                log.warning("cannot release items of the queue %s, so their leases will expire: %s", self._queue, error)
+        return items
+
+    def change_query(self, query: Query) -> None:
+        """Slots that wait for an item start again with this query."""
+        self._request = self._request | {"query": query}
+        self._prefetcher.settler.change_request({"query": query})
+        self._cancel_dequeues()
+
+    def _cancel_dequeues(self) -> None:
+        for key in list(self._waiting):
+            if self._stop_waiting(key):
+                self._cancel_dequeue(key)
+
+    def _stop_waiting(self, key: str) -> bool:
+        """Returns true only once, so that either the slot gets the items of a dequeue, or the server gets them back."""
+        try:
+            self._waiting.remove(key)
+        except KeyError:
+            return False
+        return True
 
     async def _run_slot(self, is_first: bool) -> None:
         """Works on one item after the other."""
@@ -235,16 +283,16 @@ class Run(SubClient[R]):
             try:
                 items, sent = await self._dequeue_with_retries(key)
             except BaseException as error:
-                # Otherwise, `_end` has done it.
-                if key in self._waiting:
+                if is_own := self._stop_waiting(key):
                     self._cancel_dequeue(key)
-                if isinstance(error, WillowError) and self._stopping.is_set():
-                    return []
+                if isinstance(error, WillowError) and (self._stopping.is_set() or not is_own):
+                    continue
                 raise
-            finally:
-                # From now on, `_end` does not give back the item. So this must come before the worker looks whether it
-                # was stopped.
-                self._waiting.discard(key)
+            # From now on, `_end` does not give back the item. So this must come before the worker looks whether it was
+            # stopped.
+            if not self._stop_waiting(key):
+                await self._release_unstarted(items)
+                continue
             if items:
                 if self._drain:
                     self._drain.find(self)
@@ -295,10 +343,14 @@ class Run(SubClient[R]):
     async def _begin(self, items: list[Delivery], sent: float) -> list[Dequeued]:
         """Returns the next items. If the worker was stopped in the meantime, they go back."""
         if self._stopping.is_set():
-            with contextlib.suppress(WillowError):
-                await self._prefetcher.release_unstarted(items)
+            await self._release_unstarted(items)
             return []
         return [(delivery, sent) for delivery in items]
+
+    async def _release_unstarted(self, items: list[Delivery]) -> None:
+        if items:
+            with contextlib.suppress(WillowError):
+                await self._prefetcher.release_unstarted(items)
 
     async def _release(self, delivery: Delivery) -> None:
         operation, body = "POST /v1/queues/{queue}/items/{item}/release", {"lease_token": delivery["lease_token"]}
@@ -313,7 +365,7 @@ class Run(SubClient[R]):
             began = now()
             end = item._logs.attach(await self._work_on(item), self._keep_logs)
             self._end_work(item)
-            return await self._prefetcher.finish(item, end, now() - began)
+            return None if item._is_abandoned else await self._finish(item, end, now() - began)
         except BaseException as error:
             # In a forked process, threads that no longer exist may have the locks.
             if not item._belongs_to_parent:
@@ -325,6 +377,9 @@ class Run(SubClient[R]):
                 raise
             item._warn_lost(error)
             return None
+
+    async def _finish(self, item: Item[R], end: Settlement, took: float) -> Dequeued | None:
+        return await self._prefetcher.finish(item, end, took)
 
     def _track(self, delivery: Delivery) -> Item[R]:
         """Counts an item as in work, until `forget`."""
@@ -339,7 +394,7 @@ class Run(SubClient[R]):
             # The function has forked, and this is the child. Only its parent knows how the work ends.
             raise SystemExit
         self._watch.end_work(item)
-        if now() >= item._until and not item._is_cancelled:
+        if now() >= item._until and not (item._is_cancelled or item._is_abandoned):
             self._warn_of_loss(item)
 
     def _warn_of_loss(self, item: Item[R]) -> None:
@@ -360,7 +415,10 @@ class Run(SubClient[R]):
         try:
             return returned(item, await self._call(item, [item], item._interrupts), self)
         except BaseException as error:
-            return raised(item, self._failure_of_work(error, item.is_lost))
+            return self._failed(item, self._failure_of_work(error, item.is_lost))
+
+    def _failed(self, item: Item[R], error: BaseException) -> Settlement:
+        return raised(item, error)
 
     def _failure_of_work(self, error: BaseException, is_interrupted: bool) -> BaseException:
         """Returns what the function has raised, or raises it if it is meant for the whole worker."""
@@ -373,9 +431,13 @@ class Run(SubClient[R]):
         call = self._await_function if self._core.runtime.is_asyncio else self._call_function
         outer = logs.SINK.get()
         logs.SINK.set(None if self._keep_logs == "none" else items[0]._logs.write)
+        for item in items:
+            item._is_running = True
         try:
             return await self._core.runtime.call(functools.partial(call, items), argument, interrupts)
         finally:
+            for item in items:
+                item._is_running = False
             logs.SINK.set(outer)
 
     def _call_function(self, items: list[Item[R]], argument: object) -> object:
