@@ -62,6 +62,8 @@ class Calls(SubClient[R]):
         self.lock_history = api.LockHistory[R](core)
         self.queues = api.Queues[R](core)
         self.item_groups = api.ItemGroups[R](core)
+        self.apps = api.Apps[R](core)
+        self.registered_workers = api.RegisteredWorkers[R](core)
         self.overview = api.Overview[R](core)
         self.access = api.Access[R](core)
         self.cluster = api.Cluster[R](core)
@@ -313,6 +315,7 @@ class Queue(api.Queue[R]):
         self.dead_letters = api.DeadLetters[R](core, name)
         self.finished_items = api.FinishedItems[R](core, name)
         self.jobs = api.Jobs[R](core, name)
+        self.maps = api.Maps[R](core, name)
         self.history = api.History[R](core, name)
         self.schedules = api.Schedules[R](core, name)
 

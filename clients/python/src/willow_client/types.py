@@ -119,6 +119,92 @@ class Activity(TypedDict):
     """60 minutes, the oldest first. The last one is the current minute, which is not over yet."""
 
 
+class App(TypedDict):
+    """An app."""
+
+    name: str
+    """Its name."""
+
+    tasks: list[AppTask]
+    """Its tasks."""
+
+    versions: list[AppVersion]
+    """Its versions, the newest first."""
+
+
+class AppList(TypedDict):
+    """The apps of a space."""
+
+    apps: list[App]
+    """The apps, by name."""
+
+    pending: list[DeclarationChange]
+    """What changes when a worker starts or a declaration is applied, such as a rule that was deleted."""
+
+    problems: list[DeclarationProblem]
+    """What is not as they declare, and stays so."""
+
+
+class AppTask(TypedDict):
+    """A task of an app."""
+
+    queue: str
+    """The name of its queue."""
+
+    task: str
+    """Its name."""
+
+    version: str
+    """The version whose declaration of it is in force."""
+
+
+class AppVersion(TypedDict):
+    """A version of an app."""
+
+    in_force: bool
+    """Whether its declaration is in force."""
+
+    introduced_ago_ms: int
+    """The time since it was introduced, in ms."""
+
+    version: str
+    """Its name."""
+
+    workers: int
+    """The number of its live workers."""
+
+
+class ApplyReply(TypedDict):
+    """What a request has changed, or would change."""
+
+    app: str
+    """The name of the app."""
+
+    changes: list[DeclarationChange]
+    """The changes."""
+
+    problems: list[DeclarationProblem]
+    """What is not as the app declares, and stays so."""
+
+    version: str
+    """The name of the version."""
+
+
+class ApplyRequest(TypedDict):
+    """Applies a declaration."""
+
+    declaration: Declaration
+    """The declaration."""
+
+    dry_run: NotRequired[bool]
+    """Only shows what would change."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
+
+
 class AttemptLog(TypedDict):
     """An attempt that has ended, with its logs."""
 
@@ -145,6 +231,9 @@ class AttemptLog(TypedDict):
 
     traceback: NotRequired[str]
     """Its traceback."""
+
+    version: NotRequired[str]
+    """The version of its worker."""
 
     worked_ms: int
     """How long it took, in ms."""
@@ -666,6 +755,9 @@ class ChannelExplanation(TypedDict):
     revision: int
     """The revision of the data behind this response."""
 
+    unserved: NotRequired[str]
+    """Present if its items are jobs of a task that no registered worker runs: a sentence that says so."""
+
 
 class CheckEntry(TypedDict):
     """One set of key values of a check."""
@@ -1025,6 +1117,9 @@ class CreateQueueRequest(TypedDict):
     name: str
     """Unique among queues. 1 to 128 bytes; not a UUID."""
 
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued when an item becomes a dead letter, unless the item or its task has a handler."""
+
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
     Key` does the same.
@@ -1160,6 +1255,151 @@ Death: TypeAlias = Literal["attempts_exhausted", "expired", "given_up"]
 """Why an item was dead-lettered."""
 
 
+class Declaration(TypedDict):
+    """What one version of an app declares."""
+
+    app: NotRequired[str]
+    """The name of the app. By default, the declaration belongs to the app with which it shares a task. A new app is
+    named after its first task, or else `config`.
+    """
+
+    queues: NotRequired[list[CreateQueueRequest]]
+    """Queues with their settings. Those that tasks and schedules name are created, too. A queue is never deleted."""
+
+    rules: NotRequired[list[CreateRuleRequest]]
+    """Its rules, besides the limits of its tasks. Together, these are at most 1000."""
+
+    schedules: NotRequired[list[DeclaredSchedule]]
+    """Its schedules, at most 200."""
+
+    tasks: NotRequired[list[DeclaredTask]]
+    """Its tasks, at most 2000."""
+
+    version: NotRequired[str]
+    """The name of the version, at most 128 bytes. The default is a hash of the declaration."""
+
+
+DeclarationAction: TypeAlias = Literal["create", "update", "delete", "adopt"]
+"""What a declaration does to a resource."""
+
+
+class DeclarationChange(TypedDict):
+    """One difference between what is declared and what exists."""
+
+    action: DeclarationAction
+    """What happens to it."""
+
+    after: NotRequired[str]
+    """Its new settings, as text for people."""
+
+    before: NotRequired[str]
+    """Its settings so far, as text for people."""
+
+    kind: DeclaredKind
+    """The kind of the resource."""
+
+    name: str
+    """Its name."""
+
+
+class DeclarationProblem(TypedDict):
+    """Something that is not as an app declares."""
+
+    detail: str
+    """The cause and the cure."""
+
+    kind: DeclarationProblemKind
+    """Its kind."""
+
+
+DeclarationProblemKind: TypeAlias = Literal["conflict", "overridden", "undeclared", "failed", "unauthorized"]
+"""Why something is not as an app declares."""
+
+
+DeclaredKind: TypeAlias = Literal["queue", "task", "rule", "schedule"]
+"""A kind of resource that an app declares."""
+
+
+class DeclaredLimit(TypedDict):
+    """A concurrency limit or a rate limit of a task."""
+
+    limit: int
+    """The limit."""
+
+    name: NotRequired[str]
+    """All tasks that declare a limit with this name share it, across queues and apps. If they declare different values,
+    the lowest is in force.
+    """
+
+    per: NotRequired[list[str]]
+    """Each value of these keys has the limit for itself."""
+
+    per_ms: NotRequired[int]
+    """The window of a rate limit, in ms."""
+
+    unit: NotRequired[str]
+    """The unit of the `costs` that it counts. A job without such a cost counts 1."""
+
+
+class DeclaredSchedule(TypedDict):
+    """A recurring item."""
+
+    cron: list[str]
+    """When it is added: 1 to 8 cron expressions."""
+
+    if_missed: NotRequired[IfMissed]
+    """What happens if the cluster was unavailable at a due time. The default is `add_one`."""
+
+    if_overlapping: NotRequired[IfOverlapping]
+    """What happens if the previous item is still waiting or running. The default is `enqueue`."""
+
+    item: NewItem
+    """The item."""
+
+    queue: str
+    """The name of its queue."""
+
+    time_zone: NotRequired[str]
+    """The time zone of these expressions. The default is `UTC`."""
+
+
+class DeclaredTask(TypedDict):
+    """A task. Its settings apply to the jobs that do not set their own, also to those that wait already."""
+
+    aliases: NotRequired[list[str]]
+    """Its earlier names, at most 7."""
+
+    backoff: NotRequired[Backoff]
+    """The delay between two attempts."""
+
+    fields: NotRequired[list[str]]
+    """All fields of the input that this version knows, as paths such as `page.lang`. Absent if it takes any input whole."""
+
+    lease_ms: NotRequired[int]
+    """The lease of a delivery, in ms."""
+
+    limits: NotRequired[list[DeclaredLimit]]
+    """Its limits."""
+
+    max_attempts: NotRequired[Limit]
+    """The number of attempts of a job, at least 1, or `"unlimited"`."""
+
+    max_runtime_ms: NotRequired[int]
+    """The timeout of an attempt, in ms, or 0 for none."""
+
+    name: str
+    """Its name: the value of the key `task` in its jobs."""
+
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued when a job becomes a dead letter."""
+
+    queue: NotRequired[str]
+    """The name of its queue. The default is `tasks`."""
+
+    schema: NotRequired[str]
+    """Identifies the types of the input: the language, a colon, and a hash."""
+
+
 class DecrementRequest(TypedDict):
     """Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays."""
 
@@ -1235,6 +1475,12 @@ class Delivery(TypedDict):
     expires_in_ms: int
     """The time left until the lease expires, in ms."""
 
+    failure: NotRequired[JobFailure]
+    """If it is a failure handler: the item that has failed."""
+
+    fields: NotRequired[list[str]]
+    """The fields of the input that its producer has passed."""
+
     group: NotRequired[KeyValues]
     """The key values of its item group."""
 
@@ -1246,6 +1492,9 @@ class Delivery(TypedDict):
 
     key_values: KeyValues
     """The channel's key values."""
+
+    last_attempt: NotRequired[bool]
+    """Whether it becomes a dead letter if this attempt fails."""
 
     last_progress: NotRequired[str]
     """The last progress that an earlier attempt has reported."""
@@ -1364,6 +1613,11 @@ class DequeueRequest(TypedDict):
     tolerations: NotRequired[list[Toleration]]
     """Taints that the worker tolerates, at most 32."""
 
+    version: NotRequired[str]
+    """The version of a registered worker. It must decline jobs with fields that it does not know. Without it, you get
+    only jobs that every version of their task can run.
+    """
+
     wait_ms: NotRequired[int]
     """The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not wait."""
 
@@ -1438,6 +1692,46 @@ class EnqueueBatchRequest(TypedDict):
     """
 
 
+class EnqueueMapReply(TypedDict):
+    """A map, and what became of the members in the request."""
+
+    group: ItemGroup
+    """Its group."""
+
+    results: list[EnqueueResult]
+    """One for each member, in order. If one is refused, the map stays open until it is sent again."""
+
+
+class EnqueueMapRequest(TypedDict):
+    """Adds members to a map. Send the same request for each part of them."""
+
+    first_index: NotRequired[int]
+    """The index of the first of them. The default is 0."""
+
+    items: list[NewItem]
+    """Up to 1000 members."""
+
+    keep_ms: NotRequired[int]
+    """How long the group and its results are kept after its last change, in ms. The default is a day."""
+
+    key_values: KeyValues
+    """The key values of its group, such as `task` and a random `map`. In a partitioned space, the server adds the
+    partition key.
+    """
+
+    merge: NotRequired[MapMerge]
+    """The item that runs after all of them, and reads their results."""
+
+    on_failure: NotRequired[OnFailure]
+    """What happens if a member is dead-lettered or cancelled. The default is `fail`."""
+
+    request_id: NotRequired[str]
+    """Not needed, because a repeated request adds only what is missing."""
+
+    total: int
+    """The number of all members."""
+
+
 class EnqueueReply(TypedDict):
     """What an enqueue did."""
 
@@ -1491,6 +1785,9 @@ class EnqueueRequest(TypedDict):
     data_base64: NotRequired[str]
     """Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4)."""
 
+    declared: NotRequired[JobDeclaration]
+    """For a job of a task: what its producer declares of that task."""
+
     delay_ms: NotRequired[int]
     """The item is not delivered before this time has passed, in ms. The default is 0."""
 
@@ -1536,6 +1833,9 @@ class EnqueueRequest(TypedDict):
     """Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
     limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
     """
+
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue."""
 
     once_per: NotRequired[CalendarPeriod]
     """Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
@@ -1653,6 +1953,7 @@ ErrorCode: TypeAlias = Literal[
     "BACKLOG_FULL",
     "QUEUE_DRAINING",
     "CHANNEL_NOT_FOUND",
+    "APP_NOT_FOUND",
     "ITEM_GROUP_NOT_FOUND",
     "ITEM_GROUP_CONFLICT",
     "QUEUE_HAS_DEPENDENCIES",
@@ -1903,6 +2204,18 @@ class FailedAttempt(TypedDict):
 
     worked_ms: int
     """How long it took, in ms."""
+
+
+class FailureHandler(TypedDict):
+    """The item that is enqueued, exactly once, when another one becomes a dead letter. It has the same data and the same
+    key values, and its delivery has `failure`. Without `task` and `queue`, there is no handler.
+    """
+
+    queue: NotRequired[str]
+    """The name of its queue. The default is that of the failed item."""
+
+    task: NotRequired[str]
+    """Its value of the key `task`. The default is that of the failed item."""
 
 
 Fair: TypeAlias = 'str | WeightedFair'
@@ -2410,6 +2723,10 @@ IfMissed: TypeAlias = Literal["add_one", "add_each", "skip"]
 """What happens if the cluster was unavailable at a due time."""
 
 
+IfOverlapping: TypeAlias = Literal["enqueue", "skip"]
+"""What happens if the previous item of a schedule is still waiting or running at a due time."""
+
+
 class IncrementReply(TypedDict):
     """The counter was incremented."""
 
@@ -2601,6 +2918,9 @@ class ItemInfo(TypedDict):
     failed_attempts: NotRequired[list[FailedAttempt]]
     """Its last 10 failed attempts, oldest first."""
 
+    failure: NotRequired[JobFailure]
+    """If it is a failure handler: the item that has failed."""
+
     front: NotRequired[bool]
     """True if it was moved to the front of its queue, and waits there."""
 
@@ -2637,6 +2957,9 @@ class ItemInfo(TypedDict):
     max_runtime_ms: NotRequired[int]
     """The longest time that one attempt may take, in ms."""
 
+    on_failure: NotRequired[FailureHandler]
+    """Its own failure handler."""
+
     priority: int
     """Its priority."""
 
@@ -2663,6 +2986,9 @@ class ItemInfo(TypedDict):
 
     updatable: bool
     """Whether a newer item replaces it while it waits."""
+
+    version: NotRequired[str]
+    """The version of the worker that has it."""
 
     waited_ms: NotRequired[int]
     """How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before."""
@@ -2774,6 +3100,9 @@ class ItemGroup(TypedDict):
 
     key_values: KeyValues
     """Its key values."""
+
+    merge: NotRequired[GroupDependent]
+    """The merge, if it is a map that has one."""
 
     on_failure: OnFailure
     """What happens if a member is dead-lettered or cancelled."""
@@ -2974,6 +3303,9 @@ class JobInfo(TypedDict):
     failed_attempts: NotRequired[list[FailedAttempt]]
     """Its last 10 failed attempts, oldest first."""
 
+    failure: NotRequired[JobFailure]
+    """If it is a failure handler: the item that has failed."""
+
     group: NotRequired[KeyValues]
     """The key values of its item group."""
 
@@ -3015,6 +3347,57 @@ class JobInfo(TypedDict):
 
     worked_ms: NotRequired[int]
     """How long its current or last attempt took, in ms."""
+
+
+class JobDeclaration(TypedDict):
+    """What the producer of a job declares of its task. The settings apply only until the server has a declaration of
+    that task.
+    """
+
+    backoff: NotRequired[Backoff]
+    """The delay between two attempts."""
+
+    fields: NotRequired[list[str]]
+    """The fields of the input that this job passes, as paths such as `page.lang`. A worker that does not know one of
+    them declines the job.
+    """
+
+    lease_ms: NotRequired[int]
+    """The lease of a delivery, in ms."""
+
+    max_attempts: NotRequired[Limit]
+    """The number of attempts of a job, at least 1, or `"unlimited"`."""
+
+    max_runtime_ms: NotRequired[int]
+    """The timeout of an attempt, in ms, or 0 for none."""
+
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued when a job becomes a dead letter."""
+
+    schema: NotRequired[str]
+    """Identifies the types of the input: the language, a colon, and a hash."""
+
+
+class JobFailure(TypedDict):
+    """The item whose failure a handler was enqueued for."""
+
+    attempts: int
+    """The number of its attempts."""
+
+    death: Death
+    """Why it was not retried."""
+
+    item: Id
+    """Its id."""
+
+    queue: str
+    """The name of its queue."""
+
+    reason: NotRequired[str]
+    """Why it has failed."""
+
+    task: NotRequired[str]
+    """Its value of the key `task`."""
 
 
 class JobLogs(TypedDict):
@@ -3349,6 +3732,16 @@ class Login(TypedDict):
     """The token. It cannot be retrieved again."""
 
 
+class MapMerge(TypedDict):
+    """The merge of a map."""
+
+    item: NewItem
+    """The item."""
+
+    queue: str
+    """The name of its queue."""
+
+
 class ActivityMinute(TypedDict):
     """What a queue did in one minute."""
 
@@ -3454,6 +3847,9 @@ class NewItem(TypedDict):
     data_base64: NotRequired[str]
     """Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4)."""
 
+    declared: NotRequired[JobDeclaration]
+    """For a job of a task: what its producer declares of that task."""
+
     delay_ms: NotRequired[int]
     """The item is not delivered before this time has passed, in ms. The default is 0."""
 
@@ -3499,6 +3895,9 @@ class NewItem(TypedDict):
     """Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
     limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
     """
+
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue."""
 
     once_per: NotRequired[CalendarPeriod]
     """Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
@@ -3917,6 +4316,11 @@ class PatchQueueRequest(TypedDict):
     metric_keys: NotRequired[list[str]]
     """Up to 3 keys that label its Prometheus metrics."""
 
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+    out, it stays. `{}` removes it.
+    """
+
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
     Key` does the same.
@@ -4310,6 +4714,9 @@ class QueueInfo(TypedDict):
     name: str
     """Its name."""
 
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued when an item becomes a dead letter, unless the item or its task has a handler."""
+
     pauses: list[StandingPause]
     """Its pauses and drains."""
 
@@ -4544,6 +4951,62 @@ class RedriveReply(TypedDict):
     """The bulk operation that continues in the background. Get it to follow its progress."""
 
 
+class RegisterWorkerRequest(TypedDict):
+    """Registers a worker, or renews its lease."""
+
+    apply: NotRequired[bool]
+    """With `false`, the declaration is in force only if it was applied before. The default is `true`."""
+
+    declaration: NotRequired[Declaration]
+    """What its app declares. Send it first, and whenever the response has `"registered": false`."""
+
+    lease_ms: NotRequired[int]
+    """How long it counts as alive without another request, in ms: 1000 to 600000. The default is 8000."""
+
+    name: str
+    """Its name: the `consumer` of its dequeues."""
+
+    slots: int
+    """How many jobs it can run at once."""
+
+    tasks: list[WorkerTask]
+    """The tasks that it runs."""
+
+
+class RegisteredWorker(TypedDict):
+    """A live worker."""
+
+    age_ms: int
+    """The time since its registration, in ms."""
+
+    app: str
+    """The name of its app."""
+
+    busy: int
+    """How many it was running at its last heartbeat."""
+
+    id: Id
+    """Its id."""
+
+    in_force: bool
+    """Whether the declaration of this version is in force."""
+
+    name: str
+    """Its name."""
+
+    seen_ago_ms: int
+    """The time since its last heartbeat, in ms."""
+
+    slots: int
+    """How many jobs it can run at once."""
+
+    tasks: list[WorkerTask]
+    """The tasks that it runs."""
+
+    version: str
+    """The name of its version."""
+
+
 class RejoinValueRequest(TypedDict):
     """Returns an isolated value to its hash partition."""
 
@@ -4667,6 +5130,21 @@ RescheduleTo: TypeAlias = Literal["front", "now"]
 """Where items are brought forward to."""
 
 
+class ResetRequest(TypedDict):
+    """Drops what operators have changed. Without `rule` and `queue`, this is everything."""
+
+    queue: NotRequired[str]
+    """Only of the queue with this name, and of its schedules."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
+
+    rule: NotRequired[str]
+    """Only of the rule with this name."""
+
+
 class ResolveSourcesReply(TypedDict):
     """The outcomes for items of a source."""
 
@@ -4710,6 +5188,9 @@ class Rule(TypedDict):
     with usage in its window, including those of its overrides.
     """
 
+    declared: NotRequired[RuleDeclaration]
+    """What an app declares, if it owns the rule."""
+
     each: NotRequired[CalendarPeriod]
     """The calendar period that is the window, instead of `per_ms`."""
 
@@ -4747,6 +5228,9 @@ class Rule(TypedDict):
     shadow_denials: int
     """How many requests it would have refused while it was in the mode `shadow`."""
 
+    shared: NotRequired[bool]
+    """Whether it is a shared limit of tasks. Then all queues count in the same buckets."""
+
     space: NotRequired[str]
     """The name of its space. Only in responses about all spaces."""
 
@@ -4758,6 +5242,19 @@ class Rule(TypedDict):
 
     unit: NotRequired[str]
     """The unit that the rule counts. Absent if it counts weights and amounts."""
+
+
+class RuleDeclaration(TypedDict):
+    """What an app declares of a rule."""
+
+    app: str
+    """The name of the app."""
+
+    limit: NotRequired[Limit]
+    """The declared limit. Absent if the app no longer declares the rule."""
+
+    overridden: bool
+    """Whether an operator has changed the rule. That wins until the app is reset."""
 
 
 class RuleExplanation(TypedDict):
@@ -4809,8 +5306,14 @@ class Schedule(TypedDict):
     cron: list[str]
     """When the item is added."""
 
+    declared: NotRequired[ScheduleDeclaration]
+    """What an app declares, if it owns the schedule."""
+
     if_missed: IfMissed
     """What happens if the cluster was unavailable at a due time."""
+
+    if_overlapping: NotRequired[IfOverlapping]
+    """Present if a due time is skipped while the previous item is waiting or running."""
 
     item: NewItem
     """The item."""
@@ -4844,6 +5347,22 @@ class ScheduleActionRequest(TypedDict):
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
     Key` does the same.
     """
+
+
+class ScheduleDeclaration(TypedDict):
+    """What an app declares of a schedule."""
+
+    app: str
+    """The name of the app."""
+
+    cron: list[str]
+    """The declared expressions."""
+
+    overridden: bool
+    """Whether an operator has changed the schedule. That wins until the app is reset."""
+
+    time_zone: str
+    """Their time zone."""
 
 
 class SealItemGroupRequest(TypedDict):
@@ -4955,6 +5474,9 @@ class SetScheduleRequest(TypedDict):
     if_missed: NotRequired[IfMissed]
     """What happens if the cluster was unavailable at a due time. The default is `add_one`."""
 
+    if_overlapping: NotRequired[IfOverlapping]
+    """What happens if the previous item is still waiting or running. The default is `enqueue`."""
+
     item: NewItem
     """The item. Each time, it is added as by `POST /v1/queues/{queue}/items`. It cannot have an `idempotency_key`."""
 
@@ -4967,7 +5489,7 @@ class SetScheduleRequest(TypedDict):
     """The time zone of these expressions, by its IANA name. The default is `UTC`."""
 
 
-SettleAction: TypeAlias = Literal["ack", "nack", "release", "extend", "snooze"]
+SettleAction: TypeAlias = Literal["ack", "nack", "release", "extend", "snooze", "decline"]
 """What to do with a delivery."""
 
 
@@ -5060,6 +5582,11 @@ class Settlement(TypedDict):
     give_up: NotRequired[bool]
     """With `nack`: the item is not retried, and is dead-lettered immediately."""
 
+    input_schema: NotRequired[str]
+    """With `decline`: the input is invalid for a task with this `schema`. Unless another version may accept it, the job
+    is dead-lettered.
+    """
+
     item: Id
     """The item."""
 
@@ -5093,7 +5620,7 @@ class Settlement(TypedDict):
     """
 
     reason: NotRequired[str]
-    """With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes."""
+    """With `nack` or `decline`: why. Willow stores this text with the item. At most 256 bytes."""
 
     traceback: NotRequired[str]
     """With `nack`: the stack trace or the last lines of the log. At most 16 KiB."""
@@ -5299,6 +5826,32 @@ TaintEffect: TypeAlias = Literal["NoSchedule"]
 """What a taint does."""
 
 
+class TaskAdvice(TypedDict):
+    """What other versions have declared of a task."""
+
+    also_run: NotRequired[list[TaskName]]
+    """Its other names and queues that have unfinished jobs. Run those, too."""
+
+    other_fields: NotRequired[list[str]]
+    """Fields that only other versions know. Decline a job that has one, unless the job lists its own `fields`."""
+
+    queue: str
+    """The name of its queue."""
+
+    task: str
+    """Its name."""
+
+
+class TaskName(TypedDict):
+    """A task in a queue."""
+
+    queue: str
+    """The name of the queue."""
+
+    task: str
+    """The name of the task."""
+
+
 Tests = TypedDict(
     "Tests",
     {
@@ -5433,6 +5986,22 @@ class UnsavedRule(TypedDict):
     """The unit that it counts. By default, this is that of the stored rule that it replaces, or none."""
 
 
+class UnservedJobs(TypedDict):
+    """Waiting and delayed jobs that no live worker can run."""
+
+    jobs: int
+    """Their number."""
+
+    queue: str
+    """The name of their queue."""
+
+    reason: str
+    """Why, as text for people."""
+
+    task: NotRequired[str]
+    """Their task. Absent for the sum of further tasks."""
+
+
 class UpdateIdentityRequest(TypedDict):
     """Changes an identity. Omitted fields are unchanged."""
 
@@ -5515,6 +6084,11 @@ class UpdateQueueRequest(TypedDict):
 
     metric_keys: NotRequired[list[str]]
     """Up to 3 keys that label its Prometheus metrics. If you leave it out, they stay as they are."""
+
+    on_failure: NotRequired[FailureHandler]
+    """What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+    out, it stays. `{}` removes it.
+    """
 
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
@@ -5881,6 +6455,54 @@ WorkResult: TypeAlias = Literal["done", "failed", "dead", "cancelled"]
 """How the work on an item ended."""
 
 
+class WorkerList(TypedDict):
+    """The live workers of a space."""
+
+    unserved: list[UnservedJobs]
+    """Jobs that none of them can run."""
+
+    workers: list[RegisteredWorker]
+    """The workers, by app and name."""
+
+
+class WorkerRegistration(TypedDict):
+    """The registration of a worker."""
+
+    app: str
+    """The name of its app."""
+
+    changes: list[DeclarationChange]
+    """What its declaration has changed."""
+
+    expires_in_ms: int
+    """The time left until its lease expires, in ms."""
+
+    problems: list[DeclarationProblem]
+    """What is not as it declares."""
+
+    registered: bool
+    """If not, its lease has expired. Send the request again with the declaration."""
+
+    tasks: list[TaskAdvice]
+    """What it must know of other versions of its tasks."""
+
+    version: str
+    """The name of its version. Send it with each dequeue."""
+
+
+class WorkerTask(TypedDict):
+    """A task that a worker runs."""
+
+    queue: str
+    """The name of its queue."""
+
+    running: NotRequired[int]
+    """The number of its jobs that the worker is running."""
+
+    task: str
+    """Its name."""
+
+
 REPEATS: Final[dict[str, str]] = {
     "REQUEST_TIMEOUT": "ByCaller",
     "STILL_WAITING": "Soon",
@@ -5911,5 +6533,5 @@ REPEATS: Final[dict[str, str]] = {
 """When a refused call may succeed if it is sent again."""
 
 
-IN_SPACE: Final = ("/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/partitions", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if")
+IN_SPACE: Final = ("/v1/apps", "/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/partitions", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if", "/v1/workers")
 """How the paths of calls about a part of a space begin."""

@@ -499,6 +499,8 @@ class Queues(SubClient[R]):
                 flight), or `"unlimited"`, which is the default.
             max_record_bytes (int): The maximum number of bytes of its records.
             metric_keys (list[str]): Up to 3 keys that label its Prometheus metrics.
+            on_failure (FailureHandler): What is enqueued when an item becomes a dead letter, unless the item or its
+                task has a handler.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/queues", body=request)
@@ -523,6 +525,8 @@ class Queues(SubClient[R]):
                 flight), or `"unlimited"`, which is the default.
             max_record_bytes (int): The maximum number of bytes of its records.
             metric_keys (list[str]): Up to 3 keys that label its Prometheus metrics.
+            on_failure (FailureHandler): What is enqueued when an item becomes a dead letter, unless the item or its
+                task has a handler.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await ensure_queue(self._core, request)
@@ -584,6 +588,8 @@ class Queue(SubClient[R]):
                 flight), or `"unlimited"`.
             max_record_bytes (int): The maximum number of bytes of its records.
             metric_keys (list[str]): Up to 3 keys that label its Prometheus metrics.
+            on_failure (FailureHandler): What is enqueued when an item becomes a dead letter, unless the item or its
+                task has a handler.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PATCH /v1/queues/{queue}", *self._scope, body=request, if_revision=if_revision)
@@ -605,6 +611,8 @@ class Queue(SubClient[R]):
                 flight), or `"unlimited"`, which is the default.
             max_record_bytes (int): The maximum number of bytes of its records.
             metric_keys (list[str]): Up to 3 keys that label its Prometheus metrics.
+            on_failure (FailureHandler): What is enqueued when an item becomes a dead letter, unless the item or its
+                task has a handler.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PUT /v1/queues/{queue}", *self._scope, body=request, if_revision=if_revision)
@@ -720,6 +728,7 @@ class Queue(SubClient[R]):
             costs (Mapping[str, int]): What it counts under rules with a unit, such as `{"tokens": 1500}`.
             data (Any): Its data: any JSON, which is kept as you write it.
             data_base64 (str): Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4).
+            declared (JobDeclaration): For a job of a task: what its producer declares of that task.
             delay_ms (int): The item is not delivered before this time has passed, in ms.
             due_at (str): The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`.
             expires_in_ms (int): Time to live: if the item is not completed within this time, in ms, it is dead-
@@ -736,6 +745,7 @@ class Queue(SubClient[R]):
                 `"unlimited"`.
             max_runtime_ms (int): Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats
                 say.
+            on_failure (FailureHandler): What is enqueued if it becomes a dead letter.
             once_per (CalendarPeriod): Deduplication by period: adds the item only once in this period, however many
                 callers enqueue it.
             postpone_max_ms (int): Debounce: if this updates a delayed item, that item is postponed until this one
@@ -785,6 +795,7 @@ class Queue(SubClient[R]):
             query (Query | str): Selects channels.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             tolerations (list[Toleration]): Taints that the worker tolerates, at most 32.
+            version (str): The version of a registered worker.
             wait_ms (int): The long-poll timeout: how long to wait for the first item, in ms.
         """
         return await self._core.grant("POST /v1/queues/{queue}/dequeue", *self._scope, body=request)
@@ -1252,7 +1263,7 @@ class ItemGroups(SubClient[R]):
     @both
     async def cancel(self, **request: Unpack[t.ItemGroupRequest]) -> t.ItemGroup:
         """Cancels its unfinished members, and those that are added later. A large group is cancelled in the background.
-        A group that has ended stays as it is.
+        A group that has ended stays as it is. The merge of a map is cancelled, too.
 
         Arguments:
             key_values (KeyValues, required): The key values of the group.
@@ -1281,6 +1292,108 @@ class ItemGroups(SubClient[R]):
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("POST /v1/item-groups/delete", body=request)
+
+
+class Maps(SubClient[R]):
+    """The calls for maps."""
+
+    @both
+    async def enqueue(self, **request: Unpack[t.EnqueueMapRequest]) -> t.EnqueueMapReply:
+        """Creates an item group and adds its members. With the last of them, it seals the group and adds the merge. A
+        repeated request adds only what is missing. Cancelling the group or the merge cancels both, and retrying the
+        members brings the merge back.
+
+        Arguments:
+            items (list[NewItem], required): Up to 1000 members.
+            key_values (KeyValues, required): The key values of its group, such as `task` and a random `map`.
+            total (int, required): The number of all members.
+            first_index (int): The index of the first of them.
+            keep_ms (int): How long the group and its results are kept after its last change, in ms.
+            merge (MapMerge): The item that runs after all of them, and reads their results.
+            on_failure (OnFailure): What happens if a member is dead-lettered or cancelled.
+            request_id (str): Not needed, because a repeated request adds only what is missing.
+        """
+        return await self._core.change("POST /v1/queues/{queue}/maps", *self._scope, body=request)
+
+    @both
+    async def get(self, item: str, /) -> t.ItemGroup:
+        """Returns the item group of a merge or of a member. You need `queues.read`, `items.add` or `items.take`."""
+        return await self._core.repeatable("GET /v1/queues/{queue}/maps/{item}", *self._scope, item)
+
+
+class Apps(SubClient[R]):
+    """The calls for apps."""
+
+    @both
+    async def apply(self, **request: Unpack[t.ApplyRequest]) -> t.ApplyReply:
+        """Makes queues, tasks, limits and schedules as an app declares them. If any part is invalid, nothing changes.
+        Rules and schedules that the app no longer declares are deleted, and what an operator has changed stays. It
+        needs no running worker. For limits, you also need `limits.manage`.
+
+        Arguments:
+            declaration (Declaration, required): The declaration.
+            dry_run (bool): Only shows what would change.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/apps/apply", body=request)
+
+    @both
+    async def list(self) -> t.AppList:
+        """Returns each app with its versions and tasks, and what is not as it declares."""
+        return await self._core.read("GET /v1/apps")
+
+    @both
+    async def declaration(self, app: str, /) -> t.Declaration:
+        """Returns the newest one in force, as it was sent. You also need `limits.read`."""
+        return await self._core.read("GET /v1/apps/{app}/declaration", app)
+
+    @both
+    async def reset(self, app: str, /, **request: Unpack[t.ResetRequest]) -> t.ApplyReply:
+        """Drops what operators have changed of its rules, queues and schedules. You also need `limits.manage`.
+
+        Arguments:
+            queue (str): Only of the queue with this name, and of its schedules.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            rule (str): Only of the rule with this name.
+        """
+        return await self._core.change("POST /v1/apps/{app}/reset", app, body=request)
+
+    @both
+    async def delete(self, app: str, /) -> t.ApplyReply:
+        """Deletes an app that has no workers, with its rules and schedules. Its queues and jobs stay. You also need
+        `limits.manage`.
+        """
+        return await self._core.change("DELETE /v1/apps/{app}", app)
+
+
+class RegisteredWorkers(SubClient[R]):
+    """The calls for registered workers."""
+
+    @both
+    async def register(self, worker: str, /, **request: Unpack[t.RegisterWorkerRequest]) -> t.WorkerRegistration:
+        """Registers a worker under a random id, or renews its lease. For each task, the declaration in force is that of
+        the most recently introduced version that has live workers. To introduce one that changes queues or limits,
+        you also need `queues.manage` and `limits.manage`.
+
+        Arguments:
+            name (str, required): Its name: the `consumer` of its dequeues.
+            slots (int, required): How many jobs it can run at once.
+            tasks (list[WorkerTask], required): The tasks that it runs.
+            apply (bool): With `false`, the declaration is in force only if it was applied before.
+            declaration (Declaration): What its app declares.
+            lease_ms (int): How long it counts as alive without another request, in ms: 1000 to 600000.
+        """
+        return await self._core.repeatable("PUT /v1/workers/{worker}", worker, body=request)
+
+    @both
+    async def unregister(self, worker: str, /) -> None:
+        """Ends its lease. It is no error if that has expired."""
+        await self._core.repeatable("DELETE /v1/workers/{worker}", worker)
+
+    @both
+    async def list(self) -> t.WorkerList:
+        """Returns the live workers, and the jobs that none of them can run."""
+        return await self._core.read("GET /v1/workers")
 
 
 class History(SubClient[R]):
@@ -1318,6 +1431,7 @@ class Schedules(SubClient[R]):
                 the month, month and day of the week.
             item (NewItem, required): The item.
             if_missed (IfMissed): What happens if the cluster was unavailable at a due time.
+            if_overlapping (IfOverlapping): What happens if the previous item is still waiting or running.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of these expressions, by its IANA name.
         """

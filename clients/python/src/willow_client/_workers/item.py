@@ -12,7 +12,7 @@ from .._leases.lease import CANCELLED, LONG_LEASE, Lease
 from .._leases.usage import with_usage
 from .._transport.clock import now
 from ..errors import AttemptTimeoutError, LeaseLostError, RefusedError, refusal
-from ..types import Delivery, Id, KeyValues, SettleAction, Settlement
+from ..types import Delivery, Id, JobFailure, KeyValues, SettleAction, Settlement
 from .failures import truncated
 from .logs import LogTail
 from .outcomes import TIMED_OUT, Snooze
@@ -79,6 +79,16 @@ class Item(Lease[R]):
     def attempt(self) -> int:
         """How many times it was delivered, including this time."""
         return self.delivery["attempt"]
+
+    @property
+    def is_last_attempt(self) -> bool:
+        """Whether it becomes a dead letter if this attempt fails. With an older server, this is always false."""
+        return self.delivery.get("last_attempt", False)
+
+    @property
+    def failure(self) -> JobFailure | None:
+        """The dead letter that this item reports, if the server has enqueued it for an `on_failure`."""
+        return self.delivery.get("failure")
 
     @property
     def costs(self) -> Mapping[str, int]:

@@ -9,7 +9,7 @@ import os
 from collections.abc import Callable, Sequence
 from typing import Any
 
-from .._calls.core import Core, log, random_id
+from .._calls.core import Call, Core, log, random_id
 from .._calls.methods import R, SubClient, both
 from .._leases.within import working_on
 from .._transport.asyncio_runtime import Asyncio
@@ -230,6 +230,12 @@ class Run(SubClient[R]):
                 log.warning("cannot release items of the queue %s, so their leases will expire: %s", self._queue, error)
         return items
 
+    async def cancel_dequeues(self, core: Core) -> None:
+        """Ends the waits of its slots from another thread, if their event loop is blocked."""
+        with contextlib.suppress(WillowError):
+            for key in list(self._waiting):
+                await core.send(Call("POST /v1/requests/cancel", body={"request_id": key}, has_own_id=True))
+
     def change_query(self, query: Query) -> None:
         """Slots that wait for an item start again with this query."""
         self._request = self._request | {"query": query}
@@ -321,7 +327,8 @@ class Run(SubClient[R]):
             except WillowError as error:
                 # Without a server from the beginning, something is wrong with a job that has to end.
                 is_useless = self._drain is not None and not self._is_connected
-                if self._stopping.is_set() or is_useless or not self._may_try_again(error):
+                is_cancelled = self._stopping.is_set() or key not in self._waiting
+                if is_cancelled or is_useless or not self._may_try_again(error):
                     raise
                 log.warning("a worker of the queue %s cannot dequeue; retrying: %s", self._queue, error)
                 if await self._core.runtime.wait(self._stopping, pause):
