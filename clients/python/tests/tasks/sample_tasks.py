@@ -14,6 +14,8 @@ from willow_client.tasks import App, Job
 
 app = App()
 
+KEPT: list[bytes] = []
+
 
 @app.task(keys="tenant", retries=1, backoff="0s")
 async def resume(job: Job, tenant: str) -> int:
@@ -59,3 +61,21 @@ def wait_for(path: Path) -> None:
     print("waiting in", os.getpid(), file=sys.stderr)
     while not path.exists():
         time.sleep(0.01)
+
+
+@app.task(retries=0)
+async def block_loop() -> None:
+    print("blocking", file=sys.stderr)
+    time.sleep(600)
+
+
+@app.task(retries=0, timeout="1m")
+def allocate(size: int) -> int:
+    KEPT.append(b"x" * size)
+    return os.getpid()
+
+
+@app.batch_task(size=3, retries=0)
+def halve(jobs: list[Job], numbers: list[int]) -> list[int | Exception]:
+    jobs[-1].progress("last")
+    return [ValueError("odd") if number % 2 else number // 2 for number in numbers]

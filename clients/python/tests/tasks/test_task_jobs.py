@@ -11,7 +11,19 @@ from unittest.mock import Mock
 import pytest
 
 from willow_client import Client, NotDoneError, RefusedError
-from willow_client.tasks import App, Concurrency, GiveUp, InvalidInputError, Job, Rate, _map, current_job, testing
+from willow_client._calls import item_group
+from willow_client.tasks import (
+    App,
+    Concurrency,
+    GiveUp,
+    InvalidInputError,
+    Job,
+    Progress,
+    Rate,
+    _map,
+    current_job,
+    testing,
+)
 
 pytestmark = pytest.mark.usefixtures("willow")
 
@@ -113,7 +125,7 @@ def test_tenants_take_turns() -> None:
     assert "".join(order) in ("ababa", "babaa")
 
 
-def test_map_and_merge(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_map_and_merge() -> None:
     app, merges = App(), []
 
     @app.task(backoff="1h")
@@ -139,15 +151,40 @@ def test_map_and_merge(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
     with pytest.raises(NotDoneError, match="input 1: negative"):
         failed.result()
 
-    # As if the idempotency key of the merge had expired.
-    monkeypatch.setattr(_map, "DEDUPLICATION_MS", 0)
-    monkeypatch.delattr(_map, "send")
     assert flow.enqueue(id="one").id == handle.id
     with pytest.raises(RefusedError, match="ITEM_GROUP_CONFLICT"):
-        price.map([5], "a").enqueue(id="one")
+        price.map([1, 5], "a").enqueue(id=plain.id)
     inputs: Any = [1, "x"]
     with pytest.raises(InvalidInputError, match="input 1 of the map"):
         price.map(inputs, "a")
+
+
+def test_one_handle_controls_a_map_and_its_merge(willow: Client) -> None:
+    app, broken = App(), {2}
+
+    @app.task(retries=0)
+    def part(number: int) -> int:
+        assert number not in broken
+        return number
+
+    @app.task(keys="document")
+    def total(job: Job, parts: list[int], document: str, offset: int = 0) -> tuple[object, int]:
+        return job.keys["document"], sum(parts) + offset
+
+    flow = part.map([1, 2, 3]).then(total, "d", offset=10)
+    cancelled, retried = (total.handle(flow.enqueue().id) for _ in range(2))
+    partial, plain = flow.enqueue(on_failure="continue"), part.map([2]).enqueue(keep="1h")
+    assert cancelled.progress() == Progress(total=3, done=0, failed=0, cancelled=0, unfinished=3)
+    cancelled.cancel()
+    testing.drain(app, allow_dead=True)
+    assert (cancelled.status().state, cancelled.progress().cancelled) == ("cancelled", 3)
+    assert (retried.status().state, retried.progress().failed, partial.result("0s")) == ("dead", 1, ("d", 14))
+    broken.clear()
+    retried.retry()
+    part.map_handle(plain.id).retry()
+    testing.drain(app)
+    assert (retried.result("0s"), plain.result("0s"), plain.progress().done) == (("d", 16), [2], 1)
+    assert willow.item_group(plain.key_values).get()["keep_ms"] == 3_600_000
 
 
 def test_maps_that_would_go_astray_are_refused() -> None:
@@ -163,7 +200,7 @@ def test_maps_that_would_go_astray_are_refused() -> None:
         task.map([[1]]).enqueue(id="")
 
 
-def test_the_id_of_a_deleted_map_can_be_reused(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_id_of_a_deleted_map_can_be_reused(willow: Client) -> None:
     @App().task
     def total(parts: list[int]) -> int:
         return sum(parts)
@@ -173,9 +210,7 @@ def test_the_id_of_a_deleted_map_can_be_reused(willow: Client, monkeypatch: pyte
         handle = flow.enqueue(id="d")
         testing.drain(total.app)
         assert handle.result() == number
-        with monkeypatch.context() as patch:
-            patch.setattr(_map, "DEDUPLICATION_MS", 0)
-            assert flow.enqueue(id="d").id == handle.id
+        assert flow.enqueue(id="d").id == handle.id
         willow.item_group({"task": "total", "map": "d"}).delete()
 
 
@@ -186,7 +221,8 @@ def test_an_interrupted_map_can_be_resumed(monkeypatch: pytest.MonkeyPatch) -> N
 
     flow = total.map([[1, 2], [3]]).then(total)
     with monkeypatch.context() as patch, pytest.raises(KeyboardInterrupt) as raised:
-        patch.setattr(_map, "send_merge", Mock(side_effect=KeyboardInterrupt))
+        patch.setattr(item_group, "CHUNK_ITEMS", 1)
+        patch.setattr(_map, "warn_of_cost", Mock(side_effect=KeyboardInterrupt))
         flow.enqueue()
     handle = flow.enqueue(id=raised.value.__notes__[0].split("'")[1])
     testing.drain(total.app)

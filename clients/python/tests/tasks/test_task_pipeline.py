@@ -59,5 +59,7 @@ async def checked_by_mypy(jobs: testing.Captured) -> None:
     summarize.map([7], "a")  # type: ignore[list-item]
     summarize.map(["text"], 7)  # type: ignore[arg-type]
     resume.map(["a"]).then(merge)  # type: ignore[arg-type]
+    summarize.map(["text"], "a").then(merge, 7)  # type: ignore[call-arg]
+    summarize.enqueue_many([7], "a")  # type: ignore[list-item]
     summarize.options(delay=30)  # type: ignore[arg-type]
     jobs.assert_enqueued(resume, 7)  # type: ignore[arg-type]

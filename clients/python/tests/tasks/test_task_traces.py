@@ -58,3 +58,5 @@ def test_one_trace_from_the_request_to_the_merge(exporter: InMemorySpanExporter)
         ("send part", "process part", False),
         ("send part", "process part", True),
     ]
+    errors = [(span.attributes or {}).get("error.type") for span in ours]
+    assert list(filter(None, errors)) == ["ZeroDivisionError"]

@@ -5,10 +5,10 @@ import subprocess
 import sys
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, date, datetime, timedelta
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple
 from uuid import UUID
 
 import pytest
@@ -18,6 +18,7 @@ from typing_extensions import TypedDict
 from willow_client import Snooze
 from willow_client.tasks import App, Concurrency, InvalidInputError, Job, NewJob, Rate, testing
 from willow_client.tasks._codec import Codec
+from willow_client.tasks._job import Attempt
 from willow_client.tasks.testing import Captured
 
 VECTORS = json.loads((Path(__file__).parents[3] / "conformance/tasks/vectors.json").read_text("utf-8"))
@@ -32,7 +33,7 @@ class File(BaseModel):
     parts: list["File"] = []
 
 
-FILE = {"type": "file", "metadata": BASE64, "day": "2026-03-01", "parts": []}
+FILE = {"metadata": BASE64}
 
 
 @dataclass
@@ -72,6 +73,30 @@ class Normalized(BaseModel, str_to_lower=True):
     anything: Any = (date(2026, 3, 1), Page("a", 1))
 
 
+class Swapped(BaseModel):
+    id: int = Field(alias="_id")
+    shop_id: int = Field(alias="id")
+
+
+class Order(BaseModel, serialize_by_alias=True):
+    id: int = Field(default=0, alias="_id")
+    shop_id: int = Field(alias="id")
+
+
+class Blob(NamedTuple):
+    content: bytes
+    size: int
+
+
+class Timer(BaseModel):
+    waits: dict[str, timedelta | int]
+    tags: frozenset[frozenset[str]]
+
+
+class OwnSeconds(BaseModel):
+    wait: Annotated[timedelta | None, PlainSerializer(lambda wait: wait.total_seconds())]
+
+
 def echo(hint: object) -> Callable[..., None]:
     def function(value: object) -> None: ...
 
@@ -90,6 +115,15 @@ def echo(hint: object) -> Callable[..., None]:
         (Sequence[bytes | int | None], [RAW, 1, None], {"value": [BASE64, 1, None]}),
         (dict[int, tuple[bytes, set[str]]], {1: (RAW, {"a"})}, {"value": {"1": [BASE64, ["a"]]}}),
         (datetime, datetime(2026, 3, 1, tzinfo=UTC), {"value": "2026-03-01T00:00:00Z"}),
+        (Order, Order(_id=1, id=2), {"_id": 1, "id": 2}),
+        (Order, Order(id=2), {"_id": 0, "id": 2}),
+        (Blob, Blob(RAW, 4), {"value": [BASE64, 4]}),
+        (OwnSeconds, OwnSeconds(wait=timedelta(seconds=30)), {"wait": 30}),
+        (
+            Timer,
+            Timer(waits={"a": timedelta(400, 0.5), "b": 7}, tags=frozenset(map(frozenset, ["zyx", "cba"]))),
+            {"waits": {"a": "P400DT0.5S", "b": 7}, "tags": [["a", "b", "c"], ["x", "y", "z"]]},
+        ),
     ],
 )
 def test_values_are_plain_json(willow_jobs: Captured, hint: object, value: object, data: object) -> None:
@@ -109,13 +143,21 @@ def test_values_agree_with_the_other_languages() -> None:
         assert "hex" not in vector or value.hex() == vector["hex"]
 
 
-def test_rules_agree_with_the_other_languages() -> None:
-    for vector in VECTORS["rules"]:
-        given: Any = dict(vector["limit"], cost=len if vector["limit"].get("cost") else None)
-        window = given.pop("window_ms", None)
-        limit = Rate(window=f"{window}ms", **given) if window else Concurrency(**given)
-        expected = vector["rule"] | {"limit": given["limit"]} | ({"per_ms": window} if window else {})
-        assert limit._rule(vector["queue"], vector["task"]).request() == expected
+def test_durations_agree_with_the_other_languages() -> None:
+    codec = Codec(Annotated[timedelta, Field(strict=True)], "value", ValueError)
+    for vector in VECTORS["durations"]:
+        duration = timedelta(milliseconds=vector["ms"])
+        data, received = codec.encode(duration)
+        assert codec.decode(vector["json"]) == received == duration and "Y" not in data
+    for wrong in [*VECTORS["invalid_durations"], 30_000_000_000, 1.5, "P9999999999D"]:
+        with pytest.raises(ValueError, match="duration"):
+            codec.decode(wrong)
+
+
+def test_sets_agree_with_the_other_languages() -> None:
+    for vector in VECTORS["sets"]:
+        for hint in (set[int | str], Any):
+            assert Codec(hint, "value", ValueError).encode(set(vector["members"]))[0] == vector["json"]
 
 
 @pytest.mark.parametrize(
@@ -131,6 +173,11 @@ def test_rules_agree_with_the_other_languages() -> None:
         (Any, [SecretStr("key")]),
         (dict, {1: "a", "1": "b"}),
         (str | bytes, "abcd"),
+        (dict[str, list[Decimal | str]], {"a": ["1.0", Decimal("1.0")]}),
+        (dict[int | str, int], {1: 1}),
+        (set[date | str], {date(2026, 3, 1), "2026-03-02"}),
+        (list[int] | set[int], {1}),
+        (datetime, datetime(1890, 1, 1, tzinfo=timezone(timedelta(minutes=53, seconds=28)))),
         (list[Page | Chapter], [Chapter("a", 1)]),
         (Annotated[bytes, PlainSerializer(lambda value: value.hex())], RAW),
     ],
@@ -147,19 +194,8 @@ def test_a_value_may_be_normalized_once(willow_jobs: Captured) -> None:
     assert willow_jobs[0].arguments == {"value": expected}
 
 
-def test_waiting_jobs_survive_a_new_optional_parameter() -> None:
-    @App().task
-    def render(page: Page, draft: bool = False) -> None: ...
-
-    old = {"tenant": "a", "number": 1}
-    assert render._signature.decode(old).args == (Page("a", 1), False)
-    assert render._signature.decode({"page": old, "draft": True}).args == (Page("a", 1), True)
-    with pytest.raises(InvalidInputError, match="no parameter sheet"):
-        render._signature.decode({"sheet": old})
-
-
 def test_null_can_be_the_whole_input() -> None:
-    assert App().task(echo(RootModel[int | None]))._signature.decode(None).args[0].root is None
+    assert App().task(echo(RootModel[int | None]))._signature.receive(Attempt()).args[0].root is None
 
 
 def test_equal_numbers_are_one_key_value(willow_jobs: Captured) -> None:
@@ -171,7 +207,7 @@ def test_equal_numbers_are_one_key_value(willow_jobs: Captured) -> None:
 
 
 def test_a_hook_changes_only_its_job(willow_jobs: Captured) -> None:
-    task = App().task(backoff="1s")(echo(int))
+    task = App().task(echo(int)).options(backoff="1s")
 
     @task.app.on_enqueue
     def double(job: NewJob) -> None:
@@ -203,15 +239,20 @@ def test_settings_options_and_hooks_shape_the_item(willow_jobs: Captured) -> Non
     handle = send.enqueue("b")
     assert willow_jobs.assert_enqueued(send, tenant="a", size=3).item == {
         "key_values": {"task": "send", "tenant": "a", "size": 3},
-        "data": {"tenant": "a", "size": 3},
+        "data": {"tenant": "a"},
         "costs": {"cost": 6, "api": 1},
         "backoff": {"initial_ms": 2000, "max_ms": 3_600_000},
-        "max_attempts": 3,
-        "max_runtime_ms": 60_500,
+        "declared": {
+            "backoff": {"initial_ms": 2000},
+            "max_attempts": 3,
+            "max_runtime_ms": 60_500,
+            "fields": ["tenant"],
+            "schema": send._signature.schema,
+        },
         "delay_ms": 1100,
         "priority": 3,
     }
-    assert "delay_ms" not in willow_jobs.assert_enqueued(send, "b").item
+    assert willow_jobs.assert_enqueued(send, "b").item.keys().isdisjoint(["delay_ms", "backoff"])
     with pytest.raises(AssertionError, match="found 0"):
         willow_jobs.assert_enqueued(send, "c")
     with pytest.raises(RuntimeError, match="captured"):
@@ -228,6 +269,11 @@ def test_settings_options_and_hooks_shape_the_item(willow_jobs: Captured) -> Non
         ({"retries": -1}, "at least 0"),
         ({"max_retries": 1}, "no setting 'max_retries'"),
         ({"keys": "task"}, "reserved"),
+        ({"if_overlapping": "skip"}, "without a schedule"),
+        ({"if_overlapping": "wait", "schedule": "0 3 * * *"}, 'give "enqueue" or "skip"'),
+        ({"ignore_fields": "number"}, "remove it from ignore_fields"),
+        ({"on_failure": print}, "is not a task"),
+        ({"on_failure": App().task(echo(int))}, "failure: Failure"),
         ({"fair": "tennant"}, "its fields are: tenant, number"),
         ({"limits": [Concurrency(1), Concurrency(2)]}, "same rule"),
         ({"limits": [Concurrency(1, cost=lambda _: 1), Rate(1, "1s", cost=lambda _: 2)]}, "different costs"),
@@ -251,6 +297,7 @@ def test_wrong_declarations_are_refused() -> None:
         (echo(SecretStr), "asterisks"),
         (echo(WriteOnly), "not read by that name"),
         (echo(WithInit), "undecoded"),
+        (echo(list[Swapped]), "shop_id would get the value of the field id"),
         (echo(int), "already"),
     ]:
         with pytest.raises((TypeError, ValueError), match=message):

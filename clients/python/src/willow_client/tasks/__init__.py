@@ -12,18 +12,21 @@ from .._workers.outcomes import GiveUp
 from ._app import App
 from ._codec import InvalidInputError, InvalidResultError
 from ._durations import Duration
-from ._handles import Handle, MapHandle, Status
+from ._failure import Failure
+from ._handles import Handle, MapHandle, Progress, Status
 from ._job import Job, JobLogFilter, current_job
 from ._limits import Concurrency, Rate
 from ._map import Map, Merge
 from ._producer import NewJob
-from ._task import AsyncTask, SyncTask, Task
+from ._task import AsyncTask, BatchTask, SyncTask, Task
 
 __all__ = [
     "App",
     "AsyncTask",
+    "BatchTask",
     "Concurrency",
     "Duration",
+    "Failure",
     "GiveUp",
     "Handle",
     "InvalidInputError",
@@ -34,6 +37,7 @@ __all__ = [
     "MapHandle",
     "Merge",
     "NewJob",
+    "Progress",
     "Rate",
     "Status",
     "SyncTask",

@@ -3,26 +3,33 @@
 from __future__ import annotations
 
 import asyncio
+import os
 import weakref
-from collections.abc import Callable, Coroutine, Mapping
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, Unpack, cast, overload
+from collections.abc import Callable, Coroutine, Mapping, Sequence
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, Unpack, cast, overload
 
 from .._client import AsyncClient, Client
 from .._environment import AllOptions
+from .._transport.runtime import run
 from .._workers.returns import is_async
+from ..types import ApplyReply, Declaration
 from ._connection import Connection
+from ._declaration import apply, declaration_of
 from ._durations import Duration, to_ms
 from ._execution import Wrapper
 from ._job import Job
-from ._limits import DeclaredRule
+from ._limits import count
 from ._producer import NewJob
 from ._runner import Runner
 from ._settings import Middleware, TaskSettings, WorkerOptions, check_names
-from ._task import AsyncTask, SyncTask, Task
+from ._task import AsyncTask, BatchTask, SyncTask, Task
 
 P = ParamSpec("P")
 R = TypeVar("R")
+T = TypeVar("T")
 M = TypeVar("M", bound=Middleware)
+
+MAX_BATCH = 1000
 
 APPS: weakref.WeakSet[App] = weakref.WeakSet()
 """All apps of this process."""
@@ -39,28 +46,51 @@ class Decorator(Protocol):
     def __call__(self, function: Callable[P, R], /) -> SyncTask[P, R]: ...
 
 
+Results: TypeAlias = Sequence[R | Exception] | Coroutine[Any, Any, Sequence[R | Exception]]
+Nothing: TypeAlias = Coroutine[Any, Any, None] | None
+
+
+class BatchDecorator(Protocol):
+    @overload
+    def __call__(self, function: Callable[[list[T]], Nothing], /) -> BatchTask[T, None]: ...
+    @overload
+    def __call__(self, function: Callable[[list[Job], list[T]], Nothing], /) -> BatchTask[T, None]: ...
+    @overload
+    def __call__(self, function: Callable[[list[T]], Results[R]], /) -> BatchTask[T, R]: ...
+    @overload
+    def __call__(self, function: Callable[[list[Job], list[T]], Results[R]], /) -> BatchTask[T, R]: ...
+
+
 class App:
     """A set of tasks. It connects on first use, and creates missing queues.
 
     Without `servers`, it reads the environment as `Client.from_environment` does. `options` are those of `Client`.
-    `keep_results` is the result retention of the queues that it creates.
+    `keep_results` is the result retention of its queues.
+
+    `name` identifies the app across deployments, besides naming its client, and `version` labels this deployment. Their
+    defaults are `WILLOW_APP_NAME` and `WILLOW_APP_VERSION`. Without these, the server chooses.
     """
 
     def __init__(
         self,
         servers: str | None = None,
         *,
+        version: str | None = None,
         queue: str = "tasks",
         space: str | None = None,
         keep_results: Duration | None = None,
         **options: Unpack[AllOptions],
     ) -> None:
         check_names(options, AllOptions)
+        self.name = options.get("name") or os.environ.get("WILLOW_APP_NAME") or None
+        self.version = version or os.environ.get("WILLOW_APP_VERSION") or None
         self.queue = queue
         self._connection = Connection(servers, space, options)
         self._keep_results_ms = None if keep_results is None else to_ms(keep_results, "keep_results")
         self._tasks: dict[str, Task[..., Any]] = {}
-        self._rules: dict[str, DeclaredRule] = {}
+        self._owners: dict[tuple[str, str], Task[..., Any]] = {}
+        """The task that has each queue and name or alias."""
+        self._limits: dict[tuple[object, ...], int] = {}
         self._middleware: list[Wrapper] = []
         self._enqueue_hooks: list[Callable[[NewJob], None]] = []
         self._runners: set[Runner] = set()
@@ -109,24 +139,48 @@ class App:
 
         return declare if function is None else declare(function)
 
+    def batch_task(
+        self, *, size: int, wait: Duration = "0s", key: str | None = None, **settings: Unpack[TaskSettings]
+    ) -> BatchDecorator:
+        """Declares a task whose function gets the inputs of `size` jobs, or of those that have come `wait` after the
+        first. With `key`, they all have the same value of that field.
+
+        It returns `None`, or one result or exception for each input. Its first parameter can be a `list[Job]`.
+        """
+        check_names(settings, TaskSettings)
+        if count(size, "size", minimum=1) > MAX_BATCH:
+            raise ValueError(f"size={size} is too large; give at most {MAX_BATCH}")
+        batch: dict[str, Any] = {"max_items": size}
+        if wait_ms := to_ms(wait, "wait"):
+            batch["batch_wait_ms"] = wait_ms
+        if key is not None:
+            batch["batch_key"] = key
+
+        def declare(function: Callable[..., Any]) -> BatchTask[Any, Any]:
+            task = BatchTask[Any, Any](self, function, settings, batch)
+            self._register(task)
+            return task
+
+        return declare
+
     def _register(self, task: Task[..., Any]) -> None:
         if other := self._tasks.get(task.name):
             raise ValueError(f"{other.__module__} has a task {task.name} already; give one of them another name=")
-        rules = dict(self._rules)
-        for rule in task._rules:
-            for known in rules.values():
-                is_alike = (known.key_values, known.unit, known.window_ms) == (
-                    rule.key_values,
-                    rule.unit,
-                    rule.window_ms,
+        owners = {(task.queue, name): task for name in task._names}
+        if shared := sorted(owners.keys() & self._owners.keys()):
+            other, name = self._owners[shared[0]], shared[0][1]
+            raise ValueError(f"the tasks {other.name} and {task.name} both have the name {name}; remove that alias")
+        limits: dict[tuple[object, ...], int] = {}
+        for limit in task._limits:
+            identity = limit._identity(task.queue, task.name)
+            if (known := limits.setdefault(identity, self._limits.get(identity, limit._limit))) != limit._limit:
+                raise ValueError(
+                    f"the limits {known} and {limit._limit} of {limit._name or task.name} would be the same rule; "
+                    "declare one limit and share it, or give them different units"
                 )
-                if known != rule and (is_alike or known.stem == rule.stem):
-                    raise ValueError(
-                        f"the limits {known.name} and {rule.name} would be the same rule; "
-                        "declare one limit and share it, or give them different units"
-                    )
-            rules[rule.stem] = rule
-        self._rules, self._tasks[task.name] = rules, task
+        self._tasks[task.name] = task
+        self._owners |= owners
+        self._limits |= limits
 
     def middleware(self, function: M, /) -> M:
         """Runs the generator function below around each attempt. Its `yield` runs the task, and raises its errors.
@@ -143,8 +197,20 @@ class App:
         self._enqueue_hooks.append(function)
         return function
 
+    def declaration(self) -> Declaration:
+        """Returns what its workers declare to the server: its tasks, with their limits and schedules."""
+        return declaration_of(self)
+
+    def apply(self, dry_run: bool = False) -> ApplyReply:
+        """Applies the declaration without a worker, and returns the changes. A dry run only returns them."""
+        return run(apply(self._blocking, self, dry_run))
+
+    async def aapply(self, dry_run: bool = False) -> ApplyReply:
+        """Like `apply`, for async callers."""
+        return await apply(self.async_client, self, dry_run)
+
     def run(self, **options: Unpack[WorkerOptions]) -> None:
-        """Applies the limits and schedules, and runs jobs in this process until SIGTERM, Ctrl-C or `stop`."""
+        """Registers a worker with the declaration, and runs jobs in this process until SIGTERM, Ctrl-C or `stop`."""
         runner = Runner(self, options)
         runner.complete(runner.serve)
 

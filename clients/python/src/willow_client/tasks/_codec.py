@@ -1,18 +1,20 @@
 """Converts typed values to plain JSON and back, with Pydantic."""
 
-import base64
+import contextlib
+import functools
 import json
-from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 from pydantic import BaseModel, TypeAdapter, ValidationError
-from pydantic_core import SchemaSerializer, SchemaValidator, core_schema
+from pydantic_core import SchemaSerializer, SchemaValidator
 
 from ..errors import WillowError
 from ._fidelity import are_equal, check_arrival, unordered
+from ._shapes import Node, Shape, alias_paths, fingerprint, has, nodes, record_fields
+from ._wire import normalized, with_absent_as_none, with_base64, with_iso_durations, without_defaults
 
-NOT_SCHEMAS = ("default", "metadata", "config", "expected", "members")
-"""The fields of a core schema that hold values of the user."""
+RECOMPILED: dict[str, Any] = {"_use_prebuilt": False}
+"""Pydantic would reuse the compiled schema of each class, and has no public way to prevent that."""
 
 
 class InvalidInputError(WillowError, ValueError):
@@ -23,6 +25,17 @@ class InvalidResultError(WillowError, ValueError):
     """The result of a job does not fit the return type of its task."""
 
 
+class Input(NamedTuple):
+    """An encoded input. The first three are JSON."""
+
+    complete: Any
+    sent: Any
+    """Without the defaults that a reader restores."""
+    passed: Any
+    """Without all defaults."""
+    received: Any
+
+
 class Codec:
     """The wire format of one type. Its methods raise `error`, with a message that starts with `subject`."""
 
@@ -30,42 +43,73 @@ class Codec:
         self._subject, self._error = subject, error
         self._adapter: TypeAdapter[Any] = TypeAdapter(annotation)
         self._adapter.rebuild()
-        self._decoder = self._adapter.validator
         schema = self._adapter.core_schema
         check_lossless(schema, subject)
-        options: dict[str, Any] = {}
-        if has_bytes(schema):
-            if any(node["type"] in ("model", "dataclass") for node in nodes(schema)):
-                # Pydantic would reuse the compiled schema of the class, and has no public way to prevent that.
-                options["_use_prebuilt"] = False
-            # Pydantic's own base64 has the URL alphabet, and each nested model would have to opt in.
-            schema = with_base64(schema)
-            self._decoder = SchemaValidator(schema, **options)
+        self.shape = Shape([schema])
+        self._has_defaults = has(schema, "default")
+        self._needs_normalizing = has(schema, "set", "frozenset", "timedelta", "any")
+        has_bytes, has_durations = has(schema, "bytes"), has(schema, "timedelta")
+        written = with_base64(schema) if has_bytes else schema
+        self._read = with_iso_durations(written) if has_durations else written
+        self._decoder = (
+            SchemaValidator(self._read, **RECOMPILED) if self._read is not schema else self._adapter.validator
+        )
         # By default, a NaN of the type `Any` would become null instead of being refused.
-        self._encoder = SchemaSerializer(schema, {"ser_json_inf_nan": "constants"}, **options)
+        self._encoder = SchemaSerializer(
+            written, {"ser_json_inf_nan": "constants"}, **(RECOMPILED if has_bytes else {})
+        )
+
+    @functools.cached_property
+    def fingerprint(self) -> str:
+        return fingerprint(self._adapter.core_schema)
 
     def encode(self, value: object) -> tuple[Any, Any]:
         """Returns the JSON value, and what a reader decodes from it."""
+        return self._encode(value)[1:]
+
+    def encode_input(self, value: object) -> Input:
+        valid, complete, received = self._encode(value)
+        if not self._has_defaults:
+            return Input(complete, complete, complete, received)
+        passed = without_defaults(valid, complete, is_thorough=True)
+        if passed != complete and (short := without_defaults(valid, complete, is_thorough=False)) != complete:
+            # Without its defaults, a value can be mistaken for another member of its union.
+            with contextlib.suppress(ValueError):
+                if are_equal(self._load(short), received):
+                    return Input(complete, short, passed, received)
+        return Input(complete, complete, passed, received)
+
+    def _encode(self, value: object) -> tuple[Any, Any, Any]:
         try:
             valid = self._adapter.validate_python(value, by_name=True)
             data = self._dump(valid)
             # Pydantic trusts instances of models and dataclasses, so only this checks their fields.
             received = self._load(data)
             if not are_equal(valid, received):
-                check_arrival(valid, received)
+                check_arrival(valid, received, self.shape)
                 self._check_stable(data)
         except ValueError as error:
             raise self._invalid(error) from error
-        return data, received
+        return valid, data, received
 
     def decode(self, data: object) -> Any:
         try:
-            return self._load(data)
+            try:
+                return self._load(data)
+            except ValidationError as error:
+                if not any(fault["type"] == "missing" for fault in error.errors()):
+                    raise
+            return self._lenient_decoder.validate_json(json.dumps(data), by_name=True)
         except ValueError as error:
             raise self._invalid(error) from error
 
+    @functools.cached_property
+    def _lenient_decoder(self) -> SchemaValidator:
+        return SchemaValidator(with_absent_as_none(self._read), **RECOMPILED)
+
     def _dump(self, value: object) -> Any:
-        return self._encoder.to_python(value, mode="json", round_trip=True, warnings="error")
+        data = self._encoder.to_python(value, mode="json", round_trip=True, warnings="error")
+        return normalized(value, data) if self._needs_normalizing else data
 
     def _load(self, data: object) -> Any:
         # Strict models accept a string for a date only in JSON mode.
@@ -96,11 +140,17 @@ def check_lossless(schema: object, subject: str) -> None:
     for node in nodes(schema):
         if getattr(node.get("function"), "__name__", "").startswith("_serialize_secret"):
             raise TypeError(f"the {subject} has a secret, which Pydantic encodes as asterisks; pass its name instead")
-        if node.get("custom_init") and has_bytes(node):
+        if node.get("custom_init") and has(node, "bytes"):
             name = node["cls"].__name__
             raise TypeError(f"the {subject}: {name}.__init__ would get its bytes undecoded; use model_post_init")
         if node["type"] == "model" and node["cls"].model_config.get("serialize_by_alias"):
             check_aliases(node["cls"], subject)
+        if node["type"] in ("model", "dataclass", "typed-dict") and not is_by_alias(node):
+            check_names(node, subject)
+
+
+def is_by_alias(node: Node) -> bool:
+    return bool(node.get("config", {}).get("serialize_by_alias"))
 
 
 def check_aliases(model: type[BaseModel], subject: str) -> None:
@@ -113,50 +163,17 @@ def check_aliases(model: type[BaseModel], subject: str) -> None:
             )
 
 
-def is_node(part: object) -> bool:
-    """Tells a schema from a dictionary of fields, one of which may be called `type`."""
-    return isinstance(part, dict) and isinstance(part.get("type"), str)
-
-
-def nodes(part: Any) -> Iterator[dict[str, Any]]:
-    if is_node(part):
-        yield part
-        yield from nodes([value for key, value in part.items() if key not in NOT_SCHEMAS])
-    elif isinstance(part, dict | list | tuple):
-        for child in part.values() if isinstance(part, dict) else part:
-            yield from nodes(child)
-
-
-def has_bytes(schema: object) -> bool:
-    return any(node["type"] == "bytes" for node in nodes(schema))
-
-
-def with_base64(part: Any) -> Any:
-    """Copies a core schema, so that its bytes are standard, padded base64."""
-    if isinstance(part, list | tuple):
-        return type(part)(map(with_base64, part))
-    if not is_node(part):
-        return {key: with_base64(value) for key, value in part.items()} if isinstance(part, dict) else part
-    if has_own_encoding(part):
-        return part
-    if part["type"] != "bytes":
-        return {key: value if key in NOT_SCHEMAS else with_base64(value) for key, value in part.items()}
-    inner = {key: value for key, value in part.items() if key != "ref"}
-    encoder = core_schema.plain_serializer_function_ser_schema(to_base64)
-    return core_schema.no_info_before_validator_function(from_base64, inner, ref=part.get("ref"), serialization=encoder)
-
-
-def has_own_encoding(node: dict[str, Any]) -> bool:
-    """Whether these are bytes with a serializer, such as `pydantic.Base64Bytes`."""
-    inner = node
-    while inner["type"].startswith("function-") and "schema" in inner:
-        inner = inner["schema"]
-    return "serialization" in node and inner["type"] == "bytes"
-
-
-def to_base64(value: bytes) -> str:
-    return base64.b64encode(value).decode()
-
-
-def from_base64(value: object) -> object:
-    return base64.b64decode(value, validate=True) if isinstance(value, str) else value
+def check_names(record: Node, subject: str) -> None:
+    """This record is written by name, but Pydantic reads an alias first."""
+    record = record.get("schema", record)
+    while record["type"].startswith("function-") and "schema" in record:
+        record = record["schema"]
+    fields = {} if is_by_alias(record) else record_fields(record)
+    for name, field in fields.items():
+        aliases = [path[0] for path in alias_paths(field) if len(path) == 1]
+        first = next((alias for alias in aliases if alias in fields), name)
+        if first != name:
+            raise TypeError(
+                f"the {subject}: the field {name} would get the value of the field {first}, which is its alias; "
+                "set serialize_by_alias=True in the config of the class"
+            )

@@ -6,12 +6,14 @@ call in `either`. With the blocking client it never suspends, so `runtime.run` r
 
 from __future__ import annotations
 
-from collections.abc import Coroutine
+import contextlib
+from collections.abc import Coroutine, Iterator
 from types import CoroutineType
 from typing import Any, ClassVar, TypeVar, cast
 
 from .._client import AsyncClient, Client
 from .._environment import AllOptions
+from ..errors import RefusedError, WillowError
 
 T = TypeVar("T")
 C = TypeVar("C", Client, AsyncClient)
@@ -20,6 +22,18 @@ C = TypeVar("C", Client, AsyncClient)
 async def either(call: Coroutine[Any, Any, T]) -> T:
     """Awaits a call of an `AsyncClient`. That of a `Client` is its result already."""
     return await call if isinstance(call, CoroutineType) else cast(T, call)
+
+
+@contextlib.contextmanager
+def needing_new_server() -> Iterator[None]:
+    """Explains the refusals of a server that does not know declarations."""
+    try:
+        yield
+    except RefusedError as error:
+        is_unknown_field = error.code == "INVALID_FIELD" and error.problem.get("field", "").endswith("declared")
+        if is_unknown_field or error.code in ("ROUTE_NOT_FOUND", "METHOD_NOT_ALLOWED"):
+            raise WillowError(f"the server is too old for these tasks; upgrade the server first ({error})") from error
+        raise
 
 
 class Connection:

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import contextlib
 import inspect
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from .._workers.outcomes import GiveUp
+from .._workers.batches import one_for_each
+from .._workers.outcomes import GiveUp, Release, unwrapped
 from . import _tracing
 from ._codec import InvalidInputError, InvalidResultError
-from ._job import CURRENT, Job
-from ._signature import Arguments
+from ._job import CURRENT, Decline, Job
+from ._signature import Arguments, UnknownFieldError
 
 if TYPE_CHECKING:
     from ._task import Task
@@ -32,6 +33,10 @@ class Wrapper:
         )
 
 
+INTEGRATIONS: list[tuple[Wrapper, Wrapper]] = []
+"""The middleware of frameworks, for sync and for async tasks. It runs outside that of every app."""
+
+
 def check_runnable(task: Task[..., Any]) -> None:
     """Finds mistakes at the start of a worker, before they cost a job its attempts."""
     _ = task._signature
@@ -43,33 +48,90 @@ def check_runnable(task: Task[..., Any]) -> None:
             )
 
 
-async def execute(task: Task[..., Any], job: Job) -> object:
-    """Returns the output as JSON. For a sync task, this never suspends."""
-    token, job._units = CURRENT.set(job), task._cost_units
-    try:
-        with _tracing.processing(job):
-            arguments = decode(task, job)
-            job.arguments = arguments.arguments
-            async with contextlib.AsyncExitStack() as stack:
-                for wrapper in (*task.app._middleware, *task._middleware):
-                    if wrapper.is_async:
-                        await stack.enter_async_context(wrapper.open(job))
-                    else:
-                        stack.enter_context(wrapper.open(job))
-                result = task._call(job, arguments.args, arguments.kwargs)
-                job.result = await result if task._is_async else result
+async def execute(task: Task[..., Any], jobs: Sequence[Job]) -> Any:
+    """Returns the output as JSON, or for a batch a list of outputs and errors. For a sync task, this never suspends."""
+    for job in jobs:
+        job._units = task._cost_units
+    if task._batch:
+        return await execute_batch(task, jobs)
+    [job] = jobs
+    with running(jobs):
+        arguments = decode(task, job)
+        with job._keeping_outcome():
+            await call(task, job, job, arguments.args, arguments.kwargs)
+        return encode(task, job.result)
+
+
+async def execute_batch(task: Task[..., Any], jobs: Sequence[Job]) -> list[object]:
+    outcomes: dict[Job, object] = {}
+    inputs: dict[Job, object] = {}
+    for job in jobs:
+        try:
+            inputs[job] = decode(task, job).args[0]
+        except Exception as error:
+            outcomes[job] = error
+    if valid := list(inputs):
+        for job, result in zip(valid, await results_of(task, valid, list(inputs.values())), strict=True):
             try:
-                return task._signature.result.encode(job.result)[0]
-            except InvalidResultError as error:
-                # A retry would repeat the side effects, and fail alike.
-                raise GiveUp(str(error)) from error
+                outcomes[job] = job._outcome or (result if isinstance(result, BaseException) else encode(task, result))
+            except GiveUp as error:
+                outcomes[job] = error
+    return [outcomes[job] for job in jobs]
+
+
+async def results_of(task: Task[..., Any], jobs: list[Job], inputs: list[object]) -> list[object]:
+    try:
+        with running(jobs):
+            await call(task, jobs[0], list(jobs), [inputs], {})
+            return one_for_each(jobs[0].result, len(jobs))
+    except Exception as raised:
+        error = unwrapped(raised)
+        # `give_up` speaks for one job. The others have not had their turn.
+        is_of_one = isinstance(error, GiveUp) and any(job._outcome is error for job in jobs)
+        return [Release() if is_of_one else error] * len(jobs)
+
+
+@contextlib.contextmanager
+def running(jobs: Sequence[Job]) -> Iterator[None]:
+    token = CURRENT.set(jobs[0])
+    try:
+        with _tracing.processing(jobs):
+            yield
     finally:
         CURRENT.reset(token)
 
 
+async def call(
+    task: Task[..., Any], job: Job, first: object, args: Sequence[object], kwargs: Mapping[str, object]
+) -> None:
+    """Runs the middleware and the function, and sets `job.result`. The function may ask for `first`."""
+    async with contextlib.AsyncExitStack() as stack:
+        for wrapper in (*(pair[task._is_async] for pair in INTEGRATIONS), *task.app._middleware, *task._middleware):
+            if wrapper.is_async:
+                await stack.enter_async_context(wrapper.open(job))
+            else:
+                stack.enter_context(wrapper.open(job))
+        with contextlib.nullcontext() if task._batch else job._keeping_outcome():
+            result = task._call(first, args, kwargs)
+            job.result = await result if task._is_async else result
+
+
 def decode(task: Task[..., Any], job: Job) -> Arguments:
-    attempt, signature = job._attempt, task._signature
+    if job._attempt.outcome:
+        raise job._attempt.outcome
     try:
-        return signature.decode_outputs(attempt.data) if attempt.is_merge else signature.decode(attempt.data)
+        arguments = task._signature.receive(job._attempt)
+    except UnknownFieldError as error:
+        raise Decline(str(error), None) from None
     except InvalidInputError as error:
+        raise Decline(str(error), task._signature.schema) from error
+    job.arguments = arguments.arguments
+    return arguments
+
+
+def encode(task: Task[..., Any], result: object) -> object:
+    try:
+        return task._signature.result.encode(result)[0]
+    except InvalidResultError as error:
+        # A retry would repeat the side effects, and fail alike.
         raise GiveUp(str(error)) from error

@@ -3,9 +3,12 @@
 import dataclasses
 import math
 from collections.abc import Mapping
+from datetime import datetime, time, timedelta
 from typing import Any
 
-from pydantic import BaseModel, Secret, SecretBytes, SecretStr
+from pydantic import BaseModel, RootModel, Secret, SecretBytes, SecretStr
+
+from ._shapes import Shape
 
 
 def are_equal(sent: object, received: object) -> bool:
@@ -16,8 +19,10 @@ def are_equal(sent: object, received: object) -> bool:
         return False
 
 
-def check_arrival(sent: Any, received: Any) -> None:
+def check_arrival(sent: Any, received: Any, shape: Shape) -> None:
     """Raises a `ValueError` if a part is lost, or is taken for another member of its union."""
+    if are_equal(sent, received):
+        return
     if isinstance(sent, Secret | SecretStr | SecretBytes) and isinstance(received, str) and set(received) == {"*"}:
         raise ValueError("a secret would arrive as asterisks; pass its name instead")
     if isinstance(sent, float) and not math.isfinite(sent) and received is None:
@@ -29,13 +34,37 @@ def check_arrival(sent: Any, received: Any) -> None:
             f"{type(sent).__name__} would arrive as {type(received).__name__}; "
             "give each member of the union a Literal field that tells them apart"
         )
+    if shape.is_union and not isinstance(sent, generic_origin(type(received))):
+        raise ValueError(
+            f"a value of the type {type(sent).__name__} would arrive as {type(received).__name__}; "
+            "use separate fields for these members of the union"
+        )
+    if isinstance(sent, datetime | time) and (sent.utcoffset() or timedelta(0)) % timedelta(minutes=1):
+        raise ValueError(f"the UTC offset of {sent} has seconds, which RFC 3339 lacks; convert it to UTC")
+    if isinstance(sent, set | frozenset) and isinstance(received, set | frozenset) and shape.items().is_union:
+        check_members(sent, received, "member of a set")
     if isinstance(sent, Mapping) and isinstance(received, Mapping):
         if len(received) < len(sent) and len(set(map(str, sent))) < len(sent):
             raise ValueError("two keys of a dictionary would be the same string in JSON; use keys of one type")
-    arrived = parts(received)
+        if shape.keys().is_union:
+            check_members(set(sent), set(received), "key of a dictionary")
+    check_parts(sent, received, shape)
+
+
+def check_members(sent: set[Any] | frozenset[Any], received: set[Any] | frozenset[Any], what: str) -> None:
+    if changed := sent - received:
+        raise ValueError(f"the {what} {min(map(repr, changed))} would arrive as another type; use a single type")
+
+
+def check_parts(sent: Any, received: Any, shape: Shape) -> None:
+    if isinstance(sent, RootModel) and isinstance(received, RootModel):
+        # The shape of a root model is that of its value.
+        return check_arrival(sent.root, received.root, shape)
+    arrived, fields = parts(received), shape.fields()
+    other = shape.items() if isinstance(sent, list | tuple) else shape.values()
     for name, part in parts(sent).items():
         if name in arrived:
-            check_arrival(part, arrived[name])
+            check_arrival(part, arrived[name], fields.get(name, other))
 
 
 def is_model(value: object) -> bool:

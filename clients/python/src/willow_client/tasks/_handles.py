@@ -11,7 +11,7 @@ from .._calls.core import GET_RESULT
 from .._client import AsyncClient
 from .._transport.runtime import run
 from ..errors import NotDoneError, OutputError, RefusedError, UnfinishedError, WillowError
-from ..types import AttemptLog, ItemState, KeyValues, WorkResult
+from ..types import AttemptLog, ItemGroup, ItemState, KeyValues, Query, WorkResult
 from ._connection import either
 from ._durations import Duration, to_timeout
 from ._producer import RECORDERS
@@ -23,6 +23,8 @@ R = TypeVar("R", covariant=True)
 
 PAGE_SIZE = 1000
 
+GET_MAP = "GET /v1/queues/{queue}/maps/{item}"
+
 
 @dataclass(frozen=True)
 class Status:
@@ -31,6 +33,17 @@ class Status:
     progress: str | None
     reason: str | None
     """Why the job has failed."""
+
+
+@dataclass(frozen=True)
+class Progress:
+    """The jobs of a map, by their outcome."""
+
+    total: int
+    done: int
+    failed: int
+    cancelled: int
+    unfinished: int
 
 
 class Reference:
@@ -50,8 +63,6 @@ class Reference:
 class Handle(Reference, Generic[R]):
     """An enqueued job. `task.handle(id)` makes the same handle in another process."""
 
-    _merged: KeyValues | None = None
-    """The group of a merge."""
     _is_checked = True
     """Whether the id is known to be that of a job of this task."""
 
@@ -80,11 +91,60 @@ class Handle(Reference, Generic[R]):
         return await self._logs(self._client(blocking=False))
 
     def cancel(self) -> None:
-        """Removes the job, or tells its worker to stop. For a job that has ended, it raises `ITEM_NOT_FOUND`."""
+        """Removes the job, or tells its worker to stop. For a merge, this also cancels its map.
+
+        For a job that has ended, it raises `ITEM_NOT_FOUND`.
+        """
         run(self._cancel(self._client(blocking=True)))
 
     async def acancel(self) -> None:
         await self._cancel(self._client(blocking=False))
+
+    def progress(self) -> Progress:
+        """Returns the counts of the map of a merge. For a job without a map, it raises `ITEM_GROUP_NOT_FOUND`."""
+        return run(self._progress(self._client(blocking=True)))
+
+    async def aprogress(self) -> Progress:
+        return await self._progress(self._client(blocking=False))
+
+    def retry(self) -> None:
+        """Runs a dead letter again, with the same id. For a merge, this first runs the failed jobs of its map."""
+        run(self._retry(self._client(blocking=True)))
+
+    async def aretry(self) -> None:
+        await self._retry(self._client(blocking=False))
+
+    async def _progress(self, client: AsyncClient) -> Progress:
+        await self._check(client)
+        return progress_of(await client._core.repeatable(GET_MAP, self._task.queue, self.id))
+
+    async def _merged_group(self, client: AsyncClient) -> ItemGroup | None:
+        try:
+            group: ItemGroup = await client._core.repeatable(GET_MAP, self._task.queue, self.id)
+        except RefusedError as error:
+            if error.code not in ("ITEM_GROUP_NOT_FOUND", "ITEM_NOT_FOUND"):
+                raise
+            return None
+        return group if "merge" in group and group["merge"]["item"] == self.id else None
+
+    async def _retry(self, client: AsyncClient) -> None:
+        await self._check(client)
+        if (group := await self._merged_group(client)) and group["state"] != "done":
+            await either(client.item_group(group["key_values"]).retry())
+            return
+        query: Query = {"ids": [self.id]}
+        if not (await either(client.queue(self._task.queue).dead_letters.redrive(query=query)))["items"]:
+            state = (await self._status(client)).state
+            raise WillowError(f"the job {self.id} is {state}, and only a dead letter can be retried; enqueue a new job")
+
+    async def _first_failure(self, client: AsyncClient) -> str | None:
+        """Describes the first dead letter in the map of a merge, if the server still has it."""
+        with contextlib.suppress(WillowError):
+            if (group := await self._merged_group(client)) and group["state"] != "done":
+                page = await either(client.item_group(group["key_values"]).results(result="dead", page_size=1).page())
+                for member in page["items"]:
+                    return f"input {member['index']}: {member.get('reason')}"
+        return None
 
     async def _check(self, client: AsyncClient) -> None:
         if not self._is_checked:
@@ -99,7 +159,7 @@ class Handle(Reference, Generic[R]):
             command = shlex.join(["willow", "why", self._task.queue, self.id])
             raise UnfinishedError(f"{error}; to see why, run: {command}") from error.__cause__
         except NotDoneError as error:
-            if self._merged and error.result == "dead" and (cause := await first_failure(client, self._merged)):
+            if error.result == "dead" and (cause := await self._first_failure(client)):
                 raise NotDoneError(error.item, error.result, f"{error.reason}; {cause}") from None
             raise
         return cast(R, self._task._signature.result.decode(output))
@@ -122,12 +182,12 @@ class Handle(Reference, Generic[R]):
 class MapHandle(Reference, Generic[R]):
     """The enqueued jobs of a map."""
 
-    _partition: KeyValues | None = None
+    _keys: KeyValues | None = None
 
     @property
     def key_values(self) -> KeyValues:
-        """Those of its item group. `app.client.item_group(…)` has the counts, and retries failed jobs."""
-        return {"task": self._task.name, "map": self.id, **(self._partition or {})}
+        """Those of its item group."""
+        return {"task": self._task.name, "map": self.id, **(self._keys or {})}
 
     def result(self, timeout: Duration | None = None) -> list[R]:
         """Waits for all results, in the order of the inputs. It raises as `Handle.result` does."""
@@ -143,23 +203,40 @@ class MapHandle(Reference, Generic[R]):
     async def acancel(self) -> None:
         await self._client(blocking=False).item_group(self.key_values).cancel()
 
+    def progress(self) -> Progress:
+        return progress_of(run(either(self._client(blocking=True).item_group(self.key_values).get())))
+
+    async def aprogress(self) -> Progress:
+        return progress_of(await self._client(blocking=False).item_group(self.key_values).get())
+
+    def retry(self) -> None:
+        """Runs its failed and cancelled jobs again."""
+        run(either(self._client(blocking=True).item_group(self.key_values).retry()))
+
+    async def aretry(self) -> None:
+        await self._client(blocking=False).item_group(self.key_values).retry()
+
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> list[R]:
-        await either(client.item_group(self.key_values).wait(to_timeout(timeout)))
-        return [self._task._signature.result.decode(output) for output in await outputs(client, self.key_values)]
+        group = await either(client.item_group(self.key_values).wait(to_timeout(timeout)))
+        return [self._task._signature.result.decode(output) for output in await outputs(client, group)]
+
+
+def progress_of(group: ItemGroup) -> Progress:
+    return Progress(group["total"], group["done"], group["failed"], group["cancelled"], group["pending"])
 
 
 async def check_task(client: AsyncClient, task: Task[..., Any], id: str) -> None:
     """Refuses the job of another task."""
-    name = task.name.replace("\\", "\\\\").replace('"', '\\"')
+    names = ", ".join('"' + name.replace("\\", "\\\\").replace('"', '\\"') + '"' for name in task._names)
     try:
-        await client._core.repeatable(GET_RESULT, task.queue, id, query=f'task = "{name}"')
+        await client._core.repeatable(GET_RESULT, task.queue, id, query=f"task in [{names}]")
         return
     except RefusedError as error:
-        # An older server has no `query`, and an identity that cancels jobs may be unable to read results.
-        if error.code not in ("INVALID_PARAMETER", "FORBIDDEN"):
+        # An identity that cancels jobs may be unable to read results.
+        if error.code != "FORBIDDEN":
             raise
     key_values = await key_values_of(client, task.queue, id)
-    if key_values is not None and key_values.get("task") != task.name:
+    if key_values is not None and key_values.get("task") not in task._names:
         raise RefusedError(
             {
                 "code": "ITEM_NOT_FOUND",
@@ -183,18 +260,11 @@ async def key_values_of(client: AsyncClient, queue: str, id: str) -> KeyValues |
     return None
 
 
-async def first_failure(client: AsyncClient, group: KeyValues) -> str | None:
-    """Describes the first dead letter of a map, if the server still has it."""
-    with contextlib.suppress(WillowError):
-        page = await either(client.item_group(group).results(result="dead", page_size=1).page())
-        for member in page["items"]:
-            return f"input {member['index']}: {member.get('reason')}"
-    return None
-
-
-async def outputs(client: AsyncClient, group: KeyValues) -> list[object]:
+async def outputs(client: AsyncClient, group: ItemGroup) -> list[object]:
     """Returns the outputs of a group that has ended, or raises for the first that is missing."""
-    members = [member async for member in client.item_group(group).results(page_size=PAGE_SIZE)._all()]
+    is_partial = group["on_failure"] == "continue" and group["state"] == "done"
+    results = client.item_group(group["key_values"]).results(result="done" if is_partial else None, page_size=PAGE_SIZE)
+    members = [member async for member in results._all()]
     for member in members:
         if member.get("result") != "done":
             raise NotDoneError(member["item"], member.get("result", "dead"), member.get("reason", ""))

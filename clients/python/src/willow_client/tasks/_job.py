@@ -2,20 +2,23 @@
 
 from __future__ import annotations
 
+import contextlib
 import logging
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import dataclass, field
 from datetime import timedelta
 from typing import Any, NoReturn
 
+from .._calls.core import log
 from .._explain import pairs
 from .._leases.usage import with_usage
 from .._workers.item import MAX_CHECKPOINT
-from .._workers.outcomes import Retry, Snooze
+from .._workers.outcomes import OUTCOMES, GiveUp, Retry, Snooze, unwrapped
 from .._workers.outputs import as_output
 from ..types import KeyValues
 from ._durations import Duration, to_seconds
+from ._failure import Failure
 
 CURRENT: ContextVar[Job | None] = ContextVar("willow_job", default=None)
 
@@ -31,9 +34,30 @@ class Attempt:
     number: int = 1
     checkpoint: Any = None
     traceparent: str | None = None
+    priority: int = 0
+    age_ms: int = 0
+    is_last: bool = False
     data: Any = None
-    is_merge: bool = False
-    """Whether `data` has the outputs of a map."""
+    fields: Sequence[str] | None = None
+    """The fields that the producer has passed, if it says so."""
+    other_fields: Sequence[str] = ()
+    """The fields that only other versions of the task know."""
+    outputs: list[object] | None = None
+    """The results of the map, if this is its merge."""
+    failure: Failure | None = None
+    outcome: Exception | None = None
+    """How the attempt ends, if it has no input to run with."""
+
+
+class Decline(Exception):
+    """This worker cannot read the input, but one of another version may. `schema` is set if the input is invalid."""
+
+    def __init__(self, reason: str, schema: str | None) -> None:
+        super().__init__(reason, schema)
+        self.reason, self.schema = reason, schema
+
+    def __str__(self) -> str:
+        return self.reason
 
 
 class Job:
@@ -43,12 +67,16 @@ class Job:
         self._attempt = attempt
         self._units: list[str] | None = None
         """The units of the task's cost functions, once the task is known."""
+        self._outcome: Exception | None = None
+        """What `snooze`, `retry` or `give_up` has raised last."""
         self.id = attempt.id
         self.task = attempt.task
         self.queue = attempt.queue
         self.keys = attempt.keys
         self.attempt = attempt.number
         """Counts from 1."""
+        self.is_last_attempt = attempt.is_last
+        """Whether the job becomes a dead letter if this attempt fails."""
         self.checkpoint: Any = attempt.checkpoint
         """The JSON value that this attempt or an earlier one has saved last, or `None`."""
         self.arguments: Mapping[str, Any] = {}
@@ -95,11 +123,34 @@ class Job:
         """Ends this attempt without counting it, and runs the job again later. With `pause`, such as `"tenant"`, all
         jobs of the queue with the same value of that key wait as long.
         """
-        raise Snooze(to_seconds(duration, "duration"), pause_key=pause)
+        self._end(Snooze(to_seconds(duration, "duration"), pause_key=pause))
 
     def retry(self, delay: Duration, reason: str = "") -> NoReturn:
         """Fails this attempt, with a delay instead of the backoff."""
-        raise Retry(to_seconds(delay, "delay"), reason)
+        self._end(Retry(to_seconds(delay, "delay"), reason))
+
+    def give_up(self, reason: str) -> NoReturn:
+        """Makes the job a dead letter at once. Unlike `raise GiveUp(…)`, this holds even if the task catches it."""
+        self._end(GiveUp(reason))
+
+    def _end(self, outcome: Exception) -> NoReturn:
+        self._outcome = outcome
+        raise outcome
+
+    @contextlib.contextmanager
+    def _keeping_outcome(self) -> Iterator[None]:
+        """Raises the outcome that the block has chosen, even if it has caught or wrapped that."""
+        try:
+            yield
+        except Exception as error:
+            found = unwrapped(error)
+            if self._outcome and not isinstance(found, OUTCOMES):
+                log.warning("%r decides the outcome, although another error followed", self._outcome, exc_info=error)
+            if (outcome := self._outcome or found) is error:
+                raise
+            raise outcome from None
+        if self._outcome:
+            raise self._outcome
 
     def save_checkpoint(self, state: object) -> None:
         """Durably saves up to 64 KiB of JSON, which the next attempt finds in `checkpoint`."""

@@ -12,8 +12,9 @@ import os
 import queue
 import signal
 import sys
-from collections.abc import Callable
-from typing import Any, Self
+import threading
+from collections.abc import Callable, Sequence
+from typing import Any, NamedTuple, Self
 
 from .._calls.core import log
 from .._leases.within import within_text
@@ -35,20 +36,37 @@ EXIT_TIMEOUT = 10.0
 """How long an idle child may take for its exit handlers, in seconds."""
 
 
+class Bounds(NamedTuple):
+    """A process is replaced after the job with which it reaches one of these."""
+
+    max_jobs: int | None
+    max_bytes: int | None
+
+
 class Process:
     """The parent's side of one child."""
 
-    def __init__(self, load: Callable[[], App]) -> None:
+    def __init__(self, load: Callable[[], App], bounds: Bounds) -> None:
         context = multiprocessing.get_context("spawn")
         self.pipe, theirs = context.Pipe()
-        self._process = context.Process(target=_child.serve, args=(load, theirs), name="willow task")
+        arguments = (load, theirs, bounds.max_bytes is not None)
+        self._process = context.Process(target=_child.serve, args=arguments, name="willow task")
         self._process.start()
         theirs.close()
         self._is_killed = False
+        self._bounds, self._jobs, self._bytes = bounds, 0, 0
 
     @property
     def is_alive(self) -> bool:
         return not self._is_killed and self._process.is_alive()
+
+    def why_recycle(self) -> str | None:
+        max_jobs, max_bytes = self._bounds
+        if max_jobs and self._jobs >= max_jobs:
+            return f"the process {self._process.pid} has run {self._jobs} jobs"
+        if max_bytes and self._bytes >= max_bytes:
+            return f"the process {self._process.pid} uses {self._bytes / 2**20:.0f} MiB"
+        return None
 
     def wait_until_ready(self) -> None:
         try:
@@ -56,10 +74,13 @@ class Process:
         except (EOFError, OSError):
             raise WillowError(f"a new process {self._death()} while it imported the tasks; see its output") from None
 
-    def run(self, attempt: Attempt, item: Item[Threads]) -> object:
+    def run(self, attempts: list[Attempt], items: Sequence[Item[Threads]]) -> object:
+        attempt, item = attempts[0], items[0]
+        self._jobs += len(items)
         try:
-            self.pipe.send((attempt, item.time_left, within_text(), SINK.get() is not None))
-            outcome = self._relay(item)
+            timed = [(each, its_item.time_left) for each, its_item in zip(attempts, items, strict=True)]
+            self.pipe.send((timed, within_text(), SINK.get() is not None))
+            outcome, self._bytes = self._relay(items)
         except (EOFError, OSError):
             reason = f"the process of the job {self._death()}"
             raise ProcessFailure(reason, f"{reason}; look for a crash in native code, or a lack of memory") from None
@@ -73,16 +94,18 @@ class Process:
             raise outcome
         return outcome
 
-    def _relay(self, item: Item[Threads]) -> object:
-        """Passes on the reports of the job, and returns its output or error."""
+    def _relay(self, items: Sequence[Item[Threads]]) -> Any:
+        """Passes on the reports of the jobs, and returns the last one."""
         while True:
-            item.check()
+            if all(item.is_lost for item in items):
+                items[0].check()
             if not self.pipe.poll(POLL_PAUSE):
                 # A process that the job has forked may keep the pipe open.
                 if not self.is_alive and not self.pipe.poll():
                     raise EOFError
                 continue
-            kind, value = self.pipe.recv()
+            kind, index, value = self.pipe.recv()
+            item = items[index]
             match kind:
                 case "progress":
                     item.report(value)
@@ -129,8 +152,10 @@ def save_checkpoint(item: Item[Threads], checkpoint: object) -> WillowError | No
 class Pool:
     """One process for each slot. If one cannot be replaced, the pool sets `stopping`, and raises at its exit."""
 
-    def __init__(self, load: Callable[[], App], size: int, stopping: Event) -> None:
-        self._load, self._size, self._stopping = load, size, stopping
+    def __init__(self, load: Callable[[], App], size: int, stopping: Event, bounds: Bounds) -> None:
+        self._load, self._size, self._stopping, self._bounds = load, size, stopping, bounds
+        self._slot = threading.local()
+        """Its `retired` is the process that the thread of a slot must replace."""
         self._all: set[Process] = set()
         self._idle: queue.SimpleQueue[Process] = queue.SimpleQueue()
         self._failure: Exception | None = None
@@ -138,11 +163,19 @@ class Pool:
     def __enter__(self) -> Self:
         with contextlib.ExitStack() as stack:
             stack.push(self)
-            for process in [self._start() for _ in range(self._size)]:
-                process.wait_until_ready()
-                self._idle.put(process)
+            self._add(self._size)
             stack.pop_all()
         return self
+
+    def grow(self, size: int) -> None:
+        if size > self._size:
+            self._add(size - self._size)
+            self._size = size
+
+    def _add(self, count: int) -> None:
+        for process in [self._start() for _ in range(count)]:
+            process.wait_until_ready()
+            self._idle.put(process)
 
     def __exit__(self, error: object, *_: object) -> None:
         self._stopping.set()
@@ -150,31 +183,43 @@ class Pool:
             for process in list(self._all):
                 process.kill()
             return
-        for process in self._all:
+        for process in list(self._all):
             process.pipe.close()
-        for process in self._all:
+        for process in list(self._all):
             process.close()
         if self._failure:
             raise self._failure
 
-    def run(self, attempt: Attempt, item: Item[Any]) -> object:
-        process = self._renewed(self._idle.get())
+    def run(self, attempts: list[Attempt], items: Sequence[Item[Any]]) -> object:
+        """After the settlement, the same thread must call `replace` if `needs_replacement`."""
+        process = self._idle.get()
         try:
             if not process.is_alive:
                 raise Release
-            return process.run(attempt, item)
+            return process.run(attempts, items)
         finally:
-            # Before the slot takes its next job, so that the imports do not count against the timeout of that one.
-            self._idle.put(self._renewed(process))
+            if process.is_alive and not process.why_recycle():
+                self._idle.put(process)
+            else:
+                self._slot.retired = process
+
+    def needs_replacement(self) -> bool:
+        return getattr(self._slot, "retired", None) is not None
+
+    def replace(self) -> None:
+        process, self._slot.retired = self._slot.retired, None
+        if not self._stopping.is_set():
+            if process.is_alive:
+                log.info("recycling: %s", process.why_recycle())
+            process = self._renewed(process)
+        self._idle.put(process)
 
     def _start(self) -> Process:
-        process = Process(self._load)
+        process = Process(self._load, self._bounds)
         self._all.add(process)
         return process
 
     def _renewed(self, process: Process) -> Process:
-        if process.is_alive or self._stopping.is_set():
-            return process
         process.close()
         self._all.discard(process)
         try:

@@ -2,19 +2,22 @@
 
 from __future__ import annotations
 
+import contextlib
 import copy
+import functools
 import uuid
-from collections.abc import Callable, Coroutine, Mapping
-from dataclasses import dataclass
+from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
 from .._calls.core import log
+from .._calls.item_group import chunks
 from .._client import AsyncClient
 from .._explain import pairs
-from ..errors import RefusedError
+from ..errors import RefusedError, refusal
 from ..types import CreateQueueRequest, NewItem
 from . import _tracing
-from ._connection import either
+from ._connection import either, needing_new_server
 
 if TYPE_CHECKING:
     from ._task import Task
@@ -31,9 +34,11 @@ class NewJob:
 
     task: Task[..., Any]
     arguments: Mapping[str, Any]
-    """The validated arguments, by name. A merge has none."""
+    """The validated arguments, by name. Those of a merge lack the results."""
     item: NewItem
     """What the server gets."""
+    _complete: Any = field(default=None, repr=False, compare=False)
+    """The data with its defaults, from which a merge takes its keys."""
 
 
 def prepared(job: NewJob, traceparent: str | None) -> NewJob:
@@ -48,6 +53,14 @@ def prepared(job: NewJob, traceparent: str | None) -> NewJob:
     return job
 
 
+@contextlib.contextmanager
+def unsent(task: Task[..., Any], args: Sequence[object], kwargs: Mapping[str, object]) -> Iterator[NewJob]:
+    """Yields a job as the server must get it. The caller sends it, inside the span of the enqueue."""
+    job = task._new_job(args, kwargs)
+    with _tracing.sending(task.queue, task.name) as traceparent:
+        yield prepared(job, traceparent)
+
+
 async def enqueue(client: AsyncClient, job: NewJob) -> str:
     with _tracing.sending(job.task.queue, job.task.name) as traceparent:
         return await send(client, prepared(job, traceparent))
@@ -59,11 +72,39 @@ async def send(client: AsyncClient, job: NewJob) -> str:
         RECORDERS[-1].append(job)
         return str(uuid.uuid4())
     queue = job.task.queue
-    reply = await in_queue(
-        client, job.task, lambda: client._core.change("POST /v1/queues/{queue}/items", queue, body=job.item)
+    reply = await in_queues(
+        client, [job.task], lambda: client._core.change("POST /v1/queues/{queue}/items", queue, body=job.item)
     )
     warn_of_cost(job, reply)
     return str(reply["item"])
+
+
+async def enqueue_many(client: AsyncClient, task: Task[..., Any], jobs: list[NewJob]) -> list[str]:
+    """Returns the ids of the jobs."""
+    ids: list[str] = []
+    with _tracing.sending(task.queue, task.name) as traceparent:
+        jobs = [prepared(job, traceparent) for job in jobs]
+        if RECORDERS:
+            return [await send(client, job) for job in jobs]
+        for items in chunks(dict(job.item) for job in jobs):
+            start, body = len(ids), {"items": items}
+            call = functools.partial(client._core.change, "POST /v1/queues/{queue}/items/batch", task.queue, body=body)
+            try:
+                results = dict(enumerate((await in_queues(client, [task], call))["results"], start))
+            except BaseException as error:
+                if start:
+                    error.add_note(f"The first {start} inputs are enqueued.")
+                raise
+            if refused := [index for index, result in results.items() if "error" in result]:
+                failure = refusal(results[refused[0]]["error"])
+                failure.add_note(
+                    f"The inputs {refused} are refused. The others before {start + len(items)} are enqueued."
+                )
+                raise failure
+            for index, result in results.items():
+                warn_of_cost(jobs[index], result)
+                ids.append(result["item"])
+    return ids
 
 
 def warn_of_cost(job: NewJob, reply: Mapping[str, Any]) -> None:
@@ -74,13 +115,20 @@ def warn_of_cost(job: NewJob, reply: Mapping[str, Any]) -> None:
         )
 
 
-async def in_queue(client: AsyncClient, task: Task[..., Any], call: Callable[[], Coroutine[Any, Any, T]]) -> T:
-    """Makes a call that needs the queue of a task, and creates that queue if it is missing."""
-    try:
+async def in_queues(client: AsyncClient, tasks: list[Task[..., Any]], call: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    """Makes a call that needs the queues of these tasks, and creates those that are missing."""
+    with needing_new_server():
+        try:
+            return await either(call())
+        except RefusedError as missing:
+            if missing.code != "QUEUE_NOT_FOUND":
+                raise
+        for task in {task.queue: task for task in tasks}.values():
+            await create_queue(client, task)
         return await either(call())
-    except RefusedError as missing:
-        if missing.code != "QUEUE_NOT_FOUND":
-            raise
+
+
+async def create_queue(client: AsyncClient, task: Task[..., Any]) -> None:
     request: CreateQueueRequest = {"name": task.queue}
     if task.app._keep_results_ms is not None:
         request["keep_results_ms"] = task.app._keep_results_ms
@@ -89,6 +137,5 @@ async def in_queue(client: AsyncClient, task: Task[..., Any], call: Callable[[],
         log.info("created the queue %s", task.queue)
     except RefusedError as error:
         if error.code != "ALREADY_EXISTS":
-            error.add_note(f"The queue {task.queue} is missing. Create it with: willow queue create {task.queue}")
+            error.add_note(f"If the queue {task.queue} is missing, create it with: willow queue create {task.queue}")
             raise
-    return await either(call())

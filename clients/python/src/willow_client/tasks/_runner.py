@@ -8,27 +8,26 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import contextvars
-from collections.abc import Callable, Coroutine, Iterator
-from concurrent.futures import ThreadPoolExecutor
-from typing import TYPE_CHECKING, Any, TypeVar
+from collections.abc import AsyncIterator, Callable, Coroutine
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from .._calls.core import log
 from .._client import GRACE, AsyncClient, dequeue_request
-from .._leases.within import within
+from .._names import process
 from .._transport.event import Event
 from .._transport.runtime import run
-from .._workers.item import Item
 from .._workers.logs import checked
 from .._workers.signals import WORKERS
 from .._workers.worker import MAX_PAUSE, run_together
-from ..errors import WillowError
+from ..errors import RefusedError, WillowError
 from ..types import Query
-from ._delivery import ItemJob, JobWorker, attempt_of
+from ._declaration import declaration_of
+from ._delivery import JobWorker
+from ._dispatcher import Dispatcher
 from ._durations import to_seconds
-from ._execution import check_runnable, execute
+from ._execution import check_runnable
 from ._limits import count, names
-from ._reconcile import reconcile
+from ._registration import UNREGISTER_TIMEOUT, Registration
 from ._settings import WorkerOptions, check_names
 
 if TYPE_CHECKING:
@@ -40,27 +39,47 @@ T = TypeVar("T")
 
 CONCURRENCY = 8
 
+ROUTE_PAUSE = 0.5
+"""How often a worker looks whether its registration has brought other names and queues, in seconds."""
+
+
+class Group(NamedTuple):
+    queue: str
+    fair: str | None
+    batch: str | None
+    """The name of a batch task, which has a group of its own."""
+
 
 class Runner:
-    def __init__(self, app: App, options: WorkerOptions) -> None:
+    def __init__(self, app: App, options: WorkerOptions, *, with_schedules: bool = True) -> None:
         check_names(options, WorkerOptions)
-        self._app, self._options = app, options
+        self._app, self._options, self._name = app, options, options.get("name") or process()
         self._concurrency = count(options.get("concurrency", CONCURRENCY), "concurrency", minimum=1)
-        self._grace = to_seconds(options["grace"], "grace") if "grace" in options else GRACE
+        self.grace = to_seconds(options["grace"], "grace") if "grace" in options else GRACE
         self._until_empty = options.get("until_empty", False)
         self._keep_logs = checked(options.get("keep_logs", "failed"))
         self.stopping = Event()
         self.pool: Pool | None = None
         """If it is set, jobs run in its processes."""
         self.tasks = select(app, options)
-        self.groups: dict[tuple[str, str | None], list[str]] = {}
-        """The names of the tasks, by queue and fairness key."""
         for task in self.tasks:
             check_runnable(task)
-            self.groups.setdefault((task.queue, task._settings.get("fair")), []).append(task.name)
-        self.slots = self._concurrency * len(self.groups)
-        self._checked = {task.name for task in self.tasks if task._limits}
-        """The tasks whose jobs can escape a limit, until the first warning."""
+        declaration = declaration_of(app)
+        if not with_schedules:
+            declaration.pop("schedules", None)
+        self._registration = Registration(app, self.tasks, self._name, declaration)
+        self._own_groups = set(self.groups())
+        self.slots = self._registration.slots = self._concurrency * len(self._own_groups)
+        self._workers: dict[Group, JobWorker] = {}
+        self.failure: Exception | None = None
+
+    def groups(self) -> dict[Group, list[str]]:
+        """Returns the values of the key `task` that each group dequeues."""
+        groups: dict[Group, list[str]] = {}
+        for (queue, name), task in self._registration.routes.items():
+            group = Group(queue, task._settings.get("fair"), task.name if task._batch else None)
+            groups.setdefault(group, []).append(name)
+        return groups
 
     def stop(self) -> None:
         self.stopping.set()
@@ -87,94 +106,118 @@ class Runner:
         self._app._runners.add(self)
         try:
             with WORKERS.ending(self.stop) if self._options.get("signals", True) else contextlib.nullcontext():
-                if not await self._set_up(client):
-                    return
-                for (queue, fair), tasks in self.groups.items():
-                    slots = f"{self._concurrency} {'processes' if self.pool else 'slots'}"
-                    order = f", fair by {fair}" if fair else ""
-                    log.info("ready: queue %s, %s%s: %s", queue, slots, order, ", ".join(tasks))
-                await self.work(client)
+                async with self.registered(client):
+                    if self.stopping.is_set():
+                        return
+                    for (queue, fair, _), tasks in self.groups().items():
+                        slots = f"{self._concurrency} {'processes' if self.pool else 'slots'}"
+                        order = f", fair by {fair}" if fair else ""
+                        log.info("ready: queue %s, %s%s: %s", queue, slots, order, ", ".join(tasks))
+                    await self.work(client)
         finally:
             self._app._runners.discard(self)
 
-    async def _set_up(self, client: AsyncClient) -> bool:
-        """Waits for a server. Returns false if the worker was stopped first."""
+    @contextlib.asynccontextmanager
+    async def registered(self, client: AsyncClient) -> AsyncIterator[None]:
+        """Waits for a server, unless the worker is stopped first."""
         pause = 0.1
         while not self.stopping.is_set():
             try:
-                await reconcile(client, self.tasks, with_schedules=True)
-                return True
+                await self._registration.start(client._core)
+                break
             except WillowError as error:
                 if self._until_empty or not error.is_retryable:
                     raise
                 log.warning("the worker cannot start; retrying: %s", error)
             await client._core.runtime.wait(self.stopping, pause)
             pause = min(2 * pause, MAX_PAUSE)
-        return False
+        try:
+            yield
+        except (KeyboardInterrupt, GeneratorExit):
+            # A second signal ends the worker at once.
+            self._registration.stop_renewing()
+            raise
+        except BaseException:
+            await self._registration.end(client._core)
+            raise
+        await self._registration.end(client._core)
 
     async def work(self, client: AsyncClient) -> None:
-        prefetch, workers = self._options.get("prefetch", 0), []
-        with self._handler(client) as handle:
-            for (queue, fair), tasks in self.groups.items():
-                request = dequeue_request(query_of(tasks), None, {"fair": fair} if fair else None, None, None)
-                workers.append(
-                    JobWorker(
-                        client._core, queue, handle, self._concurrency, prefetch, self._grace, request, self._keep_logs
-                    )
-                )
-            stop = client.workers(*workers).stop
-            with self.stopping.waking(stop):
-                if not self.stopping.is_set():
-                    await run_together(workers, self.stop, False, self._until_empty)
+        self._workers = {}
+        with Dispatcher(client, self._registration, self.pool) as dispatcher:
+            if self._until_empty:
+                await self._run(client, self._add_workers(client, dispatcher, list(self.groups())), self.stop)
+            else:
+                await self._follow_routes(client, dispatcher)
+        if self.failure:
+            raise self.failure
 
-    def _warn_of_escape(self, item: Item[Any]) -> None:
-        """A job of an older producer, or from the command line, may lack what a limit counts."""
-        name = str(item.key_values["task"])
-        if name not in self._checked:
-            return
-        for limit in self._app.tasks[name]._limits:
-            missing = [f"key {key}" for key in limit._per if key not in item.key_values]
-            if limit._unit and limit._unit not in item.delivery.get("costs", {}):
-                missing.append(f"cost in {limit._unit}")
-            if missing:
-                self._checked.discard(name)
-                item._warn("the job %s escapes a limit (%s): it has no %s; update its producer", " or ".join(missing))
-
-    @contextlib.contextmanager
-    def _handler(self, client: AsyncClient) -> Iterator[Callable[[Item[Any]], object]]:
-        tasks, threads = self._app.tasks, ThreadPoolExecutor(self.slots, "willow task")
-
-        def in_slot(item: Item[Any]) -> object:
-            self._warn_of_escape(item)
-            attempt = run(attempt_of(client, item))
-            if self.pool:
-                return self.pool.run(attempt, item)
-            return run(execute(tasks[attempt.task], ItemJob(attempt, item, None)))
-
-        def in_thread(job: ItemJob, item: Item[Any]) -> object:
-            with within(item):
-                return run(execute(tasks[job.task], job))
-
-        async def in_loop(item: Item[Any]) -> object:
-            self._warn_of_escape(item)
-            loop = asyncio.get_running_loop()
-            job = ItemJob(await attempt_of(client, item), item, loop)
-            if tasks[job.task]._is_async:
-                return await execute(tasks[job.task], job)
-            thread = loop.run_in_executor(threads, contextvars.copy_context().run, in_thread, job, item)
-            while not thread.done():
-                try:
-                    await asyncio.wait([thread])
-                except asyncio.CancelledError:
-                    # A thread cannot be interrupted, so it keeps its slot until it ends.
-                    if not item.is_lost:
-                        raise
-            return thread.result()
-
+    async def _follow_routes(self, client: AsyncClient, dispatcher: Dispatcher) -> None:
+        """Runs a worker for each group, also for those that appear later."""
+        runtime = client._core.runtime
         try:
-            yield in_loop if isinstance(client, AsyncClient) else in_slot
-        finally:
-            threads.shutdown(wait=False)
+            while not self.stopping.is_set():
+                groups = self.groups()
+                if new := [group for group in groups if group not in self._workers]:
+                    workers = zip(new, self._add_workers(client, dispatcher, new), strict=True)
+                    works = [self._run_group(client, group, worker) for group, worker in workers]
+                    return await runtime.all([*works, self._follow_routes(client, dispatcher)], self.stop)
+                for group, worker in self._workers.items():
+                    worker.change_query(query_of(groups[group]))
+                await runtime.wait(self.stopping, ROUTE_PAUSE)
+        except Exception as error:
+            self._fail(error)
+
+    async def _run_group(self, client: AsyncClient, group: Group, worker: JobWorker) -> None:
+        try:
+            await self._run(client, [worker], self.stop if group in self._own_groups else worker.stop)
+        except Exception as error:
+            if group in self._own_groups or not isinstance(error, RefusedError):
+                self._fail(error)
+            else:
+                # An operator may delete the queue of another version once it is empty.
+                log.warning("the worker no longer takes the jobs of other versions from %s: %s", group.queue, error)
+
+    async def _run(self, client: AsyncClient, workers: list[JobWorker], stop: Callable[[], None]) -> None:
+        with self.stopping.waking(client.workers(*workers).stop):
+            if not self.stopping.is_set():
+                await run_together(workers, stop, False, self._until_empty)
+
+    def _fail(self, error: Exception) -> None:
+        self.failure = self.failure or error
+        self.stop()
+
+    def _add_workers(self, client: AsyncClient, dispatcher: Dispatcher, groups: list[Group]) -> list[JobWorker]:
+        tasks = self.groups()
+        for group in groups:
+            order: Any = {"fair": group.fair} if group.fair else None
+            request = dequeue_request(query_of(tasks[group]), None, order, None, self._name)
+            request["version"] = self._registration.version
+            batch = self._app.tasks[group.batch]._batch if group.batch else None
+            prefetch = 0 if batch else self._options.get("prefetch", 0)
+            function, request = dispatcher.function(), request | (batch or {})
+            worker = JobWorker(
+                client._core, group.queue, function, self._concurrency, prefetch, self.grace, request, self._keep_logs
+            )
+            worker.pool, self._workers[group] = self.pool, worker
+        self.slots = self._registration.slots = self._concurrency * len(self._workers)
+        if self.pool:
+            self.pool.grow(self.slots)
+        return [self._workers[group] for group in groups]
+
+    @property
+    def has_abandoned_work(self) -> bool:
+        return any(worker.current and worker.current.has_abandoned_work for worker in list(self._workers.values()))
+
+    def abandon(self) -> None:
+        """Releases the jobs and unregisters, from another thread, if the worker cannot do that itself."""
+        core = self._app.client._core.untraced().changed(timeout=UNREGISTER_TIMEOUT)
+        for worker in list(self._workers.values()):
+            if worker.current:
+                # Otherwise, an idle slot would get the released job.
+                run(worker.current.cancel_dequeues(core))
+                run(worker.current.release_running(core))
+        run(self._registration.end(core))
 
 
 def query_of(tasks: list[str]) -> Query:

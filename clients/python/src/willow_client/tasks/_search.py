@@ -19,14 +19,15 @@ class JobFilter(TypedDict, total=False):
     """The latest enqueue."""
 
 
-def query_for(task: str, wanted: JobFilter) -> Query:
+def query_for(names: Sequence[str], wanted: JobFilter) -> Query:
     check_names(wanted, JobFilter)
     where: dict[str, Any] = {}
-    for key, value in {**wanted.get("keys", {}), "task": task}.items():
+    for key, value in wanted.get("keys", {}).items():
         # Without the condition, the caller would get the jobs of all tenants.
         if value is None:
             raise ValueError(f"the key {key!r} is None; give a value, or leave it out")
         where[key] = {"eq": value}
+    where["task"] = {"in": list(names)}
     if state := wanted.get("state"):
         where["_willow_state"] = {"in": [state] if isinstance(state, str) else list(state)}
     bounds = [("lte", wanted.get("since"), "since"), ("gte", wanted.get("until"), "until")]

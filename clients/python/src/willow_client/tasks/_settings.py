@@ -1,13 +1,17 @@
 """The settings of tasks, jobs and workers."""
 
+import contextlib
 from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any, Literal, TypeAlias, TypedDict
+from typing import TYPE_CHECKING, Any, Literal, TypeAlias, TypedDict
 
 from .._workers.logs import KeepLogs
 from ._durations import Duration, to_ms
 from ._job import Job
 from ._limits import Limit, count
+
+if TYPE_CHECKING:
+    from ._task import Task
 
 Middleware: TypeAlias = Callable[[Job], Iterator[None]] | Callable[[Job], AsyncIterator[None]]
 
@@ -31,11 +35,17 @@ class CommonSettings(TypedDict, total=False):
     """A job that still waits this long after its enqueue becomes a dead letter."""
     priority: int
     """Jobs with a larger priority go first."""
+    on_failure: "Task[..., Any] | str"
+    """The task that gets a `Failure` when a job becomes a dead letter. A name is that of a task in the same queue."""
 
 
 class TaskSettings(CommonSettings, total=False):
     name: str
     """The default is the name of the function."""
+    aliases: str | Sequence[str]
+    """Its earlier names. Workers also run the jobs that have these."""
+    ignore_fields: str | Sequence[str]
+    """Removed fields that waiting jobs may still pass, as paths such as `page.lang`. Workers drop them."""
     queue: str
     keys: str | Sequence[str]
     """The fields of the input that become key values. Those of `fair` and `per` are added."""
@@ -46,6 +56,8 @@ class TaskSettings(CommonSettings, total=False):
     """A cron expression."""
     time_zone: str
     """The IANA time zone of the schedule. The default is UTC."""
+    if_overlapping: Literal["enqueue", "skip"]
+    """Whether the schedule enqueues a job while its previous one waits or runs. The default is `"enqueue"`."""
     middleware: Sequence[Middleware]
     """Runs inside the middleware of the app."""
     remote: bool
@@ -61,6 +73,8 @@ class JobOptions(CommonSettings, total=False):
 
 
 class WorkerOptions(TypedDict, total=False):
+    name: str
+    """Identifies the worker for operators. By default, it names this process, such as ann@build-7:4711."""
     concurrency: int
     """The slots for each combination of queue and fairness key. The default is 8."""
     prefetch: int
@@ -81,6 +95,15 @@ class WorkerOptions(TypedDict, total=False):
 DURATIONS = {"timeout": "max_runtime_ms", "lease": "lease_ms", "expires": "expires_in_ms", "delay": "delay_ms"}
 BACKOFF = {"backoff": "initial_ms", "max_backoff": "max_ms"}
 
+DECLARED = {
+    "max_attempts": {"retries"},
+    "backoff": {"backoff", "max_backoff"},
+    "lease_ms": {"lease"},
+    "max_runtime_ms": {"timeout"},
+    "on_failure": {"on_failure"},
+}
+"""The fields that a job takes from the current declaration of its task, and the options that override them."""
+
 
 def check_names(given: Mapping[str, object], kind: type) -> None:
     if unknown := sorted(given.keys() - kind.__annotations__.keys()):
@@ -98,6 +121,8 @@ def item_fields(settings: Mapping[str, Any]) -> dict[str, Any]:
     if "retries" in settings:
         retries = settings["retries"]
         fields["max_attempts"] = retries if retries == "unlimited" else count(retries, "retries") + 1
+    if handler := settings.get("on_failure"):
+        fields["on_failure"] = failure_handler(handler)
     if "at" in settings:
         at = settings["at"]
         if not isinstance(at, datetime) or at.utcoffset() is None:
@@ -106,6 +131,18 @@ def item_fields(settings: Mapping[str, Any]) -> dict[str, Any]:
             raise ValueError("give either delay= or at=, not both")
         fields["due_at"] = at.isoformat()
     return fields
+
+
+def failure_handler(handler: Any) -> dict[str, str]:
+    if isinstance(handler, str):
+        return {"task": handler}
+    if not hasattr(type(handler), "_signature"):
+        raise TypeError(f"on_failure={handler!r} is not a task; declare it with @app.task, or give its name")
+    # A type that is defined further down in the module is resolved on first use.
+    with contextlib.suppress(NameError):
+        if not handler._signature.is_handler:
+            raise TypeError(f"the failure handler {handler.name} must take one argument, `failure: Failure`")
+    return {"task": handler.name, "queue": handler.queue}
 
 
 def completed(backoff: dict[str, int]) -> dict[str, int]:

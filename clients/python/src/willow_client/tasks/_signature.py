@@ -1,92 +1,209 @@
 """Maps the parameters and the return type of a function to the wire format."""
 
 import dataclasses
+import functools
 import inspect
-from collections.abc import Callable, Mapping, Sequence
-from typing import Annotated, Any, NotRequired, cast, get_args, get_origin, get_type_hints
+import types
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import Annotated, Any, NamedTuple, NotRequired, Union, cast, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel, RootModel
 from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
-from ._job import Job
+from ._failure import Failure
+from ._fields import Fields, has_path, without
+from ._job import Attempt, Job
 
 Arguments = inspect.BoundArguments
 
 
+class UnknownFieldError(Exception):
+    """Another version of the task has passed a field that this one would drop."""
+
+
+class Encoded(NamedTuple):
+    data: Any
+    """What is sent: the arguments that the caller has passed."""
+    fields: list[str] | None
+    complete: Any
+    """The data with the defaults of keys and of models."""
+    arguments: Arguments
+    """As the worker will see them."""
+
+
 class Signature:
-    def __init__(self, task: str, function: Callable[..., object]) -> None:
+    """That of a batch task describes one of its jobs."""
+
+    def __init__(
+        self, task: str, function: Callable[..., object], ignored: Sequence[str] = (), *, is_batch: bool = False
+    ) -> None:
         self._task = task
         hints = get_type_hints(function, include_extras=True)
         parameters = list(inspect.signature(function).parameters.values())
-        self.takes_job = bool(parameters) and hints.get(parameters[0].name) is Job
+        first = hints.get(parameters[0].name) if parameters else None
+        self.takes_job = (element(first) if is_batch else first) is Job
         parameters = parameters[self.takes_job :]
-        fields: dict[str, Any] = {}
+        if is_batch:
+            hints = hints_of_one_job(task, parameters, hints)
+        self._hints: dict[str, Any] = {}
         for parameter in parameters:
             hint = hints.get(parameter.name, Any)
             if parameter.kind in (parameter.VAR_POSITIONAL, parameter.VAR_KEYWORD):
                 raise TypeError(f"the task {task} cannot take {parameter}; name each parameter, or take a list or dict")
             if hint is Job:
                 raise TypeError(f"the task {task} must take `{parameter.name}: Job` as its first parameter")
-            fields[parameter.name] = hint if parameter.default is parameter.empty else NotRequired[hint]
+            self._hints[parameter.name] = hint if parameter.default is parameter.empty else NotRequired[hint]
         self._signature = inspect.Signature(parameters)
-        self.names = list(fields)
-        self._is_record = len(fields) == 1 and is_record(hints.get(self.names[0]))
+        self.names = list(self._hints)
+        first = hints.get(self.names[0], Any) if self.names else None
+        self.is_handler = first is Failure and len(self.names) == 1
+        self._is_whole = is_batch or (len(self.names) == 1 and is_record(first))
         """Whether the only argument is the whole input."""
-        whole = hints[self.names[0]] if self._is_record else cast(Any, TypedDict)("Arguments", fields)
-        is_extended = len(fields) > 1 and all(other.default is not other.empty for other in parameters[1:])
-        self._former_fields = field_names(hints.get(self.names[0])) if is_extended else set()
+        is_extended = len(self.names) > 1 and all(other.default is not other.empty for other in parameters[1:])
+        self._former_fields = field_names(first) if is_extended else set()
         """The fields of the input before the task got optional parameters after its model."""
-        self._is_root = isinstance(whole, type) and issubclass(whole, RootModel)
+        is_root_model = isinstance(first, type) and issubclass(first, RootModel)
+        self._is_root = self._is_whole and (is_root_model or not is_record(first))
         """Whether null is a value, instead of an input without fields."""
-        self._input = Codec(whole, f"input of the task {task}", InvalidInputError)
+        self._input = self._codec(first if self._is_whole else cast(Any, TypedDict)("Arguments", self._hints))
         self.result = Codec(hints.get("return", Any), f"result of the task {task}", InvalidResultError)
+        self.fields = Fields(self._input.shape, ignored)
+        if read := set(ignored).intersection(self.fields.own):
+            raise ValueError(f"the task {task} has the field {min(read)!r}; remove it from ignore_fields")
 
-    def encode(self, args: Sequence[object], kwargs: Mapping[str, object]) -> tuple[Any, Arguments]:
-        """Returns the data of the item, and the arguments as the worker will see them."""
+    def _codec(self, annotation: Any) -> Codec:
+        return Codec(annotation, f"input of the task {self._task}", InvalidInputError)
+
+    @functools.cached_property
+    def schema(self) -> str:
+        return f"py:{self._input.fingerprint}"
+
+    def encode(self, args: Sequence[object], kwargs: Mapping[str, object], keys: Iterable[str] = ()) -> Encoded:
+        bound = self._bound(args, kwargs)
+        if self._is_whole:
+            bound.apply_defaults()
+            return self._encode(self._input, bound.arguments[self.names[0]], {})
+        return self._encode(self._input, bound.arguments, self._defaults(keys, bound))
+
+    def encode_merge(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
+        """Encodes the arguments of a merge that follow the results."""
+        if not self.names:
+            raise self._invalid("a merge gets the list of results as its first argument; add that parameter")
+        further = dict(self._bound(([], *args), kwargs).arguments)
+        del further[self.names[0]]
+        return self._encode(self._further, further, {}) if further else Encoded(None, [], {}, self._bind({}, False))
+
+    @functools.cached_property
+    def _further(self) -> Codec:
+        return self._codec(cast(Any, TypedDict)("Arguments", {name: self._hints[name] for name in self.names[1:]}))
+
+    def _bound(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Arguments:
         try:
-            bound = self._signature.bind(*args, **kwargs)
+            return self._signature.bind(*args, **kwargs)
         except TypeError as error:
             raise self._invalid(str(error)) from None
-        bound.apply_defaults()
-        data, value = self._input.encode(bound.arguments[self.names[0]] if self._is_record else bound.arguments)
-        return data, self._bind(value)
 
-    def decode(self, data: object) -> Arguments:
-        if self._is_first_argument(data):
+    def _defaults(self, keys: Iterable[str], bound: Arguments) -> dict[str, object]:
+        parameters = self._signature.parameters
+        return {key: parameters[key].default for key in keys if key in parameters and key not in bound.arguments}
+
+    def _encode(self, codec: Codec, value: Any, defaults: dict[str, object]) -> Encoded:
+        encoded = codec.encode_input(value)
+        complete = codec.encode(value | defaults)[0] if defaults else encoded.complete
+        fields = None if self.is_handler else self.fields.passed(encoded.passed)
+        return Encoded(encoded.sent, fields, complete, self._bind(encoded.received, self._is_whole))
+
+    def receive(self, attempt: Attempt) -> Arguments:
+        """Decodes the input of a job, which another version of the task may have enqueued."""
+        if self.is_handler and attempt.failure:
+            return self._bind(attempt.failure, True)
+        data, listed = attempt.data, attempt.fields
+        is_merge = attempt.outputs is not None
+        prefix = f"{self.names[0]}." if not is_merge and self._is_first_argument(data) else ""
+        passed = [path for path in attempt.other_fields if has_path(data, path)] if listed is None else listed
+        # A path with a suffix says something to the server only.
+        passed = [path for path in passed if "#" not in path]
+        for path in passed:
+            if not self.fields.knows(prefix + path):
+                raise UnknownFieldError(f"it does not know the field `{path}`")
+        if is_merge:
+            data = self._merge_input(attempt.outputs, data)
+        elif prefix:
             data = {self.names[0]: data}
-        if not self._is_record and isinstance(data, dict) and (unknown := data.keys() - self.names):
-            raise self._invalid(
-                f"it has no parameter {', '.join(sorted(unknown))}; "
-                "deploy new parameters to workers first, and keep old ones while jobs use them"
-            )
-        return self._bind(self._input.decode({} if data is None and not self._is_root else data))
+        return self._decode(data, None if listed is None else [prefix + path for path in passed])
+
+    def _merge_input(self, outputs: object, further: object) -> object:
+        if not self.names:
+            raise self._invalid("a merge gets the list of results as its first argument; add that parameter")
+        return outputs if self._is_whole else {**(further if isinstance(further, dict) else {}), self.names[0]: outputs}
+
+    def _decode(self, data: object, listed: list[str] | None) -> Arguments:
+        """With the list of the fields that were passed, whatever else the data has is only a default of its sender."""
+        fields = self.fields
+        if listed is None and not self._is_whole and isinstance(data, dict):
+            if unknown := sorted(name for name in data.keys() - self.names if not fields.ignores(name)):
+                raise self._invalid(
+                    f"it has no parameter {', '.join(unknown)}; if that was removed, name it in ignore_fields="
+                )
+
+        def is_dropped(path: str, value: object) -> bool:
+            if listed is None or fields.ignores(path):
+                return fields.ignores(path)
+            return not fields.knows(path) or (value is None and path in fields.own and path not in listed)
+
+        data = {} if data is None and not self._is_root else data
+        try:
+            value = self._input.decode(data)
+        except InvalidInputError:
+            if (stripped := without(data, is_dropped)) == data:
+                raise
+            value = self._input.decode(stripped)
+        return self._bind(value, self._is_whole)
 
     def _is_first_argument(self, data: object) -> bool:
-        if isinstance(data, dict):
-            return not self._former_fields.isdisjoint(data.keys() - self.names) and self.names[0] not in data
-        # In other languages, the input of a task can be a bare list or scalar.
-        return data is not None and len(self.names) == 1 and not self._is_record
+        if not isinstance(data, dict):
+            # In other languages, the input of a task can be a bare list or scalar.
+            return data is not None and len(self.names) == 1 and not self._is_whole
+        if not self._former_fields or self.names[0] in data:
+            return False
+        is_required = self._signature.parameters[self.names[0]].default is inspect.Parameter.empty
+        return not self._former_fields.isdisjoint(data.keys() - self.names) if data else is_required
 
-    def decode_outputs(self, outputs: list[object]) -> Arguments:
-        """Decodes the input of a merge."""
-        self.check_merge()
-        return self.decode(outputs if self._is_record else {self.names[0]: outputs})
-
-    def check_merge(self) -> None:
-        try:
-            self._signature.bind([])
-        except TypeError:
-            raise self._invalid("a merge gets one argument, the list of results; give the others defaults") from None
-
-    def _bind(self, value: Any) -> Arguments:
+    def _bind(self, value: Any, is_whole: bool) -> Arguments:
         bound = self._signature.bind_partial()
-        bound.arguments.update({self.names[0]: value} if self._is_record else value)
+        bound.arguments.update({self.names[0]: value} if is_whole else value)
         bound.apply_defaults()
         return bound
 
     def _invalid(self, reason: str) -> InvalidInputError:
         return InvalidInputError(f"invalid input of the task {self._task}: {reason}")
+
+
+def hints_of_one_job(task: str, parameters: list[inspect.Parameter], hints: dict[str, Any]) -> dict[str, Any]:
+    """Turns `(inputs: list[T]) -> list[R | Exception]` into `(inputs: T) -> R`."""
+    if len(parameters) != 1 or (one := element(hints.get(parameters[0].name, list))) is None:
+        raise TypeError(f"the batch task {task} must take one list of inputs, as in `pages: list[Page]`")
+    results = [element(member) for member in members(hints.get("return", list)) if member is not type(None)]
+    if None in results:
+        raise TypeError(f"the batch task {task} must return None, or a list with one result for each input")
+    kinds = [kind for result in results for kind in members(result) if not is_exception(kind)]
+    if type(None) in members(hints.get("return")) or not kinds:
+        kinds.append(None)
+    return {parameters[0].name: one, "return": Union[tuple(kinds)]}  # noqa: UP007
+
+
+def element(hint: Any) -> Any:
+    """Returns the type of the elements of a list, or `None` for any other type."""
+    return next(iter(get_args(hint)), Any) if (get_origin(hint) or hint) in (list, Sequence) else None
+
+
+def members(hint: Any) -> tuple[Any, ...]:
+    return get_args(hint) if get_origin(hint) in (Union, types.UnionType) else (hint,)
+
+
+def is_exception(hint: Any) -> bool:
+    return isinstance(hint, type) and issubclass(hint, BaseException)
 
 
 def field_names(hint: Any) -> set[str]:

@@ -13,17 +13,19 @@ from .._calls.methods import Results
 from .._transport.asyncio_runtime import Asyncio
 from .._transport.runtime import run
 from .._transport.thread_runtime import Threads
-from ..types import JobInfo, NewItem, Value
+from .._workers.returns import is_async
+from ..types import JobInfo, KeyValues, NewItem, Value
+from . import _outbox
 from ._codec import InvalidInputError
 from ._execution import Wrapper
-from ._handles import Handle
+from ._handles import Handle, MapHandle
 from ._job import Attempt, Job
 from ._limits import count, names
 from ._map import Map
-from ._producer import NewJob, enqueue
+from ._producer import NewJob, enqueue, enqueue_many, unsent
 from ._search import JobFilter, query_for
-from ._settings import JobOptions, TaskSettings, check_names, item_fields
-from ._signature import Arguments, Signature
+from ._settings import DECLARED, JobOptions, TaskSettings, check_names, item_fields
+from ._signature import Arguments, Encoded, Signature
 
 if TYPE_CHECKING:
     from ._app import App
@@ -46,19 +48,29 @@ class Mappable(Protocol[First, Rest]):
 class Task(Generic[P, R]):
     """What `@app.task` makes of a function with the parameters `P` and the result `R`."""
 
-    def __init__(self, app: App, function: Callable[..., Any], settings: TaskSettings) -> None:
+    def __init__(
+        self, app: App, function: Callable[..., Any], settings: TaskSettings, batch: dict[str, Any] | None = None
+    ) -> None:
         functools.update_wrapper(cast(Any, self), function, updated=())
         self.app = app
         self.name = settings.get("name") or function.__name__
         self.queue = settings.get("queue") or app.queue
-        self._function, self._is_async = function, isinstance(self, AsyncTask)
-        self._settings, self._fields = settings, item_fields(settings)
+        self._function, self._is_async = function, is_async(function)
+        self._aliases = sorted(set(names(settings.get("aliases", ()))) - {self.name})
+        self._names = [self.name, *self._aliases]
+        self._batch = batch
+        """The fields of the dequeue request of a batch task."""
+        self._settings, fields = settings, item_fields(settings)
+        self._defaults = {name: value for name, value in fields.items() if name in DECLARED}
+        """The server applies these only until a worker has declared the task."""
+        self._fields = {name: value for name, value in fields.items() if name not in DECLARED}
         self._middleware = [Wrapper(middleware) for middleware in settings.get("middleware", ())]
         self._limits = list(settings.get("limits", ()))
-        self._rules = [limit._rule(self.queue, self.name) for limit in self._limits]
         self._cost_units = sorted({limit._unit for limit in self._limits if limit._unit and limit._cost})
         self._keys = {*names(settings.get("keys", ())), *names(settings.get("fair", ()))}
         self._keys.update(*(limit._per for limit in self._limits))
+        if batch and "batch_key" in batch:
+            self._keys.add(batch["batch_key"])
         self._check()
 
     def _check(self) -> None:
@@ -66,8 +78,13 @@ class Task(Generic[P, R]):
             raise TypeError(f"the task {self.name} is a generator function, which a call does not run; remove `yield`")
         if reserved := self._keys & {"task", "schedule"}:
             raise ValueError(f"the task {self.name} cannot have the reserved key {min(reserved)!r}; rename that field")
-        if "time_zone" in self._settings and "schedule" not in self._settings:
-            raise ValueError(f"the task {self.name} has a time_zone without a schedule; add schedule=")
+        for setting in ("time_zone", "if_overlapping"):
+            if setting in self._settings and "schedule" not in self._settings:
+                raise ValueError(f"the task {self.name} has {setting}= without a schedule; add schedule=")
+        if self._settings.get("if_overlapping", "skip") not in ("enqueue", "skip"):
+            raise ValueError(
+                f'if_overlapping={self._settings["if_overlapping"]!r} is not valid; give "enqueue" or "skip"'
+            )
         # A type that is defined further down in the module is resolved on first use.
         with contextlib.suppress(NameError):
             _ = self._signature
@@ -75,7 +92,8 @@ class Task(Generic[P, R]):
     @functools.cached_property
     def _signature(self) -> Signature:
         try:
-            return Signature(self.name, self._function)
+            ignored = names(self._settings.get("ignore_fields", ()))
+            return Signature(self.name, self._function, ignored, is_batch=bool(self._batch))
         except NameError as error:
             error.add_note(f"The task {self.name} needs its types at run time. Import them at the top of its module.")
             raise
@@ -91,27 +109,50 @@ class Task(Generic[P, R]):
         """Like `enqueue`, for async callers."""
         return Handle(self, await enqueue(self.app.async_client, self._new_job(args, kwargs)))
 
+    def enqueue_in_transaction(self, connection: object, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Writes the job to the PostgreSQL table `willow_outbox`. If your transaction commits, the relay enqueues it.
+
+        `connection` is a connection of psycopg, psycopg2 or Django, or a connection or session of SQLAlchemy.
+        """
+        with unsent(self, args, kwargs) as job:
+            _outbox.insert(connection, job)
+
+    async def aenqueue_in_transaction(self, connection: object, /, *args: P.args, **kwargs: P.kwargs) -> None:
+        """Like `enqueue_in_transaction`, for asyncpg, and the async classes of psycopg and SQLAlchemy."""
+        with unsent(self, args, kwargs) as job:
+            await _outbox.ainsert(connection, job)
+
     def options(self, **options: Unpack[JobOptions]) -> Self:
         """Returns a copy whose jobs have these options, as in `send.options(delay="5m").enqueue(mail)`."""
         check_names(options, JobOptions)
         _ = self._signature
         other = copy.copy(self)
         other._settings = cast(TaskSettings, {**self._settings, **options})
-        other._fields = item_fields(other._settings)
+        fields = item_fields(other._settings)
+        inherited = {name for name, settings in DECLARED.items() if settings.isdisjoint(options)} - self._fields.keys()
+        other._fields = {name: value for name, value in fields.items() if name not in inherited}
         return other
 
     def map(self: Mappable[T, Rest], inputs: Iterable[T], /, *args: Rest.args, **kwargs: Rest.kwargs) -> Map[R]:
         """Prepares one job for each input, which is its first argument. The other arguments are the same for all."""
         task = cast("Task[..., R]", self)
-        if "idempotency_key" in task._fields:
-            raise ValueError("the jobs of a map cannot share an idempotency_key; use .map(…).enqueue(id=…)")
-        jobs = []
-        for index, first in enumerate(inputs):
-            try:
-                jobs.append(task._new_job((first, *args), kwargs))
-            except InvalidInputError as error:
-                raise InvalidInputError(f"{error} (input {index} of the map)") from error
-        return Map(task, jobs)
+        return Map(task, task._new_jobs(inputs, args, kwargs, "map"))
+
+    def enqueue_many(
+        self: Mappable[T, Rest], inputs: Iterable[T], /, *args: Rest.args, **kwargs: Rest.kwargs
+    ) -> list[Handle[R]]:
+        """Enqueues independent jobs, up to 1000 in one request. The arguments are those of `map`."""
+        task = cast("Task[..., R]", self)
+        jobs = task._new_jobs(inputs, args, kwargs, "list")
+        return [Handle(task, id) for id in run(enqueue_many(task.app._blocking, task, jobs))]
+
+    async def aenqueue_many(
+        self: Mappable[T, Rest], inputs: Iterable[T], /, *args: Rest.args, **kwargs: Rest.kwargs
+    ) -> list[Handle[R]]:
+        """Like `enqueue_many`, for async callers."""
+        task = cast("Task[..., R]", self)
+        jobs = task._new_jobs(inputs, args, kwargs, "list")
+        return [Handle(task, id) for id in await enqueue_many(task.app.async_client, task, jobs)]
 
     def handle(self, id: str) -> Handle[R]:
         """Returns the handle of a job that was enqueued earlier, or by another process.
@@ -122,20 +163,44 @@ class Task(Generic[P, R]):
         handle._is_checked = False
         return handle
 
+    def map_handle(self, id: str, *, keys: KeyValues | None = None) -> MapHandle[R]:
+        """Returns the handle of an earlier map of this task. In a partitioned space, `keys` has its partition key."""
+        handle: MapHandle[R] = MapHandle(self, id)
+        handle._keys = keys
+        return handle
+
     def find(self, **wanted: Unpack[JobFilter]) -> Results[Threads, JobInfo]:
         """Finds the unfinished and finished jobs of this task, newest first. A loop over them reads all pages."""
-        return self.app.client.queue(self.queue).jobs.find(query_for(self.name, wanted))
+        return self.app.client.queue(self.queue).jobs.find(query_for(self._names, wanted))
 
     def afind(self, **wanted: Unpack[JobFilter]) -> Results[Asyncio, JobInfo]:
         """Like `find`, for `async for`."""
-        return self.app.async_client.queue(self.queue).jobs.find(query_for(self.name, wanted))
+        return self.app.async_client.queue(self.queue).jobs.find(query_for(self._names, wanted))
+
+    def _new_jobs(
+        self, inputs: Iterable[object], args: Sequence[object], kwargs: Mapping[str, object], whole: str
+    ) -> list[NewJob]:
+        if "idempotency_key" in self._fields:
+            raise ValueError(f"the jobs of a {whole} cannot share an idempotency_key; use .map(…).enqueue(id=…)")
+        jobs = []
+        for index, first in enumerate(inputs):
+            try:
+                jobs.append(self._new_job((first, *args), kwargs))
+            except InvalidInputError as error:
+                raise InvalidInputError(f"{error} (input {index} of the {whole})") from error
+        return jobs
 
     def _new_job(self, args: Sequence[object], kwargs: Mapping[str, object]) -> NewJob:
-        data, arguments = self._signature.encode(args, kwargs)
-        return NewJob(self, arguments.arguments, self._item(data, data, arguments))
+        encoded = self._signature.encode(args, kwargs, self._keys)
+        item = self._item(encoded, encoded.complete, encoded.arguments)
+        return NewJob(self, encoded.arguments.arguments, item, encoded.complete)
 
-    def _item(self, data: object, keys_from: object, arguments: Arguments | None) -> NewItem:
-        item = cast(NewItem, {**self._fields, "key_values": self._key_values(keys_from), "data": data})
+    def _item(self, encoded: Encoded, keys_from: object, arguments: Arguments | None) -> NewItem:
+        declared = {**self._defaults, "schema": self._signature.schema}
+        if encoded.fields is not None:
+            declared["fields"] = encoded.fields
+        key_values = self._key_values(keys_from)
+        item = cast(NewItem, {**self._fields, "key_values": key_values, "data": encoded.data, "declared": declared})
         if costs := self._costs(arguments):
             item["costs"] = costs
         return item
@@ -181,9 +246,14 @@ class Task(Generic[P, R]):
                 )
         return costs
 
-    def _call(self, job: Job, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
-        job.task, job.queue, job._units = self.name, self.queue, self._cost_units
+    def _call(self, job: object, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
+        """For a batch task, `job` is a list."""
         return self._function(job, *args, **kwargs) if self._signature.takes_job else self._function(*args, **kwargs)
+
+    def _adopt(self, job: Job) -> Job:
+        """Prepares a job for a direct call."""
+        job.task, job.queue, job._units, job._outcome = self.name, self.queue, self._cost_units, None
+        return job
 
 
 class SyncTask(Task[P, R]):
@@ -193,7 +263,8 @@ class SyncTask(Task[P, R]):
 
     def call(self, job: Job, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function with a job from `testing.job`."""
-        return cast(R, self._call(job, args, kwargs))
+        with self._adopt(job)._keeping_outcome():
+            return cast(R, self._call(job, args, kwargs))
 
 
 class AsyncTask(Task[P, R]):
@@ -203,4 +274,13 @@ class AsyncTask(Task[P, R]):
 
     async def call(self, job: Job, /, *args: P.args, **kwargs: P.kwargs) -> R:
         """Calls the function with a job from `testing.job`."""
-        return cast(R, await self._call(job, args, kwargs))
+        with self._adopt(job)._keeping_outcome():
+            return cast(R, await self._call(job, args, kwargs))
+
+
+class BatchTask(Task[[T], R], Generic[T, R]):
+    """What `@app.batch_task` makes of a function. Each job has one input of the type `T`, and one result."""
+
+    def __call__(self, inputs: Sequence[T], /) -> Any:
+        """Calls the function here and now, without server, validation or middleware. Await an async one."""
+        return self._call([self._adopt(Job(Attempt())) for _ in inputs], [list(inputs)], {})

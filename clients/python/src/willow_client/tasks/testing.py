@@ -19,8 +19,8 @@ from ._connection import Connection, either
 from ._durations import Duration, to_seconds
 from ._job import Attempt, Job
 from ._producer import RECORDERS, NewJob
-from ._reconcile import reconcile
 from ._runner import Runner, query_of
+from ._settings import WorkerOptions
 from ._task import Task
 
 __all__ = ["Captured", "adrain", "capture", "connect", "drain", "job"]
@@ -31,9 +31,13 @@ _PAUSE = 0.05
 """The pause while jobs wait for a limit or another worker, in seconds."""
 
 
-def job(*, attempt: int = 1, checkpoint: object = None, keys: KeyValues | None = None) -> Job:
+def job(
+    *, attempt: int = 1, is_last_attempt: bool = False, checkpoint: object = None, keys: KeyValues | None = None
+) -> Job:
     """Returns a job for `task.call(job, …)`. Afterwards, it has the `usage`, `last_progress` and `checkpoint`."""
-    return Job(Attempt(id=str(uuid.uuid4()), number=attempt, checkpoint=checkpoint, keys=keys or {}))
+    return Job(
+        Attempt(id=str(uuid.uuid4()), number=attempt, is_last=is_last_attempt, checkpoint=checkpoint, keys=keys or {})
+    )
 
 
 class Captured(list[NewJob]):
@@ -45,7 +49,7 @@ class Captured(list[NewJob]):
     def assert_enqueued(self, task: Task[_P, Any], /, *args: _P.args, **kwargs: _P.kwargs) -> NewJob:
         """Fails unless exactly one job of the task has these arguments. Returns that job."""
         __tracebackhide__ = True
-        data, arguments = task._signature.encode(args, kwargs)
+        data, _, _, arguments = task._signature.encode(args, kwargs)
         found = [job for job in self.of(task) if job.item["data"] == data or job.arguments == arguments.arguments]
         if len(found) != 1:
             jobs = "".join(f"\n  {job.task.name} {job.item['data']}" for job in self) or " nothing"
@@ -100,11 +104,15 @@ class _Drain:
             raise RuntimeError("drain needs a test server; use the fixture `willow`, or `with testing.connect(url):`")
         if RECORDERS:
             raise RuntimeError("captured jobs are on no server; drain without `willow_jobs` and testing.capture")
-        self.runner = Runner(app, {"concurrency": concurrency, "until_empty": True, "grace": "0s"})
+        options = WorkerOptions(concurrency=concurrency, until_empty=True, grace="0s")
+        self.runner = Runner(app, options, with_schedules=False)
         self._timeout, self._allow_dead = to_seconds(timeout, "timeout"), allow_dead
 
     async def run(self, client: AsyncClient) -> list[ItemInfo]:
-        await reconcile(client, self.runner.tasks, with_schedules=False)
+        async with self.runner.registered(client):
+            return await self._run(client)
+
+    async def _run(self, client: AsyncClient) -> list[ItemInfo]:
         before = {item["id"] for item in await self._dead_letters(client)}
         timer = threading.Timer(self._timeout, self.runner.stop)
         timer.start()
@@ -123,21 +131,22 @@ class _Drain:
     async def _dead_letters(self, client: AsyncClient) -> list[ItemInfo]:
         return [
             item
-            for (queue, _), tasks in self.runner.groups.items()
+            for (queue, _, _), tasks in self.runner.groups().items()
             async for item in client.queue(queue).dead_letters.find(query_of(tasks))._all()
         ]
 
     async def _advance(self, client: AsyncClient) -> bool:
         """Skips the waits of the jobs that are left. Returns whether there are any."""
         has_jobs = has_skipped = False
-        for (name, _), tasks in self.runner.groups.items():
+        for (name, _, _), tasks in self.runner.groups().items():
             queue = client.queue(name)
             items = [item async for item in queue.find(query_of(tasks))._all()]
             if items and self.runner.stopping.is_set():
                 first = items[0]
+                reason = f", {first['reason']}" if "reason" in first else ""
                 raise TimeoutError(
                     f"jobs are left after {self._timeout:g} s, such as {pairs(first['key_values'])} ({first['state']}, "
-                    f"{first['attempts']} attempts); look for a limit, a pause, or endless retries or snoozes"
+                    f"{first['attempts']} attempts{reason}); look for a limit, a pause, or endless retries or snoozes"
                 )
             has_jobs |= bool(items)
             has_skipped |= await _skip_waits(queue, items)

@@ -1,0 +1,116 @@
+"""Registers a worker under a lease, and keeps what the server says about other versions of its tasks."""
+
+from __future__ import annotations
+
+import contextlib
+import threading
+import uuid
+from collections.abc import Iterator
+from typing import TYPE_CHECKING, Any
+
+from .._calls.core import Core, log
+from .._transport.event import Event
+from .._transport.runtime import run
+from ..errors import WillowError
+from ..types import Declaration, WorkerRegistration
+from ._connection import needing_new_server
+from ._declaration import describe_change
+
+if TYPE_CHECKING:
+    from ._app import App
+    from ._task import Task
+
+HEARTBEATS_PER_LEASE = 4
+
+UNREGISTER_TIMEOUT = 2.0
+"""In seconds. If this fails, the lease ends the registration."""
+
+
+class Registration:
+    def __init__(self, app: App, tasks: list[Task[..., Any]], name: str, declaration: Declaration) -> None:
+        self._app, self._tasks = app, {task.name: task for task in tasks}
+        self._id, self._name, self._declaration = str(uuid.uuid4()), name, declaration
+        self.slots = 0
+        self.version = ""
+        self.routes = {(task.queue, name): task for task in tasks for name in task._names}
+        """The task that runs the jobs of each queue and name. It is replaced, never changed, and loses no task."""
+        self.other_fields: dict[str, list[str]] = {}
+        """The fields that only other versions of each task know."""
+        self._running = dict.fromkeys(self._tasks, 0)
+        self._lock = threading.Lock()
+        self._problems: set[str] = set()
+        self._interval = 0.0
+        self._ended = Event()
+
+    @contextlib.contextmanager
+    def running(self, task: str) -> Iterator[None]:
+        """Counts a busy slot."""
+        with self._lock:
+            self._running[task] += 1
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._running[task] -= 1
+
+    async def start(self, core: Core) -> None:
+        with needing_new_server():
+            await self._send(core.untraced(), with_declaration=True)
+        # A thread, because a job may block the event loop.
+        threading.Thread(target=lambda: run(self._renew()), name="willow registration", daemon=True).start()
+
+    def stop_renewing(self) -> None:
+        self._ended.set()
+
+    async def end(self, core: Core) -> None:
+        self.stop_renewing()
+        try:
+            await (
+                core.untraced().changed(timeout=UNREGISTER_TIMEOUT).repeatable("DELETE /v1/workers/{worker}", self._id)
+            )
+        except WillowError as error:
+            log.debug("could not unregister the worker; its lease will expire: %s", error)
+
+    async def _renew(self) -> None:
+        runtime, is_failing = self._app.client._core.runtime, False
+        while not await runtime.wait(self._ended, self._interval):
+            try:
+                # One server that hangs must leave time to ask the next.
+                core = self._app.client._core.untraced().changed(attempt_timeout=self._interval)
+                is_registered = await self._send(core.changed(timeout=2 * self._interval), with_declaration=False)
+                if not is_registered and not self._ended.is_set():
+                    await self._send(core, with_declaration=True)
+                is_failing = False
+            except Exception as error:
+                if not (is_failing or self._ended.is_set()):
+                    log.warning("the worker cannot renew its registration; it keeps working, and retries: %s", error)
+                is_failing = True
+
+    async def _send(self, core: Core, *, with_declaration: bool) -> bool:
+        tasks = [
+            {"queue": task.queue, "task": name, "running": self._running[name]} for name, task in self._tasks.items()
+        ]
+        body = {"name": self._name, "slots": self.slots, "tasks": tasks}
+        if with_declaration:
+            body["declaration"] = self._declaration
+        reply: WorkerRegistration = await core.repeatable("PUT /v1/workers/{worker}", self._id, body=body)
+        if reply["registered"] or with_declaration:
+            self._note(reply)
+        return reply["registered"]
+
+    def _note(self, reply: WorkerRegistration) -> None:
+        self.version = reply["version"]
+        self._interval = max(reply["expires_in_ms"], 1000) / 1000 / HEARTBEATS_PER_LEASE
+        for change in reply["changes"]:
+            log.info("applied: %s", describe_change(change))
+        for detail in (problem["detail"] for problem in reply["problems"]):
+            if detail not in self._problems:
+                self._problems.add(detail)
+                log.warning("%s", detail)
+        advised = [(self._tasks[advice["task"]], advice) for advice in reply["tasks"] if advice["task"] in self._tasks]
+        self.other_fields = {task.name: advice.get("other_fields", []) for task, advice in advised}
+        for task, advice in advised:
+            for other in advice.get("also_run", ()):
+                if (route := (other["queue"], other["task"])) not in self.routes:
+                    log.info("the task %s also runs the jobs of %s in the queue %s", task.name, route[1], route[0])
+                    self.routes = self.routes | {route: task}
