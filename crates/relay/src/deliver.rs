@@ -110,9 +110,14 @@ fn refuse_call(call: &mut [&mut Entry], problem: &Problem) {
         None => None,
     };
     for entry in refused.into_iter().flatten() {
-        (entry.item, entry.verdict) = (None, verdict.clone());
+        // A deployment can start the producers of a task before the workers, whose declaration creates its queue.
+        let is_of_task = entry.item.take().is_some_and(|item| item.declared.is_some());
+        let is_early = is_of_task && problem.code == ErrorCode::QueueNotFound;
+        entry.verdict = if is_early { Verdict::QueueHeld(NOT_DECLARED.to_owned()) } else { verdict.clone() };
     }
 }
+
+const NOT_DECLARED: &str = "the queue does not exist yet; start a worker of its tasks, or apply their declaration";
 
 async fn resolve(client: &Client, source_name: &str, batch: &mut Batch) -> Result<(), DeliveryError> {
     let items = client.queue(&batch.queue).items();
