@@ -1,8 +1,10 @@
+import os
 import subprocess
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
 
+import postgres
 import pytest
 from fakes import Clock, ConnectionServer
 from relay import Relay
@@ -38,6 +40,15 @@ def certs(tmp_path_factory: pytest.TempPathFactory) -> Path:
     for arguments in (["server", str(folder), "--host", "localhost"], ["client", str(folder), "ann"]):
         subprocess.run([testing.program(), "tls", *arguments], check=True, stdout=subprocess.DEVNULL)
     return folder
+
+
+@pytest.fixture(scope="session")
+def postgres_host() -> Iterator[str]:
+    programs = postgres.programs()
+    if programs is None:
+        raise (pytest.fail.Exception if os.environ.get("CI") else pytest.skip.Exception)("PostgreSQL is not installed")
+    with postgres.start(programs) as host:
+        yield host
 
 
 @pytest.fixture

@@ -1,0 +1,113 @@
+"""Runs a Django task in a worker, with its context and its signals."""
+
+from __future__ import annotations
+
+import dataclasses
+import inspect
+import os
+import socket
+from collections.abc import Callable
+from datetime import timedelta
+from typing import Any
+
+from asgiref.sync import sync_to_async
+from django.utils import timezone
+from pydantic import JsonValue
+
+from .._workers.failures import traceback_of
+from .._workers.outcomes import GiveUp, Release, Snooze
+from ..errors import LeaseLostError
+from ..tasks._failure import Failure
+from ..tasks._job import Job
+from ._arguments import Parameters
+from ._framework import Status, TaskContext, TaskError, normalize_json, signals
+from ._results import RESULT_KEY, new_result, path_of, update, variant
+
+
+def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Callable[..., Any]:
+    """Returns a function for `App.task`, whose only argument is the whole input."""
+
+    def run(job: Job, data: Any) -> Any:
+        call = Call(source, parameters, job, data)
+        call.start()
+        try:
+            with job._keeping_outcome():
+                value = as_json(source.func(*call.args, **call.kwargs))
+        except Exception as error:
+            call.fail(error)
+            raise
+        return call.succeed(value)
+
+    async def arun(job: Job, data: Any) -> Any:
+        # Receivers of signals may use the ORM.
+        call = Call(source, parameters, job, data)
+        await sync_to_async(call.start)()
+        try:
+            with job._keeping_outcome():
+                value = as_json(await source.func(*call.args, **call.kwargs))
+        except Exception as error:
+            await sync_to_async(call.fail)(error)
+            raise
+        return await sync_to_async(call.succeed)(value)
+
+    function = arun if inspect.iscoroutinefunction(source.func) else run
+    function.__module__ = source.func.__module__
+    input_type = Failure if is_handler else parameters.input_type
+    function.__annotations__ = {"job": Job, "data": input_type, "return": JsonValue}
+    if not is_handler and not parameters.input_type.__required_keys__:
+        # A schedule passes no arguments.
+        function.__defaults__ = (parameters.key_defaults,)
+    return function
+
+
+class Call:
+    """One attempt, as Django describes it."""
+
+    def __init__(self, source: Any, parameters: Parameters, job: Job, data: Any) -> None:
+        self._job, self._sender = job, type(source.get_backend())
+        if isinstance(data, Failure):
+            # The job of a handler has the keys of the failed one.
+            id, passed = job.id, ([dataclasses.asdict(data)], dict[str, Any]())
+            self.args, self.kwargs = [data], dict[str, Any]()
+        else:
+            id, passed = str(job.keys.get(RESULT_KEY, job.id)), parameters.decode(data, with_defaults=False)
+            self.args, self.kwargs = parameters.decode(data, with_defaults=True)
+        self._result = new_result(variant(source, job.queue, job._attempt.priority), id, *passed)
+        now = timezone.now()
+        update(
+            self._result,
+            status=Status.RUNNING,
+            enqueued_at=now - timedelta(milliseconds=job._attempt.age_ms),
+            started_at=now,
+            last_attempted_at=now,
+            # Django counts the attempts by this list. A delivery does not name the earlier workers.
+            worker_ids=[""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"],
+        )
+        if source.takes_context:
+            self.args.insert(0, TaskContext(task_result=self._result))
+
+    def start(self) -> None:
+        signals.task_started.send_robust(self._sender, task_result=self._result)
+
+    def succeed(self, value: Any) -> Any:
+        self._finish(status=Status.SUCCESSFUL, _return_value=value)
+        return value
+
+    def fail(self, error: Exception) -> None:
+        is_failure = not isinstance(error, Snooze | Release | LeaseLostError)
+        if is_failure and (self._job.is_last_attempt or isinstance(error, GiveUp)):
+            errors = [TaskError(exception_class_path=path_of(type(error)), traceback=traceback_of(error))]
+            self._finish(status=Status.FAILED, errors=errors)
+
+    def _finish(self, **fields: object) -> None:
+        update(self._result, finished_at=timezone.now(), **fields)
+        # Django logs the error of a receiver. Raising it would run a finished task again.
+        signals.task_finished.send_robust(self._sender, task_result=self._result)
+
+
+def as_json(value: object) -> Any:
+    try:
+        return normalize_json(value)
+    except (TypeError, ValueError) as error:
+        # A retry would repeat the side effects, and fail alike.
+        raise GiveUp(f"the return value is not JSON: {error}") from error

@@ -1,0 +1,100 @@
+"""Describes jobs as Django's `TaskResult`."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from datetime import datetime, timedelta
+from typing import Any
+
+from django.utils import timezone
+
+from ..errors import NotDoneError, OutputError
+from ..types import AttemptLog, JobInfo
+from ._framework import Status, TaskError, TaskResult
+
+RESULT_KEY = "result_id"
+"""The key of a job whose result was returned before the server could give it an id."""
+
+STATUSES = {"waiting": Status.READY, "delayed": Status.READY, "in_flight": Status.RUNNING, "done": Status.SUCCESSFUL}
+"""All other states are failures."""
+
+
+def new_result(task: Any, id: str, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
+    return TaskResult(
+        task=task,
+        id=id,
+        status=Status.READY,
+        enqueued_at=None,
+        started_at=None,
+        last_attempted_at=None,
+        finished_at=None,
+        args=args,
+        kwargs=kwargs,
+        backend=task.backend,
+        errors=[],
+        worker_ids=[],
+    )
+
+
+def update(result: Any, **fields: object) -> None:
+    """A `TaskResult` is frozen. Django's own backends change it like this."""
+    for name, value in fields.items():
+        object.__setattr__(result, name, value)
+
+
+def variant(source: Any, queue: str, priority: int) -> Any:
+    """Returns the task as `using` made it, as far as Django allows. Operators can move jobs and change priorities."""
+    if queue != source.queue_name and queue not in source.get_backend().registry.entry(source).tasks:
+        queue = source.queue_name
+    priority = max(-100, min(priority, 100))
+    is_same = (queue, priority) == (source.queue_name, source.priority)
+    return source if is_same else source.using(queue_name=queue, priority=priority)
+
+
+def describe(result: Any, job: JobInfo, attempts: list[AttemptLog]) -> None:
+    """Fills in the result. `attempts` are the last that have ended."""
+    now = timezone.now()
+
+    def ago(ms: int) -> datetime:
+        return now - timedelta(milliseconds=ms)  # type: ignore[no-any-return]
+
+    status = STATUSES.get(job["state"], Status.FAILED)
+    starts = [ago(attempt["ended_ago_ms"] + attempt["worked_ms"]) for attempt in attempts]
+    workers = [attempt.get("consumer", "") for attempt in attempts]
+    if status == Status.RUNNING or (status == Status.SUCCESSFUL and not attempts):
+        starts.append(ago(job.get("ended_ago_ms", 0) + job.get("worked_ms", 0)))
+        workers.append(job.get("consumer", ""))
+    errors = [error_of(attempt) for attempt in attempts if attempt["result"] in ("failed", "dead")]
+    if status == Status.FAILED and (job["state"] != "dead" or not attempts or attempts[-1]["result"] != "dead"):
+        reason = job.get("reason") if job["state"] == "dead" else None
+        text = reason or f"the job has ended as {job.get('death', job['state'])}"
+        errors.append(TaskError(exception_class_path=path_of(NotDoneError), traceback=text))
+    if "output_error" in job:
+        status = Status.FAILED
+        errors.append(TaskError(exception_class_path=path_of(OutputError), traceback=job["output_error"]))
+    update(
+        result,
+        status=status,
+        enqueued_at=ago(job["age_ms"]),
+        started_at=starts[0] if starts else None,
+        last_attempted_at=starts[-1] if starts else None,
+        finished_at=ago(job["ended_ago_ms"]) if "ended_ago_ms" in job else None,
+        errors=errors,
+        # Django counts the attempts by this list.
+        worker_ids=([""] * job["attempts"] + workers)[len(workers) :],
+        _return_value=job.get("output"),
+    )
+
+
+def error_of(attempt: AttemptLog) -> Any:
+    """The reason starts with the name of the exception's class, and the traceback has its module."""
+    reason, traceback = attempt.get("reason", ""), attempt.get("traceback", "")
+    name = re.escape(reason.partition(":")[0])
+    modules = re.findall(rf"^(?:  \| )?((?:[\w<>]+\.)*)({name})(?::|$)", traceback, re.MULTILINE) if name else []
+    path = f"{modules[-1][0] or 'builtins.'}{modules[-1][1]}" if modules else path_of(NotDoneError)
+    return TaskError(exception_class_path=path, traceback=traceback or reason)
+
+
+def path_of(kind: type) -> str:
+    return f"{kind.__module__}.{kind.__qualname__}"

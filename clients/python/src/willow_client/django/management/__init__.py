@@ -1,0 +1,1 @@
+"""The management commands that this application adds to Django."""

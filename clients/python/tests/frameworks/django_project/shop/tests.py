@@ -1,0 +1,254 @@
+import contextlib
+import os
+import subprocess
+import sys
+import uuid
+from datetime import timedelta
+
+import postgres
+from asgiref.sync import async_to_sync
+from django.conf import settings
+from django.core.exceptions import ImproperlyConfigured
+from django.db import connection, transaction
+from django.test import TransactionTestCase, override_settings
+from django.utils import timezone
+
+from willow_client import Client, NotDoneError
+from willow_client.django import configure
+from willow_client.django._framework import InvalidTask, TaskResultDoesNotExist, signals, task_backends
+from willow_client.tasks import testing
+from willow_client.testing import wait_until
+
+from . import tasks
+from .models import Note
+
+
+def with_options(**options):
+    default = settings.TASKS["default"]
+    return override_settings(TASKS={"default": {**default, "OPTIONS": {**default["OPTIONS"], **options}}})
+
+
+def drain(**options):
+    return testing.drain(task_backends["default"].app, **options)
+
+
+def notes():
+    return list(Note.objects.order_by("id").values_list("text", flat=True))
+
+
+def refreshed(result):
+    result.refresh()
+    return result
+
+
+@contextlib.contextmanager
+def rolled_back():
+    with transaction.atomic():
+        yield
+        transaction.set_rollback(True)
+
+
+class WillowTestCase(TransactionTestCase):
+    def setUp(self):
+        server, space = os.environ["WILLOW_SERVER"], f"test-{uuid.uuid4().hex}"
+        with Client(server) as admin:
+            admin.spaces.create(name=space)
+        os.environ["WILLOW_SPACE"] = space
+        self.willow = self.enterContext(testing.connect(server, space=space))
+
+    def record(self, signal):
+        seen = []
+
+        def receive(task_result, **_):
+            # A receiver may use the ORM, also for an async task.
+            Note.objects.count()
+            seen.append((task_result.id, task_result.status))
+
+        signal.connect(receive, weak=False)
+        self.addCleanup(signal.disconnect, receive)
+        return seen
+
+
+class Results(WillowTestCase):
+    def test_a_result_follows_its_job(self):
+        before = timezone.now() - timedelta(seconds=5)
+        result = tasks.echo.enqueue(1, "b", None, [4], flag=True, other={"a": 1.5})
+        self.assertEqual((refreshed(result).status, result.attempts, result.started_at), ("READY", 0, None))
+        drain()
+        result = tasks.echo.get_result(result.id)
+        self.assertEqual(result.return_value, [1, "b", [None, [4]], True, {"other": {"a": 1.5}}])
+        self.assertEqual((result.args, result.kwargs), ([1, "b", None, [4]], {"flag": True, "other": {"a": 1.5}}))
+        self.assertEqual((result.attempts, result.errors), (1, []))
+        self.assertTrue(before < result.enqueued_at <= result.started_at <= result.finished_at)
+
+    def test_only_passed_arguments_are_sent(self):
+        result = tasks.echo.enqueue(1)
+        self.assertEqual(self.willow.queue("default").jobs.get(result.id)["data"], {"first": 1})
+
+    def test_a_failure_has_the_error_of_each_attempt_and_calls_the_handler(self):
+        finished = self.record(signals.task_finished)
+        with transaction.atomic():
+            result = tasks.fail.enqueue("tea")
+        drain(allow_dead=True)
+        self.assertEqual((refreshed(result).status, result.attempts), ("FAILED", 2))
+        self.assertEqual([error.exception_class for error in result.errors], [tasks.OutOfStock] * 2)
+        self.assertIn("raise OutOfStock(item)", result.errors[0].traceback)
+        self.assertEqual([status for id, status in finished if id == result.id], ["FAILED"])
+        self.assertEqual(notes(), ["shop.tasks.fail failed with {'item': 'tea'}"])
+
+    def test_failures_without_an_exception(self):
+        cancelled, invalid = tasks.note.enqueue("never"), tasks.return_model.enqueue()
+        self.willow.queue("default").cancel_item(cancelled.id)
+        drain(allow_dead=True)
+        for result, attempts, reason in [(cancelled, 0, "cancelled"), (invalid, 1, "return value is not JSON")]:
+            [error] = refreshed(result).errors
+            self.assertEqual(
+                (result.status, result.attempts, error.exception_class), ("FAILED", attempts, NotDoneError)
+            )
+            self.assertIn(reason, error.traceback)
+
+    def test_unknown_and_expired_ids(self):
+        expired = tasks.note.enqueue("text")
+        drain()
+        self.willow.queue("default").update(keep_results_ms=0)
+        for id in ["", "../x", uuid.uuid4().hex, str(uuid.uuid4()), expired.id]:
+            with self.subTest(id), self.assertRaises(TaskResultDoesNotExist):
+                tasks.note.get_result(id)
+
+    def test_async_tasks_and_signals(self):
+        seen = [self.record(each) for each in (signals.task_enqueued, signals.task_started, signals.task_finished)]
+        result = async_to_sync(tasks.anote.aenqueue)("text")
+        drain()
+        self.assertEqual(async_to_sync(tasks.anote.aget_result)(result.id).return_value, "text")
+        self.assertEqual(seen, [[(result.id, status)] for status in ("READY", "RUNNING", "SUCCESSFUL")])
+
+
+class Options(WillowTestCase):
+    def test_priorities_and_run_after(self):
+        later = tasks.note.using(run_after=timezone.now() + timedelta(hours=1), priority=100).enqueue("later")
+        for priority in (-100, 0, 100):
+            tasks.note.using(priority=priority).enqueue(str(priority))
+        task_backends["default"].app.run(until_empty=True, concurrency=1)
+        self.assertEqual(notes(), ["100", "0", "-100"])
+        self.assertEqual(refreshed(later).status, "READY")
+
+    def test_the_context_in_another_queue(self):
+        with transaction.atomic():
+            result = tasks.introspect.using(queue_name="urgent", priority=0).enqueue()
+        self.assertEqual(len(list(self.willow.queue("urgent").jobs.find())), 1)
+        drain()
+        self.assertEqual(refreshed(result).return_value, [result.id, "RUNNING", "urgent", 0, 2])
+        self.assertEqual(tasks.introspect.get_result(result.id).task.queue_name, "urgent")
+
+    def test_limits_get_keys_and_costs_from_the_arguments(self):
+        result = tasks.limited.enqueue("four")
+        self.assertEqual(self.willow.queue("default").jobs.get(result.id)["costs"], {"cost": 4})
+        drain()
+        self.assertEqual(refreshed(result).return_value, "acme")
+        with self.assertRaisesRegex(InvalidTask, "its limits count only in 'default'"):
+            tasks.limited.using(queue_name="urgent")
+
+    def test_a_schedule_is_declared_once(self):
+        [schedule] = task_backends["default"].app.declaration()["schedules"]
+        item = schedule["item"]
+        self.assertEqual((schedule["queue"], item["priority"]), ("default", 5))
+        self.assertEqual(item["key_values"], {"task": "shop.tasks.yearly", "tenant": "all"})
+
+    def test_a_job_with_a_newer_parameter_waits(self):
+        app, name = task_backends["default"].app, "shop.tasks.note"
+        app.apply()
+        item = self.willow.queue("default").enqueue(
+            data={"text": "new", "draft": True}, key_values={"task": name}, declared={"fields": ["text", "draft"]}
+        )
+        app.run(until_empty=True)
+        self.assertEqual((notes(), tasks.note.get_result(item["item"]).status), ([], "READY"))
+
+    def test_mistakes_are_refused_at_once(self):
+        with transaction.atomic():
+            with self.assertRaisesRegex(TypeError, "invalid arguments of the task note: missing"):
+                tasks.note.enqueue()
+            with self.assertRaisesRegex(ValueError, "invalid input"):
+                tasks.note.enqueue({1: "a key that JSON would change"})
+        with self.assertRaisesRegex(InvalidTask, "is a failure handler"):
+            tasks.report.enqueue({})
+        with self.assertRaisesRegex(TypeError, "put it below @task"):
+            configure(retries=1)(tasks.note)
+        for options in [{"ENQUEUE": "later"}, {"QUEUE": "a"}, {"DATABASE": "b"}, {"TASK_DEFAULTS": {"retry": 1}}]:
+            with with_options(**options), self.assertRaisesRegex(ImproperlyConfigured, r"TASKS\['default'\]"):
+                tasks.note.enqueue("text")
+
+    def test_a_task_of_another_backend_is_refused(self):
+        with override_settings(TASKS={**settings.TASKS, "other": settings.TASKS["default"]}):
+            with self.assertRaisesRegex(InvalidTask, "is declared for the backend 'default'"):
+                tasks.note.using(backend="other")
+
+
+class Transactions(WillowTestCase):
+    def test_a_job_is_sent_on_commit(self):
+        enqueued = self.record(signals.task_enqueued)
+        with rolled_back():
+            tasks.note.enqueue("rolled back")
+        with transaction.atomic():
+            with rolled_back():
+                tasks.note.enqueue("savepoint")
+            result = tasks.note.enqueue("committed")
+            drain()
+            self.assertEqual((notes(), enqueued), ([], []))
+        drain()
+        self.assertEqual((notes(), enqueued), (["committed"], [(result.id, "READY")]))
+        self.assertEqual(refreshed(result).return_value, "committed")
+
+    @with_options(ENQUEUE="immediately")
+    def test_a_job_can_be_sent_at_once(self):
+        with rolled_back():
+            result = tasks.note.enqueue("text")
+        self.assertEqual(refreshed(result).status, "READY")
+
+    @with_options(ENQUEUE="outbox")
+    def test_the_outbox(self):
+        with connection.cursor() as cursor:
+            cursor.execute(postgres.outbox_sql())
+        with rolled_back():
+            lost = tasks.note.enqueue("rolled back")
+            tasks.typed_note.enqueue_in_transaction(connection, "rolled back")
+        with transaction.atomic():
+            result = tasks.note.using(priority=9).enqueue("committed")
+            tasks.typed_note.enqueue_in_transaction(connection, "typed")
+        waiting = tasks.note.get_result(result.id)
+        self.assertEqual((waiting.status, waiting.args, waiting.task.priority), ("READY", ["committed"], 9))
+        task_backends["default"].app.apply()
+        tasks.app.apply()
+        with postgres.relay(os.environ["DATABASE_HOST"], connection.settings_dict["NAME"]), connection.cursor() as rows:
+            wait_until(lambda: not rows.execute("SELECT 1 FROM willow_outbox").fetchall(), "the relay")
+        drain()
+        testing.drain(tasks.app)
+        self.assertEqual((notes(), refreshed(result).return_value), (["committed", "typed"], "committed"))
+        self.assertRaises(TaskResultDoesNotExist, lost.refresh)
+
+
+class Workers(WillowTestCase):
+    def start(self, *arguments):
+        environment = os.environ | {"DATABASE_NAME": connection.settings_dict["NAME"]}
+        worker = subprocess.Popen([sys.executable, "manage.py", "willow_worker", *arguments], env=environment)
+        self.addCleanup(worker.wait)
+        self.addCleanup(worker.kill)
+        return worker
+
+    def test_a_backend_in_child_processes(self):
+        results = [task.using(queue_name="urgent").enqueue("urgent") for task in (tasks.note, tasks.anote)]
+        other = tasks.note.enqueue("default")
+        self.assertEqual(self.start("--queue", "urgent", "--processes", "1", "--until-empty").wait(), 0)
+        self.assertEqual([refreshed(each).status for each in (*results, other)], ["SUCCESSFUL", "SUCCESSFUL", "READY"])
+
+    def test_jobs_reconnect_after_postgresql_has_dropped_their_connections(self):
+        self.start("shop.tasks", "--concurrency", "1")
+        for attempt in ("before", "after"):
+            tasks.typed_anote.enqueue(attempt).result("1m")
+            pid = tasks.typed_note.enqueue(attempt).result("1m")
+            with connection.cursor() as cursor:
+                cursor.execute(
+                    "SELECT pid, pg_terminate_backend(pid, 60000) FROM pg_stat_activity "
+                    "WHERE datname = current_database() AND pid <> pg_backend_pid()"
+                )
+                self.assertIn((pid, True), cursor.fetchall(), "a sync task keeps its persistent connection")
+        self.assertEqual(notes(), ["before"] * 2 + ["after"] * 2)
