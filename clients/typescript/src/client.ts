@@ -122,6 +122,12 @@ export class Willow {
   get itemGroups() {
     return new api.ItemGroups(this.core);
   }
+  get apps() {
+    return new api.Apps(this.core);
+  }
+  get registeredWorkers() {
+    return new api.RegisteredWorkers(this.core);
+  }
   get overview() {
     return new api.Overview(this.core);
   }
@@ -289,6 +295,9 @@ export class Queue extends api.Queue {
   }
   get jobs() {
     return new api.Jobs(this.core, ...this.scope);
+  }
+  get maps() {
+    return new api.Maps(this.core, ...this.scope);
   }
   get history() {
     return new api.History(this.core, ...this.scope);

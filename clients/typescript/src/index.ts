@@ -1,5 +1,6 @@
 export type {
   Access,
+  Apps,
   Channels,
   Cluster,
   Counters,
@@ -9,8 +10,10 @@ export type {
   ItemGroups,
   Jobs,
   Locks,
+  Maps,
   Overrides,
   Partitions,
+  RegisteredWorkers,
   Spaces,
 } from "./calls/api.js";
 export type { Event, Events, Page, Results } from "./calls/base.js";

@@ -14,7 +14,10 @@ const willow = new Willow(server.url, { warn() {} });
 /** Runs one attempt, and describes the item after it. */
 async function settled(work: (item: Item) => unknown, stop?: AbortSignal): Promise<string> {
   const name = `q-${crypto.randomUUID()}`;
-  await willow.queues.create({ name, defaults: { lease_ms: 3_600_000, backoff: { initial_ms: 3_600_000, max_ms: 3_600_000 } } });
+  await willow.queues.create({
+    name,
+    defaults: { lease_ms: 3_600_000, backoff: { initial_ms: 3_600_000, max_ms: 3_600_000 } },
+  });
   const { item } = await willow.queue(name).enqueue({ key_values: { host: "a" } });
   await willow.worker(name, work, { grace: 0 }).runUntilEmpty(stop);
   const { state, attempts, reason } = await willow.queue(name).getItem(item);
@@ -27,7 +30,10 @@ test("a request counts inside other errors, and from the CommonJS build", async 
   const any = (...errors: Error[]) => Promise.any(errors.map((error) => Promise.reject(error)));
   assert.match(await settled(() => any(new Error("down"), new Snooze("1h"))), /^delayed 0/);
   assert.match(await settled(() => any(new Snooze("1h"), new AggregateError([new GiveUp("no")]))), /^dead\S* 1 no$/);
-  assert.match(await settled(() => Promise.reject(new Error("failed", { cause: new other.GiveUp("no") }))), /^dead\S* 1 no$/);
+  assert.match(
+    await settled(() => Promise.reject(new Error("failed", { cause: new other.GiveUp("no") }))),
+    /^dead\S* 1 no$/,
+  );
   assert.match(await settled(() => new other.Snooze("1h")), /^delayed 0/);
   assert.match(await settled(() => any(new Error("down"))), /^delayed 1 AggregateError/);
   assert(!(new GiveUp() instanceof class extends GiveUp {}));

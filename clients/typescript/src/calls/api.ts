@@ -869,7 +869,7 @@ export class ItemGroups extends SubClient {
 
   /**
    * Cancels its unfinished members, and those that are added later. A large group is cancelled in the background. A
-   * group that has ended stays as it is.
+   * group that has ended stays as it is. The merge of a map is cancelled, too.
    */
   cancel(request: t.ItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
     return this.core.change("POST /v1/item-groups/cancel", [], request, options);
@@ -889,6 +889,92 @@ export class ItemGroups extends SubClient {
    */
   delete(request: t.ItemGroupRequest, options: CallOptions = {}): Promise<t.ItemGroup> {
     return this.core.change("POST /v1/item-groups/delete", [], request, options);
+  }
+}
+
+/** The calls for maps. */
+export class Maps extends SubClient {
+  /**
+   * Creates an item group and adds its members. With the last of them, it seals the group and adds the merge. A
+   * repeated request adds only what is missing. Cancelling the group or the merge cancels both, and retrying the
+   * members brings the merge back.
+   */
+  enqueue(request: t.EnqueueMapRequest, options: CallOptions = {}): Promise<t.EnqueueMapReply> {
+    return this.core.change("POST /v1/queues/{queue}/maps", [...this.scope], request, options);
+  }
+
+  /**
+   * Returns the item group of a merge or of a member. You need `queues.read`, `items.add` or `items.take`.
+   */
+  get(item: string, options: CallOptions = {}): Promise<t.ItemGroup> {
+    return this.core.repeatable("GET /v1/queues/{queue}/maps/{item}", [...this.scope, item], undefined, options);
+  }
+}
+
+/** The calls for apps. */
+export class Apps extends SubClient {
+  /**
+   * Makes queues, tasks, limits and schedules as an app declares them. If any part is invalid, nothing changes. Rules
+   * and schedules that the app no longer declares are deleted, and what an operator has changed stays. It needs no
+   * running worker. For limits, you also need `limits.manage`.
+   */
+  apply(request: t.ApplyRequest, options: CallOptions = {}): Promise<t.ApplyReply> {
+    return this.core.change("POST /v1/apps/apply", [], request, options);
+  }
+
+  /**
+   * Returns each app with its versions and tasks, and what is not as it declares.
+   */
+  list(options: CallOptions = {}): Promise<t.AppList> {
+    return this.core.read("GET /v1/apps", [], undefined, options);
+  }
+
+  /**
+   * Returns the newest one in force, as it was sent. You also need `limits.read`.
+   */
+  declaration(app: string, options: CallOptions = {}): Promise<t.Declaration> {
+    return this.core.read("GET /v1/apps/{app}/declaration", [app], undefined, options);
+  }
+
+  /**
+   * Drops what operators have changed of its rules, queues and schedules. You also need `limits.manage`.
+   */
+  reset(app: string, request: t.ResetRequest = {}, options: CallOptions = {}): Promise<t.ApplyReply> {
+    return this.core.change("POST /v1/apps/{app}/reset", [app], request, options);
+  }
+
+  /**
+   * Deletes an app that has no workers, with its rules and schedules. Its queues and jobs stay. You also need
+   * `limits.manage`.
+   */
+  delete(app: string, options: CallOptions = {}): Promise<t.ApplyReply> {
+    return this.core.change("DELETE /v1/apps/{app}", [app], undefined, options);
+  }
+}
+
+/** The calls for registered workers. */
+export class RegisteredWorkers extends SubClient {
+  /**
+   * Registers a worker under a random id, or renews its lease. For each task, the declaration in force is that of the
+   * most recently introduced version that has live workers. To introduce one that changes queues or limits, you also
+   * need `queues.manage` and `limits.manage`.
+   */
+  register(worker: string, request: t.RegisterWorkerRequest, options: CallOptions = {}): Promise<t.WorkerRegistration> {
+    return this.core.repeatable("PUT /v1/workers/{worker}", [worker], request, options);
+  }
+
+  /**
+   * Ends its lease. It is no error if that has expired.
+   */
+  unregister(worker: string, options: CallOptions = {}): Promise<void> {
+    return this.core.repeatable("DELETE /v1/workers/{worker}", [worker], undefined, options);
+  }
+
+  /**
+   * Returns the live workers, and the jobs that none of them can run.
+   */
+  list(options: CallOptions = {}): Promise<t.WorkerList> {
+    return this.core.read("GET /v1/workers", [], undefined, options);
   }
 }
 

@@ -10,9 +10,29 @@ import type { CallOptions } from "../transport/options.js";
 import * as api from "./api.js";
 import type { ResultOptions } from "./results.js";
 
-/** The bounds of one request that adds members. Every server accepts 64 KiB. */
+/** The bounds of one request that adds items. Every server accepts 64 KiB. */
 const chunkItems = 1000;
 const chunkBytes = 60 * 1024;
+
+/** Divides items into requests. `reserved` is the size of the rest of each request. */
+export async function* chunksOf(
+  items: Iterable<NewItem> | AsyncIterable<NewItem>,
+  complete = (item: NewItem) => item,
+  reserved = 0,
+): AsyncGenerator<NewItem[]> {
+  let [chunk, bytes] = [[] as NewItem[], reserved];
+  for await (const given of items) {
+    const item = complete(given);
+    const size = byteLength(stringify(item)) + 1;
+    if (chunk.length === chunkItems || (chunk.length && bytes + size > chunkBytes)) {
+      yield chunk;
+      [chunk, bytes] = [[], reserved];
+    }
+    chunk.push(item);
+    bytes += size;
+  }
+  if (chunk.length) yield chunk;
+}
 
 export interface ItemGroupOptions extends CallOptions {
   /** What happens if a member is dead-lettered or cancelled. The default is `fail`. */
@@ -53,21 +73,12 @@ export class ItemGroupHandle {
     items: Iterable<Omit<NewItem, "group" | "group_index">> | AsyncIterable<Omit<NewItem, "group" | "group_index">>,
     { firstIndex = 0, signal }: AddOptions = {},
   ): Promise<number> {
-    let [chunk, bytes, next] = [[] as NewItem[], 0, firstIndex];
-    const flush = async () => {
-      if (!chunk.length) return;
+    let next = firstIndex;
+    const member = (item: NewItem) => ({ ...item, group: this.keyValues, group_index: next++ });
+    for await (const chunk of chunksOf(items, member)) {
       const { results } = await new api.Queue(this.core, queue).enqueueBatch({ items: chunk }, { signal });
       for (const result of results) if ("error" in result) throw refusal(result.error);
-      [chunk, bytes] = [[], 0];
-    };
-    for await (const item of items) {
-      const member = { ...item, group: this.keyValues, group_index: next++ };
-      const size = byteLength(stringify(member)) + 1;
-      if (chunk.length === chunkItems || bytes + size > chunkBytes) await flush();
-      chunk.push(member);
-      bytes += size;
     }
-    await flush();
     return next;
   }
 

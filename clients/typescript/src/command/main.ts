@@ -30,6 +30,7 @@ const cwd = process.cwd();
 async function main(): Promise<void> {
   const options = readArguments(process.argv.slice(2));
   if (!options) return console.log(usage);
+  if (options.apply) return (await load(options.target)).apply(options.apply.dryRun);
   const stop = new AbortController();
   if (role) followParent(stop);
   else handleSignals(stop);
@@ -44,12 +45,13 @@ async function main(): Promise<void> {
   await work(options, stop);
 }
 
-async function work({ target, work, hasProcesses, killAfter }: Arguments, stop: AbortController): Promise<void> {
+async function work(options: Arguments, stop: AbortController): Promise<void> {
+  const { target, work, hasProcesses, killAfter, maxJobs, maxMemory } = options;
   const fail = (error: unknown) => {
     report(error);
     stop.abort();
   };
-  const pool = hasProcesses ? { fork: () => forkAs("job"), killAfter, fail } : undefined;
+  const pool = hasProcesses ? { fork: () => forkAs("job"), killAfter, maxJobs, maxMemory, fail } : undefined;
   await (await load(target)).work({ ...work, signal: stop.signal }, pool);
 }
 

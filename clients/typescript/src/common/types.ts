@@ -92,6 +92,73 @@ export interface Activity {
   minutes: ActivityMinute[];
 }
 
+/** An app. */
+export interface App {
+  /** Its name. */
+  name: string;
+  /** Its tasks. */
+  tasks: AppTask[];
+  /** Its versions, the newest first. */
+  versions: AppVersion[];
+}
+
+/** The apps of a space. */
+export interface AppList {
+  /** The apps, by name. */
+  apps: App[];
+  /** What changes when a worker starts or a declaration is applied, such as a rule that was deleted. */
+  pending: DeclarationChange[];
+  /** What is not as they declare, and stays so. */
+  problems: DeclarationProblem[];
+}
+
+/** A task of an app. */
+export interface AppTask {
+  /** The name of its queue. */
+  queue: string;
+  /** Its name. */
+  task: string;
+  /** The version whose declaration of it is in force. */
+  version: string;
+}
+
+/** A version of an app. */
+export interface AppVersion {
+  /** Whether its declaration is in force. */
+  in_force: boolean;
+  /** The time since it was introduced, in ms. */
+  introduced_ago_ms: number;
+  /** Its name. */
+  version: string;
+  /** The number of its live workers. */
+  workers: number;
+}
+
+/** What a request has changed, or would change. */
+export interface ApplyReply {
+  /** The name of the app. */
+  app: string;
+  /** The changes. */
+  changes: DeclarationChange[];
+  /** What is not as the app declares, and stays so. */
+  problems: DeclarationProblem[];
+  /** The name of the version. */
+  version: string;
+}
+
+/** Applies a declaration. */
+export interface ApplyRequest {
+  /** The declaration. */
+  declaration: Declaration;
+  /** Only shows what would change. */
+  dry_run?: boolean;
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
+   */
+  request_id?: string;
+}
+
 /** An attempt that has ended, with its logs. */
 export interface AttemptLog {
   /** Its number. Numbers start again after a redrive. */
@@ -110,6 +177,8 @@ export interface AttemptLog {
   result: WorkResult;
   /** Its traceback. */
   traceback?: string;
+  /** The version of its worker. */
+  version?: string;
   /** How long it took, in ms. */
   worked_ms: number;
 }
@@ -518,6 +587,8 @@ export interface ChannelExplanation {
   reasons: Reason[];
   /** The revision of the data behind this response. */
   revision: number;
+  /** Present if its items are jobs of a task that no registered worker runs: a sentence that says so. */
+  unserved?: string;
 }
 
 /** One set of key values of a check. */
@@ -820,6 +891,8 @@ export interface CreateQueueRequest {
   metric_keys?: string[];
   /** Unique among queues. 1 to 128 bytes; not a UUID. */
   name: string;
+  /** What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. */
+  on_failure?: FailureHandler;
   /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
    * Key` does the same.
@@ -944,6 +1017,118 @@ export interface Deadlocks {
 /** Why an item was dead-lettered. */
 export type Death = "attempts_exhausted" | "expired" | "given_up";
 
+/** What one version of an app declares. */
+export interface Declaration {
+  /**
+   * The name of the app. By default, the declaration belongs to the app with which it shares a task. A new app is
+   * named after its first task, or else `config`.
+   */
+  app?: string;
+  /** Queues with their settings. Those that tasks and schedules name are created, too. A queue is never deleted. */
+  queues?: CreateQueueRequest[];
+  /** Its rules, besides the limits of its tasks. Together, these are at most 1000. */
+  rules?: CreateRuleRequest[];
+  /** Its schedules, at most 200. */
+  schedules?: DeclaredSchedule[];
+  /** Its tasks, at most 2000. */
+  tasks?: DeclaredTask[];
+  /** The name of the version, at most 128 bytes. The default is a hash of the declaration. */
+  version?: string;
+}
+
+/** What a declaration does to a resource. */
+export type DeclarationAction = "create" | "update" | "delete" | "adopt";
+
+/** One difference between what is declared and what exists. */
+export interface DeclarationChange {
+  /** What happens to it. */
+  action: DeclarationAction;
+  /** Its new settings, as text for people. */
+  after?: string;
+  /** Its settings so far, as text for people. */
+  before?: string;
+  /** The kind of the resource. */
+  kind: DeclaredKind;
+  /** Its name. */
+  name: string;
+}
+
+/** Something that is not as an app declares. */
+export interface DeclarationProblem {
+  /** The cause and the cure. */
+  detail: string;
+  /** Its kind. */
+  kind: DeclarationProblemKind;
+}
+
+/** Why something is not as an app declares. */
+export type DeclarationProblemKind = "conflict" | "overridden" | "undeclared" | "failed" | "unauthorized";
+
+/** A kind of resource that an app declares. */
+export type DeclaredKind = "queue" | "task" | "rule" | "schedule";
+
+/** A concurrency limit or a rate limit of a task. */
+export interface DeclaredLimit {
+  /** The limit. */
+  limit: Integer;
+  /**
+   * All tasks that declare a limit with this name share it, across queues and apps. If they declare different values,
+   * the lowest is in force.
+   */
+  name?: string;
+  /** Each value of these keys has the limit for itself. */
+  per?: string[];
+  /** The window of a rate limit, in ms. */
+  per_ms?: number;
+  /** The unit of the `costs` that it counts. A job without such a cost counts 1. */
+  unit?: string;
+}
+
+/** A recurring item. */
+export interface DeclaredSchedule {
+  /** When it is added: 1 to 8 cron expressions. */
+  cron: string[];
+  /** What happens if the cluster was unavailable at a due time. The default is `add_one`. */
+  if_missed?: IfMissed;
+  /** What happens if the previous item is still waiting or running. The default is `enqueue`. */
+  if_overlapping?: IfOverlapping;
+  /** The item. */
+  item: NewItem;
+  /** The name of its queue. */
+  queue: string;
+  /** The time zone of these expressions. The default is `UTC`. */
+  time_zone?: string;
+}
+
+/** A task. Its settings apply to the jobs that do not set their own, also to those that wait already. */
+export interface DeclaredTask {
+  /** Its earlier names, at most 7. */
+  aliases?: string[];
+  /** The delay between two attempts. */
+  backoff?: Backoff;
+  /**
+   * All fields of the input that this version knows, as paths such as `page.lang`. Absent if it takes any input
+   * whole.
+   */
+  fields?: string[];
+  /** The lease of a delivery, in ms. */
+  lease_ms?: number;
+  /** Its limits. */
+  limits?: DeclaredLimit[];
+  /** The number of attempts of a job, at least 1, or `"unlimited"`. */
+  max_attempts?: Limit;
+  /** The timeout of an attempt, in ms, or 0 for none. */
+  max_runtime_ms?: number;
+  /** Its name: the value of the key `task` in its jobs. */
+  name: string;
+  /** What is enqueued when a job becomes a dead letter. */
+  on_failure?: FailureHandler;
+  /** The name of its queue. The default is `tasks`. */
+  queue?: string;
+  /** Identifies the types of the input: the language, a colon, and a hash. */
+  schema?: string;
+}
+
 /** Subtracts an amount from a counter. The part that belongs to holds and to items in flight stays. */
 export interface DecrementRequest {
   /** The amount, at least 1. The default is 1. */
@@ -1001,6 +1186,10 @@ export interface Delivery {
   data_base64?: string;
   /** The time left until the lease expires, in ms. */
   expires_in_ms: number;
+  /** If it is a failure handler: the item that has failed. */
+  failure?: JobFailure;
+  /** The fields of the input that its producer has passed. */
+  fields?: string[];
   /** The key values of its item group. */
   group?: KeyValues;
   /** Its index in that group. */
@@ -1009,6 +1198,8 @@ export interface Delivery {
   item: Id;
   /** The channel's key values. */
   key_values: KeyValues;
+  /** Whether it becomes a dead letter if this attempt fails. */
+  last_attempt?: boolean;
   /** The last progress that an earlier attempt has reported. */
   last_progress?: string;
   /** Needed to ack, nack, release or extend the delivery. The number before the hyphen is a fencing token. */
@@ -1123,6 +1314,11 @@ export interface DequeueRequest {
   /** Taints that the worker tolerates, at most 32. */
   tolerations?: Toleration[];
   /**
+   * The version of a registered worker. It must decline jobs with fields that it does not know. Without it, you get
+   * only jobs that every version of their task can run.
+   */
+  version?: string;
+  /**
    * The long-poll timeout: how long to wait for the first item, in ms. With 0, the default, the request does not
    * wait.
    */
@@ -1188,6 +1384,37 @@ export interface EnqueueBatchRequest {
   request_id?: string;
 }
 
+/** A map, and what became of the members in the request. */
+export interface EnqueueMapReply {
+  /** Its group. */
+  group: ItemGroup;
+  /** One for each member, in order. If one is refused, the map stays open until it is sent again. */
+  results: EnqueueResult[];
+}
+
+/** Adds members to a map. Send the same request for each part of them. */
+export interface EnqueueMapRequest {
+  /** The index of the first of them. The default is 0. */
+  first_index?: number;
+  /** Up to 1000 members. */
+  items: NewItem[];
+  /** How long the group and its results are kept after its last change, in ms. The default is a day. */
+  keep_ms?: number;
+  /**
+   * The key values of its group, such as `task` and a random `map`. In a partitioned space, the server adds the
+   * partition key.
+   */
+  key_values: KeyValues;
+  /** The item that runs after all of them, and reads their results. */
+  merge?: MapMerge;
+  /** What happens if a member is dead-lettered or cancelled. The default is `fail`. */
+  on_failure?: OnFailure;
+  /** Not needed, because a repeated request adds only what is missing. */
+  request_id?: string;
+  /** The number of all members. */
+  total: number;
+}
+
 /** What an enqueue did. */
 export interface EnqueueReply {
   /** Its channel. */
@@ -1232,6 +1459,8 @@ export interface EnqueueRequest {
   data?: any;
   /** Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4). */
   data_base64?: string;
+  /** For a job of a task: what its producer declares of that task. */
+  declared?: JobDeclaration;
   /** The item is not delivered before this time has passed, in ms. The default is 0. */
   delay_ms?: number;
   /** The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`. */
@@ -1271,6 +1500,8 @@ export interface EnqueueRequest {
    * limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
    */
   max_runtime_ms?: number;
+  /** What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue. */
+  on_failure?: FailureHandler;
   /**
    * Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
    * has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
@@ -1384,6 +1615,7 @@ export type ErrorCode =
   | "BACKLOG_FULL"
   | "QUEUE_DRAINING"
   | "CHANNEL_NOT_FOUND"
+  | "APP_NOT_FOUND"
   | "ITEM_GROUP_NOT_FOUND"
   | "ITEM_GROUP_CONFLICT"
   | "QUEUE_HAS_DEPENDENCIES"
@@ -1591,6 +1823,17 @@ export interface FailedAttempt {
   traceback?: string;
   /** How long it took, in ms. */
   worked_ms: number;
+}
+
+/**
+ * The item that is enqueued, exactly once, when another one becomes a dead letter. It has the same data and the same
+ * key values, and its delivery has `failure`. Without `task` and `queue`, there is no handler.
+ */
+export interface FailureHandler {
+  /** The name of its queue. The default is that of the failed item. */
+  queue?: string;
+  /** Its value of the key `task`. The default is that of the failed item. */
+  task?: string;
 }
 
 /** A key, or `metadata.` and a metadata key. Use an object to give weights to some of its values. */
@@ -1980,6 +2223,9 @@ export type IfFailed = "give_up" | "continue";
 /** What happens if the cluster was unavailable at a due time. */
 export type IfMissed = "add_one" | "add_each" | "skip";
 
+/** What happens if the previous item of a schedule is still waiting or running at a due time. */
+export type IfOverlapping = "enqueue" | "skip";
+
 /** The counter was incremented. */
 export interface IncrementReply {
   /** The counter. */
@@ -2130,6 +2376,8 @@ export interface ItemInfo {
   expires_in_ms?: number;
   /** Its last 10 failed attempts, oldest first. */
   failed_attempts?: FailedAttempt[];
+  /** If it is a failure handler: the item that has failed. */
+  failure?: JobFailure;
   /** True if it was moved to the front of its queue, and waits there. */
   front?: boolean;
   /** The key values of its item group. */
@@ -2154,6 +2402,8 @@ export interface ItemInfo {
   max_attempts: Limit;
   /** The longest time that one attempt may take, in ms. */
   max_runtime_ms?: number;
+  /** Its own failure handler. */
+  on_failure?: FailureHandler;
   /** Its priority. */
   priority: number;
   /** The progress that the worker reported. */
@@ -2172,6 +2422,8 @@ export interface ItemInfo {
   traceparent?: string;
   /** Whether a newer item replaces it while it waits. */
   updatable: boolean;
+  /** The version of the worker that has it. */
+  version?: string;
   /** How long it has waited since it was due, in ms. If it is in flight, this is how long it had waited before. */
   waited_ms?: number;
   /** How much it counts under the limits. */
@@ -2260,6 +2512,8 @@ export interface ItemGroup {
   keep_ms: number;
   /** Its key values. */
   key_values: KeyValues;
+  /** The merge, if it is a map that has one. */
+  merge?: GroupDependent;
   /** What happens if a member is dead-lettered or cancelled. */
   on_failure: OnFailure;
   /** Members that have not ended. */
@@ -2415,6 +2669,8 @@ export interface JobInfo {
   error?: string;
   /** Its last 10 failed attempts, oldest first. */
   failed_attempts?: FailedAttempt[];
+  /** If it is a failure handler: the item that has failed. */
+  failure?: JobFailure;
   /** The key values of its item group. */
   group?: KeyValues;
   /** Its index in that group. */
@@ -2445,6 +2701,46 @@ export interface JobInfo {
   waited_ms?: number;
   /** How long its current or last attempt took, in ms. */
   worked_ms?: number;
+}
+
+/**
+ * What the producer of a job declares of its task. The settings apply only until the server has a declaration of that
+ * task.
+ */
+export interface JobDeclaration {
+  /** The delay between two attempts. */
+  backoff?: Backoff;
+  /**
+   * The fields of the input that this job passes, as paths such as `page.lang`. A worker that does not know one of
+   * them declines the job.
+   */
+  fields?: string[];
+  /** The lease of a delivery, in ms. */
+  lease_ms?: number;
+  /** The number of attempts of a job, at least 1, or `"unlimited"`. */
+  max_attempts?: Limit;
+  /** The timeout of an attempt, in ms, or 0 for none. */
+  max_runtime_ms?: number;
+  /** What is enqueued when a job becomes a dead letter. */
+  on_failure?: FailureHandler;
+  /** Identifies the types of the input: the language, a colon, and a hash. */
+  schema?: string;
+}
+
+/** The item whose failure a handler was enqueued for. */
+export interface JobFailure {
+  /** The number of its attempts. */
+  attempts: number;
+  /** Why it was not retried. */
+  death: Death;
+  /** Its id. */
+  item: Id;
+  /** The name of its queue. */
+  queue: string;
+  /** Why it has failed. */
+  reason?: string;
+  /** Its value of the key `task`. */
+  task?: string;
 }
 
 /** What the attempts of a job have logged. */
@@ -2694,6 +2990,14 @@ export interface Login {
   token: string;
 }
 
+/** The merge of a map. */
+export interface MapMerge {
+  /** The item. */
+  item: NewItem;
+  /** The name of its queue. */
+  queue: string;
+}
+
 /** What a queue did in one minute. */
 export interface ActivityMinute {
   /** Items that were removed before they were done. */
@@ -2779,6 +3083,8 @@ export interface NewItem {
   data?: any;
   /** Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4). */
   data_base64?: string;
+  /** For a job of a task: what its producer declares of that task. */
+  declared?: JobDeclaration;
   /** The item is not delivered before this time has passed, in ms. The default is 0. */
   delay_ms?: number;
   /** The item is not delivered before this time, such as `2026-12-24T08:00:00+01:00`. */
@@ -2818,6 +3124,8 @@ export interface NewItem {
    * limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
    */
   max_runtime_ms?: number;
+  /** What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue. */
+  on_failure?: FailureHandler;
   /**
    * Deduplication by period: adds the item only once in this period, however many callers enqueue it. If its channel
    * has had such an item in the same hour, day, week or month, the response has that item, and nothing is added. It
@@ -3148,6 +3456,11 @@ export interface PatchQueueRequest {
   /** Up to 3 keys that label its Prometheus metrics. */
   metric_keys?: string[];
   /**
+   * What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+   * out, it stays. `{}` removes it.
+   */
+  on_failure?: FailureHandler;
+  /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
    * Key` does the same.
    */
@@ -3462,6 +3775,8 @@ export interface QueueInfo {
   metric_keys?: string[];
   /** Its name. */
   name: string;
+  /** What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. */
+  on_failure?: FailureHandler;
   /** Its pauses and drains. */
   pauses: StandingPause[];
   /** Its taints for queries. Only in responses about a single queue, and absent if there are none. */
@@ -3662,6 +3977,46 @@ export interface RedriveReply {
   operation?: Id;
 }
 
+/** Registers a worker, or renews its lease. */
+export interface RegisterWorkerRequest {
+  /** With `false`, the declaration is in force only if it was applied before. The default is `true`. */
+  apply?: boolean;
+  /** What its app declares. Send it first, and whenever the response has `"registered": false`. */
+  declaration?: Declaration;
+  /** How long it counts as alive without another request, in ms: 1000 to 600000. The default is 8000. */
+  lease_ms?: number;
+  /** Its name: the `consumer` of its dequeues. */
+  name: string;
+  /** How many jobs it can run at once. */
+  slots: number;
+  /** The tasks that it runs. */
+  tasks: WorkerTask[];
+}
+
+/** A live worker. */
+export interface RegisteredWorker {
+  /** The time since its registration, in ms. */
+  age_ms: number;
+  /** The name of its app. */
+  app: string;
+  /** How many it was running at its last heartbeat. */
+  busy: number;
+  /** Its id. */
+  id: Id;
+  /** Whether the declaration of this version is in force. */
+  in_force: boolean;
+  /** Its name. */
+  name: string;
+  /** The time since its last heartbeat, in ms. */
+  seen_ago_ms: number;
+  /** How many jobs it can run at once. */
+  slots: number;
+  /** The tasks that it runs. */
+  tasks: WorkerTask[];
+  /** The name of its version. */
+  version: string;
+}
+
 /** Returns an isolated value to its hash partition. */
 export interface RejoinValueRequest {
   /** The partition key with the value. */
@@ -3768,6 +4123,19 @@ export interface RescheduleRequest {
 /** Where items are brought forward to. */
 export type RescheduleTo = "front" | "now";
 
+/** Drops what operators have changed. Without `rule` and `queue`, this is everything. */
+export interface ResetRequest {
+  /** Only of the queue with this name, and of its schedules. */
+  queue?: string;
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
+   */
+  request_id?: string;
+  /** Only of the rule with this name. */
+  rule?: string;
+}
+
 /** The outcomes for items of a source. */
 export interface ResolveSourcesReply {
   /** One result for each item, in order. */
@@ -3806,6 +4174,8 @@ export interface Rule {
    * buckets with usage in its window, including those of its overrides.
    */
   buckets: number;
+  /** What an app declares, if it owns the rule. */
+  declared?: RuleDeclaration;
   /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** Its id. */
@@ -3834,6 +4204,8 @@ export interface Rule {
   revision: number;
   /** How many requests it would have refused while it was in the mode `shadow`. */
   shadow_denials: number;
+  /** Whether it is a shared limit of tasks. Then all queues count in the same buckets. */
+  shared?: boolean;
   /** The name of its space. Only in responses about all spaces. */
   space?: string;
   /** Whether it is active. */
@@ -3842,6 +4214,16 @@ export interface Rule {
   time_zone?: string;
   /** The unit that the rule counts. Absent if it counts weights and amounts. */
   unit?: string;
+}
+
+/** What an app declares of a rule. */
+export interface RuleDeclaration {
+  /** The name of the app. */
+  app: string;
+  /** The declared limit. Absent if the app no longer declares the rule. */
+  limit?: Limit;
+  /** Whether an operator has changed the rule. That wins until the app is reset. */
+  overridden: boolean;
 }
 
 /** Whether a rule applies, and why. */
@@ -3880,8 +4262,12 @@ export interface Schedule {
   channel: Id;
   /** When the item is added. */
   cron: string[];
+  /** What an app declares, if it owns the schedule. */
+  declared?: ScheduleDeclaration;
   /** What happens if the cluster was unavailable at a due time. */
   if_missed: IfMissed;
+  /** Present if a due time is skipped while the previous item is waiting or running. */
+  if_overlapping?: IfOverlapping;
   /** The item. */
   item: NewItem;
   /** The key values of the item. Each channel has at most one schedule. */
@@ -3907,6 +4293,18 @@ export interface ScheduleActionRequest {
    * Key` does the same.
    */
   request_id?: string;
+}
+
+/** What an app declares of a schedule. */
+export interface ScheduleDeclaration {
+  /** The name of the app. */
+  app: string;
+  /** The declared expressions. */
+  cron: string[];
+  /** Whether an operator has changed the schedule. That wins until the app is reset. */
+  overridden: boolean;
+  /** Their time zone. */
+  time_zone: string;
 }
 
 /** Seals an item group. */
@@ -4005,6 +4403,8 @@ export interface SetScheduleRequest {
   cron: string[];
   /** What happens if the cluster was unavailable at a due time. The default is `add_one`. */
   if_missed?: IfMissed;
+  /** What happens if the previous item is still waiting or running. The default is `enqueue`. */
+  if_overlapping?: IfOverlapping;
   /** The item. Each time, it is added as by `POST /v1/queues/{queue}/items`. It cannot have an `idempotency_key`. */
   item: NewItem;
   /**
@@ -4017,7 +4417,7 @@ export interface SetScheduleRequest {
 }
 
 /** What to do with a delivery. */
-export type SettleAction = "ack" | "nack" | "release" | "extend" | "snooze";
+export type SettleAction = "ack" | "nack" | "release" | "extend" | "snooze" | "decline";
 
 /** The outcomes of the deliveries, and the next items. */
 export interface SettleReply {
@@ -4090,6 +4490,11 @@ export interface Settlement {
   delay_ms?: number;
   /** With `nack`: the item is not retried, and is dead-lettered immediately. */
   give_up?: boolean;
+  /**
+   * With `decline`: the input is invalid for a task with this `schema`. Unless another version may accept it, the job
+   * is dead-lettered.
+   */
+  input_schema?: string;
   /** The item. */
   item: Id;
   /** With `extend`: the new lease, in ms from now. By default, it is as long as the lease was. */
@@ -4118,7 +4523,7 @@ export interface Settlement {
    * next attempt gets it.
    */
   progress?: string;
-  /** With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes. */
+  /** With `nack` or `decline`: why. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
   /** With `nack`: the stack trace or the last lines of the log. At most 16 KiB. */
   traceback?: string;
@@ -4284,6 +4689,26 @@ export interface TaintChannelsRequest {
 /** What a taint does. */
 export type TaintEffect = "NoSchedule";
 
+/** What other versions have declared of a task. */
+export interface TaskAdvice {
+  /** Its other names and queues that have unfinished jobs. Run those, too. */
+  also_run?: TaskName[];
+  /** Fields that only other versions know. Decline a job that has one, unless the job lists its own `fields`. */
+  other_fields?: string[];
+  /** The name of its queue. */
+  queue: string;
+  /** Its name. */
+  task: string;
+}
+
+/** A task in a queue. */
+export interface TaskName {
+  /** The name of the queue. */
+  queue: string;
+  /** The name of the task. */
+  task: string;
+}
+
 /** Tests for the value of one key. All of them must be true. */
 export interface Tests {
   /** The value is equal. Numbers are equal if their mathematical values are: `4` equals `{"u8": 4}`. */
@@ -4396,6 +4821,18 @@ export interface UnsavedRule {
   unit?: string;
 }
 
+/** Waiting and delayed jobs that no live worker can run. */
+export interface UnservedJobs {
+  /** Their number. */
+  jobs: number;
+  /** The name of their queue. */
+  queue: string;
+  /** Why, as text for people. */
+  reason: string;
+  /** Their task. Absent for the sum of further tasks. */
+  task?: string;
+}
+
 /** Changes an identity. Omitted fields are unchanged. */
 export interface UpdateIdentityRequest {
   /** Names of client certificates. This replaces all of them. */
@@ -4464,6 +4901,11 @@ export interface UpdateQueueRequest {
   max_record_bytes?: number;
   /** Up to 3 keys that label its Prometheus metrics. If you leave it out, they stay as they are. */
   metric_keys?: string[];
+  /**
+   * What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+   * out, it stays. `{}` removes it.
+   */
+  on_failure?: FailureHandler;
   /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
    * Key` does the same.
@@ -4752,6 +5194,42 @@ export interface WhatIfWorkers {
 /** How the work on an item ended. */
 export type WorkResult = "done" | "failed" | "dead" | "cancelled";
 
+/** The live workers of a space. */
+export interface WorkerList {
+  /** Jobs that none of them can run. */
+  unserved: UnservedJobs[];
+  /** The workers, by app and name. */
+  workers: RegisteredWorker[];
+}
+
+/** The registration of a worker. */
+export interface WorkerRegistration {
+  /** The name of its app. */
+  app: string;
+  /** What its declaration has changed. */
+  changes: DeclarationChange[];
+  /** The time left until its lease expires, in ms. */
+  expires_in_ms: number;
+  /** What is not as it declares. */
+  problems: DeclarationProblem[];
+  /** If not, its lease has expired. Send the request again with the declaration. */
+  registered: boolean;
+  /** What it must know of other versions of its tasks. */
+  tasks: TaskAdvice[];
+  /** The name of its version. Send it with each dequeue. */
+  version: string;
+}
+
+/** A task that a worker runs. */
+export interface WorkerTask {
+  /** The name of its queue. */
+  queue: string;
+  /** The number of its jobs that the worker is running. */
+  running?: number;
+  /** Its name. */
+  task: string;
+}
+
 /** When a refused call may succeed if it is sent again. */
 export const repeats: Record<string, string> = {
   REQUEST_TIMEOUT: "ByCaller",
@@ -4782,4 +5260,4 @@ export const repeats: Record<string, string> = {
 };
 
 /** How the paths of calls about a part of a space begin. */
-export const inSpace = ["/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/partitions", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if"];
+export const inSpace = ["/v1/apps", "/v1/calls", "/v1/changes", "/v1/deadlocks", "/v1/item-groups", "/v1/limiter", "/v1/locks", "/v1/overview", "/v1/partitions", "/v1/queues", "/v1/requests", "/v1/sessions", "/v1/what-if", "/v1/workers"];

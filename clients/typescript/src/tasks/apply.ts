@@ -1,44 +1,46 @@
-// Brings the server in line with the code when a worker starts.
+// What an app declares. The server owns the queues, rules and schedules that follow from it.
 
-import { RefusedError } from "../common/errors.js";
+import { WillowError } from "../common/errors.js";
+import type { ApplyReply, Declaration, DeclarationChange } from "../common/types.js";
 import type { Definition } from "./definition.js";
-import { applyLimit, warnOfOldRules } from "./limits.js";
-import type { Registry } from "./registry.js";
-import { applySchedules } from "./schedules.js";
+import { type ApplyOptions, refuseUnknown } from "./options.js";
+import { explainOldServer, type Registry } from "./registry.js";
 
 export function byQueue(tasks: Definition[]): Map<string, Definition[]> {
   return new Map(tasks.map(({ queue }) => [queue, tasks.filter((task) => task.queue === queue)]));
 }
 
-/** Creates missing queues, and applies limits and schedules. */
-export async function apply(registry: Registry, all: Definition[], { hasSchedules = true } = {}): Promise<void> {
-  const { client, logger } = registry;
-  for (const [name, tasks] of byQueue(all)) {
-    const queue = client.queue(name);
-    const limits = new Map(tasks.flatMap(({ limits }) => limits).map((limit) => [limit.stem, limit]));
-    await registry.inQueue(name, () => queue.get()).catch(optional);
-    for (const limit of limits.values()) await applyLimit(client, logger, limit).catch(required);
-    const known = [...registry.tasks.values()].filter((task) => task.queue === name);
-    const declared = known.flatMap(({ limits }) => limits);
-    await warnOfOldRules(client, logger, name, tasks, declared).catch(optional);
-    const isScheduled = tasks.some(({ schedule }) => schedule);
-    if (hasSchedules)
-      await applySchedules(queue.schedules, logger, tasks, known).catch(isScheduled ? required : optional);
-  }
+/** The tasks are sorted, because the default version is a hash of the declaration. */
+export async function declarationOf(registry: Registry, hasSchedules = true): Promise<Declaration> {
+  const tasks = registry.runnable().sort((a, b) => (a.name < b.name ? -1 : 1));
+  const schedules = hasSchedules ? await Promise.all(tasks.map((task) => task.declaredSchedule())) : [];
+  return {
+    app: registry.name,
+    version: registry.version,
+    tasks: tasks.map((task) => task.declaration()),
+    schedules: schedules.filter((schedule) => !!schedule),
+  };
 }
 
-function isForbidden(error: unknown): error is RefusedError {
-  return error instanceof RefusedError && error.problem.status === 403;
+export async function apply(
+  registry: Registry,
+  options: ApplyOptions,
+  { hasSchedules = true } = {},
+): Promise<ApplyReply> {
+  const { dryRun, signal, ...unknown } = options;
+  refuseUnknown("apply", unknown);
+  const declaration = await declarationOf(registry, hasSchedules);
+  const reply = await registry.client.apps.apply({ declaration, dry_run: dryRun }, { signal }).catch(explainOldServer);
+  const failures = dryRun ? [] : reply.problems.filter(({ kind }) => kind === "failed" || kind === "unauthorized");
+  for (const change of reply.changes) registry.logger.info(describeChange(change, dryRun));
+  for (const problem of reply.problems) if (!failures.includes(problem)) registry.logger.warn(problem.detail);
+  if (failures.length)
+    throw new WillowError(`the app is not fully applied: ${failures.map(({ detail }) => detail).join(" ")}`);
+  return reply;
 }
 
-/** A worker that declares nothing needs only the permission to consume. */
-function optional(error: unknown): void {
-  if (!isForbidden(error)) throw error;
-}
-
-function required(error: unknown): never {
-  if (isForbidden(error))
-    error.message +=
-      "; or call app.apply() with an identity that has this permission, and start workers with --no-apply";
-  throw error;
+export function describeChange({ kind, name, action, before, after }: DeclarationChange, isPlanned = false): string {
+  const verb = isPlanned ? `would ${action}` : action.replace(/e?$/, "ed");
+  const values = before && after ? `from ${before} to ${after}` : (after ?? before);
+  return `${verb} the ${kind} ${name}${values ? `: ${values}` : ""}`;
 }

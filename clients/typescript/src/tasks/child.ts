@@ -1,10 +1,10 @@
-// A child process of a worker. It runs one job at a time, and its parent talks to the server.
+// A child process of a worker. It runs one job or batch at a time, and its parent talks to the server.
 
 import { mergeUsage } from "../common/costs.js";
 import { stringify } from "../common/json.js";
 import { currentContext, runInContext } from "../transport/context.js";
 import { captureConsole, lineOf, LogTail, maxLogs } from "../workers/logs.js";
-import { execute } from "./execute.js";
+import { executeAll } from "./execute.js";
 import type { Attempt } from "./job.js";
 import { packError, type ToChild, type ToParent, unpackError } from "./messages.js";
 import type { Registry } from "./registry.js";
@@ -14,42 +14,48 @@ export async function serve(registry: Registry): Promise<void> {
   const saving = new Map<number, (error?: Error) => void>();
   let lastId = 0;
   let restoreConsole: (() => void) | undefined;
-  let running: AbortController | undefined;
+  let running: AbortController[] | undefined;
 
-  async function run({ task, delivery, data, keepsLogs }: ToChild & { willow: "run" }): Promise<void> {
-    const own = (running = new AbortController());
-    let used = {};
+  async function run({ task, calls, keepsLogs }: ToChild & { willow: "run" }): Promise<void> {
+    const own = (running = calls.map(() => new AbortController()));
     // A timer that a job has left behind must not report for the next job.
     const notify = (message: ToParent) => void (running === own && send(message));
     const logs = keepsLogs ? new LogSender() : undefined;
     if (logs) restoreConsole ??= captureConsole();
-    const attempt: Attempt = {
+    const attemptOf = (delivery: Attempt["delivery"], at: number, used = {}): Attempt => ({
       delivery,
-      signal: own.signal,
+      signal: own[at]!.signal,
       log: (message) => logs?.write(lineOf("INFO", String(message))),
-      report: (text) => notify({ willow: "progress", text: String(text) }),
-      reportUsage: (costs) => notify({ willow: "used", costs: (used = mergeUsage(used, costs)) }),
+      report: (text) => notify({ willow: "progress", at, text: String(text) }),
+      reportUsage: (costs) => notify({ willow: "used", at, costs: (used = mergeUsage(used, costs)) }),
       saveCheckpoint: (state) =>
         new Promise((resolve, reject) => {
           if (running !== own) throw new Error("the job has ended; await saveCheckpoint before the task returns");
-          notify({ willow: "checkpoint", id: ++lastId, json: stringify({ checkpoint: state }) });
+          notify({ willow: "checkpoint", at, id: ++lastId, json: stringify({ checkpoint: state }) });
           saving.set(lastId, (error) => (error ? reject(error) : resolve()));
         }),
-    };
-    try {
-      const definition = registry.tasks.get(task);
-      if (!definition) throw new Error(`the module no longer declares the task ${task}; restart the worker`);
-      const work = runInContext({ ...currentContext(), logs }, () => execute(registry, definition, attempt, data));
-      notify({ willow: "done", output: await work.finally(() => logs?.close()) });
-    } catch (error) {
-      notify({ willow: "failed", error: packError(error) });
-    }
+    });
+    const definition = registry.tasks.get(task);
+    const all = calls.map(({ delivery, ...call }, at) => ({ ...call, attempt: attemptOf(delivery, at) }));
+    const results = definition
+      ? runInContext({ ...currentContext(), logs }, () => executeAll(registry, definition, all))
+      : all.map(() => Promise.reject(new Error(`the module no longer declares the task ${task}; restart the worker`)));
+    const outcomes = await Promise.all(
+      results.map((result) =>
+        result.then(
+          (output) => ({ output }),
+          (error) => ({ error: packError(error) }),
+        ),
+      ),
+    );
+    logs?.close();
+    notify({ willow: "ended", outcomes, residentBytes: process.memoryUsage.rss() });
     running = undefined;
   }
 
   process.on("message", (message: ToChild) => {
     if (message.willow === "run") void run(message);
-    if (message.willow === "abort") running?.abort(unpackError(message.error));
+    if (message.willow === "abort") running?.[message.at]?.abort(unpackError(message.error));
     if (message.willow !== "saved") return;
     saving.get(message.id)?.(message.error && unpackError(message.error));
     saving.delete(message.id);

@@ -71,6 +71,8 @@ export class Codec {
   encode(value: any, path: string[] = []): unknown {
     if (value === undefined || value === null) return null;
     const type = typeof value;
+    if (type === "string" && this.side === "input" && /\p{Surrogate}/u.test(value))
+      throw this.invalid(at(path, "it has half of a surrogate pair; do not cut a text inside a character"));
     if (type === "string" || type === "boolean" || Number.isFinite(value)) return value;
     if (type !== "object" && type !== "bigint")
       throw this.invalid(at(path, `JSON has no ${type === "number" ? value : type}; leave it out`));
@@ -91,12 +93,15 @@ export class Codec {
     if (!["Uint8Array", "BigInt", "Set"].includes(tag) && typeof value.toJSON !== "function")
       throw refusal("is not JSON; use an array, a plain object or a Uint8Array");
     if (!this.schema && (this.side === "input" || tag === "Set"))
-      throw refusal(`would arrive as another type; give the task an ${this.side === "input" ? "input" : "output"} schema`);
+      throw refusal(
+        `would arrive as another type; give the task an ${this.side === "input" ? "input" : "output"} schema`,
+      );
     this.hasMetSpecial = true;
     if (tag === "Set") return (this.encode([...value], path) as unknown[]).sort(compare);
     if (tag === "BigInt") return Number.isSafeInteger(Number(value)) ? Number(value) : value;
     if (tag === "Uint8Array") return Buffer.from(value).toString("base64");
-    if (tag === "Date" && Number.isNaN(value.getTime())) throw refusal("must be a valid time");
+    if (tag === "Date" && !(value.getUTCFullYear() >= 1 && value.getUTCFullYear() <= 9999))
+      throw refusal("must be a valid time in the years 1 to 9999");
     return this.encode(value.toJSON(), path);
   }
 
@@ -108,7 +113,10 @@ export class Codec {
     const mayChange = this.hasMetSpecial;
     const value = await this.decode(json, options);
     const path = mayChange && lostType((await this.schema["~standard"].validate(given)).value, value);
-    if (path) throw this.invalid(at(path, "it would arrive as another type; let the schema accept only its type, or convert it"));
+    if (path)
+      throw this.invalid(
+        at(path, "it would arrive as another type; let the schema accept only its type, or convert it"),
+      );
     return { json, value };
   }
 
@@ -138,14 +146,21 @@ export class Codec {
   }
 
   /** A schema may mean to turn `null` into 0. One that merely coerces also accepts a value of another type in its place. */
-  private async coerced(json: unknown, draft: Draft | undefined, suspects: string[][], output: unknown): Promise<string[][]> {
+  private async coerced(
+    json: unknown,
+    draft: Draft | undefined,
+    suspects: string[][],
+    output: unknown,
+  ): Promise<string[][]> {
     const probe = draft ?? new Draft(json, this.types);
     for (const path of suspects) probe.replace(path, valueAt(output, path) === false ? 0 : false);
     const { issues = [] } = await this.schema!["~standard"].validate(probe.value);
     for (const path of suspects) probe.replace(path, null);
     const rejected = new Set(issues.map((issue) => pathOf(issue).join(".")));
     // The issue of a union is about the whole value.
-    return suspects.filter((path) => !rejected.has("") && !path.some((_, at) => rejected.has(path.slice(0, at + 1).join("."))));
+    return suspects.filter(
+      (path) => !rejected.has("") && !path.some((_, at) => rejected.has(path.slice(0, at + 1).join("."))),
+    );
   }
 
   invalid(reason: string): InvalidDataError {
@@ -157,7 +172,10 @@ export class Codec {
 function describe(issues: readonly Issue[], removed: Set<string>): string {
   const named = issues.slice(0, maxIssues).map((issue) => {
     const path = pathOf(issue);
-    return at(path, removed.has(path.join(".")) ? "it is null, which is not coerced; make it optional or nullable" : issue.message);
+    return at(
+      path,
+      removed.has(path.join(".")) ? "it is null, which is not coerced; make it optional or nullable" : issue.message,
+    );
   });
   if (issues.length > maxIssues) named.push(`and ${issues.length - maxIssues} more`);
   return named.join("; ");
@@ -177,10 +195,13 @@ function lostType(sent: any, arrived: any, path: string[] = []): string[] | unde
   if (typeof arrived === "string") return path;
   if (tagOf(sent) === "Set") {
     const texts = (set: Iterable<unknown>) => [...set].filter((member) => typeof member === "string").length;
-    return Array.isArray(arrived) || (tagOf(arrived) === "Set" && texts(arrived) > texts(sent as Set<unknown>)) ? path : undefined;
+    return Array.isArray(arrived) || (tagOf(arrived) === "Set" && texts(arrived) > texts(sent as Set<unknown>))
+      ? path
+      : undefined;
   }
   // What a transform has made may have a cycle.
-  if (!isObject(arrived) || !(Array.isArray(sent) || sent.constructor?.name === "Object") || path.length > maxDepth) return undefined;
+  if (!isObject(arrived) || !(Array.isArray(sent) || sent.constructor?.name === "Object") || path.length > maxDepth)
+    return undefined;
   for (const [key, part] of Object.entries(sent)) {
     const found = lostType(part, arrived[key], [...path, key]);
     if (found) return found;

@@ -16,20 +16,21 @@ export async function findAll<T>(part: { find(query: Query): Results<T> }, query
   return found;
 }
 
-/** Selects the jobs or the schedules of some tasks. */
-export function ofTasks(tasks: { name: string }[]): Query {
-  return { where: { task: { in: tasks.map(({ name }) => name).sort() } } };
+/** Selects the jobs of the tasks with these names. */
+export function ofNames(names: Iterable<string>): Query {
+  return { where: { task: { in: [...names].sort() } } };
 }
 
 /** Selects some jobs of a task. */
-export function ofJobs(task: string, { keys, state = [], since, until, signal: _, ...unknown }: FindOptions): Query {
+export function ofJobs(names: string[], { keys, state = [], since, until, signal: _, ...unknown }: FindOptions): Query {
   refuseUnknown("find", unknown);
   const where: NonNullable<Query["where"]> = {};
-  for (const [key, eq] of Object.entries({ ...keys, task })) {
+  for (const [key, eq] of Object.entries(keys ?? {})) {
     // Without the condition, the caller would get the jobs of all tenants.
     if (eq === undefined || eq === null) throw new TypeError(`the key ${key} is ${eq}; give a value, or leave it out`);
     where[key] = { eq };
   }
+  where.task = names.length > 1 ? { in: names } : { eq: names[0]! };
   if (state.length) where._willow_state = { in: [state].flat() };
   if ((since ?? until) !== undefined) where._willow_age_ms = { lte: ageOf("since", since), gte: ageOf("until", until) };
   return { where };

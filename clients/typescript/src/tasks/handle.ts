@@ -3,12 +3,12 @@
 import { waitForResult } from "../calls/results.js";
 import type { Willow } from "../client.js";
 import { hasCode } from "../common/codes.js";
-import { NotDoneError, RefusedError, UnfinishedError } from "../common/errors.js";
-import type { AttemptLog, Id, ItemResult, KeyValues } from "../common/types.js";
+import { NotDoneError, RefusedError, UnfinishedError, WillowError } from "../common/errors.js";
+import type { AttemptLog, Id, ItemGroup, ItemResult, KeyValues } from "../common/types.js";
 import { untraced } from "../transport/observers.js";
 import type { Definition } from "./definition.js";
 import { optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
-import type { Registry } from "./registry.js";
+import { explainOldServer, type Registry } from "./registry.js";
 
 const getResult = "GET /v1/queues/{queue}/items/{item}/result";
 
@@ -19,7 +19,7 @@ export interface JobHandle<Result> {
   result(options?: WaitOptions): Promise<Result>;
   /** Returns its state and progress, or how it has ended. */
   status(): Promise<ItemResult>;
-  /** Removes the job, or tells its worker to stop. */
+  /** Removes the job, or tells its worker to stop. For a merge, it also cancels the jobs of its map. */
   cancel(): Promise<void>;
 }
 
@@ -27,6 +27,10 @@ export interface JobHandle<Result> {
 export interface JobHandleWithLogs<Result> extends JobHandle<Result> {
   /** Returns its last 20 attempts that have ended, oldest first, with their `logs` and `traceback`. */
   logs(): Promise<AttemptLog[]>;
+  /** Returns the state and the counts of the map that it merges or belongs to. Without one, it throws `ITEM_GROUP_NOT_FOUND`. */
+  progress(): Promise<ItemGroup>;
+  /** Runs a dead letter again. For a merge, it first runs the failed and cancelled jobs of its map again. */
+  retry(): Promise<void>;
 }
 
 /** For a job that was just added, `merged` has the groups that it merges, perhaps none. Any other id is checked first. */
@@ -56,6 +60,19 @@ export function handleOf<Result>(
     status: async () => (await connect())["core"].read(getResult, [task.queue, id], undefined, {}),
     logs: async () => (await (await connect()).queue(task.queue).jobs.logs(id)).attempts,
     cancel: async () => void (await (await connect()).queue(task.queue).cancelItem(id)),
+    progress: async () => (await connect()).queue(task.queue).maps.get(id).catch(explainOldServer),
+    async retry() {
+      const client = await connect();
+      const map = await mergedBy(client, task.queue, id);
+      if (map && map.state !== "done") return void (await client.itemGroup(map.key_values).retry());
+      const { jobs, deadLetters } = client.queue(task.queue);
+      const { state, data, data_base64, data_error } = await jobs.get(id);
+      if (state !== "dead")
+        throw new WillowError(`the job ${id} is ${state}, and only a dead letter can be retried; enqueue a new job`);
+      if (data_error) throw new WillowError(`cannot read the input of the job ${id}: ${data_error}`);
+      // A redrive cannot select a job by its id.
+      await deadLetters.correct(id, { data, data_base64 });
+    },
   };
 }
 
@@ -79,7 +96,7 @@ async function check(client: Willow, task: Definition, id: Id, signal?: AbortSig
     // A producer may read results, but not items. And the history of a queue can have the result of an item that is gone.
     .catch((error) => (hasCode(error, "ITEM_NOT_FOUND", "FORBIDDEN") ? undefined : Promise.reject(error)));
   if (!item) await checkByResult(client, task, id, signal);
-  if (!item || item.key_values.task === task.name) return item?.after_groups ?? [];
+  if (!item || task.names.includes(item.key_values.task as string)) return item?.after_groups ?? [];
   const [code, detail] = [
     "ITEM_NOT_FOUND",
     `the job ${id} belongs to another task than ${task.name}; ask that task for it`,
@@ -96,19 +113,20 @@ async function check(client: Willow, task: Definition, id: Id, signal?: AbortSig
 
 /** Lets the server compare the task, which needs no permission to read items. */
 async function checkByResult(client: Willow, task: Definition, id: Id, signal?: AbortSignal): Promise<void> {
-  const parameters = { query: `task = "${task.name.replace(/["\\]/g, "\\$&")}"` };
+  const parameters = { query: `task in [${task.names.map((name) => `"${name.replace(/["\\]/g, "\\$&")}"`)}]` };
   await client["core"]
     .call({ operation: getResult, path: [task.queue, id], parameters, signal })
     // An older server has no `query`, and an identity that cancels jobs may be unable to read results.
     .catch((error) => hasCode(error, "INVALID_PARAMETER", "FORBIDDEN") || Promise.reject(error));
 }
 
-/** Also true for a job that the server has forgotten. */
-export function hasEnded(client: Willow, queue: string, id: Id, signal?: AbortSignal): Promise<boolean> {
-  return client["core"].call({ operation: getResult, path: [queue, id], signal }).then(
-    (result) => (result as ItemResult).ended,
-    (error) => hasCode(error, "ITEM_NOT_FOUND") || Promise.reject(error),
-  );
+/** Returns the map that a job merges, if any. */
+async function mergedBy(client: Willow, queue: string, id: Id): Promise<ItemGroup | undefined> {
+  const map = await client
+    .queue(queue)
+    .maps.get(id)
+    .catch((error) => (hasCode(error, "ITEM_GROUP_NOT_FOUND") ? undefined : explainOldServer(error)));
+  return map?.merge?.item === id ? map : undefined;
 }
 
 /** Describes the first dead letter in the groups of a merge, if the server still has it. */

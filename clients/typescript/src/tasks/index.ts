@@ -3,12 +3,23 @@
 export { App } from "./app.js";
 export { InvalidDataError, type Json, type Schema } from "./codec.js";
 export type { Job, Middleware } from "./job.js";
-export type { MapHandle, MapOptions, Mapping, Merging } from "./map.js";
 export type {
+  DeclaredMapHandle,
+  DeclaredMerging,
+  MapHandle,
+  MapOptions,
+  Mapping,
+  MergeHandle,
+  Merging,
+} from "./map.js";
+export type {
+  ApplyOptions,
   AppOptions,
+  BatchSettings,
   ConcurrencyLimit,
   Duration,
   EnqueueOptions,
+  Failure,
   FindOptions,
   Logger,
   NewJob,
@@ -18,7 +29,8 @@ export type {
   WorkOptions,
 } from "./options.js";
 export type { JobHandle, JobHandleWithLogs } from "./handle.js";
+export type { OutboxRow, Transaction } from "./outbox.js";
 export type { TextType } from "./restore.js";
 export { TimeSpan } from "./span.js";
-export type { DeclaredTask, Task } from "./task.js";
+export { type DeclaredTask, PartialEnqueueError, type Task } from "./task.js";
 export { GiveUp } from "../workers/outcomes.js";

@@ -3,13 +3,18 @@
 import { type Costs, mergeUsage } from "../common/costs.js";
 import type { Delivery, Id, KeyValues } from "../common/types.js";
 import { describe, type Item } from "../workers/item.js";
-import { Retry, Snooze, type SnoozeOptions } from "../workers/outcomes.js";
+import { GiveUp, Retry, Snooze, type SnoozeOptions } from "../workers/outcomes.js";
 import type { Limit } from "./limits.js";
 import { type Duration, type Logger, toMs } from "./options.js";
 
 /** What a job needs of its item. A child process and a unit test have stand-ins. */
 export interface Attempt extends Pick<Item, "signal" | "log" | "report" | "reportUsage" | "saveCheckpoint"> {
-  readonly delivery: Pick<Delivery, "item" | "key_values" | "attempt" | "checkpoint" | "traceparent">;
+  readonly delivery: Pick<
+    Delivery,
+    "item" | "key_values" | "attempt" | "checkpoint" | "traceparent" | "fields" | "failure"
+  > & {
+    last_attempt?: boolean;
+  };
 }
 
 /** What a job needs of its task. */
@@ -18,6 +23,18 @@ interface TaskInfo {
   readonly queue: string;
   readonly limits: Limit[];
   readonly units: string[];
+}
+
+/** The last end that each job has asked for. It counts even if the task catches the error. */
+const requests = new WeakMap<Job, Error>();
+
+export function requestOf(job: Job): Error | undefined {
+  return requests.get(job);
+}
+
+function request(job: Job, end: Error): never {
+  requests.set(job, end);
+  throw end;
 }
 
 /** One attempt of a task. */
@@ -50,6 +67,11 @@ export class Job {
     return this.core.attempt.delivery.attempt;
   }
 
+  /** Whether the job becomes a dead letter if this attempt fails. */
+  get isLastAttempt(): boolean {
+    return this.core.attempt.delivery.last_attempt ?? false;
+  }
+
   /** Is aborted on a timeout, a cancellation or a lost lease, and after the grace period of a stopping worker. */
   get signal(): AbortSignal {
     return this.core.attempt.signal;
@@ -74,7 +96,7 @@ export class Job {
   used(cost: number | Costs): void {
     const { task, attempt } = this.core;
     if (typeof cost !== "number") return attempt.reportUsage(cost);
-    const estimated = task.limits.flatMap(({ cost, rule }) => (cost ? rule.unit! : []));
+    const estimated = task.limits.flatMap(({ cost, declared }) => (cost ? declared.unit! : []));
     const [unit, other] = new Set(estimated.length ? estimated : task.units);
     if (!unit || other)
       throw new TypeError(
@@ -85,12 +107,17 @@ export class Job {
 
   /** Ends this attempt without counting it, by throwing a `Snooze`. The job runs again after the delay. */
   snooze(delay: Duration, options?: SnoozeOptions): never {
-    throw new Snooze(toMs("snooze", delay), options);
+    return request(this, new Snooze(toMs("snooze", delay), options));
   }
 
   /** Fails this attempt by throwing a `Retry`. The delay replaces the backoff. */
   retry(delay: Duration, reason?: string): never {
-    throw new Retry(toMs("retry", delay), reason);
+    return request(this, new Retry(toMs("retry", delay), reason));
+  }
+
+  /** Makes the job a dead letter by throwing a `GiveUp`. Like `snooze` and `retry`, it counts even if the task catches that. */
+  giveUp(reason: string): never {
+    return request(this, new GiveUp(reason));
   }
 
   /** Logs a line with the id, the queue, the key values and the attempt, and adds it to the logs of this attempt. */
@@ -109,6 +136,7 @@ export function logLine(queue: string, { delivery }: Attempt, message: string): 
 
 export interface TestJobOptions {
   attempt?: number;
+  isLastAttempt?: boolean;
   checkpoint?: unknown;
   signal?: AbortSignal;
 }
@@ -124,9 +152,9 @@ export class TestJob {
 
 /** Returns an attempt that needs no server. */
 export function localAttempt(job: TestJob, key_values: KeyValues): Attempt {
-  const { attempt = 1, checkpoint, signal = new AbortController().signal } = job.options;
+  const { attempt = 1, isLastAttempt, checkpoint, signal = new AbortController().signal } = job.options;
   return {
-    delivery: { item: crypto.randomUUID(), key_values, attempt, checkpoint },
+    delivery: { item: crypto.randomUUID(), key_values, attempt, last_attempt: isLastAttempt, checkpoint },
     signal,
     log() {},
     report: (text) => void job.progress.push(text),

@@ -1,27 +1,21 @@
-// Fan-out and fan-in, as an item group: create it, add the members, add the merge job, seal it.
+// Fan-out and fan-in. The server keeps a map as an item group, and adds its merge with the last member.
 
-import type { ItemGroupHandle } from "../calls/groups.js";
+import { chunksOf, type ItemGroupHandle } from "../calls/groups.js";
 import { hasCode } from "../common/codes.js";
-import { NotDoneError, OutputError, UnfinishedError, WillowError } from "../common/errors.js";
-import { stringify } from "../common/json.js";
-import type { Id, ItemGroup, ItemInfo, KeyValues } from "../common/types.js";
+import { NotDoneError, OutputError, refusal, UnfinishedError } from "../common/errors.js";
+import { byteLength, stringify } from "../common/json.js";
+import type { EnqueueMapRequest, Id, ItemGroup, KeyValues, NewItem } from "../common/types.js";
 import type { CallOptions } from "../transport/options.js";
 import type { Definition } from "./definition.js";
-import { findAll } from "./find.js";
-import { handleOf, hasEnded, type JobHandle, waitOptions } from "./handle.js";
+import { handleOf, type JobHandle, type JobHandleWithLogs, waitOptions } from "./handle.js";
 import { type Duration, type NewJob, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import type { Registry } from "./registry.js";
+import { isObject } from "./restore.js";
 import type { Task } from "./task.js";
 import { traceSend } from "./tracing.js";
 
-/** For so long, the server certainly remembers an idempotency key, in ms. */
-const idempotencyTime = 300_000;
-
-/** Iterators that a map has read. A second map would find them empty, and merge nothing. */
+/** Iterators that a call has read. A second call would find them empty, and enqueue nothing. */
 const consumed = new WeakSet<object>();
-
-/** An item, a dead letter or a finished item. The age of a finished one stops at its end. */
-type KeptJob = Pick<ItemInfo, "id" | "age_ms" | "after_groups"> & { ended_ago_ms?: number };
 
 export interface MapOptions extends CallOptions {
   /** Identifies the map. A repeat with the same id and inputs adds only what is missing. The default is random. */
@@ -46,6 +40,26 @@ export interface Merging<Result> {
   enqueue(options?: MapOptions): Promise<JobHandle<Result> & { readonly group: ItemGroupHandle }>;
 }
 
+/** What a declared task returns for a map. A test double needs to implement only `MapHandle`. */
+export interface DeclaredMapHandle<Result> extends MapHandle<Result> {
+  /** Returns its state, and how many jobs are done, pending, failed and cancelled. */
+  progress(): Promise<ItemGroup>;
+  /** Cancels its unfinished jobs, and any merge. */
+  cancel(): Promise<void>;
+  /** Runs its failed and cancelled jobs again, and then any merge. */
+  retry(): Promise<void>;
+}
+
+/** The job that merges a map. Its `progress`, `cancel` and `retry` cover the whole map. */
+export interface MergeHandle<Result> extends JobHandleWithLogs<Result> {
+  readonly group: ItemGroupHandle;
+}
+
+/** What `merge` returns. A test double needs to implement only `Merging`. */
+export interface DeclaredMerging<Result> extends Merging<Result> {
+  enqueue(options?: MapOptions): Promise<MergeHandle<Result>>;
+}
+
 export class Mapping<Result> {
   constructor(
     private readonly core: { registry: Registry; task: Definition },
@@ -53,7 +67,13 @@ export class Mapping<Result> {
   ) {}
 
   /** Adds a task that gets all results, in order. It is not named `then`, because `await` would call that. */
-  merge<Merged>(into: Task<any, Merged> & ((results: Result[]) => unknown)): Merging<Merged> {
+  merge<Merged>(into: Task<any, Merged> & ((results: Result[]) => unknown)): DeclaredMerging<Merged>;
+  /** With further arguments, the input of the task is an object with those and `results`. */
+  merge<Input, Merged>(
+    into: Task<Input, Merged> & ((input: NoInfer<Omit<Input, "results">> & { results: Result[] }) => unknown),
+    further: NoInfer<Omit<Input, "results">>,
+  ): DeclaredMerging<Merged>;
+  merge<Merged>(into: Task<any, Merged>, further?: object): DeclaredMerging<Merged> {
     const { registry, task } = this.core;
     const merge = registry.tasks.get(into.name);
     if (!merge || merge.queue !== into.queue)
@@ -62,144 +82,126 @@ export class Mapping<Result> {
       throw new TypeError(
         `the task ${merge.name} would get the results of ${task.name} as raw JSON; give it an input schema`,
       );
+    if (further !== undefined && (!isObject(further) || Array.isArray(further) || "results" in further))
+      throw new TypeError(
+        `the further arguments of the merge ${merge.name} are not valid; pass an object without "results"`,
+      );
     return {
       enqueue: async (options = {}) => {
-        const { group, merged } = await traceSend(task, () => this.send(options, merge));
-        return withGroup(handleOf<Merged>(registry, merge, merged!, [group.keyValues]), group);
+        const { group, merged } = await traceSend(task, () =>
+          this.send(options, (first) => merge.newMergeJob(first, further)),
+        );
+        // With an id, the merge may be that of an earlier call, so the handle checks its task.
+        const handle = handleOf<Merged>(registry, merge, merged!, options.id === undefined ? [group] : undefined);
+        return withGroup(handle, registry, group);
       },
     };
   }
 
   /** Enqueues all jobs. If an input is invalid, nothing is sent. */
-  async enqueue(options: MapOptions = {}): Promise<MapHandle<Result>> {
+  async enqueue(options: MapOptions = {}): Promise<DeclaredMapHandle<Result>> {
     const { registry, task } = this.core;
-    const { group } = await traceSend(task, () => this.send(options));
-    const result = async (options: WaitOptions = {}) => {
-      const { timeout, signal } = waitOptions(options);
-      await registry.clientForJobs.itemGroup(group.keyValues).wait({ timeout, signal });
-      const outputs = await outputsOf(group, signal);
-      return (await Promise.all(outputs.map((output) => task.output.decode(output)))) as Result[];
-    };
-    return withGroup({ result }, group);
+    return mapHandleOf(registry, task, (await traceSend(task, () => this.send(options))).group);
   }
 
-  private async send(options: MapOptions, merge?: Definition): Promise<{ group: ItemGroupHandle; merged?: Id }> {
+  private async send(
+    options: MapOptions,
+    newMerge?: (first: unknown) => Promise<NewJob>,
+  ): Promise<{ group: KeyValues; merged?: Id }> {
     const { registry, task } = this.core;
     const { id, onFailure, keep, signal, ...unknown } = options;
     refuseUnknown("a map", unknown);
     if (id === "" || id === null)
       throw new TypeError("the id of a map is empty; give each map its own, or leave it out");
-    let group = registry.client.itemGroup({ task: task.name, map: id ?? crypto.randomUUID() });
+    const key_values = { task: task.name, map: id ?? crypto.randomUUID() };
     const jobs: NewJob[] = [];
-    for await (const input of claim(this.inputs)) jobs.push(await task.newJob(input));
-    const last = merge?.newMergeJob(group.keyValues, jobs[0]?.input);
-    const all = last ? [...jobs, last] : jobs;
-    for (const job of all) await registry.prepare(job);
+    for await (const input of claim(this.inputs, "map")) jobs.push(await task.newJob(input));
+    const last = await newMerge?.(jobs[0]?.input);
+    for (const job of last ? [...jobs, last] : jobs) await registry.prepare(job);
     if (registry.captured) {
       for (const job of jobs) registry.captured.push(job);
-      return { group, merged: last && (await registry.send(last)) };
+      return { group: key_values, merged: last && (await registry.send(last)) };
     }
-    const create = () => group.create({ onFailure, keep: optionalMs("keep", keep), signal });
-    const created = await create().catch(async (error) => {
-      if (!hasCode(error, "PARTITION_KEY_MISSING")) throw error;
-      const { key } = await registry.client.partitions.get({ signal });
-      group = registry.client.itemGroup({ ...group.keyValues, ...partitionOf(key!, all) });
-      if (last) last.item.after = [{ group: group.keyValues }];
-      return create();
-    });
+    const merge = last && { queue: last.queue, item: last.item };
+    const request = { key_values, total: jobs.length, merge, on_failure: onFailure, keep_ms: optionalMs("keep", keep) };
+    let group: ItemGroup | undefined;
     try {
-      const items = jobs.map(({ item }) => item);
-      const total = await registry.inQueue(task.queue, () => group.add(task.queue, items, { signal }));
-      const merged = last && (await this.sendMerge(created, total, last, signal));
-      await group.seal({ total, signal });
-      return { group, merged };
+      const chunks = jobs.length
+        ? chunksOf(
+            jobs.map(({ item }) => item),
+            undefined,
+            byteLength(stringify(request)),
+          )
+        : [[] as NewItem[]];
+      let first_index = 0;
+      for await (const items of chunks) {
+        const reply = await this.sendChunk({ ...request, items, first_index }, signal);
+        group = reply.group;
+        for (const result of reply.results) if ("error" in result) throw refusal(result.error);
+        first_index += items.length;
+      }
+      return { group: group!.key_values, merged: group!.merge?.item };
     } catch (error) {
       // Without an id, the caller cannot complete the map.
       if (id === undefined)
-        await group
+        await registry.client
+          .itemGroup(group?.key_values ?? key_values)
           .cancel()
-          .catch((cause) => registry.warn(`cannot cancel the incomplete map ${group.keyValues.map}`, cause));
+          .catch((cause) => {
+            const isAbsent = hasCode(cause, "ITEM_GROUP_NOT_FOUND", "PARTITION_KEY_MISSING");
+            if (!isAbsent) registry.warn(`cannot cancel the incomplete map ${key_values.map}`, cause);
+          });
       throw error;
     }
   }
 
-  private async sendMerge(created: ItemGroup, total: number, job: NewJob, signal?: AbortSignal): Promise<Id> {
-    const { registry } = this.core;
-    const group = registry.client.itemGroup(created.key_values);
-    job.item.idempotency_key = `map:${(await firstMember(group, signal)) ?? created.id}`;
-    const earlier = await registry
-      .inQueue(job.queue, () => this.earlierMerge(created, job))
-      .catch((error) => {
-        if (!hasCode(error, "FORBIDDEN")) throw error;
-        // The merge is sent after the last member.
-        if (created.total < total) return undefined;
-        error.message += "; after five minutes, a repeated map needs the permission queues.read to find its merge";
-        throw error;
-      });
-    if (earlier) return earlier;
-    const id = await registry.send(job, signal);
-    // A merge that has ended before the seal belongs to a deleted group.
-    if (!total && (await hasEnded(registry.client, job.queue, id, signal)) && !(await group.get({ signal })).sealed)
-      throw new WillowError(
-        `the empty map ${group.keyValues.map} would get the merge of an earlier map with this id; use a new id, or repeat it in ten minutes`,
-      );
-    return id;
-  }
-
-  /** Finds the merge job of an earlier call. Its idempotency key lasts only ten minutes. */
-  private async earlierMerge(group: ItemGroup, { task, queue: name, item }: NewJob): Promise<Id | undefined> {
-    if (group.age_ms < idempotencyTime) return undefined;
-    const { client } = this.core.registry;
-    const [queue, current] = [client.queue(name), client.itemGroup(group.key_values)];
-    const query = { where: Object.fromEntries(Object.entries(item.key_values).map(([key, eq]) => [key, { eq }])) };
-    const isGroup = ({ task, map }: KeyValues) => task === group.key_values.task && map === group.key_values.map;
-    const ageOf = ({ age_ms, ended_ago_ms = 0 }: KeptJob) => age_ms + ended_ago_ms;
-    const { deadLetters, finishedItems } = queue;
-    // In the order in which an item moves. The group's `dependents` are empty unless the caller may read all items.
-    for (const part of [queue, deadLetters, finishedItems]) {
-      if (part === finishedItems && !(await current.get()).sealed) break;
-      const merges = (await findAll<KeptJob>(part, query)).filter(({ after_groups }) => after_groups?.some(isGroup));
-      const [newest] = merges.sort((a, b) => ageOf(a) - ageOf(b));
-      // An older job belongs to a deleted group. The group's age is read last, so it cannot be too small.
-      if (newest && ageOf(newest) <= (await current.get()).age_ms) return newest.id;
-    }
-    if (!group.sealed) return undefined;
-    throw new WillowError(
-      `the map ${group.key_values.map} was enqueued before, but no job of ${task} is kept for it; use a new id to run it again`,
-    );
+  private sendChunk(request: EnqueueMapRequest, signal?: AbortSignal) {
+    const { registry, task } = this.core;
+    const send = () =>
+      registry.inQueue(task.queue, () => registry.client.queue(task.queue).maps.enqueue(request, { signal }));
+    return request.merge && request.merge.queue !== task.queue ? registry.inQueue(request.merge.queue, send) : send();
   }
 }
 
-/** Returns the partition key with the value that all jobs share. An empty map can be in any partition. */
-function partitionOf(key: string, jobs: NewJob[]): KeyValues {
-  const value = jobs[0]?.item.key_values[key] ?? "";
-  for (const { task, item } of jobs) {
-    if (item.key_values[key] === undefined)
-      throw new TypeError(`the space is partitioned by ${key}; add it to the keys of the task ${task}`);
-    if (stringify(item.key_values[key]) !== stringify(value))
-      throw new TypeError(`the space is partitioned by ${key}; enqueue one map for each ${key}`);
-  }
-  return { [key]: value };
-}
-
-/** Tells a group from a deleted one with the same key values, which had the same id. */
-async function firstMember(group: ItemGroupHandle, signal?: AbortSignal): Promise<Id | undefined> {
-  return (await group.results({ limit: 1, signal }).next()).value?.item;
+export function mapHandleOf<Result>(
+  registry: Registry,
+  task: Definition,
+  keyValues: KeyValues,
+): DeclaredMapHandle<Result> {
+  const group = () => registry.clientForJobs.itemGroup(keyValues);
+  const handle = {
+    async result(options: WaitOptions = {}) {
+      const { timeout, signal } = waitOptions(options);
+      await group().wait({ timeout, signal });
+      const outputs = await outputsOf(group(), signal);
+      return (await Promise.all(outputs.map((output) => task.output.decode(output)))) as Result[];
+    },
+    progress: async () => group().get(),
+    cancel: async () => void (await group().cancel()),
+    retry: async () => void (await group().retry()),
+  };
+  return withGroup(handle, registry, keyValues);
 }
 
 /** Refuses inputs that would become other jobs than the caller means. */
-function claim<Inputs extends object>(inputs: Inputs): Inputs {
+export function claim<Inputs extends object>(inputs: Inputs, caller: string): Inputs {
   if (typeof inputs !== "object")
-    throw new TypeError(`map needs a list of inputs, but got ${typeof inputs}; pass an array`);
+    throw new TypeError(`${caller} needs a list of inputs, but got ${typeof inputs}; pass an array`);
   if (consumed.has(inputs))
-    throw new TypeError("an earlier map has used up these inputs; pass an array, or a new iterator");
+    throw new TypeError("an earlier call has used up these inputs; pass an array, or a new iterator");
   if ("next" in inputs || "pipe" in inputs || "getReader" in inputs) consumed.add(inputs);
   return inputs;
 }
 
 /** The group is not enumerable, so that a handle can be logged or sent as JSON without the client and its token. */
-function withGroup<T extends object>(handle: T, group: ItemGroupHandle): T & { group: ItemGroupHandle } {
-  return Object.defineProperty(handle, "group", { value: group }) as T & { group: ItemGroupHandle };
+function withGroup<T extends object>(
+  handle: T,
+  registry: Registry,
+  keyValues: KeyValues,
+): T & { group: ItemGroupHandle } {
+  return Object.defineProperty(handle, "group", { value: registry.client.itemGroup(keyValues) }) as T & {
+    group: ItemGroupHandle;
+  };
 }
 
 /** Returns the outputs of all members, or throws for one that has none. */

@@ -2,7 +2,7 @@
 
 import type { Willow } from "../client.js";
 import { type Duration as AnyDuration, milliseconds } from "../common/time.js";
-import type { JobState, KeyValues, NewItem } from "../common/types.js";
+import type { Delivery, Id, JobState, KeyValues, NewItem } from "../common/types.js";
 import type { CallOptions } from "../transport/options.js";
 import type { KeepLogs } from "../workers/logs.js";
 import type { TextType } from "./restore.js";
@@ -39,6 +39,10 @@ export interface Logger {
 }
 
 export interface AppOptions {
+  /** Identifies the app on the server. The default is `WILLOW_APP_NAME`, or else the server recognizes the app by its tasks. */
+  name?: string;
+  /** A label for this release. The default is `WILLOW_APP_VERSION`, or else a hash of the declaration. */
+  version?: string;
   /** The queue of the tasks that name no other. The default is `tasks`. */
   queue?: string;
   /** A client, or the addresses of servers. The default is `Willow.fromEnvironment()`, on first use. */
@@ -84,6 +88,14 @@ export interface TaskSettings<Input = any, Data = Input> {
   /** Identifies the task in all languages. */
   name: string;
   queue?: string;
+  /** Its earlier names. Workers run the jobs with these names as this task. */
+  aliases?: string[];
+  /** All fields of the input, as dotted paths. The default comes from the schema, if its library offers a JSON Schema. */
+  fields?: string[];
+  /** Fields of earlier versions that a worker may drop. A job with any other unknown field waits for another worker. */
+  ignoreFields?: string[];
+  /** A task that is enqueued when a job of this one becomes a dead letter. */
+  onFailure?: { (failure: Failure): unknown; readonly name: string; readonly queue: string };
   /** Fields of the input that become key values of the job. Those of `fair` and `per` are added. */
   keys?: Key<Data>[];
   /** The values of this field take turns. */
@@ -99,8 +111,37 @@ export interface TaskSettings<Input = any, Data = Input> {
   lease?: Duration;
   /** Larger ones go first. */
   priority?: number;
-  /** Enqueues the task on a cron schedule. The default time zone is UTC. */
-  schedule?: string | { cron: string; timeZone?: string; input?: Input };
+  /** Enqueues the task on a cron schedule. The default time zone is UTC. `skip` leaves out a run while the last is unfinished. */
+  schedule?: string | { cron: string; timeZone?: string; input?: Input; ifOverlapping?: "enqueue" | "skip" };
+}
+
+export interface BatchSettings<Data = any> {
+  /** The most jobs in a batch. */
+  size: number;
+  /** How long to wait for more jobs after the first one, up to an hour. By default, a batch has what is available at once. */
+  wait?: Duration;
+  /** All jobs of a batch have the same value in this field. */
+  key?: Key<Data>;
+}
+
+/** The input of a failure handler: the job that has become a dead letter. */
+export interface Failure {
+  id: Id;
+  task: string;
+  queue: string;
+  /** Its key values. */
+  keys: KeyValues;
+  reason: string;
+  /** How it has become a dead letter. */
+  death: NonNullable<Delivery["failure"]>["death"];
+  attempts: number;
+  /** Its input as JSON. It is not validated, because it may be the cause. */
+  input: unknown;
+}
+
+export interface ApplyOptions extends CallOptions {
+  /** Only reports what would change. */
+  dryRun?: boolean;
 }
 
 export interface EnqueueOptions extends CallOptions {
@@ -142,6 +183,8 @@ export interface NewJob {
 export interface WorkOptions {
   /** Stops the worker. */
   signal?: AbortSignal;
+  /** Names the worker in lists and attempts. The default names this process, such as ann@build-7:4711. */
+  name?: string;
   /** The slots for each queue. The default is 10. */
   concurrency?: number;
   /** How many jobs the worker may hold beyond its slots. The default is 0. */
@@ -154,7 +197,7 @@ export interface WorkOptions {
   queues?: string[];
   /** Returns when no job is available. Delayed jobs and retries stay in the queue. */
   untilEmpty?: boolean;
-  /** Whether to create queues and apply limits and schedules first. The default is true. */
+  /** Whether the worker may create or change queues, limits and schedules. The default is true. */
   apply?: boolean;
   /** Whether to log a line for each completed job. The default is false. */
   logJobs?: boolean;

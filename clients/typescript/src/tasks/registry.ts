@@ -10,8 +10,10 @@ import { stackOf } from "../workers/failures.js";
 import { uncaptured } from "../workers/logs.js";
 import type { Definition } from "./definition.js";
 import type { Middleware } from "./job.js";
-import { scopeOf } from "./limits.js";
 import type { AppOptions, Logger, NewJob } from "./options.js";
+
+/** How many topics of warnings an app remembers. The reasons for invalid input can be endless. */
+const maxTopics = 1000;
 
 export class Registry {
   readonly tasks = new Map<string, Definition>();
@@ -19,11 +21,10 @@ export class Registry {
   readonly hooks: ((job: NewJob) => unknown)[] = [];
   /** Its lines are not copied to the logs of an attempt. */
   readonly logger: Logger;
-  /** The tasks for which a worker has warned of a job that escapes a limit. */
-  readonly escaped = new Set<Definition>();
   target: AppOptions["client"];
   /** While a test captures jobs, they come here instead of going to a server. */
   captured?: NewJob[];
+  private readonly topics = new Set<string>();
 
   constructor(readonly options: AppOptions) {
     const logger = options.logger ?? console;
@@ -32,6 +33,14 @@ export class Registry {
       warn: (message) => uncaptured(() => logger.warn(message)),
     };
     this.target = options.client;
+  }
+
+  get name(): string | undefined {
+    return this.options.name ?? (globalThis.process?.env?.WILLOW_APP_NAME || undefined);
+  }
+
+  get version(): string | undefined {
+    return this.options.version ?? (globalThis.process?.env?.WILLOW_APP_VERSION || undefined);
   }
 
   get client(): Willow {
@@ -43,19 +52,53 @@ export class Registry {
   readonly warn = (message: string, error?: unknown): void =>
     this.logger.warn(error ? `${message}: ${stackOf(error) ?? textOf(error)}` : message);
 
+  warnOnce(message: string, topic = message): void {
+    if (this.isNews(topic)) this.logger.warn(message);
+  }
+
+  /** Returns true for the first call with a topic. */
+  isNews(topic: string): boolean {
+    if (this.topics.has(topic)) return false;
+    if (this.topics.size >= maxTopics) this.topics.clear();
+    return !!this.topics.add(topic);
+  }
+
   add(task: Definition): void {
-    if (this.tasks.has(task.name)) throw new TypeError(`the app has two tasks named ${task.name}; rename one`);
-    const limits = [...this.tasks.values(), task].flatMap(({ limits }) => limits);
-    for (const { stem, rule } of task.limits) {
-      const other = limits.find((other) => other.stem === stem && other.rule.limit !== rule.limit);
+    const others = [...this.tasks.values()];
+    const taken = task.names.find(
+      (name, at) => task.names.indexOf(name) < at || others.some(({ names }) => names.includes(name)),
+    );
+    if (taken) throw new TypeError(`the app has two tasks named ${taken}; rename one, or remove the alias`);
+    const limits = [...others, task].flatMap(({ limits }) => limits);
+    for (const { label, declared } of task.limits) {
+      const other = limits.find((other) => other.label === label && other.declared.limit !== declared.limit);
       if (other)
-        throw new TypeError(`the limit ${stem} is declared as ${other.rule.limit} and as ${rule.limit}; use one value`);
-      const isEqual = (other: typeof rule) => other.per_ms === rule.per_ms && scopeOf(other) === scopeOf(rule);
-      const twin = limits.find((other) => (other.stem === stem) !== isEqual(other.rule));
-      if (twin)
-        throw new TypeError(`the limits ${twin.stem} and ${stem} would be the same rule; give each its own unit`);
+        throw new TypeError(
+          `the limit ${label} is declared as ${other.declared.limit} and as ${declared.limit}; use one value`,
+        );
     }
+    const handler = this.tasks.get(task.defaults.on_failure?.task ?? "");
+    if (handler?.input.schema && handler.queue === task.defaults.on_failure!.queue)
+      throw new TypeError(`the failure handler ${handler.name} gets a Failure; remove its input schema`);
     this.tasks.set(task.name, task);
+  }
+
+  /** Returns the tasks with a function: all, or those with these names in these queues. */
+  runnable(names?: string[], queues?: string[]): Definition[] {
+    let tasks = [...this.tasks.values()].filter(({ run }) => run);
+    for (const [field, wanted] of [
+      ["queue", queues],
+      ["name", names],
+    ] as const) {
+      const known = new Set(tasks.map((task) => task[field]));
+      const missing = wanted?.find((value) => !known.has(value));
+      if (missing)
+        throw new TypeError(`no task to run has the ${field} ${missing}; choose from: ${[...known].join(", ")}`);
+      if (wanted) tasks = tasks.filter((task) => wanted.includes(task[field]));
+    }
+    if (!tasks.length)
+      throw new TypeError("the app has no task with a run function; import the modules that declare its tasks");
+    return tasks;
   }
 
   /** Adds the active trace to a job, and runs the hooks. */
@@ -70,7 +113,11 @@ export class Registry {
     // `Queue.enqueue` would also make a handle, which a task does not use.
     const enqueue = () =>
       this.client["core"].change("POST /v1/queues/{queue}/items", [job.queue], job.item, { signal });
-    const reply: EnqueueReply = await this.inQueue(job.queue, enqueue);
+    return this.idOf(job, await this.inQueue(job.queue, enqueue));
+  }
+
+  /** Returns the id of a job that the server has accepted. */
+  idOf(job: NewJob, reply: Pick<EnqueueReply, "item" | "cost_exceeds_limit">): Id {
     if (reply.cost_exceeds_limit)
       this.warn(
         `the job ${reply.item} of the task ${job.task} costs more than a limit allows; it waits until the limit is raised`,
@@ -81,11 +128,11 @@ export class Registry {
   /** Makes a call, and creates its queue if that is missing. So a producer needs no permission to manage an existing one. */
   inQueue<T>(name: string, call: () => Promise<T>): Promise<T> {
     return call().catch(async (error: unknown) => {
-      if (!hasCode(error, "QUEUE_NOT_FOUND")) throw error;
+      if (!hasCode(error, "QUEUE_NOT_FOUND")) explainOldServer(error);
       await this.client.queues.create({ name }).catch((error: unknown) => {
         if (!hasCode(error, "ALREADY_EXISTS")) throw error;
       });
-      return call();
+      return call().catch(explainOldServer);
     });
   }
 
@@ -95,6 +142,15 @@ export class Registry {
       throw new TypeError("captured jobs never run; call the task directly, or use testServer and drain");
     return this.client;
   }
+}
+
+/** Throws an error again, with the cure if the server lacks a call or a field that tasks need. */
+export function explainOldServer(error: unknown): never {
+  const isOld =
+    hasCode(error, "ROUTE_NOT_FOUND") ||
+    (hasCode(error, "INVALID_FIELD") && /unknown field.{0,3}declared\b/.test(error.problem.detail));
+  if (isOld) (error as Error).message += "; tasks need a newer version of Willow, so upgrade the server first";
+  throw error;
 }
 
 /** A task can throw any value. */

@@ -70,14 +70,17 @@ export class Draft {
     const names = (pattern: RegExp) => pattern.test(expected);
     // Other languages write null for an optional field.
     if (json === null) return [undefined];
-    if (json instanceof Set) return [new Set([...json].map((member) => this.candidates(member, expected)[0] ?? member))];
+    if (json instanceof Set)
+      return [new Set([...json].map((member) => this.candidates(member, expected)[0] ?? member))];
     // ArkType describes any union of a class and null as "an object or null".
     const isAnyClass = names(/\ban object\b/);
     if (Array.isArray(json)) return isAnyClass || names(/\b(Readonly)?set(FromSelf)?\b/i) ? [new Set(json)] : [];
     if (Number.isSafeInteger(json)) return names(/\bbigint\b/i) ? [BigInt(json)] : [];
     // The client reads a large whole number, such as 1e20, as a bigint.
     if (typeof json === "bigint")
-      return names(/\bnumber\b/) && !Number.isSafeInteger(Number(json)) && `${Number(json)}` === `${json}` ? [Number(json)] : [];
+      return names(/\bnumber\b/) && !Number.isSafeInteger(Number(json)) && `${Number(json)}` === `${json}`
+        ? [Number(json)]
+        : [];
     if (typeof json !== "string") return [];
     const words = expected.toLowerCase().replaceAll("fromself", "").split(/\W+/);
     const isNamed = (name: string) => isAnyClass || words.includes(name.toLowerCase());
@@ -115,7 +118,10 @@ export function pathOf({ path = [] }: Issue): string[] {
 }
 
 export function valueAt(value: unknown, path: string[]): any {
-  return path.reduce((parent: any, key) => (isObject(parent) && Object.hasOwn(parent, key) ? parent[key] : undefined), value);
+  return path.reduce(
+    (parent: any, key) => (isObject(parent) && Object.hasOwn(parent, key) ? parent[key] : undefined),
+    value,
+  );
 }
 
 export function isObject(value: unknown): value is Record<string, any> {
@@ -124,9 +130,13 @@ export function isObject(value: unknown): value is Record<string, any> {
 
 /** Returns the paths at which a schema has turned `null` into what `Number`, `Date`, `String`, `Boolean` or `BigInt` make of it. */
 export function changedNulls(json: unknown, output: any, path: string[] = [], found: string[][] = []): string[][] {
-  if (json === null && ([0, 0n, false, "null"].includes(output) || (tagOf(output) === "Date" && output.getTime() === 0)))
+  if (
+    json === null &&
+    ([0, 0n, false, "null"].includes(output) || (tagOf(output) === "Date" && output.getTime() === 0))
+  )
     found.push(path);
   if (!isObject(json) || !isObject(output) || json === output || ArrayBuffer.isView(json)) return found;
-  for (const key of Object.keys(json)) if (typeof json[key] === "object") changedNulls(json[key], output[key], [...path, key], found);
+  for (const key of Object.keys(json))
+    if (typeof json[key] === "object") changedNulls(json[key], output[key], [...path, key], found);
   return found;
 }

@@ -8,9 +8,9 @@ import type { ItemInfo, Query } from "../common/types.js";
 import { Server } from "../testing.js";
 import type { App } from "./app.js";
 import { apply, byQueue } from "./apply.js";
-import { findAll, ofTasks } from "./find.js";
+import { findAll, ofNames } from "./find.js";
 import { type Duration, type NewJob, toMs } from "./options.js";
-import { runnable } from "./work.js";
+import { work as runWorker } from "./work.js";
 
 export { TestJob, type TestJobOptions } from "./job.js";
 
@@ -62,19 +62,22 @@ export interface DrainOptions {
  * pauses. Limits apply, but schedules are not created.
  */
 export async function drain(app: App, { timeout = "1m", concurrency }: DrainOptions = {}): Promise<ItemInfo[]> {
-  const tasks = runnable(app["registry"]);
-  const queues = [...byQueue(tasks)].map(([name, tasks]) => [app.client.queue(name), ofTasks(tasks)] as const);
+  const tasks = app["registry"].runnable();
+  const queues = [...byQueue(tasks)].map(
+    ([name, tasks]) => [app.client.queue(name), ofNames(tasks.flatMap(({ names }) => names))] as const,
+  );
   const each = async (look: (queue: Queue, query: Query) => Promise<ItemInfo[]>) =>
     (await Promise.all(queues.map(([queue, query]) => look(queue, query)))).flat();
-  await apply(app["registry"], tasks, { hasSchedules: false });
+  await apply(app["registry"], {}, { hasSchedules: false });
   const deadline = new AbortController();
   const { signal } = deadline;
   const timedOut = new Promise((resolve) => signal.addEventListener("abort", resolve));
   const cancelTimer = after(toMs("timeout", timeout), () => deadline.abort());
+  const options = { untilEmpty: true, apply: false, grace: "0s", concurrency, signal } as const;
   try {
     for (;;) {
       // A job may ignore its signal.
-      await Promise.race([app.work({ untilEmpty: true, apply: false, grace: "0s", concurrency, signal }), timedOut]);
+      await Promise.race([runWorker(app["registry"], options, { hasSchedules: false }), timedOut]);
       const [left] = await each((queue, query) => skipWaits(app.client, queue, query));
       if (!left) return await each((queue, query) => findAll(queue.deadLetters, query));
       if (signal.aborted) {

@@ -1,7 +1,9 @@
 // Spans for producers and jobs, if the program has registered OpenTelemetry. Names follow its conventions for messaging.
 
+import { RefusedError } from "../common/errors.js";
 import { openTelemetry } from "../transport/observers.js";
-import { Snooze } from "../workers/outcomes.js";
+import { typeOf } from "../workers/failures.js";
+import { Decline, Snooze } from "../workers/outcomes.js";
 import type { Definition } from "./definition.js";
 import type { Attempt } from "./job.js";
 
@@ -34,9 +36,16 @@ function attributesOf({ queue, name }: Definition, operation: string): object {
   return {
     "messaging.system": "willow",
     "messaging.destination.name": queue,
+    "messaging.operation.name": operation,
     "messaging.operation.type": operation,
     "willow.task": name,
   };
+}
+
+/** `_OTHER` is the conventions' value for an error without a type. */
+function errorType(error: unknown): string {
+  if (error instanceof Decline) return "InvalidDataError";
+  return error instanceof RefusedError ? error.code : error instanceof Error ? typeOf(error) : "_OTHER";
 }
 
 function inSpan<T>(name: string, options: object, parent: unknown, work: () => Promise<T>): Promise<T> {
@@ -46,7 +55,12 @@ function inSpan<T>(name: string, options: object, parent: unknown, work: () => P
       return await work();
     } catch (error) {
       if (error instanceof Snooze) span.addEvent("snoozed");
-      else span.setStatus({ code: failed }).recordException(error ?? "unknown error");
+      else if (error instanceof Decline && !error.inputSchema) span.addEvent("declined");
+      else
+        span
+          .setStatus({ code: failed })
+          .setAttribute("error.type", errorType(error))
+          .recordException(error ?? "unknown error");
       throw error;
     } finally {
       span.end();

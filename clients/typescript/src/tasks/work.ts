@@ -1,183 +1,203 @@
 // Runs the tasks of an app with workers of the client.
 
-import { NotDoneError, OutputError, WillowError } from "../common/errors.js";
-import { LinkedController, sleep } from "../common/time.js";
-import { untraced } from "../transport/observers.js";
+import type { Willow } from "../client.js";
+import { processName } from "../common/names.js";
+import { LinkedController } from "../common/time.js";
+import type { Declaration, TaskAdvice, WorkerTask } from "../common/types.js";
 import type { Item } from "../workers/item.js";
 import { checkKeepLogs } from "../workers/logs.js";
-import { GiveUp, Retry, Snooze } from "../workers/outcomes.js";
-import { apply, byQueue } from "./apply.js";
+import { type Handler, Worker, type WorkerOptions } from "../workers/worker.js";
+import { byQueue, declarationOf } from "./apply.js";
+import { type Executor, runAttempts } from "./attempts.js";
 import type { Definition } from "./definition.js";
-import { execute } from "./execute.js";
-import { ofTasks } from "./find.js";
-import { logLine } from "./job.js";
-import { missingFor } from "./limits.js";
-import { outputsOf } from "./map.js";
+import { ofNames } from "./find.js";
 import { checkInteger, optionalMs, refuseUnknown, type WorkOptions } from "./options.js";
+import { Registration } from "./registration.js";
 import type { Registry } from "./registry.js";
 
-/** The pause between two tries to reach a server at the start, in ms. */
-const startPause = 2000;
-
-/** The time between two checks of a merge whose group has not ended, in ms. */
-const earlyMergeSnooze = 5000;
-
-/** Runs attempts in other processes. */
-export interface Executor {
-  start(slots: number): Promise<void>;
-  execute(task: Definition, item: Item, data: unknown): Promise<unknown>;
-}
-
-/** The tasks that one dequeue can ask for: it has one queue and one order. */
+/** The jobs that one dequeue can ask for: it has one queue and one order, and takes either single jobs or one task's batches. */
 interface Subscription {
   queue: string;
   fair?: string;
-  tasks: Definition[];
+  batch: Definition["batch"];
+  /** The task that runs the jobs of each name. */
+  tasks: Map<string, Definition>;
+  worker?: Worker<unknown>;
 }
 
-export async function work(registry: Registry, options: WorkOptions, executor?: Executor): Promise<void> {
-  const {
-    signal,
-    concurrency = 10,
-    prefetch,
-    grace,
-    tasks: names,
-    queues,
-    untilEmpty,
-    apply: applies = true,
-    logJobs,
-    keepLogs = "failed",
-    ...unknown
-  } = options;
+/** What only `willow-worker` and `drain` set. */
+interface InternalOptions {
+  executor?: Executor;
+  hasSchedules?: boolean;
+}
+
+export async function work(
+  registry: Registry,
+  options: WorkOptions,
+  { executor, hasSchedules }: InternalOptions = {},
+): Promise<void> {
+  const { signal, name, concurrency = 10, prefetch, grace, tasks, queues, keepLogs = "failed", ...rest } = options;
+  const { untilEmpty = false, apply = true, logJobs = false, ...unknown } = rest;
   refuseUnknown("a worker", unknown);
   const settings = {
+    consumer: name ?? processName() ?? "worker",
     concurrency: checkInteger("concurrency", concurrency, 1),
     prefetch,
     grace: optionalMs("grace", grace),
     keepLogs: checkKeepLogs("keepLogs", keepLogs),
   };
-  const tasks = runnable(registry, names, queues);
-  const subscriptions = subscriptionsOf(tasks);
-  if (applies) await untraced(() => applyWhenReachable(registry, tasks, options));
-  if (signal?.aborted) return;
-  await executor?.start(subscriptions.length * concurrency);
-  let started = 0;
-  const handler = (item: Item) => {
-    started++;
-    return handle(registry, item, executor, logJobs);
-  };
-  // An empty queue is normal here, and does not mean that the key `task` is misspelt.
-  const client = registry.client["with"]({
-    warnOfEmptyQuery() {},
-    ...(registry.options.logger && { warn: registry.warn }),
+  const worker = new TaskWorker(registry, registry.runnable(tasks, queues), {
+    settings,
+    untilEmpty,
+    logJobs,
+    executor,
   });
-  const workers = subscriptions.map(({ queue, fair, tasks }) => {
-    const names = tasks.map(({ name }) => name).join(", ");
-    if (!untilEmpty) registry.logger.info(`running ${names} from the queue ${queue} with concurrency ${concurrency}`);
-    return client.worker(queue, handler, { ...settings, query: ofTasks(tasks), order: fair ? { fair } : undefined });
-  });
-  const stop = new LinkedController(signal);
-  const failures: unknown[] = [];
-  const fail = (error: unknown) => {
-    failures.push(error);
-    stop.abort();
-  };
-  do {
-    started = 0;
-    await Promise.all(workers.map((worker) => worker[untilEmpty ? "runUntilEmpty" : "run"](stop.signal).catch(fail)));
-    // A job may have added work for a worker that had already ended.
-  } while (started && workers.length > 1 && !stop.signal.aborted);
-  stop.unlink();
-  if (failures.length) throw failures[0];
+  await worker.run(await declarationOf(registry, hasSchedules), apply, signal);
 }
 
-/** Returns the tasks with a function: all, or those with these names in these queues. */
-export function runnable(registry: Registry, names?: string[], queues?: string[]): Definition[] {
-  let tasks = [...registry.tasks.values()].filter(({ run }) => run);
-  for (const [field, wanted] of [
-    ["queue", queues],
-    ["name", names],
-  ] as const) {
-    const known = new Set(tasks.map((task) => task[field]));
-    const missing = wanted?.find((value) => !known.has(value));
-    if (missing)
-      throw new TypeError(`no task to run has the ${field} ${missing}; choose from: ${[...known].join(", ")}`);
-    if (wanted) tasks = tasks.filter((task) => wanted.includes(task[field]));
-  }
-  if (!tasks.length)
-    throw new TypeError("the app has no task with a run function; import the modules that declare its tasks");
-  return tasks;
+interface TaskWorkerOptions {
+  settings: WorkerOptions & { consumer: string; concurrency: number };
+  untilEmpty: boolean;
+  logJobs: boolean;
+  executor?: Executor;
 }
 
-function subscriptionsOf(all: Definition[]): Subscription[] {
-  return [...byQueue(all)].flatMap(([queue, tasks]) => {
-    // Tasks without `fair` join the first rotation, so that they share its slots.
-    const first = tasks.find(({ fair }) => fair)?.fair;
-    const keys = new Set(tasks.map(({ fair }) => fair ?? first));
-    return [...keys].map((fair) => ({ queue, fair, tasks: tasks.filter((task) => (task.fair ?? first) === fair) }));
-  });
-}
+class TaskWorker {
+  private readonly client: Willow;
+  private readonly subscriptions: Subscription[] = [];
+  /** How many slots run each task. */
+  private readonly running = new Map<Definition, number>();
+  /** The fields that only other versions of each task declare. */
+  private readonly otherFields = new Map<Definition, string[]>();
+  private readonly failures: unknown[] = [];
+  private stop!: LinkedController;
+  private version = "";
+  /** The runs of the subscriptions' workers, while there are any. */
+  private runs?: Promise<void>[];
+  private hasStartedJob = false;
 
-/** A worker may start before its server. */
-async function applyWhenReachable(
-  registry: Registry,
-  tasks: Definition[],
-  { signal, untilEmpty }: WorkOptions,
-): Promise<void> {
-  while (!signal?.aborted) {
-    try {
-      return await apply(registry, tasks);
-    } catch (error) {
-      if (untilEmpty || !(error instanceof WillowError && error.isRetryable)) throw error;
-      registry.logger.warn(`the worker cannot start; retrying: ${error.message}`);
-      await sleep(startPause, signal);
+  constructor(
+    private readonly registry: Registry,
+    private readonly tasks: Definition[],
+    private readonly options: TaskWorkerOptions,
+  ) {
+    // An empty queue is normal here, and does not mean that the key `task` is misspelt.
+    const warnings = { warnOfEmptyQuery() {}, ...(registry.options.logger && { warn: registry.warn }) };
+    this.client = registry.client["with"]({ ...warnings, isUntraced: true });
+    for (const [queue, all] of byQueue(tasks)) {
+      // Tasks without `fair` join the first rotation, so that they share its slots.
+      const first = all.find(({ fair, batch }) => fair && !batch)?.fair;
+      for (const task of all)
+        for (const name of task.names) this.subscribe(queue, name, task, task.batch ? task.fair : (task.fair ?? first));
     }
   }
-}
 
-/** The worker of the client logs unexpected errors and timeouts. */
-async function handle(registry: Registry, item: Item, executor?: Executor, logJobs = false): Promise<unknown> {
-  const { logger } = registry;
-  const task = registry.tasks.get(item.keyValues.task as string)!;
-  if (task.limits.length) warnOfEscape(registry, task, item);
-  const began = performance.now();
-  try {
-    if (item.delivery.data_base64) throw new GiveUp(task.input.invalid("it is not JSON").message);
-    const data = item.afterGroups.length ? await untraced(() => mergeInput(registry, item)) : item.data;
-    const output = await (executor ? executor.execute(task, item, data) : execute(registry, task, item, data));
-    if (logJobs && !item.isLost)
-      logger.info(logLine(task.queue, item, `done in ${Math.round(performance.now() - began)} ms`));
-    return output;
-  } catch (error) {
-    if (error instanceof GiveUp) logger.warn(logLine(task.queue, item, `dead-lettered: ${error.message}`));
-    else if (error instanceof Retry) logger.warn(logLine(task.queue, item, `failed: ${error.message}`));
-    else if (error instanceof Snooze) logger.info(logLine(task.queue, item, `snoozed for ${error.delay} ms`));
-    throw error;
+  async run(declaration: Declaration, apply: boolean, signal?: AbortSignal): Promise<void> {
+    const { registry, client, options } = this;
+    const [status, onAdvice] = [() => this.status(), (advice: TaskAdvice[]) => this.follow(advice)];
+    const registration = new Registration(registry, { client, declaration, apply, status, onAdvice });
+    this.stop = new LinkedController(signal);
+    try {
+      // A version whose processes cannot start must not come into force.
+      await options.executor?.reserve(status().slots);
+      await registration.open(!options.untilEmpty, this.stop.signal);
+      this.version = registration.version;
+      while (!this.stop.signal.aborted) {
+        this.hasStartedJob = false;
+        // More runs can be added meanwhile.
+        for (const run of (this.runs = this.subscriptions.map((one) => this.start(one)))) await run;
+        this.runs = undefined;
+        // A job may have added work for a worker that had already ended.
+        if (!this.hasStartedJob || this.subscriptions.length === 1) break;
+      }
+    } finally {
+      this.stop.unlink();
+      await registration.close();
+    }
+    if (this.failures.length) throw this.failures[0];
   }
-}
 
-/** Warns once per task. A job of an older producer, or from the command line, may lack what a limit counts. */
-function warnOfEscape({ logger, escaped }: Registry, task: Definition, item: Item): void {
-  for (const limit of task.limits) {
-    const missing = missingFor(limit, item.delivery);
-    if (!missing || escaped.has(task)) continue;
-    escaped.add(task);
-    const text = `has no ${missing}, so it escapes the limit ${limit.stem}; declare the same limits in its producer`;
-    logger.warn(logLine(task.queue, item, text));
+  private status(): { name: string; slots: number; tasks: WorkerTask[] } {
+    const { consumer, concurrency } = this.options.settings;
+    const tasks = this.tasks.map((task) => ({
+      queue: task.queue,
+      task: task.name,
+      running: this.running.get(task) ?? 0,
+    }));
+    return { name: consumer, slots: this.subscriptions.length * concurrency, tasks };
   }
-}
 
-async function mergeInput({ client }: Registry, item: Item): Promise<unknown[]> {
-  // An operator can reschedule a merge before its group has ended, or even has all its members.
-  for (const group of item.afterGroups) {
-    const { ended_ago_ms, sealed } = await client.itemGroup(group).get({ signal: item.signal });
-    if (ended_ago_ms === undefined) throw new Snooze(earlyMergeSnooze);
-    if (!sealed) throw new GiveUp("cannot merge: the map has ended before all its jobs were enqueued");
+  private follow(advice: TaskAdvice[]): void {
+    for (const { task: name, other_fields = [], also_run = [] } of advice) {
+      const task = this.tasks.find((task) => task.name === name);
+      if (!task) continue;
+      this.otherFields.set(task, other_fields);
+      const { fair } = this.subscriptions.find(({ queue, tasks }) => queue === task.queue && tasks.has(name))!;
+      for (const other of also_run) {
+        if (this.subscriptions.some(({ queue, tasks }) => queue === other.queue && tasks.has(other.task))) continue;
+        this.registry.logger.info(
+          `also running the jobs of ${other.task} from the queue ${other.queue}, as the task ${name}`,
+        );
+        this.subscribe(other.queue, other.task, task, fair);
+      }
+    }
   }
-  try {
-    return (await Promise.all(item.afterGroups.map((group) => outputsOf(client.itemGroup(group), item.signal)))).flat();
-  } catch (error) {
-    const isFinal = error instanceof NotDoneError || error instanceof OutputError;
-    throw isFinal ? new GiveUp(`cannot merge: ${error.message}`) : error;
+
+  private subscribe(queue: string, name: string, task: Definition, fair?: string): void {
+    const { batch } = task;
+    const found = this.subscriptions.find((one) => one.queue === queue && one.fair === fair && one.batch === batch);
+    if (found) {
+      found.tasks.set(name, task);
+      return found.worker && Worker.setQuery(found.worker, ofNames(found.tasks.keys()));
+    }
+    const added = { queue, fair, batch, tasks: new Map([[name, task]]) };
+    this.subscriptions.push(added);
+    this.runs?.push(this.start(added));
+  }
+
+  /** Runs the worker of a subscription. An error stops all of them. */
+  private async start(subscription: Subscription): Promise<void> {
+    const { settings, untilEmpty, executor } = this.options;
+    const { queue, fair, batch, tasks } = subscription;
+    try {
+      await executor?.reserve(this.status().slots);
+      const names = [...tasks.keys()];
+      if (!untilEmpty)
+        this.registry.logger.info(
+          `running ${names.join(", ")} from the queue ${queue} with concurrency ${settings.concurrency}`,
+        );
+      const request = { query: ofNames(names), order: fair ? { fair } : undefined, version: this.version };
+      const options = { ...settings, ...request, prefetch: batch ? 0 : settings.prefetch };
+      subscription.worker = new Worker(this.client["core"], queue, this.handlerOf(subscription), options);
+      await subscription.worker[untilEmpty ? "runUntilEmpty" : "run"](this.stop.signal);
+    } catch (error) {
+      this.failures.push(error);
+      this.stop.abort();
+    }
+  }
+
+  private handlerOf({ queue, batch, tasks }: Subscription): Handler<unknown> {
+    const { registry, running, options } = this;
+    const work = async (items: Item[]) => {
+      const task = tasks.get(items[0]!.keyValues.task as string)!;
+      this.hasStartedJob = true;
+      running.set(task, (running.get(task) ?? 0) + 1);
+      try {
+        return await runAttempts(registry, task, items, {
+          ...options,
+          queue,
+          otherFields: this.otherFields.get(task) ?? [],
+        });
+      } finally {
+        running.set(task, running.get(task)! - 1);
+      }
+    };
+    const hooks = options.executor?.hooks;
+    if (!batch) return { ...hooks, work: async (item: Item) => (await work([item]))[0] };
+    return {
+      ...hooks,
+      work,
+      batch: { max_items: batch.size, batch_wait_ms: batch.wait || undefined, batch_key: batch.key },
+    };
   }
 }

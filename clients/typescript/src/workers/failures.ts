@@ -16,12 +16,15 @@ export function reasonOf(thrown: unknown, hasType = true): string {
   try {
     if (!(thrown instanceof Error)) return String(thrown);
     if (!hasType) return thrown.message;
-    // Most subclasses do not set a name.
-    const type = thrown.name === "Error" ? thrown.constructor.name : thrown.name;
-    return [type || "Error", thrown.message].filter(Boolean).join(": ");
+    return [typeOf(thrown), thrown.message].filter(Boolean).join(": ");
   } catch {
     return "a value that cannot be converted to a string";
   }
+}
+
+export function typeOf(error: Error): string {
+  // Most subclasses do not set a name.
+  return (error.name === "Error" ? error.constructor.name : error.name) || "Error";
 }
 
 /** Returns the error for a result which shows that the work has failed or has not run. */

@@ -61,6 +61,16 @@ export class Item<T = any> extends Lease {
     return this.delivery.attempt;
   }
 
+  /** Whether it becomes a dead letter if this attempt fails. An older server never says so. */
+  get isLastAttempt(): boolean {
+    return this.delivery.last_attempt ?? false;
+  }
+
+  /** The dead letter for which a failure handler has enqueued this item. */
+  get failure(): Delivery["failure"] {
+    return this.delivery.failure;
+  }
+
   /** The fencing token of this delivery. It is larger for each delivery of the item. */
   get token(): number {
     return Number.parseInt(this.delivery.lease_token, 10);

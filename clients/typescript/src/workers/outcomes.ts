@@ -95,7 +95,9 @@ export function unwrap(thrown: unknown): unknown {
       const grouped = Array.isArray(error?.errors) ? error.errors : [];
       for (const inner of [...grouped, error?.cause]) if (inner && errors.size < maxErrors) errors.add(inner);
     }
-    const [first] = [GiveUp, Snooze, Retry, Release].flatMap((type) => [...errors].filter((error) => error instanceof type));
+    const [first] = [GiveUp, Snooze, Retry, Release].flatMap((type) =>
+      [...errors].filter((error) => error instanceof type),
+    );
     return first ?? thrown;
   } catch {
     // A getter or a proxy has thrown.

@@ -44,6 +44,8 @@ export class Prefetcher {
   private working = 0;
   /** The slots that wait for an item, the oldest first. The value says whether their own item is still being settled. */
   private readonly waiting = new Map<Slot, boolean>();
+  /** The waiting slots that take no next item. */
+  private readonly pausing = new WeakSet<Slot>();
   /** What has ended in this turn. */
   private ended: PendingCompletion[] = [];
   /** How many calls are in flight, and how many items they ask for. */
@@ -70,16 +72,17 @@ export class Prefetcher {
    * A slot has worked on an item for this time, in ms. Returns its next item, if there is one without a wait. An item that
    * was lost has no `end`.
    */
-  finish(item: Item, end: Settlement | undefined, took: number): Promise<Dequeued> {
+  finish(item: Item, end: Settlement | undefined, took: number, wantsNext = true): Promise<Dequeued> {
     this.working--;
     const time = Math.min(took, 2 * prefetchHold);
     this.workTime = Math.max(time, 0.8 * this.workTime + 0.2 * time);
     return new Promise((slot) => {
       this.waiting.set(slot, end !== undefined);
+      if (!wantsNext) this.pausing.add(slot);
       if (end && this.ended.push({ item, end, slot }) === 1) atEndOfTurn(() => this.flush());
       // Work that blocks the event loop also keeps the timer from running.
       this.releasePrefetched(performance.now());
-      const prefetched = this.prefetched.shift();
+      const prefetched = wantsNext && this.prefetched.shift();
       if (prefetched) this.give(slot, prefetched.dequeued);
       else if (!end) this.dismiss();
     });
@@ -114,7 +117,7 @@ export class Prefetcher {
   private wanted(part: PendingCompletion[], prefetches: boolean): number {
     const { concurrency, prefetch, taking, isBatch } = this.options;
     if (taking.aborted || isBatch) return 0;
-    const free = part.filter(({ slot }) => this.waiting.has(slot)).length;
+    const free = part.filter(({ slot }) => this.waiting.has(slot) && !this.pausing.has(slot)).length;
     if (!prefetches || !prefetch || this.workTime >= prefetchWindow) return free;
     const credit = Math.min(prefetch, Math.floor((concurrency * prefetchWindow) / Math.max(this.workTime, 0.001)));
     const ahead = this.prefetched.length + this.requested + free - this.waiting.size;
@@ -153,8 +156,9 @@ export class Prefetcher {
       onEnd(item);
     }
     // The slots of other calls come last, because their own items are on the way.
-    const settled = [...this.waiting].filter(([, isSettling]) => !isSettling);
-    const others = next.length > settled.length ? [...this.waiting].filter(([, isSettling]) => isSettling) : [];
+    const takers = [...this.waiting].filter(([slot]) => !this.pausing.has(slot));
+    const settled = takers.filter(([, isSettling]) => !isSettling);
+    const others = next.length > settled.length ? takers.filter(([, isSettling]) => isSettling) : [];
     const slots = [...settled, ...others].map(([slot]) => slot);
     for (const [index, delivery] of next.entries()) {
       const slot = slots[index];

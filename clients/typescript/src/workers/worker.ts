@@ -5,14 +5,14 @@ import { Instant } from "../common/instant.js";
 import { byteLength, parse, stringify } from "../common/json.js";
 import { processName } from "../common/names.js";
 import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "../common/time.js";
-import type { Delivery, DequeueReply, DequeueRequest, Problem, Settlement } from "../common/types.js";
+import type { Delivery, DequeueReply, DequeueRequest, Problem, Query, Settlement } from "../common/types.js";
 import { Lease } from "../leases/lease.js";
 import { workingOn } from "../leases/within.js";
 import { type Core, withOwnOptions } from "../transport/core.js";
 import { isGeneratorFunction, maxTraceback, reasonOf, resultError, stackOf } from "./failures.js";
 import { describe, Item, truncated } from "./item.js";
 import { captureConsole, checkKeepLogs, type KeepLogs, LogTail } from "./logs.js";
-import { Again, GiveUp, isRequest, Release, Retry, Snooze, unwrap } from "./outcomes.js";
+import { Again, Decline, GiveUp, isRequest, Release, Retry, Snooze, unwrap } from "./outcomes.js";
 import { type Dequeued, Prefetcher } from "./prefetch.js";
 import { outputError, settlePause } from "./settling.js";
 import { Watch } from "./watch.js";
@@ -68,10 +68,20 @@ export interface BatchOptions extends Omit<WorkerOptions, "prefetch"> {
   key?: string;
 }
 
+/** What a worker needs to know if its functions run in other processes. */
+export interface SlotHooks {
+  /** How long an aborted function can go on, in ms. */
+  killAfter?: number;
+  /** Returns what the slot of an item has to wait for before it takes the next one. It never rejects. */
+  pauseAfter?: (item: Item) => Promise<void> | undefined;
+}
+
 /** The function of a worker, for single items or for batches. */
-type Handler<T> =
-  | { work: (item: Item<T>) => unknown; batch?: undefined }
-  | { work: (items: Item<T>[]) => unknown; batch: Pick<DequeueRequest, "max_items" | "batch_wait_ms" | "batch_key"> };
+export type Handler<T> = SlotHooks &
+  (
+    | { work: (item: Item<T>) => unknown; batch?: undefined }
+    | { work: (items: Item<T>[]) => unknown; batch: Pick<DequeueRequest, "max_items" | "batch_wait_ms" | "batch_key"> }
+  );
 
 /** What the slots of a worker share while it runs. */
 interface Run {
@@ -125,7 +135,9 @@ export class Worker<T> {
   private readonly prefetch: number;
   private readonly grace: number;
   private readonly keepLogs: KeepLogs;
-  private request: DequeueRequest;
+  private readonly request: DequeueRequest;
+  /** Is aborted when the query changes. */
+  private queryChange = new AbortController();
   /** Whether the worker has already warned that the function returns something that cannot be stored. */
   private hasWarnedOfOutput = false;
 
@@ -168,9 +180,16 @@ export class Worker<T> {
     return this.start(signal, new DrainTracker(this.concurrency));
   }
 
+  /** Only for the task layer: changes the query of a running worker. Idle slots ask again at once. */
+  static setQuery(worker: Worker<any>, query: Query): void {
+    worker.request.query = query;
+    worker.queryChange.abort();
+    worker.queryChange = new AbortController();
+  }
+
   /** With `drain`, the worker ends when there is nothing to do. */
   private async start(signal?: AbortSignal, drain?: DrainTracker): Promise<void> {
-    this.request = await this.core.withQueries(this.request);
+    if (typeof this.request.query === "string") Object.assign(this.request, await this.core.withQueries(this.request));
     const taking = new LinkedController(signal);
     const done = new AbortController();
     let failure: unknown;
@@ -182,7 +201,7 @@ export class Worker<T> {
     const interruptLater = async () => {
       await sleep(this.grace, done.signal);
       for (const item of run.items) item.interrupt(new StoppingError("the worker is stopping"));
-      await sleep(stopDelay, done.signal);
+      await sleep(stopDelay + (this.handler.killAfter ?? 0), done.signal);
       for (const abandon of run.abandon.values()) abandon();
     };
     taking.signal.addEventListener("abort", interruptLater);
@@ -246,7 +265,8 @@ export class Worker<T> {
   /** Waits for an item. There is none if the worker was stopped. */
   private async take(taking: AbortSignal): Promise<DequeueResult> {
     let next: DequeueResult;
-    for (let wait = firstWait; !next && !taking.aborted; wait = waitForItem) next = await this.dequeue(wait, taking);
+    for (let wait = firstWait; !next && !taking.aborted; wait = waitForItem)
+      next = await this.dequeueUntil(this.queryChange.signal, taking, wait);
     return next;
   }
 
@@ -277,11 +297,11 @@ export class Worker<T> {
   }
 
   /** Waits for an item until a signal is aborted. */
-  private async dequeueUntil(idle: AbortSignal, taking: AbortSignal): Promise<DequeueResult> {
+  private async dequeueUntil(end: AbortSignal, taking: AbortSignal, wait = waitForItem): Promise<DequeueResult> {
     const waiting = new LinkedController(taking);
-    const forget = onAbort(idle, () => waiting.abort());
+    const forget = onAbort(end, () => waiting.abort());
     try {
-      return await this.dequeue(waitForItem, waiting.signal);
+      return await this.dequeue(wait, waiting.signal);
     } finally {
       forget();
       waiting.unlink();
@@ -343,7 +363,10 @@ export class Worker<T> {
       onEnd(item, error);
     }
     watch.delete(item);
-    return await prefetcher.finish(item, end, performance.now() - began);
+    const pause = this.handler.pauseAfter?.(item);
+    const next = await prefetcher.finish(item, end, performance.now() - began, !pause);
+    if (pause) await pause;
+    return next;
   }
 
   /** Works on a batch, and settles its items. */
@@ -375,6 +398,7 @@ export class Worker<T> {
       if (end) logs?.attach(end, this.keepLogs, batch.length);
       watch.delete(item);
       await prefetcher.finish(item, end, 0);
+      await this.handler.pauseAfter?.(item);
     };
     await Promise.all(batch.map(finish));
   }
@@ -425,6 +449,7 @@ export class Worker<T> {
       if (lacksKey) this.core.warn(`the item ${item.id} has no key "${pauseKey}", so it is snoozed without a pause; check pauseKey`);
       return { ...end, action: "snooze", delay_ms: delay, pause_key: lacksKey ? undefined : pauseKey };
     }
+    if (error instanceof Decline) return { ...end, action: "decline", reason: truncated(error.message), input_schema: error.inputSchema };
     // If it was interrupted, this is not a failure.
     if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
     const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;

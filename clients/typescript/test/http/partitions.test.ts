@@ -61,7 +61,7 @@ test("locks, limits, workers and maps work in a partitioned space", async (conte
   const double = app.task({ name: "double", keys: ["tenant"], run: ({ n }: { tenant: string; n: number }) => 2 * n });
   const join = app.task({ name: "join", keys: ["tenant"], run: (all: number[]) => all.join() });
   const mapOf = (tenants: string) => double.map([...tenants].map((tenant, n) => ({ tenant, n })));
-  await assert.rejects(mapOf("ab").enqueue(), /one map for each tenant/);
+  await assert.rejects(mapOf("ab").enqueue(), { code: "ACROSS_PARTITIONS" });
   const [merged, plain] = [await mapOf("aaa").merge(join).enqueue(), await mapOf("bb").enqueue()];
   await app.work({ untilEmpty: true });
   assert.deepEqual([await merged.result(), await plain.result()], ["0,2,4", [0, 2]]);

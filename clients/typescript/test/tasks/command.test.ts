@@ -40,6 +40,13 @@ const tasks = {
 for (const [name, run] of Object.entries(tasks)) app.task({ name, run });
 `;
 
+const batches = `
+const { App } = require("willow-client/tasks");
+const app = (exports.app = new App({ queue: process.env.QUEUE }));
+const run = (inputs, jobs) => inputs.map((n, at) => (jobs[at].used({ tokens: n }), n ? process.pid : new Error("zero")));
+app.batchTask({ name: "pids", batch: { size: 2, wait: "10m" }, run });
+`;
+
 function start(t: TestContext, file: string, code: string, ...options: string[]) {
   const [{ queue, name }, cwd] = [newApp(), mkdtempSync(join(dist, "worker-"))];
   const save = (code: string) => {
@@ -137,10 +144,40 @@ test("it reloads TypeScript, also after a mistake", async (t) => {
   assert.equal(await closed, 0);
 });
 
+test("a process runs batches, and is replaced after its jobs", async (t) => {
+  const { queue, says, run } = start(t, "tasks.cjs", batches, "--processes=1", "--max-jobs=4", "--name=w1");
+  await says(/running pids/);
+  const pair = (...all: number[]) =>
+    Promise.all(all.map((data) => run("pids", { data, costs: { tokens: 9 } }).catch((error) => error.reason)));
+  const [pid, failure] = await pair(1, 0);
+  assert.deepEqual([failure, await pair(2, 3)], ["Error: zero", [pid, pid]]);
+  assert.notEqual((await pair(4, 5))[0], pid);
+  assert.throws(() => process.kill(pid, 0), /ESRCH/);
+  for (const { id } of await queue.jobs.find('@state = "done"').all()) {
+    const { data, used } = await queue.finishedItems.get(id);
+    assert.deepEqual(used, { tokens: data });
+  }
+});
+
+test("a job that outlasts the grace period is released, and --apply starts no worker", async (t) => {
+  const code = `${tasks}; app.task({ name: "stuck", run: () => (console.log("began"), new Promise(() => {})) });`;
+  const { worker, queue, closed, says, add } = start(t, "tasks.cjs", code, "--grace=0s");
+  await says(/running pid/);
+  const { item } = await add("stuck");
+  await says(/began/);
+  worker.kill();
+  const [status, { state, attempts }] = [await closed, await queue.getItem(item)];
+  assert.deepEqual([status, state, attempts], [0, "waiting", 0]);
+  const applied = start(t, "tasks.cjs", tasks, "--apply");
+  assert.equal(await applied.closed, 0);
+  await applied.queue.get();
+});
+
 test("mistakes end it with their cure", async (t) => {
   for (const [code, option, message] of [
     ["", "--quiet", /exports no App; write/],
     [tasks, "--grace=5", /--grace: 5 is not a duration/],
+    [tasks, "--max-memory=1GiB", /add --processes/],
     [tasks, "--task=pdi", /no task to run has the name pdi; choose from: pid/],
     [`${tasks}; if (process.send) process.exit(4)`, "--processes=1", /exit code 4 while it loaded/],
   ] as const) {

@@ -11,9 +11,8 @@ import { UndiciInstrumentation } from "@opentelemetry/instrumentation-undici";
 import { BasicTracerProvider, InMemorySpanExporter, SimpleSpanProcessor } from "@opentelemetry/sdk-trace-base";
 import { z } from "zod";
 
-import { ItemGroupHandle } from "../../src/calls/groups.js";
 import { NotDoneError, Willow } from "../../src/index.js";
-import { GiveUp } from "../../src/tasks/index.js";
+import { type Failure, GiveUp, type Job, PartialEnqueueError } from "../../src/tasks/index.js";
 import { drain } from "../../src/tasks/testing.js";
 import { Server, waitUntil } from "../../src/testing.js";
 import type { Grant } from "../../src/common/types.js";
@@ -88,7 +87,7 @@ test("tenants take turns, inside the middleware", async () => {
   assert.equal((await jobs.result())[1], "outer(inner(4))");
 });
 
-test("a merge in another queue gets all results in order, and a repeat adds nothing", async (t) => {
+test("a merge in another queue gets all results in order, and a repeat adds nothing", async () => {
   const { app } = newApp();
   const double = app.task({
     name: "double",
@@ -107,13 +106,6 @@ test("a merge in another queue gets all results in order, and a repeat adds noth
   assert.equal((await submit()).id, job.id);
   assert.deepEqual(await drain(app, { concurrency: 50 }), []);
   assert.deepEqual(await job.result(), ["a", ...pages.map(({ n }) => 2 * n)]);
-  assert.equal((await submit()).id, job.id);
-  // An hour later, the idempotency key is of no use.
-  t.mock.method(ItemGroupHandle.prototype, "create", async () => ({
-    ...(await job.group.get()),
-    age_ms: 3_600_000,
-  }));
-  t.mock.method(app["registry"], "send", () => assert.fail("the merge was sent again"));
   assert.equal((await submit()).id, job.id);
   pages[0]!.n = -1;
   await assert.rejects(submit(), /ITEM_GROUP_CONFLICT/);
@@ -140,7 +132,7 @@ test("maps that are empty, invalid, failing or refused", async () => {
   await waitUntil(async () => !(await queue.get()).counts.waiting, "the incomplete map to be cancelled");
 });
 
-test("a careless repeat of a map never returns the wrong result", async (t) => {
+test("a careless repeat of a map never returns the wrong result", async () => {
   const { app } = newApp();
   const echo = app.task({ name: "echo", run: (text: string) => text });
   const join = app.task({ name: "join", run: (all: string[]) => all.join() });
@@ -150,14 +142,14 @@ test("a careless repeat of a map never returns the wrong result", async (t) => {
   await assert.rejects(once.enqueue(), /used up/);
   await assert.rejects(echo.map("ab").enqueue(), /pass an array/);
   await assert.rejects(echo.map([]).enqueue({ id: "" }), /is empty/);
-  await assert.rejects(echo.map(["a", "b"]).merge(count).enqueue({ id: "doc" }), /IDEMPOTENCY_KEY_REUSED/);
+  const other = echo.map(["a", "b"]).merge(count);
+  await assert.rejects(async () => (await other.enqueue({ id: "doc" })).status(), /ITEM_GROUP_CONFLICT|another task/);
   await drain(app);
   await first.group.delete();
   await waitUntil(() => first.group.get().then(() => false, Boolean), "the group to be deleted");
   const submit = () => echo.map(["c"]).merge(join).enqueue({ id: "doc" });
   await submit();
   await drain(app);
-  t.mock.method(ItemGroupHandle.prototype, "create", async () => ({ ...(await first.group.get()), age_ms: 3_600_000 }));
   assert.equal(await (await submit()).result(), "c");
 });
 
@@ -191,10 +183,6 @@ async function producers(t: TestContext) {
   return async (...grants: Grant[]) => withTasks(await add(admin, [{ allow: ["producer"] }, ...grants]));
 }
 
-function crashAtSeal(t: TestContext): void {
-  t.mock.method(ItemGroupHandle.prototype, "seal", () => Promise.reject(new Error("crash")), { times: 1 });
-}
-
 test("a handle checks its task without the permission to read", async (t) => {
   const { echo, join } = await (await producers(t))();
   const { id } = await echo.enqueue("a");
@@ -202,40 +190,156 @@ test("a handle checks its task without the permission to read", async (t) => {
   await assert.rejects(join.job(id).result({ timeout: "0s" }), { code: "ITEM_NOT_FOUND" });
 });
 
-test("a late repeat of an unsealed map never adds a second merge", async (t) => {
-  const [producer, { create }] = [await producers(t), ItemGroupHandle.prototype];
-  t.mock.method(ItemGroupHandle.prototype, "create", async function (this: ItemGroupHandle) {
-    return { ...(await create.call(this)), age_ms: 3_600_000 };
-  });
-  const submit = ({ echo, join }: ReturnType<typeof withTasks>) => echo.map(["a"]).merge(join).enqueue({ id: "doc" });
-  crashAtSeal(t);
-  await assert.rejects(submit(await producer()), /crash/);
-  await assert.rejects(submit(await producer()), /queues.read to find its merge/);
-  const reader = await producer({ allow: ["queues.read"], queues: ["tasks"] });
-  await submit(reader);
-  assert.equal((await reader.queue.get()).counts.delayed, 1);
-});
-
-test("an empty map refuses the merge of a deleted one", async () => {
-  const { app, echo, join } = withTasks();
-  const submit = () => echo.map([]).merge(join).enqueue({ id: "empty" });
-  const first = await submit();
-  await drain(app);
-  assert.equal((await submit()).id, first.id);
-  await first.group.delete();
-  for (const _ of [1, 2]) await assert.rejects(submit(), /the merge of an earlier map/);
-});
-
-test("a rescheduled merge waits for its group", async (t) => {
+test("a rescheduled merge waits for its group", async () => {
   const { app, queue, echo, join } = withTasks();
-  crashAtSeal(t);
-  await assert.rejects(echo.map(["a"]).merge(join).enqueue({ id: "early" }), /crash/);
-  await app.work({ untilEmpty: true });
-  await queue.reschedule({ query: { where: { task: { eq: "join" } } }, to: "now" });
-  await app.work({ untilEmpty: true });
-  const job = await echo.map(["a", "b"]).merge(join).enqueue({ id: "early" });
+  const job = await echo.map(["a", "b"]).merge(join).enqueue();
+  await queue.reschedule({ item: job.id, to: "now" });
+  await app.work({ untilEmpty: true, tasks: ["join"] });
   assert.deepEqual(await drain(app), []);
   assert.equal(await job.result(), "a,b");
+});
+
+test("the handle of a merge watches, cancels and retries its whole map", async () => {
+  const { app, queue, echo } = withTasks();
+  let isBroken = true;
+  const report = app.task({
+    name: "report",
+    input: z.object({ results: z.array(z.string()).min(1), tenant: z.string(), at: z.date() }),
+    keys: ["tenant"],
+    run: ({ results, at }, job) =>
+      isBroken ? job.giveUp("broken") : `${results} ${at.getTime()} ${job.keyValues.tenant}`,
+  });
+  // @ts-expect-error: An argument is missing.
+  const incomplete = echo.map(["a"]).merge(report, { tenant: "t" });
+  await assert.rejects(incomplete.enqueue(), /invalid input of the task report: at/);
+  const first = await echo
+    .map(["a", "b"])
+    .merge(report, { tenant: "t", at: new Date(7) })
+    .enqueue({ id: "whole" });
+  const job = report.job(first.id);
+  assert.equal((await job.progress()).pending, 2);
+  await job.cancel();
+  await assert.rejects(job.result(), { result: "cancelled" });
+  await waitUntil(
+    async () => (await echo.mapping("whole").progress()).state === "cancelled",
+    "the members to be cancelled",
+  );
+  assert.equal((await queue.get()).counts.waiting, 0);
+  await job.retry();
+  assert.equal((await drain(app))[0]?.id, job.id);
+  assert.equal((await first.logs()).at(-1)?.reason, "broken");
+  isBroken = false;
+  await job.retry();
+  await drain(app);
+  await assert.rejects(job.retry(), /is done, and only a dead letter/);
+  assert.deepEqual([await job.result(), await echo.mapping("whole").result()], ["a,b 7 t", ["a", "b"]]);
+});
+
+test("a failure handler gets the job after its last attempt", async () => {
+  const { app, name } = newApp();
+  const [failures, lasts]: [Failure[], boolean[]] = [[], []];
+  const onFailure = app.task({
+    name: "alert",
+    queue: `${name}-alerts`,
+    run: (failure: Failure) => void failures.push(failure),
+  });
+  const run = (_: unknown, job: Job) => assert.fail(`boom ${lasts.push(job.isLastAttempt)}`);
+  const { id } = await app.task({ name: "a", input, keys: ["tenant"], retries: 1, onFailure, run }).enqueue(page);
+  await drain(app);
+  const reason = "AssertionError: boom 2";
+  assert.deepEqual(lasts, [false, true]);
+  assert.deepEqual(failures, [
+    {
+      id,
+      task: "a",
+      queue: name,
+      keys: { task: "a", tenant: "a" },
+      reason,
+      death: "attempts_exhausted",
+      attempts: 2,
+      input: page,
+    },
+  ]);
+});
+
+test("a snooze or give-up counts although the task catches it", async () => {
+  const { app, queue } = newApp();
+  const task = app.task({
+    name: "a",
+    async run(how: "snooze" | "giveUp", job) {
+      try {
+        job[how]("1h");
+      } catch {
+        return "swallowed";
+      }
+    },
+  });
+  const [snoozed, dead] = await task.enqueueMany(["snooze", "giveUp"]);
+  await app.work({ untilEmpty: true });
+  const { state, attempts } = await queue.getItem(snoozed!.id);
+  assert.deepEqual([state, attempts], ["delayed", 0]);
+  await assert.rejects(dead!.result(), /dead letter: 1h/);
+});
+
+test("a batch task gets the valid inputs of one key, and each job has its own outcome", async () => {
+  const { app, queue } = newApp();
+  const batches: string[] = [];
+  app.use(async (_, next) => 10 * Number(await next()));
+  const task = app.batchTask({
+    name: "batch",
+    input,
+    batch: { size: 9, key: "tenant" },
+    retries: 0,
+    run(pages, jobs) {
+      batches.push(pages.map(({ tenant, n }) => tenant + n).join());
+      return pages.map(({ n }, at) => (n === 3 ? jobs[at]!.giveUp("three") : n === 2 ? new RangeError("two") : n));
+    },
+  });
+  const jobs = await task.enqueueMany([..."baaa"].map((tenant, n) => ({ tenant, n })));
+  await queue.enqueue({ key_values: { task: "batch", tenant: "a" }, data: { n: "invalid" } });
+  assert.equal((await drain(app, { concurrency: 1 })).length, 3);
+  assert.deepEqual(batches.sort(), ["a1,a2", "a1,a2,a3", "b0"]);
+  const results = await Promise.all(jobs.map((job) => job.result().catch((error: NotDoneError) => error.reason)));
+  assert.deepEqual(results satisfies (number | string)[], [0, 10, "RangeError: two", "three"]);
+  assert.equal(await task(page), 10);
+});
+
+test("enqueueMany sends nothing if an input is invalid, and says which jobs a full queue has taken", async () => {
+  const { app, queue } = newApp();
+  const task = app.task({ name: "many", input: z.int() });
+  await assert.rejects(task.enqueueMany([1, 1.5]), /invalid input/);
+  await app.client.queues.create({ name: task.queue, max_items: 1 });
+  const error = await task.enqueueMany([1, 2]).catch((error) => error);
+  assert(error instanceof PartialEnqueueError);
+  assert.deepEqual([(await queue.getItem(error.jobs[0]!.id)).data, error.jobs[1]], [1, undefined]);
+  assert.match(error.message, /only 1 of 2 .*QUEUE_FULL/);
+});
+
+test("a row of the outbox is the job, and what would abort the transaction is refused", async () => {
+  const { app, queue, name } = newApp();
+  const task = app.task({
+    name: "a",
+    input,
+    retries: 2,
+    limits: [{ rate: 9, window: "1s", per: "tenant", cost: () => 4 }],
+    run: ({ n }) => n,
+  });
+  const rows: string[][] = [];
+  const transaction = { query: async (_: string, values: string[]) => rows.push(values) };
+  await task.enqueueIn(transaction, page, { priority: 3 });
+  for (const tenant of ["\0", "😀".slice(1)])
+    await assert.rejects(task.enqueueIn(transaction, { tenant, n: 1 }), /surrogate pair/);
+  await assert.rejects(task.enqueueIn(transaction, { tenant: "x".repeat(2 ** 20), n: 1 }), /the outbox takes/);
+  await assert.rejects(task.enqueueIn({ ...transaction, totalCount: 1 } as never, page), /a pool/);
+  assert.deepEqual(rows, [Object.values(await task.outboxRow(page, { priority: 3 }))]);
+  const [key_values, data, options] = rows[0]!.slice(1).map((text) => JSON.parse(text));
+  const { costs, priority, declared } = options;
+  assert.deepEqual([rows[0]![0], key_values, costs, priority], [name, { task: "a", tenant: "a" }, { cost: 4 }, 3]);
+  assert.deepEqual([declared.fields, declared.max_attempts], [["n", "tenant"], 3]);
+  await app.apply();
+  const job = await queue.enqueue({ key_values, data, ...options });
+  await drain(app);
+  assert.equal(await job.result(), 1);
 });
 
 test("a failure whose message ends within a character is recorded", async () => {
@@ -287,7 +391,12 @@ test("a request and its job are one trace, and polling has none", async (t) => {
   const edges = new Set(spans.map((span) => `${names.get(span.parentSpanContext?.spanId ?? "") ?? ""}>${span.name}`));
   assert.deepEqual(edges, new Set([">web", "web>send a", "send a>POST", "send a>process a", "process a>inside"]));
   assert.deepEqual(
-    spans.filter(({ name }) => name === "process a").map(({ status }) => status.code),
-    [2, 0],
+    spans
+      .filter(({ name }) => name === "process a")
+      .map(({ status, attributes }) => [status.code, attributes["messaging.operation.name"], attributes["error.type"]]),
+    [
+      [2, "process", "Retry"],
+      [0, "process", undefined],
+    ],
   );
 });

@@ -17,6 +17,6 @@ let queues = 0;
 export function newApp({ queue = `q${++queues}`, ...options }: AppOptions = {}) {
   const [infos, warnings]: [string[], string[]] = [[], []];
   const logger = { info: (line: string) => infos.push(line), warn: (line: string) => warnings.push(line) };
-  const app = new App({ queue, client: server.url, logger, ...options });
+  const app = new App({ name: queue, queue, client: server.url, logger, ...options });
   return { app, infos, warnings, name: queue, queue: app.client.queue(queue) };
 }

@@ -119,7 +119,13 @@ test("null is an absent value, and is never coerced", async () => {
   ];
   for (const schema of optional) assert.deepEqual((await received(schema, { a: null })).input, {});
   await assert.rejects(received(z.object({ a: z.coerce.date() }), { a: null }), /a: it is null, which is not coerced/);
-  const meant = z.object({ a: z.number().nullable().transform((n) => n ?? 0), b: z.coerce.date().nullable() });
+  const meant = z.object({
+    a: z
+      .number()
+      .nullable()
+      .transform((n) => n ?? 0),
+    b: z.coerce.date().nullable(),
+  });
   assert.deepEqual((await received(meant, { a: null, b: null })).input, { a: 0, b: null });
 });
 
@@ -130,18 +136,24 @@ test("durations and sets have the form of the other languages", async () => {
     assert.equal(input.milliseconds, ms);
     assert.doesNotMatch(item.data, /Y/);
   }
-  for (const json of [...vectors.invalid_durations, 30, "P1M"]) await assert.rejects(received(span, json), InvalidDataError);
-  assert.deepEqual([`${TimeSpan.from("36h")}`, `${new TimeSpan("PT10.000000001S")}`], ["P1DT43200S", "PT10.000000001S"]);
+  for (const json of [...vectors.invalid_durations, 30, "P1M"])
+    await assert.rejects(received(span, json), InvalidDataError);
+  assert.deepEqual(
+    [`${TimeSpan.from("36h")}`, `${new TimeSpan("PT10.000000001S")}`],
+    ["P1DT43200S", "PT10.000000001S"],
+  );
   for (const { members, json } of vectors.sets) {
     const { item, input } = await received(z.set(z.union([z.number(), z.string()])), new Set(members));
     assert.deepEqual([item.data, input], [json, new Set(members)]);
   }
   const dates = new Set([new Date(0), new Date(1)]);
-  for (const schema of [z.set(z.date()), v.set(v.date())]) assert.deepEqual((await received(schema, dates)).input, dates);
+  for (const schema of [z.set(z.date()), v.set(v.date())])
+    assert.deepEqual((await received(schema, dates)).input, dates);
 });
 
 test("a value that would arrive as another type is refused", async () => {
   const at = new Date(0);
+  await assert.rejects(received(z.coerce.date(), new Date("+010000-01-01")), /years 1 to 9999/);
   assert.deepEqual((await received(z.union([z.date(), z.number()]), at)).input, at);
   for (const [schema, value] of [
     [z.object({ at: z.union([z.date(), z.string()]) }), { at }],
@@ -185,7 +197,7 @@ test("what JSON would lose is refused", async () => {
   const task = newApp().app.task({ name: "plain", run: (_: unknown) => {} });
   const cycle: unknown[] = [];
   cycle.push(cycle);
-  for (const value of [new Map(), new Set(), NaN, () => {}, new Date(), Promise.resolve(), cycle])
+  for (const value of [new Map(), new Set(), NaN, () => {}, new Date(), Promise.resolve(), cycle, "a\ud83d"])
     await assert.rejects(task.enqueue({ value }), InvalidDataError);
 });
 

@@ -1,0 +1,114 @@
+// What a worker does with the items of one slot: it finds their inputs, has them run, and logs how they have ended.
+
+import { NotDoneError, OutputError } from "../common/errors.js";
+import { untraced } from "../transport/observers.js";
+import type { Item } from "../workers/item.js";
+import { Decline, GiveUp, Retry, Snooze } from "../workers/outcomes.js";
+import type { SlotHooks } from "../workers/worker.js";
+import type { Definition } from "./definition.js";
+import { type Call, executeAll } from "./execute.js";
+import { logLine } from "./job.js";
+import { missingFor } from "./limits.js";
+import { outputsOf } from "./map.js";
+import type { Failure } from "./options.js";
+import type { Registry } from "./registry.js";
+
+/** The time between two checks of a merge whose group has not ended, in ms. */
+const earlyMergeSnooze = 5000;
+
+/** Runs attempts in other processes. */
+export interface Executor {
+  readonly hooks: SlotHooks;
+  /** Waits until there are processes for so many slots. */
+  reserve(slots: number): Promise<void>;
+  execute(task: Definition, calls: Call<Item>[]): Promise<Promise<unknown>[]>;
+}
+
+interface AttemptOptions {
+  queue: string;
+  otherFields: string[];
+  logJobs: boolean;
+  executor?: Executor;
+}
+
+/** Returns the outcome of each item, once all have one. The worker of the client logs unexpected errors and timeouts. */
+export async function runAttempts(
+  registry: Registry,
+  task: Definition,
+  items: Item[],
+  options: AttemptOptions,
+): Promise<Promise<unknown>[]> {
+  const { queue, otherFields, logJobs, executor } = options;
+  const began = performance.now();
+  const inputs = await Promise.allSettled(items.map((item) => inputOf(registry, task, item)));
+  const calls = inputs.flatMap((input, at) =>
+    input.status === "fulfilled" ? [{ attempt: items[at]!, data: input.value, otherFields }] : [],
+  );
+  const results = executor && calls.length ? await executor.execute(task, calls) : executeAll(registry, task, calls);
+  let next = 0;
+  const outcomes = items.map(async (item, at) => {
+    if (task.limits.length) warnOfEscape(registry, task, queue, item);
+    try {
+      const input = inputs[at]!;
+      if (input.status === "rejected") throw input.reason;
+      const output = await results[next++];
+      if (logJobs && !item.isLost)
+        registry.logger.info(logLine(queue, item, `done in ${Math.round(performance.now() - began)} ms`));
+      return output;
+    } catch (error) {
+      logEnd(registry, task, queue, item, error);
+      throw error;
+    }
+  });
+  await Promise.allSettled(outcomes);
+  return outcomes;
+}
+
+function logEnd(registry: Registry, task: Definition, queue: string, item: Item, error: unknown): void {
+  const { logger } = registry;
+  if (error instanceof GiveUp) logger.warn(logLine(queue, item, `dead-lettered: ${error.message}`));
+  else if (error instanceof Retry) logger.warn(logLine(queue, item, `failed: ${error.message}`));
+  else if (error instanceof Snooze) logger.info(logLine(queue, item, `snoozed for ${error.delay} ms`));
+  else if (error instanceof Decline) {
+    const fate = error.inputSchema ? "dead-lettered, unless another version may accept it" : "left to another version";
+    registry.warnOnce(logLine(queue, item, `${fate}: ${error.message}`), `${task.name} ${error.message}`);
+  }
+}
+
+/** Warns once per task. A job of an older producer, or from the command line, may lack what a limit counts. */
+function warnOfEscape(registry: Registry, task: Definition, queue: string, item: Item): void {
+  for (const limit of task.limits) {
+    const missing = missingFor(limit, item.delivery);
+    if (!missing) continue;
+    const text = `has no ${missing}, so it escapes the limit ${limit.label}; declare the same limits in its producer`;
+    registry.warnOnce(logLine(queue, item, text), `${task.name} escapes`);
+  }
+}
+
+/** Returns the JSON that the task gets. */
+async function inputOf(registry: Registry, task: Definition, item: Item): Promise<unknown> {
+  if (item.failure) {
+    const { item: id, task = "", queue, reason = "", death, attempts } = item.failure;
+    const { task: _, ...others } = item.keyValues;
+    const keys = task ? { task, ...others } : others;
+    return { id, task, queue, keys, reason, death, attempts, input: item.data ?? null } satisfies Failure;
+  }
+  if (item.delivery.data_base64) throw new GiveUp(task.input.invalid("it is not JSON").message);
+  if (!item.afterGroups.length) return item.data;
+  return task.mergeInput(await untraced(() => resultsFor(registry, item)), item.data);
+}
+
+async function resultsFor({ client }: Registry, item: Item): Promise<unknown[]> {
+  // An operator can reschedule a merge before its group has ended, and an older producer adds it before the seal.
+  for (const group of item.afterGroups) {
+    const { ended_ago_ms, sealed } = await client.itemGroup(group).get({ signal: item.signal });
+    if (ended_ago_ms === undefined) throw new Snooze(earlyMergeSnooze);
+    if (!sealed) throw new GiveUp("cannot merge: the map has ended before all its jobs were enqueued");
+  }
+  try {
+    return (await Promise.all(item.afterGroups.map((group) => outputsOf(client.itemGroup(group), item.signal)))).flat();
+  } catch (error) {
+    const isFinal = error instanceof NotDoneError || error instanceof OutputError;
+    throw isFinal ? new GiveUp(`cannot merge: ${error.message}`) : error;
+  }
+}

@@ -1,0 +1,96 @@
+// Keeps a worker registered. The server needs that to choose the version in force, and answers with what other versions have.
+
+import type { Willow } from "../client.js";
+import { WillowError } from "../common/errors.js";
+import { sleep } from "../common/time.js";
+import type { Declaration, RegisterWorkerRequest, TaskAdvice, WorkerRegistration } from "../common/types.js";
+import { describeChange } from "./apply.js";
+import { explainOldServer, type Registry } from "./registry.js";
+
+/** The pause between two tries to reach a server at the start, in ms. */
+const startPause = 2000;
+
+/** How long a stopping worker waits for the server, in ms. After that, its lease ends the registration. */
+const leaveTimeout = 2000;
+
+export interface RegistrationOptions {
+  client: Willow;
+  declaration: Declaration;
+  /** Without it, the worker changes no queue, rule or schedule. */
+  apply: boolean;
+  /** Returns what the worker is doing now. */
+  status(): Pick<RegisterWorkerRequest, "name" | "slots" | "tasks">;
+  onAdvice(advice: TaskAdvice[]): void;
+}
+
+export class Registration {
+  /** What the worker's dequeues say. */
+  version = "";
+  private readonly id = crypto.randomUUID();
+  private readonly closing = new AbortController();
+  private heartbeats?: Promise<void>;
+  /** The time between two heartbeats, in ms. */
+  private interval = startPause;
+
+  constructor(
+    private readonly registry: Registry,
+    private readonly options: RegistrationOptions,
+  ) {}
+
+  /** With `retries`, this waits for a server until the signal is aborted, because a worker may start before it. */
+  async open(retries: boolean, signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      try {
+        this.version = (await this.send(signal, this.options.declaration)).version;
+        this.heartbeats = this.keepAlive();
+        return;
+      } catch (error) {
+        if (signal.aborted) return;
+        if (!retries || !(error instanceof WillowError && error.isRetryable)) explainOldServer(error);
+        this.registry.logger.warn(`the worker cannot start; retrying: ${error.message}`);
+        await sleep(startPause, signal);
+      }
+    }
+  }
+
+  async close(): Promise<void> {
+    this.closing.abort();
+    if (!this.heartbeats) return;
+    await this.heartbeats;
+    const signal = AbortSignal.timeout(leaveTimeout);
+    await this.options.client.registeredWorkers.unregister(this.id, { signal }).catch(() => {});
+  }
+
+  private async keepAlive(): Promise<void> {
+    const [{ signal }, { declaration }] = [this.closing, this.options];
+    for (let isFailing = false; ;) {
+      await sleep(this.interval, signal);
+      if (signal.aborted) return;
+      try {
+        const { registered } = await this.send(signal);
+        if (!registered) await this.send(signal, declaration);
+        isFailing = false;
+      } catch (error) {
+        if (!isFailing && !signal.aborted)
+          this.registry.logger.warn(
+            `the worker cannot renew its registration, and works on: ${(error as Error).message}`,
+          );
+        isFailing = true;
+      }
+    }
+  }
+
+  private async send(signal: AbortSignal, declaration?: Declaration): Promise<WorkerRegistration> {
+    const { client, status, apply, onAdvice } = this.options;
+    const reply = await client.registeredWorkers.register(
+      this.id,
+      { ...status(), ...(declaration && { declaration, apply }) },
+      { signal },
+    );
+    if (reply.registered) this.interval = reply.expires_in_ms / 4;
+    for (const change of reply.changes ?? []) this.registry.logger.info(describeChange(change));
+    for (const { detail } of reply.problems ?? []) this.registry.warnOnce(detail);
+    onAdvice(reply.tasks ?? []);
+    return reply;
+  }
+}

@@ -1,0 +1,189 @@
+// What an app declares, and how two of its versions meet. The server's own tests cover what it makes of a declaration.
+
+import assert from "node:assert/strict";
+import { test, type TestContext } from "node:test";
+
+import { type } from "arktype";
+import * as v from "valibot";
+import { z } from "zod";
+
+import { App, type Schema, type TaskSettings } from "../../src/tasks/index.js";
+import { capture, drain } from "../../src/tasks/testing.js";
+import { waitUntil } from "../../src/testing.js";
+import { Fake, refuses } from "../fake.js";
+import { newApp } from "./setup.js";
+
+type Settings = Partial<TaskSettings> & { input?: Schema };
+
+/** Returns a version of the app of a queue, with a task that returns its input. */
+function version(queue: string | undefined, settings: Settings) {
+  const made = newApp({ queue });
+  return { ...made, task: made.app.task({ name: "t", ...settings, run: (input: any) => input }) };
+}
+
+/** Runs a worker until the result is called, or the test ends. */
+function run(t: TestContext, app: App): () => Promise<void> {
+  const stop = new AbortController();
+  const working = app.work({ signal: stop.signal, name: "w1", concurrency: 2 });
+  const end = () => (stop.abort(), working);
+  t.after(end);
+  return end;
+}
+
+const declared = async (settings: Settings) => (await version(undefined, settings).app.declaration()).tasks![0]!;
+
+test("the fields come from the JSON Schema, or from the option", async () => {
+  const Tree: z.ZodType = z.object({ kids: z.array(z.lazy(() => Tree)) });
+  const page = z.object({ lang: z.string().optional(), at: z.date() });
+  const cases: [Settings, string[] | undefined][] = [
+    [
+      { input: z.object({ pages: z.array(page).nullable(), tags: z.record(z.string(), page) }) },
+      ["pages", "pages.at", "pages.lang", "tags"],
+    ],
+    [{ input: z.union([page, z.object({ n: z.bigint() })]), ignoreFields: ["old"] }, ["at", "lang", "n", "old"]],
+    [{ input: Tree }, ["kids", "kids.kids", "kids.kids.kids", "kids.kids.kids.kids"]],
+    [{ input: type({ at: "Date", page: { "lang?": "string" } }) }, ["at", "page", "page.lang"]],
+    [{ input: z.string() }, []],
+    [{ input: z.record(z.string(), z.string()) }, undefined],
+    [{ input: v.object({ a: v.string() }) }, undefined],
+    [{ fields: ["page.lang"] }, ["page", "page.lang"]],
+  ];
+  for (const [settings, fields] of cases) assert.deepEqual((await declared(settings)).fields, fields);
+  assert.throws(() => version(undefined, { fields: ["a..b"] }), /fields is not valid/);
+});
+
+test("the hash of a schema changes with its types, and not with its documentation or order", async () => {
+  const hash = async (shape: z.ZodRawShape) => (await declared({ input: z.object(shape) })).schema;
+  const first = await hash({ title: z.date(), b: z.string(), n: z.number().default(1) });
+  assert.equal(await hash({ b: z.string().describe("b"), title: z.date(), n: z.number().default(2) }), first);
+  assert.notEqual(await hash({ title: z.bigint(), b: z.string(), n: z.number().default(1) }), first);
+});
+
+test("a job lists only the fields that were passed, and leaves the settings to the declaration", async () => {
+  const input = z.object({ a: z.number(), b: z.number().default(1) });
+  const { app, task } = version(undefined, { input, timeout: "1m", priority: 2 });
+  const { data, declared, max_runtime_ms, priority } = (await capture(app, () => task.enqueue({ a: 1, extra: 2 })))[0]!
+    .item;
+  assert.deepEqual([data, declared?.fields, declared?.max_runtime_ms], [{ a: 1, extra: 2 }, ["a"], 60_000]);
+  assert.deepEqual([max_runtime_ms, priority], [undefined, 2]);
+});
+
+const newer = z.object({ tenant: z.string(), dryRun: z.boolean().default(false) });
+const olders: Record<string, Settings> = {
+  zod: { input: z.object({ tenant: z.string() }) },
+  arktype: { input: type({ tenant: "string" }) },
+  "valibot, which offers no JSON Schema": {
+    input: v.pipe(
+      v.object({ tenant: v.string() }),
+      v.transform(({ tenant }) => ({ who: tenant })),
+    ),
+  },
+  "no schema": { fields: ["tenant"] },
+};
+
+for (const [name, settings] of Object.entries(olders)) {
+  test(`an old worker leaves a new field to a new one, with ${name}`, async () => {
+    const old = version(undefined, settings);
+    const next = version(old.name, { input: newer });
+    const [plain, dry] = await next.task.enqueueMany([{ tenant: "a" }, { tenant: "a", dryRun: true }]);
+    await old.app.work({ untilEmpty: true });
+    assert.deepEqual(Object.values(await plain!.result()), ["a"]);
+    const { attempts, reason } = await old.queue.getItem(dry!.id);
+    assert.deepEqual([attempts, reason], [0, "no compatible worker: it does not know the field `dryRun`"]);
+    assert.deepEqual(await drain(next.app), []);
+    assert.deepEqual(await dry!.result(), { tenant: "a", dryRun: true });
+  });
+}
+
+test("a job without a list is checked against the fields of other versions", async () => {
+  const next = version(undefined, { input: newer });
+  await next.app.apply();
+  const old = version(next.name, olders.zod!);
+  const add = (data: object) => old.queue.enqueue({ key_values: { task: "t" }, data });
+  const [extra, dry] = [await add({ tenant: "a", extra: 1 }), await add({ tenant: "a", dryRun: true })];
+  await old.app.work({ untilEmpty: true });
+  assert.deepEqual(await extra.result(), { tenant: "a" });
+  assert.match((await old.queue.getItem(dry.item)).reason!, /dryRun/);
+});
+
+test("a removed field is dropped only with ignoreFields, and an untyped task says what it strips", async () => {
+  const old = version(undefined, { input: newer });
+  const job = await old.task.enqueue({ tenant: "a", dryRun: true, extra: 1 });
+  await drain(version(old.name, { input: z.strictObject({ tenant: z.string() }), ignoreFields: ["dryRun"] }).app);
+  assert.deepEqual(await job.result(), { tenant: "a" });
+  const untyped = version(undefined, { input: v.object({ a: v.number() }) });
+  await untyped.task.enqueueMany([1, 2].map((a) => ({ a, b: 1 })));
+  await drain(untyped.app);
+  assert.match(
+    untyped.warnings.join("\n"),
+    /^the schema of the task t has dropped the field `b`; give the task `fields`[^\n]*$/,
+  );
+});
+
+test("a dry run only shows what a declaration changes", async () => {
+  const schedule = { cron: "0 3 * * *", ifOverlapping: "skip", input: { tenant: "a" } } as const;
+  const { app, queue, name, infos } = version(undefined, {
+    input: newer,
+    schedule,
+    limits: [{ concurrency: 3, per: "tenant" }],
+  });
+  const { changes } = await app.apply({ dryRun: true });
+  assert(changes.some(({ kind, action }) => kind === "rule" && action === "create"));
+  await assert.rejects(queue.get(), /QUEUE_NOT_FOUND/);
+  await app.apply();
+  assert.match(infos.join("\n"), /would create the rule.*created the rule/s);
+  assert.equal((await app.client.rules.get(`${name}.t.concurrency.per-tenant`)).limit, 3);
+  const [found] = await queue.schedules.find().all();
+  assert.deepEqual(
+    [found?.key_values, found?.item.data, found?.if_overlapping],
+    [{ task: "t", tenant: "a" }, { tenant: "a" }, "skip"],
+  );
+  assert.throws(
+    () => app.task({ name: "u", limits: [2, 3].map((concurrency) => ({ concurrency })) }),
+    /as \d and as \d/,
+  );
+});
+
+test("a worker that does not apply changes no rule", async () => {
+  const { app, task } = version(undefined, { input: newer, limits: [{ concurrency: 0 }] });
+  const job = await task.enqueue({ tenant: "a" });
+  await app.work({ untilEmpty: true, apply: false });
+  assert.equal((await job.status()).result, "done");
+});
+
+test("a worker is listed while it runs, and takes over the jobs of other names and queues", async (t) => {
+  const old = version(undefined, {});
+  const renamed = version(old.name, { name: "u", aliases: ["t"] });
+  const moved = version(old.name, { name: "u", queue: `${old.name}-urgent` });
+  const early = await old.task.enqueue(1);
+  await drain(renamed.app);
+  assert.equal(await renamed.task.job(early.id).result(), 1);
+  await moved.app.apply();
+  const stop = run(t, old.app);
+  const listed = async () =>
+    (await old.app.client.registeredWorkers.list()).workers.filter(({ app }) => app === old.name);
+  await waitUntil(async () => (await listed()).length > 0, "the registration");
+  const [worker] = await listed();
+  assert.deepEqual([worker?.name, worker?.slots], ["w1", 2]);
+  const jobs = [await renamed.task.enqueue(2), await moved.task.enqueue(3)];
+  assert.deepEqual(await Promise.all(jobs.map((job) => job.result({ timeout: "2m" }))), [2, 3]);
+  assert.equal((await jobs[0]!.logs())[0]?.version, worker?.version);
+  await stop();
+  assert.deepEqual(await listed(), []);
+});
+
+test("a worker registers again after its lease has ended", async (t) => {
+  const { app, name } = version(undefined, {});
+  run(t, app);
+  const find = async () => (await app.client.registeredWorkers.list()).workers.find((worker) => worker.app === name);
+  await waitUntil(async () => !!(await find()), "the registration");
+  await app.client.registeredWorkers.unregister((await find())!.id);
+  await waitUntil(async () => !!(await find()), "the second registration");
+});
+
+test("an older server is named as the cause", async () => {
+  const app = new App({ client: new Fake(refuses("ROUTE_NOT_FOUND", 404, { retryable: false })).client() });
+  const task = app.task({ name: "t", run() {} });
+  for (const call of [() => app.apply(), () => app.work(), () => task.map([]).enqueue({ id: "a" })])
+    await assert.rejects(call, /upgrade the server first/);
+});
