@@ -186,3 +186,24 @@ func (g *ItemGroupHandle) act(ctx context.Context, operation string) (*ItemGroup
 func (m *GroupMember) DecodeOutput(into any) error {
 	return decodeOutput(m.Output, m.OutputError, into)
 }
+
+// EnqueueMap adds up to 1,000 members of a map. The server creates its item group, and with the last member seals it and adds
+// the merge. A repeat adds only what is missing.
+func (q *Queue) EnqueueMap(ctx context.Context, request EnqueueMapRequest) (*EnqueueMapReply, error) {
+	request.Items = append([]NewItem{}, request.Items...)
+	for i := range request.Items {
+		item := &request.Items[i]
+		item.Data, item.DataBase64 = encodeData(item.Data, item.DataBase64)
+	}
+	if request.Merge != nil {
+		request.Merge = new(*request.Merge)
+		item := &request.Merge.Item
+		item.Data, item.DataBase64 = encodeData(item.Data, item.DataBase64)
+	}
+	return change[EnqueueMapReply](ctx, q.client, q.call("POST /v1/queues/{queue}/maps").json(request), request.RequestID)
+}
+
+// GetMap returns the item group of a merge or a member. For another item, the error is [ErrItemGroupNotFound].
+func (q *Queue) GetMap(ctx context.Context, item ID) (*ItemGroup, error) {
+	return read[ItemGroup](ctx, q.client, q.call("GET /v1/queues/{queue}/maps/{item}", string(item)))
+}

@@ -110,6 +110,8 @@ const (
 	ErrQueueDraining Code = "QUEUE_DRAINING"
 	// ErrChannelNotFound: there is no such channel.
 	ErrChannelNotFound Code = "CHANNEL_NOT_FOUND"
+	// ErrAppNotFound: there is no such app.
+	ErrAppNotFound Code = "APP_NOT_FOUND"
 	// ErrItemGroupNotFound: there is no such item group.
 	ErrItemGroupNotFound Code = "ITEM_GROUP_NOT_FOUND"
 	// ErrItemGroupConflict: the state of the item group does not allow this.

@@ -102,6 +102,70 @@ type ActivityMinute struct {
 	Worked Millis `json:"worked_ms"`
 }
 
+// App is an app.
+type App struct {
+	// Its name.
+	Name string `json:"name"`
+	// Its tasks.
+	Tasks []AppTask `json:"tasks"`
+	// Its versions, the newest first.
+	Versions []AppVersion `json:"versions"`
+}
+
+// AppList is the apps of a space.
+type AppList struct {
+	// The apps, by name.
+	Apps []App `json:"apps"`
+	// What changes when a worker starts or a declaration is applied, such as a rule that was deleted.
+	Pending []DeclarationChange `json:"pending"`
+	// What is not as they declare, and stays so.
+	Problems []DeclarationProblem `json:"problems"`
+}
+
+// AppTask is a task of an app.
+type AppTask struct {
+	// The name of its queue.
+	Queue string `json:"queue"`
+	// Its name.
+	Task string `json:"task"`
+	// The version whose declaration of it is in force.
+	Version string `json:"version"`
+}
+
+// AppVersion is a version of an app.
+type AppVersion struct {
+	// Whether its declaration is in force.
+	InForce bool `json:"in_force"`
+	// The time since it was introduced, in ms.
+	IntroducedAgo Millis `json:"introduced_ago_ms"`
+	// Its name.
+	Version string `json:"version"`
+	// The number of its live workers.
+	Workers uint32 `json:"workers"`
+}
+
+// ApplyReply says what a request has changed, or would change.
+type ApplyReply struct {
+	// The name of the app.
+	App string `json:"app"`
+	// The changes.
+	Changes []DeclarationChange `json:"changes"`
+	// What is not as the app declares, and stays so.
+	Problems []DeclarationProblem `json:"problems"`
+	// The name of the version.
+	Version string `json:"version"`
+}
+
+// ApplyRequest applies a declaration.
+type ApplyRequest struct {
+	// The declaration.
+	Declaration Declaration `json:"declaration"`
+	// Only shows what would change.
+	DryRun bool `json:"dry_run,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
 // AttemptLog is an attempt that has ended, with its logs.
 type AttemptLog struct {
 	// Its number. Numbers start again after a redrive.
@@ -122,6 +186,8 @@ type AttemptLog struct {
 	Traceback string `json:"traceback,omitzero"`
 	// How long it took, in ms.
 	Worked Millis `json:"worked_ms"`
+	// The version of its worker.
+	Version string `json:"version,omitzero"`
 }
 
 // Availability says whether a Raft group serves, as the responding node sees it.
@@ -550,6 +616,8 @@ type ChannelExplanation struct {
 	AfterGroups []ItemGroup `json:"after_groups,omitzero"`
 	// With the reason paused: the time until the last pause ends, in ms. Absent unless all of them end by themselves.
 	PauseEndsIn *Millis `json:"pause_ends_in_ms,omitzero"`
+	// Present if its items are jobs of a task that no registered worker runs: a sentence that says so.
+	Unserved string `json:"unserved,omitzero"`
 }
 
 // CheckEntry is one set of key values of a check.
@@ -827,6 +895,8 @@ type CreateQueueRequest struct {
 	MaxRecordBytes *uint64 `json:"max_record_bytes,omitzero"`
 	// Up to 3 keys that label its Prometheus metrics. The default is ["task"].
 	MetricKeys []string `json:"metric_keys,omitzero"`
+	// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 }
 
 // CreateRuleRequest adds a rule: a concurrency limit, or a rate limit if it has a window.
@@ -925,6 +995,136 @@ const (
 	DeathGivenUp           Death = "given_up"
 )
 
+// Declaration says what one version of an app declares.
+type Declaration struct {
+	// The name of the app. By default, the declaration belongs to the app with which it shares a task. A new app is
+	// named after its first task, or else config.
+	App string `json:"app,omitzero"`
+	// Queues with their settings. Those that tasks and schedules name are created, too. A queue is never deleted.
+	Queues []CreateQueueRequest `json:"queues,omitzero"`
+	// Its rules, besides the limits of its tasks. Together, these are at most 1000.
+	Rules []CreateRuleRequest `json:"rules,omitzero"`
+	// Its schedules, at most 200.
+	Schedules []DeclaredSchedule `json:"schedules,omitzero"`
+	// Its tasks, at most 2000.
+	Tasks []DeclaredTask `json:"tasks,omitzero"`
+	// The name of the version, at most 128 bytes. The default is a hash of the declaration.
+	Version string `json:"version,omitzero"`
+}
+
+// DeclarationAction says what a declaration does to a resource.
+type DeclarationAction string
+
+// The values of DeclarationAction.
+const (
+	DeclarationActionCreate DeclarationAction = "create"
+	DeclarationActionUpdate DeclarationAction = "update"
+	DeclarationActionDelete DeclarationAction = "delete"
+	DeclarationActionAdopt  DeclarationAction = "adopt"
+)
+
+// DeclarationChange is one difference between what is declared and what exists.
+type DeclarationChange struct {
+	// What happens to it.
+	Action DeclarationAction `json:"action"`
+	// Its new settings, as text for people.
+	After string `json:"after,omitzero"`
+	// Its settings so far, as text for people.
+	Before string `json:"before,omitzero"`
+	// The kind of the resource.
+	Kind DeclaredKind `json:"kind"`
+	// Its name.
+	Name string `json:"name"`
+}
+
+// DeclarationProblem something that is not as an app declares.
+type DeclarationProblem struct {
+	// The cause and the cure.
+	Detail string `json:"detail"`
+	// Its kind.
+	Kind DeclarationProblemKind `json:"kind"`
+}
+
+// DeclarationProblemKind says why something is not as an app declares.
+type DeclarationProblemKind string
+
+// The values of DeclarationProblemKind.
+const (
+	DeclarationProblemKindConflict     DeclarationProblemKind = "conflict"
+	DeclarationProblemKindOverridden   DeclarationProblemKind = "overridden"
+	DeclarationProblemKindUndeclared   DeclarationProblemKind = "undeclared"
+	DeclarationProblemKindFailed       DeclarationProblemKind = "failed"
+	DeclarationProblemKindUnauthorized DeclarationProblemKind = "unauthorized"
+)
+
+// DeclaredKind is a kind of resource that an app declares.
+type DeclaredKind string
+
+// The values of DeclaredKind.
+const (
+	DeclaredKindQueue    DeclaredKind = "queue"
+	DeclaredKindTask     DeclaredKind = "task"
+	DeclaredKindRule     DeclaredKind = "rule"
+	DeclaredKindSchedule DeclaredKind = "schedule"
+)
+
+// DeclaredLimit is a concurrency limit or a rate limit of a task.
+type DeclaredLimit struct {
+	// The limit.
+	Limit uint64 `json:"limit"`
+	// All tasks that declare a limit with this name share it, across queues and apps. If they declare different values,
+	// the lowest is in force.
+	Name string `json:"name,omitzero"`
+	// Each value of these keys has the limit for itself.
+	PerKeys []string `json:"per,omitzero"`
+	// The window of a rate limit, in ms.
+	Per *Millis `json:"per_ms,omitzero"`
+	// The unit of the costs that it counts. A job without such a cost counts 1.
+	Unit string `json:"unit,omitzero"`
+}
+
+// DeclaredSchedule is a recurring item.
+type DeclaredSchedule struct {
+	// When it is added: 1 to 8 cron expressions.
+	Cron []string `json:"cron"`
+	// What happens if the cluster was unavailable at a due time. The default is add_one.
+	IfMissed IfMissed `json:"if_missed,omitzero"`
+	// What happens if the previous item is still waiting or running. The default is enqueue.
+	IfOverlapping IfOverlapping `json:"if_overlapping,omitzero"`
+	// The item.
+	Item NewItem `json:"item"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+	// The time zone of these expressions. The default is UTC.
+	TimeZone string `json:"time_zone,omitzero"`
+}
+
+// DeclaredTask is a task. Its settings apply to the jobs that do not set their own, also to those that wait already.
+type DeclaredTask struct {
+	// Its earlier names, at most 7.
+	Aliases []string `json:"aliases,omitzero"`
+	// The delay between two attempts.
+	Backoff *Backoff `json:"backoff,omitzero"`
+	// All fields of the input that this version knows, as paths such as page.lang. Absent if it takes any input whole.
+	Fields []string `json:"fields,omitzero"`
+	// The lease of a delivery, in ms.
+	Lease *Millis `json:"lease_ms,omitzero"`
+	// Its limits.
+	Limits []DeclaredLimit `json:"limits,omitzero"`
+	// The number of attempts of a job, at least 1, or "unlimited".
+	MaxAttempts Limit `json:"max_attempts,omitzero"`
+	// The timeout of an attempt, in ms, or 0 for none.
+	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
+	// Its name: the value of the key task in its jobs.
+	Name string `json:"name"`
+	// What is enqueued when a job becomes a dead letter.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
+	// The name of its queue. The default is tasks.
+	Queue string `json:"queue,omitzero"`
+	// Identifies the types of the input: the language, a colon, and a hash.
+	Schema string `json:"schema,omitzero"`
+}
+
 // DecrementRequest subtracts an amount from a counter. The part that belongs to holds and to items in flight stays.
 type DecrementRequest struct {
 	// Which counter.
@@ -999,6 +1199,12 @@ type Delivery struct {
 	LastProgress string `json:"last_progress,omitzero"`
 	// The time that this attempt has left, in ms, if the item has a max_runtime_ms. Stop the work then.
 	TimeoutIn *Millis `json:"timeout_in_ms,omitzero"`
+	// If it is a failure handler: the item that has failed.
+	Failure *JobFailure `json:"failure,omitzero"`
+	// The fields of the input that its producer has passed.
+	Fields []string `json:"fields,omitzero"`
+	// Whether it becomes a dead letter if this attempt fails.
+	LastAttempt bool `json:"last_attempt,omitzero"`
 }
 
 // DequeueReply has the items that were taken. Empty if none arrived before the timeout.
@@ -1043,6 +1249,9 @@ type DequeueRequest struct {
 	// Batching: after the first item, wait up to this long for max_items items, in ms. This comes on top of wait_ms. The
 	// leases start with the response.
 	BatchWait *Millis `json:"batch_wait_ms,omitzero"`
+	// The version of a registered worker. It must decline jobs with fields that it does not know. Without it, you get
+	// only jobs that every version of their task can run.
+	Version string `json:"version,omitzero"`
 }
 
 // Direction is the direction of an order.
@@ -1098,6 +1307,35 @@ type EnqueueBatchRequest struct {
 	Items []NewItem `json:"items"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+}
+
+// EnqueueMapReply is a map, and what became of the members in the request.
+type EnqueueMapReply struct {
+	// Its group.
+	Group ItemGroup `json:"group"`
+	// One for each member, in order. If one is refused, the map stays open until it is sent again.
+	Results []EnqueueResult `json:"results"`
+}
+
+// EnqueueMapRequest adds members to a map. Send the same request for each part of them.
+type EnqueueMapRequest struct {
+	// The index of the first of them. The default is 0.
+	FirstIndex *uint32 `json:"first_index,omitzero"`
+	// Up to 1000 members.
+	Items []NewItem `json:"items"`
+	// How long the group and its results are kept after its last change, in ms. The default is a day.
+	Keep *Millis `json:"keep_ms,omitzero"`
+	// The key values of its group, such as task and a random map. In a partitioned space, the server adds the partition
+	// key.
+	KeyValues KV `json:"key_values"`
+	// The item that runs after all of them, and reads their results.
+	Merge *MapMerge `json:"merge,omitzero"`
+	// What happens if a member is dead-lettered or cancelled. The default is fail.
+	OnFailure OnFailure `json:"on_failure,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+	// The number of all members.
+	Total uint32 `json:"total"`
 }
 
 // EnqueueReply says what an enqueue did.
@@ -1198,6 +1436,10 @@ type EnqueueRequest struct {
 	// Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
 	// limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
 	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
+	// For a job of a task: what its producer declares of that task.
+	Declared *JobDeclaration `json:"declared,omitzero"`
+	// What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 }
 
 // EnqueueStatus says whether an item was created or updated, or existed already.
@@ -1301,6 +1543,15 @@ type FailedAttempt struct {
 	Traceback string `json:"traceback,omitzero"`
 	// How long it took, in ms.
 	Worked Millis `json:"worked_ms"`
+}
+
+// FailureHandler is the item that is enqueued, exactly once, when another one becomes a dead letter. It has the same
+// data and the same key values, and its delivery has failure. Without task and queue, there is no handler.
+type FailureHandler struct {
+	// The name of its queue. The default is that of the failed item.
+	Queue string `json:"queue,omitzero"`
+	// Its value of the key task. The default is that of the failed item.
+	Task string `json:"task,omitzero"`
 }
 
 // Figures are the counts and latencies of some attempts or jobs.
@@ -1656,6 +1907,15 @@ const (
 	IfMissedSkip    IfMissed = "skip"
 )
 
+// IfOverlapping says what happens if the previous item of a schedule is still waiting or running at a due time.
+type IfOverlapping string
+
+// The values of IfOverlapping.
+const (
+	IfOverlappingEnqueue IfOverlapping = "enqueue"
+	IfOverlappingSkip    IfOverlapping = "skip"
+)
+
 // IncrementReply is the counter after an increment.
 type IncrementReply struct {
 	// The counter.
@@ -1826,6 +2086,8 @@ type ItemGroup struct {
 	State ItemGroupState `json:"state"`
 	// The number of its members.
 	Total uint32 `json:"total"`
+	// The merge, if it is a map that has one.
+	Merge *GroupDependent `json:"merge,omitzero"`
 }
 
 // ItemGroupRequest names the item group to cancel, to retry or to delete.
@@ -1959,6 +2221,12 @@ type ItemInfo struct {
 	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
 	// The name of its queue. Only where it is named as a dependency.
 	Queue string `json:"queue,omitzero"`
+	// If it is a failure handler: the item that has failed.
+	Failure *JobFailure `json:"failure,omitzero"`
+	// Its own failure handler.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
+	// The version of the worker that has it.
+	Version string `json:"version,omitzero"`
 }
 
 // ItemResult is the result of an item, or its progress.
@@ -2039,6 +2307,42 @@ type ItemsAhead struct {
 	More bool `json:"more"`
 }
 
+// JobDeclaration says what the producer of a job declares of its task. The settings apply only until the server has a
+// declaration of that task.
+type JobDeclaration struct {
+	// The delay between two attempts.
+	Backoff *Backoff `json:"backoff,omitzero"`
+	// The fields of the input that this job passes, as paths such as page.lang. A worker that does not know one of them
+	// declines the job.
+	Fields []string `json:"fields,omitzero"`
+	// The lease of a delivery, in ms.
+	Lease *Millis `json:"lease_ms,omitzero"`
+	// The number of attempts of a job, at least 1, or "unlimited".
+	MaxAttempts Limit `json:"max_attempts,omitzero"`
+	// The timeout of an attempt, in ms, or 0 for none.
+	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
+	// What is enqueued when a job becomes a dead letter.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
+	// Identifies the types of the input: the language, a colon, and a hash.
+	Schema string `json:"schema,omitzero"`
+}
+
+// JobFailure says that the item whose failure a handler was enqueued for.
+type JobFailure struct {
+	// The number of its attempts.
+	Attempts uint32 `json:"attempts"`
+	// Why it was not retried.
+	Death Death `json:"death"`
+	// Its id.
+	Item ID `json:"item"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+	// Why it has failed.
+	Reason string `json:"reason,omitzero"`
+	// Its value of the key task.
+	Task string `json:"task,omitzero"`
+}
+
 // JobInfo is an item in any state. Once it has finished, this is its record, which the queue keeps for
 // keep_records_ms.
 type JobInfo struct {
@@ -2100,6 +2404,8 @@ type JobInfo struct {
 	Worked *Millis `json:"worked_ms,omitzero"`
 	// The item groups that it depends on.
 	AfterGroups []KV `json:"after_groups,omitzero"`
+	// If it is a failure handler: the item that has failed.
+	Failure *JobFailure `json:"failure,omitzero"`
 }
 
 // JobLogs says what the attempts of a job have logged.
@@ -2355,6 +2661,14 @@ type Login struct {
 	Token string `json:"token"`
 }
 
+// MapMerge is the merge of a map.
+type MapMerge struct {
+	// The item.
+	Item NewItem `json:"item"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+}
+
 // Missing is the position of results that do not have the key.
 type Missing string
 
@@ -2473,6 +2787,10 @@ type NewItem struct {
 	// Timeout: the longest time that one attempt may take, in ms, whatever its heartbeats say. Then it fails, and its
 	// limits are freed. At least 100, or 0 for no timeout. An update of a queue that leaves it out keeps it.
 	MaxRuntime *Millis `json:"max_runtime_ms,omitzero"`
+	// For a job of a task: what its producer declares of that task.
+	Declared *JobDeclaration `json:"declared,omitzero"`
+	// What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 }
 
 // Node is one node of the cluster.
@@ -2772,6 +3090,9 @@ type PatchQueueRequest struct {
 	MaxRecordBytes *uint64 `json:"max_record_bytes,omitzero"`
 	// Up to 3 keys that label its Prometheus metrics.
 	MetricKeys *[]string `json:"metric_keys,omitzero"`
+	// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+	// out, it stays. {} removes it.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 }
 
 // PatchSpaceRequest changes the settings of a space.
@@ -3075,6 +3396,8 @@ type QueueInfo struct {
 	MetricKeys []string `json:"metric_keys,omitzero"`
 	// What its records hold.
 	Records *QueueRecords `json:"records,omitzero"`
+	// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 }
 
 // QueueOfCause items of a queue that wait.
@@ -3159,6 +3482,46 @@ type RedriveReply struct {
 	Blocked *uint64 `json:"blocked,omitzero"`
 	// The bulk operation that continues in the background. Get it to follow its progress.
 	Operation ID `json:"operation,omitzero"`
+}
+
+// RegisterWorkerRequest registers a worker, or renews its lease.
+type RegisterWorkerRequest struct {
+	// With false, the declaration is in force only if it was applied before. The default is true.
+	Apply *bool `json:"apply,omitzero"`
+	// What its app declares. Send it first, and whenever the response has "registered": false.
+	Declaration *Declaration `json:"declaration,omitzero"`
+	// How long it counts as alive without another request, in ms: 1000 to 600000. The default is 8000.
+	Lease *Millis `json:"lease_ms,omitzero"`
+	// Its name: the consumer of its dequeues.
+	Name string `json:"name"`
+	// How many jobs it can run at once.
+	Slots uint32 `json:"slots"`
+	// The tasks that it runs.
+	Tasks []WorkerTask `json:"tasks"`
+}
+
+// RegisteredWorker is a live worker.
+type RegisteredWorker struct {
+	// The time since its registration, in ms.
+	Age Millis `json:"age_ms"`
+	// The name of its app.
+	App string `json:"app"`
+	// How many it was running at its last heartbeat.
+	Busy uint32 `json:"busy"`
+	// Its id.
+	ID ID `json:"id"`
+	// Whether the declaration of this version is in force.
+	InForce bool `json:"in_force"`
+	// Its name.
+	Name string `json:"name"`
+	// The time since its last heartbeat, in ms.
+	SeenAgo Millis `json:"seen_ago_ms"`
+	// How many jobs it can run at once.
+	Slots uint32 `json:"slots"`
+	// The tasks that it runs.
+	Tasks []WorkerTask `json:"tasks"`
+	// The name of its version.
+	Version string `json:"version"`
 }
 
 // RejoinValueRequest returns an isolated value to its hash partition.
@@ -3256,6 +3619,16 @@ const (
 	RescheduleToNow   RescheduleTo = "now"
 )
 
+// ResetRequest drops what operators have changed. Without rule and queue, this is everything.
+type ResetRequest struct {
+	// Only of the queue with this name, and of its schedules.
+	Queue string `json:"queue,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+	// Only of the rule with this name.
+	Rule string `json:"rule,omitzero"`
+}
+
 // ResolveSourcesReply is the outcomes for items of a source.
 type ResolveSourcesReply struct {
 	// One result for each item, in order.
@@ -3316,6 +3689,20 @@ type Rule struct {
 	AnchorDate string `json:"anchor_date,omitzero"`
 	// The unit that the rule counts. Absent if it counts weights and amounts.
 	Unit string `json:"unit,omitzero"`
+	// What an app declares, if it owns the rule.
+	Declared *RuleDeclaration `json:"declared,omitzero"`
+	// Whether it is a shared limit of tasks. Then all queues count in the same buckets.
+	Shared bool `json:"shared,omitzero"`
+}
+
+// RuleDeclaration says what an app declares of a rule.
+type RuleDeclaration struct {
+	// The name of the app.
+	App string `json:"app"`
+	// The declared limit. Absent if the app no longer declares the rule.
+	Limit Limit `json:"limit,omitzero"`
+	// Whether an operator has changed the rule. That wins until the app is reset.
+	Overridden bool `json:"overridden"`
 }
 
 // RuleExplanation says whether a rule applies, and why.
@@ -3383,6 +3770,10 @@ type Schedule struct {
 	Item NewItem `json:"item"`
 	// Whether its due times are skipped.
 	Paused bool `json:"paused,omitzero"`
+	// What an app declares, if it owns the schedule.
+	Declared *ScheduleDeclaration `json:"declared,omitzero"`
+	// Present if a due time is skipped while the previous item is waiting or running.
+	IfOverlapping IfOverlapping `json:"if_overlapping,omitzero"`
 }
 
 // ScheduleActionRequest names the schedule of a recurring item.
@@ -3391,6 +3782,18 @@ type ScheduleActionRequest struct {
 	KeyValues KV `json:"key_values"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+}
+
+// ScheduleDeclaration says what an app declares of a schedule.
+type ScheduleDeclaration struct {
+	// The name of the app.
+	App string `json:"app"`
+	// The declared expressions.
+	Cron []string `json:"cron"`
+	// Whether an operator has changed the schedule. That wins until the app is reset.
+	Overridden bool `json:"overridden"`
+	// Their time zone.
+	TimeZone string `json:"time_zone"`
 }
 
 // SealItemGroupRequest seals an item group.
@@ -3470,6 +3873,8 @@ type SetScheduleRequest struct {
 	IfMissed IfMissed `json:"if_missed,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// What happens if the previous item is still waiting or running. The default is enqueue.
+	IfOverlapping IfOverlapping `json:"if_overlapping,omitzero"`
 }
 
 // SettleAction says what to do with a delivery.
@@ -3482,6 +3887,7 @@ const (
 	SettleActionRelease SettleAction = "release"
 	SettleActionExtend  SettleAction = "extend"
 	SettleActionSnooze  SettleAction = "snooze"
+	SettleActionDecline SettleAction = "decline"
 )
 
 // SettleReply says what became of the deliveries, and has the next items.
@@ -3554,7 +3960,7 @@ type Settlement struct {
 	Delay *Millis `json:"delay_ms,omitzero"`
 	// With nack: its new position in the channel. It replaces retry_position.
 	Position Position `json:"position,omitzero"`
-	// With nack: why it failed. Willow stores this text with the item. At most 256 bytes.
+	// With nack or decline: why. Willow stores this text with the item. At most 256 bytes.
 	Reason string `json:"reason,omitzero"`
 	// With extend: the new lease, in ms from now. By default, it is as long as the lease was.
 	Lease Millis `json:"lease_ms,omitzero"`
@@ -3580,6 +3986,9 @@ type Settlement struct {
 	// With ack or nack: what the attempt has logged, at most 64 KiB of UTF-8. Send the end of a longer log. The queue
 	// keeps it with the record of the attempt.
 	Logs string `json:"logs,omitzero"`
+	// With decline: the input is invalid for a task with this schema. Unless another version may accept it, the job is
+	// dead-lettered.
+	InputSchema string `json:"input_schema,omitzero"`
 }
 
 // SourceResult is the outcome for one item of a source.
@@ -3750,6 +4159,26 @@ const (
 	TaintEffectNoSchedule TaintEffect = "NoSchedule"
 )
 
+// TaskAdvice says what other versions have declared of a task.
+type TaskAdvice struct {
+	// Its other names and queues that have unfinished jobs. Run those, too.
+	AlsoRun []TaskName `json:"also_run,omitzero"`
+	// Fields that only other versions know. Decline a job that has one, unless the job lists its own fields.
+	OtherFields []string `json:"other_fields,omitzero"`
+	// The name of its queue.
+	Queue string `json:"queue"`
+	// Its name.
+	Task string `json:"task"`
+}
+
+// TaskName is a task in a queue.
+type TaskName struct {
+	// The name of the queue.
+	Queue string `json:"queue"`
+	// The name of the task.
+	Task string `json:"task"`
+}
+
 // TokenInfo is a token, without its secret.
 type TokenInfo struct {
 	// How old it is, in ms.
@@ -3833,6 +4262,18 @@ type UnsavedRule struct {
 	Unit string `json:"unit,omitzero"`
 }
 
+// UnservedJobs waiting and delayed jobs that no live worker can run.
+type UnservedJobs struct {
+	// Their number.
+	Jobs uint64 `json:"jobs"`
+	// The name of their queue.
+	Queue string `json:"queue"`
+	// Why, as text for people.
+	Reason string `json:"reason"`
+	// Their task. Absent for the sum of further tasks.
+	Task string `json:"task,omitzero"`
+}
+
 // UpdateIdentityRequest changes an identity. Omitted fields are unchanged.
 type UpdateIdentityRequest struct {
 	// What it may do. This replaces all of its grants.
@@ -3890,6 +4331,9 @@ type UpdateQueueRequest struct {
 	MaxRecordBytes *uint64 `json:"max_record_bytes,omitzero"`
 	// Up to 3 keys that label its Prometheus metrics. If you leave it out, they stay as they are.
 	MetricKeys *[]string `json:"metric_keys,omitzero"`
+	// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+	// out, it stays. {} removes it.
+	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 }
 
 // UpdateRuleRequest replaces a rule's limit and mode, and its name if given.
@@ -4123,3 +4567,39 @@ const (
 	WorkResultDead      WorkResult = "dead"
 	WorkResultCancelled WorkResult = "cancelled"
 )
+
+// WorkerList is the live workers of a space.
+type WorkerList struct {
+	// Jobs that none of them can run.
+	Unserved []UnservedJobs `json:"unserved"`
+	// The workers, by app and name.
+	Workers []RegisteredWorker `json:"workers"`
+}
+
+// WorkerRegistration is the registration of a worker.
+type WorkerRegistration struct {
+	// The name of its app.
+	App string `json:"app"`
+	// What its declaration has changed.
+	Changes []DeclarationChange `json:"changes"`
+	// The time left until its lease expires, in ms.
+	ExpiresIn Millis `json:"expires_in_ms"`
+	// What is not as it declares.
+	Problems []DeclarationProblem `json:"problems"`
+	// If not, its lease has expired. Send the request again with the declaration.
+	Registered bool `json:"registered"`
+	// What it must know of other versions of its tasks.
+	Tasks []TaskAdvice `json:"tasks"`
+	// The name of its version. Send it with each dequeue.
+	Version string `json:"version"`
+}
+
+// WorkerTask is a task that a worker runs.
+type WorkerTask struct {
+	// The name of its queue.
+	Queue string `json:"queue"`
+	// The number of its jobs that the worker is running.
+	Running *uint32 `json:"running,omitzero"`
+	// Its name.
+	Task string `json:"task"`
+}
