@@ -65,6 +65,8 @@ type workEnd struct {
 	givesUp      bool
 	snooze       *Millis
 	pauseKey     string
+	declines     bool
+	inputSchema  string
 }
 
 func (e *workEnd) Error() string {
@@ -73,6 +75,8 @@ func (e *workEnd) Error() string {
 		return e.err.Error()
 	case e.snooze != nil:
 		return "the item is snoozed"
+	case e.declines:
+		return "the worker has declined the item"
 	case e.givesUp:
 		return "the item can never succeed"
 	default:
@@ -96,6 +100,16 @@ func RetryIn(delay time.Duration, err error) error {
 // Return it from the function of a [Worker].
 func GiveUp(err error) error { return &workEnd{err: err, givesUp: true} }
 
+// Decline says that this version of the worker cannot run an item. The item waits for another worker, without counting an
+// attempt. Return it from the function of a [Worker].
+func Decline(err error) error { return &workEnd{err: err, declines: true} }
+
+// DeclineInput is [Decline] for invalid data. schema is that of the worker's [DeclaredTask]. The item becomes a dead letter,
+// unless the cause may be a difference between versions.
+func DeclineInput(schema string, err error) error {
+	return &workEnd{err: err, declines: true, inputSchema: schema}
+}
+
 // Snooze returns an item to its queue for this time, without counting an attempt. In strict order, it keeps its place. Return
 // it from the function of a [Worker].
 func Snooze(delay time.Duration, options ...SnoozeOption) error {
@@ -115,7 +129,7 @@ func PauseKey(key string) SnoozeOption { return func(end *workEnd) { end.pauseKe
 // IsFailure reports whether the work on an item has failed if the function of a [Worker] returns this error.
 func IsFailure(err error) bool {
 	var end *workEnd
-	isPostponed := errors.As(err, &end) && (end.again != nil || end.snooze != nil)
+	isPostponed := errors.As(err, &end) && (end.again != nil || end.snooze != nil || end.declines && end.inputSchema == "")
 	return err != nil && !isPostponed && !errors.Is(err, ErrRelease)
 }
 

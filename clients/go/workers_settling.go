@@ -37,7 +37,8 @@ func (w *Worker) completionOf(item *Item, settlement Settlement) *completion {
 func (e *completion) Size() int {
 	output, _ := e.settlement.Output.(json.RawMessage)
 	missing, _ := e.settlement.Output.(outputError)
-	texts := len(e.settlement.Reason) + len(missing.Reason) + len(e.settlement.Progress) + len(e.settlement.PauseKey)
+	texts := len(e.settlement.Reason) + len(missing.Reason) + len(e.settlement.Progress) + len(e.settlement.PauseKey) +
+		len(e.settlement.InputSchema)
 	for unit := range e.settlement.Used {
 		// This leaves 24 bytes for its amount.
 		texts += len(unit) + 4
@@ -75,7 +76,8 @@ func (w *Worker) settle(run workerRun, batch []*completion, wanted int) []taken 
 		request.Items = append(request.Items, end.settlement)
 	}
 	if wanted > 0 && run.taking.Err() == nil {
-		request.Next = new(run.request)
+		request.Next = new(w.request)
+		request.Next.Query = w.query.current.Load().search
 		request.Next.MaxItems, request.Next.Prefetch = uint32(wanted), w.prefetch > 0
 	}
 	for {

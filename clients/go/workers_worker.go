@@ -51,6 +51,12 @@ func Consumer(name string) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.request.Consumer = name })
 }
 
+// WorkerVersion names the version of the worker's code, which each attempt records. The server then also delivers jobs with
+// fields that only some versions of their task know. Check the Fields of each item, and [Decline] those with an unknown one.
+func WorkerVersion(version string) WorkerOption {
+	return workerOption(func(worker *Worker) { worker.request.Version = version })
+}
+
 // Tolerate lets the worker take items from channels with these taints.
 func Tolerate(tolerations ...Toleration) WorkerOption {
 	return workerOption(func(worker *Worker) { worker.request.Tolerations = tolerations })
@@ -58,7 +64,7 @@ func Tolerate(tolerations ...Toleration) WorkerOption {
 
 func (o LeaseOption) changeWorker(worker *Worker) { worker.request.Lease = MillisOf(time.Duration(o)) }
 
-func (s *Search) changeWorker(worker *Worker) { worker.request.Query = s }
+func (s *Search) changeWorker(worker *Worker) { worker.SetQuery(s) }
 
 func (o *DequeueOrder) changeWorker(worker *Worker) { worker.request.Order = o }
 
@@ -69,6 +75,7 @@ type Worker struct {
 	// Replaces work in a worker for batches.
 	workBatch   func(ctx context.Context, items []*Item) error
 	request     DequeueRequest
+	query       workerQuery
 	concurrency int
 	prefetch    int
 	grace       time.Duration
@@ -89,6 +96,7 @@ func (c *Client) Worker(queue string, work func(ctx context.Context, item *Item)
 		queue: c.Queue(queue), work: work, request: DequeueRequest{MaxItems: 1}, concurrency: 1, grace: defaultGrace,
 		log: c.core.log.With("queue", queue),
 	}
+	worker.SetQuery(nil)
 	for _, option := range options {
 		option.changeWorker(worker)
 	}
@@ -107,15 +115,14 @@ func (w *Worker) run(ctx context.Context, drain *workers.DrainTracker) error {
 	if err := w.keepLogs.Validate(); err != nil {
 		return err
 	}
-	request := w.request
-	if err := w.queue.client.resolve(ctx, &request.Query); err != nil {
+	if err := w.query.resolve(ctx, w.queue.client); err != nil {
 		return err
 	}
 	taking, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var slots, stages sync.WaitGroup
 	done := make(chan struct{})
-	run := workerRun{request: request, taking: taking, drain: drain, watcher: w.newWatcher()}
+	run := workerRun{taking: taking, drain: drain, watcher: w.newWatcher()}
 	stages.Go(w.stopInStages(&run, done))
 	watching, stopWatching := context.WithCancel(run.working)
 	stages.Go(func() { run.watcher.Run(watching) })
@@ -148,8 +155,6 @@ func (w *Worker) run(ctx context.Context, drain *workers.DrainTracker) error {
 
 // workerRun has what the goroutines of a running worker share. Its contexts end one after the other.
 type workerRun struct {
-	// How to take an item.
-	request DequeueRequest
 	// Whether to take new items.
 	taking context.Context
 	// Whether to work on items.
@@ -235,10 +240,16 @@ func (w *Worker) take(run workerRun) (*taken, error) {
 	return nil, nil
 }
 
-// dequeue asks for an item, and waits for it for at most this time. It returns nil if there is none, or if ctx ends.
+// dequeue asks for an item, and waits for it for at most this time. It returns nil if there is none, if ctx ends, or if
+// the query is replaced during the wait.
 func (w *Worker) dequeue(ctx context.Context, run workerRun, wait time.Duration, mayRetry bool) (*taken, error) {
-	request := run.request
-	request.Wait, request.RequestID = MillisOf(wait), transport.NewUUID()
+	request, query := w.request, w.query.current.Load()
+	request.Query, request.Wait, request.RequestID = query.search, MillisOf(wait), transport.NewUUID()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	if wait > 0 {
+		defer context.AfterFunc(query.inUse, cancel)()
+	}
 	reply, sent, err := w.dequeueWithRetries(ctx, request, mayRetry)
 	switch {
 	case err != nil && ctx.Err() == nil:
@@ -367,6 +378,8 @@ func (w *Worker) settlementOf(run workerRun, item *Item, err error) Settlement {
 	case isEnd && end.again != nil:
 		settlement.AgainIn, settlement.Output = end.again, w.output(item)
 		return settlement
+	case isEnd && end.declines:
+		return Settlement{Action: SettleActionDecline, Reason: calls.Truncate(err.Error()), InputSchema: end.inputSchema}
 	case isEnd && end.snooze != nil:
 		settlement.Action, settlement.Delay = SettleActionSnooze, end.snooze
 		if _, hasKey := item.KeyValues[end.pauseKey]; hasKey {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -152,5 +153,28 @@ func TestARefusedSettlementFailsTheAttemptAtOnce(t *testing.T) {
 		if !result.Ended || !strings.HasPrefix(result.Reason, "the server refused the "+action+": OUT_OF_BOUNDS") {
 			t.Errorf("%+v", result)
 		}
+	}
+}
+
+func TestARunningWorkerFollowsANewQueryAndDeclinesWithoutAnAttempt(t *testing.T) {
+	client, queue := live.NewQueue(t)
+	ctx, stop := context.WithTimeout(t.Context(), live.Timeout)
+	defer stop()
+	id := addOnce(t, queue, acme, nil)
+	worker := client.Worker("q", func(context.Context, *willow.Item) error {
+		stop()
+		return willow.Decline(errors.New("too new"))
+	}, willow.Query(`tenant = "other"`), willow.WorkerVersion("v1"))
+	var running sync.WaitGroup
+	running.Go(func() {
+		if err := worker.Run(ctx); err != nil {
+			t.Error(err)
+		}
+	})
+	live.Eventually(t, "the wait", func() bool { return must(queue.Get(t.Context()))(t).ConsumersWaiting == 1 })
+	worker.SetQuery(willow.Query(`tenant = "acme"`))
+	running.Wait()
+	if item := must(queue.GetItem(t.Context(), id))(t); item.Attempts != 0 || item.Reason != "no compatible worker: too new" {
+		t.Errorf("%+v", item)
 	}
 }
