@@ -18,7 +18,9 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -36,8 +38,13 @@ type Config struct {
 	// Validates inputs and outputs that are structs, or slices of them. It gets a pointer to each struct, so the method Struct
 	// of go-playground/validator fits. A method "Validate() error" of the type is called in any case.
 	Validate func(any) error
-	// How long the queues that the app creates keep results. The default is a day.
+	// How long the queues of the app keep results. The default is a day.
 	KeepResults time.Duration
+	// Identifies the app across deployments. The default is the variable WILLOW_APP_NAME. Without a name, the server recognizes
+	// the app by its tasks, and jobs do not follow a task to another queue.
+	Name string
+	// A label for this version of the code. The default is the variable WILLOW_APP_VERSION, or else a hash of the declaration.
+	Version string
 }
 
 // An App has tasks, middleware and a client. It is safe for concurrent use.
@@ -55,6 +62,8 @@ type App struct {
 func New(config *Config) *App {
 	app := &App{config: orZero(config)}
 	app.config.Queue = cmp.Or(app.config.Queue, "tasks")
+	app.config.Name = cmp.Or(app.config.Name, os.Getenv("WILLOW_APP_NAME"))
+	app.config.Version = cmp.Or(app.config.Version, os.Getenv("WILLOW_APP_VERSION"))
 	if app.config.Connect == nil {
 		app.config.Connect = func() (*willow.Client, error) { return willow.FromEnvironment(willow.WithLogger(app.Logger())) }
 	}
@@ -67,6 +76,12 @@ func orZero[T any](pointer *T) (value T) {
 	}
 	return value
 }
+
+// Name returns the name of the app, if it has one.
+func (a *App) Name() string { return a.config.Name }
+
+// Version returns the label of the app's version, if it has one.
+func (a *App) Version() string { return a.config.Version }
 
 // Logger returns the logger of the app.
 func (a *App) Logger() *slog.Logger { return cmp.Or(a.config.Logger, slog.Default()) }
@@ -110,27 +125,22 @@ func (a *App) Handled() map[string][]string {
 	return names
 }
 
-func (a *App) declared() []*definition {
+func (a *App) handled() []*definition {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
-	return slices.Clone(a.tasks)
-}
-
-func (a *App) handled() []*definition {
-	return slices.DeleteFunc(a.declared(), func(task *definition) bool { return task.handler.Load() == nil })
+	return slices.DeleteFunc(slices.Clone(a.tasks), func(task *definition) bool { return task.handler.Load() == nil })
 }
 
 func (a *App) register(task *definition) error {
 	a.mutex.Lock()
 	defer a.mutex.Unlock()
-	for _, other := range slices.Concat(a.tasks, []*definition{task}) {
-		if other != task && other.name == task.name {
+	for _, other := range a.tasks {
+		if other.name == task.name {
 			return errors.New("the app already has a task of this name; rename one")
 		}
-		for _, known := range other.rules {
-			if at := slices.IndexFunc(task.rules, known.conflictsWith); at >= 0 {
-				return fmt.Errorf("the limits %s and %s would be the same rule; share one limit, or give each its own Unit",
-					known.Name, task.rules[at].Name)
+		for _, name := range task.names() {
+			if slices.Contains(other.names(), name) {
+				return fmt.Errorf("the task %q also has the name %q; remove it from the Aliases", other.name, name)
 			}
 		}
 	}
@@ -138,12 +148,22 @@ func (a *App) register(task *definition) error {
 	return nil
 }
 
+// explainOldServer adds the cure to the error of a server that knows nothing of tasks.
+func explainOldServer(err error) error {
+	refusal, isRefused := errors.AsType[*willow.Error](err)
+	isUnknownField := isRefused && refusal.Code == willow.ErrInvalidField && strings.HasSuffix(refusal.Field, "declared")
+	if isUnknownField || errors.Is(err, willow.ErrRouteNotFound) || errors.Is(err, willow.ErrMethodNotAllowed) {
+		return fmt.Errorf("the server is too old for this version of package tasks; upgrade the server first: %w", err)
+	}
+	return err
+}
+
 // withQueue makes a call, and repeats it after creating the queue if that is missing. An existing queue therefore costs neither
 // a request nor the permission to create one.
 func withQueue[T any](ctx context.Context, app *App, queue *willow.Queue, call func() (T, error)) (T, error) {
 	reply, err := call()
 	if !errors.Is(err, willow.ErrQueueNotFound) {
-		return reply, err
+		return reply, explainOldServer(err)
 	}
 	_, err = queue.Create(ctx, willow.CreateQueueRequest{KeepResults: optionalMillis(app.config.KeepResults)})
 	if err == nil {

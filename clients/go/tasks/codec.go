@@ -2,7 +2,7 @@ package tasks
 
 import (
 	"bytes"
-	"encoding"
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +12,7 @@ import (
 	"strconv"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
 )
 
 var (
@@ -31,11 +32,7 @@ const null = "null"
 // checkExported refuses a struct with only unexported fields. Package json would write {}, and the task would get zero values.
 // outer has the types that contain this one.
 func checkExported(of reflect.Type, outer []reflect.Type) error {
-	switch reflect.New(of).Interface().(type) {
-	case json.Marshaler, json.Unmarshaler, encoding.TextMarshaler, encoding.TextUnmarshaler:
-		return nil
-	}
-	if slices.Contains(outer, of) {
+	if wire.IsOpaque(of) || slices.Contains(outer, of) {
 		return nil
 	}
 	outer = append(outer, of)
@@ -59,24 +56,19 @@ func checkExported(of reflect.Type, outer []reflect.Type) error {
 	return nil
 }
 
-// encode validates a value, and returns its JSON. Errors wrap invalid.
-func encode[T any](app *App, value T, invalid error) (json.RawMessage, error) {
-	reflected := reflect.ValueOf(&value).Elem()
-	if reflected.Kind() == reflect.Slice && reflected.IsNil() && !reflected.Type().Implements(reflect.TypeFor[json.Marshaler]()) {
-		// Other languages do not accept null as an empty list.
-		reflected.Set(reflect.MakeSlice(reflected.Type(), 0, 0))
+// encode validates a value, and returns its JSON. shape can be nil. Errors wrap invalid.
+func encode[T any](app *App, value T, shape *wire.Shape, invalid error) (encoded wire.Encoded, err error) {
+	if err = app.validate(reflect.ValueOf(&value).Elem()); err == nil {
+		encoded, err = wire.Marshal(&value, shape)
 	}
-	var buffer bytes.Buffer
-	err := app.validate(reflected)
-	if err == nil {
-		encoder := json.NewEncoder(&buffer)
-		encoder.SetEscapeHTML(false)
-		err = encoder.Encode(&value)
+	// For an output, a replaced character is a smaller loss than the finished work.
+	if err == nil && encoded.InvalidText != "" && invalid == ErrInvalidInput {
+		err = fmt.Errorf("the string %.64q is not valid UTF-8; use []byte, or strings.ToValidUTF8", encoded.InvalidText)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("%w: %w", invalid, err)
+		return wire.Encoded{}, fmt.Errorf("%w: %w", invalid, err)
 	}
-	return bytes.TrimSpace(buffer.Bytes()), nil
+	return encoded, nil
 }
 
 // decode is the inverse of encode. Missing data counts as null.
@@ -85,7 +77,7 @@ func decode[T any](app *App, data []byte, invalid error) (value T, err error) {
 	switch {
 	case isNone[T]():
 	case len(data) > 0 && string(data) != null:
-		err = json.Unmarshal(data, &value)
+		err = wire.Unmarshal(data, &value)
 	case !isNullable(reflected.Type()):
 		// Package json would leave the zero value, and the task would run with it.
 		err = fmt.Errorf("expected %s, but got null; use a pointer if it is optional", reflected.Type())
@@ -123,6 +115,11 @@ func (a *App) validate(value reflect.Value) error {
 			return err
 		}
 	}
+	if _, isMerge := pointer.(mergeInput); isMerge {
+		if err := cmp.Or(a.validate(value.FieldByName("Results")), a.validate(value.FieldByName("Args"))); err != nil {
+			return err
+		}
+	}
 	if value.Kind() == reflect.Slice && value.Type().Elem().Kind() != reflect.Uint8 {
 		for i := range value.Len() {
 			if err := a.validate(value.Index(i)); err != nil {
@@ -136,17 +133,21 @@ func (a *App) validate(value reflect.Value) error {
 	return nil
 }
 
-// keyValues takes the keys from the JSON of an input, so that their types are the same in all languages.
-func (d *definition) keyValues(input json.RawMessage) (willow.KV, error) {
+// keyValues takes the keys from JSON, so that their types are the same in all languages. A later input has precedence.
+func (d *definition) keyValues(inputs ...json.RawMessage) (willow.KV, error) {
 	keyValues := willow.KV{taskKey: d.name}
 	if len(d.keys) == 0 {
 		return keyValues, nil
 	}
-	var fields map[string]any
-	decoder := json.NewDecoder(bytes.NewReader(input))
-	decoder.UseNumber()
-	// An input that is not an object has no fields, which is reported below.
-	_ = decoder.Decode(&fields)
+	fields := map[string]any{}
+	for _, input := range inputs {
+		var more map[string]any
+		decoder := json.NewDecoder(bytes.NewReader(input))
+		decoder.UseNumber()
+		// An input that is not an object has no fields, which is reported below.
+		_ = decoder.Decode(&more)
+		maps.Copy(fields, more)
+	}
 	for _, key := range d.keys {
 		switch value := fields[key].(type) {
 		case string, bool:

@@ -2,137 +2,216 @@ package tasks_test
 
 import (
 	"context"
+	"encoding/json"
+	"net/http"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/testkit/fake"
+	"github.com/willow-project/willow/clients/go/internal/testkit/live"
 	"github.com/willow-project/willow/clients/go/tasks"
-	"github.com/willow-project/willow/clients/go/willowtest"
+	"github.com/willow-project/willow/clients/go/tasks/taskstest"
 )
 
-// deploy starts and stops three workers at once, and returns their logs.
-func deploy(t *testing.T, client *willow.Client, declared options) string {
-	var workers sync.WaitGroup
-	lines := make([]string, 3)
-	for i := range lines {
-		workers.Go(func() {
-			ctx, stop := context.WithTimeout(t.Context(), time.Minute)
-			defer stop()
-			app, log := newApp(tasks.Config{KeepResults: time.Hour})
-			log.onStart = stop
-			app.SetClient(client)
-			tasks.Define(app, "shout", shout, &declared)
-			equal(t, app.Run(ctx, nil), nil)
-			lines[i] = log.String()
-		})
-	}
-	workers.Wait()
-	return strings.Join(lines, "")
+// versionOf returns another version of the app "shop".
+func versionOf(t *testing.T, server *taskstest.Server) (*tasks.App, *logs) {
+	app, log := newApp(tasks.Config{Name: "shop"})
+	app.SetClient(server.Client(t))
+	return app, log
 }
 
-func only[T any](t *testing.T, page *willow.Page[T]) T {
+// serve runs a worker until stop is called or the test ends. It returns when the worker is registered.
+func serve(t *testing.T, app *tasks.App, log *logs) (stop func()) {
+	ctx, cancel := context.WithCancel(t.Context())
+	var worker sync.WaitGroup
+	worker.Go(func() { equal(t, app.Run(ctx, &tasks.WorkerOptions{Name: "w1", Concurrency: 2}), nil) })
+	stop = func() { cancel(); worker.Wait() }
+	t.Cleanup(stop)
+	live.Eventually(t, "the worker", func() bool { return strings.Contains(log.String(), "a worker is starting") })
+	return stop
+}
+
+func only[T any](t *testing.T, values []T) T {
 	t.Helper()
-	if len(page.Items) != 1 {
-		t.Fatalf("expected one: %+v", page.Items)
+	if len(values) != 1 {
+		t.Fatalf("expected one: %+v", values)
 	}
-	return page.Items[0]
+	return values[0]
 }
 
-func TestLimitsFollowTheCodeUnlessAnOperatorHasChangedThem(t *testing.T) {
-	t.Parallel()
-	client := willowtest.Start(t).Client(t)
-	declare := func(limit int) string { return deploy(t, client, options{Limits: limits{{Concurrency: limit}}}) }
-	rule := func() willow.Rule { return only(t, must(client.Rules().Query(t.Context(), &willow.Search{}))) }
-	change := func(name string, limit willow.Limit, mode willow.RuleMode) {
-		must(client.Rules().Update(t.Context(), rule().Name, willow.UpdateRuleRequest{Name: name, Limit: limit, Mode: mode}))
+func TestTheDeclarationHasTheTasksWithAFunction(t *testing.T) {
+	t.Setenv("WILLOW_APP_VERSION", "v7")
+	app, _ := newApp(tasks.Config{Name: "shop", KeepResults: time.Hour})
+	tasks.Define(app, "shout", shout, &options{
+		Aliases: []string{"yell"}, IgnoreFields: []string{"old"}, Retries: new(2), Timeout: time.Minute,
+		OnFailure: tasks.Declare[tasks.Failure, tasks.None](app, "remote", &tasks.Options[tasks.Failure]{Queue: "alerts"}),
+		Limits:    limits{{Rate: 5, Window: time.Second, Per: []string{"tenant"}, Cost: lengthOf}},
+		Schedule:  &tasks.Schedule[Page]{Cron: "0 3 * * *", Input: Page{"a", "x"}, IfOverlapping: willow.IfOverlappingSkip},
+	})
+	declaration := app.Declaration()
+	task, schedule := only(t, declaration.Tasks), only(t, declaration.Schedules)
+	equal(t, []string{declaration.App, declaration.Version, only(t, declaration.Queues).Name}, []string{"shop", "v7", "tasks"})
+	equal(t, task, willow.DeclaredTask{
+		Name: "shout", Queue: "tasks", Aliases: []string{"yell"}, Fields: []string{"old", "tenant", "text"}, Schema: task.Schema,
+		MaxAttempts: 3, MaxRuntime: new(willow.Millis(60_000)), OnFailure: &willow.FailureHandler{Task: "remote", Queue: "alerts"},
+		Limits: []willow.DeclaredLimit{{Limit: 5, Per: new(willow.Millis(1000)), PerKeys: []string{"tenant"}, Unit: "cost"}},
+	})
+	equal(t, schedule.Item.KeyValues, willow.KV{"task": "shout", "tenant": "a"})
+	equal(t, schedule.IfOverlapping, willow.IfOverlappingSkip)
+}
+
+func TestApplyNeedsNoWorkerAndKeepsAnOperatorsChange(t *testing.T) {
+	_, server, _ := start(t)
+	ctx, client := t.Context(), server.Client(t)
+	declare := func(limit int) (*tasks.App, *logs) {
+		app, log := versionOf(t, server)
+		schedule := &tasks.Schedule[Page]{Cron: "0 3 29 2 *", Input: Page{"a", "x"}}
+		tasks.Define(app, "shout", shout, &options{Limits: limits{{Concurrency: limit}}, Schedule: schedule})
+		return app, log
 	}
-	equal(t, strings.Count(declare(3), "created a rule"), 1)
-	equal(t, strings.Count(declare(4), "updated a rule"), 1)
-	equal(t, rule().Limit, 4)
+	rules := func() []willow.Rule { return must(client.Rules().Query(ctx, &willow.Search{})).Items }
+	app, log := declare(3)
+	contains(t, must(app.ApplyDeclaration(ctx, &tasks.ApplyOptions{DryRun: true})).Changes, "tasks.shout.concurrency")
+	equal(t, len(rules()), 0)
+	equal(t, app.Apply(ctx), nil)
+	contains(t, log, "action=create kind=rule name=tasks.shout.concurrency")
+	only(t, must(client.Queue("tasks").Schedules().Query(ctx, &willow.Search{})).Items)
 
-	change("", 9, willow.RuleModeEnforce)
-	contains(t, declare(5), "an operator has changed", "limit=9 declared=5")
-	equal(t, rule().Limit, 9)
-	declare(9)
-	equal(t, rule().Name, "tasks.shout.concurrency.default-9")
+	must(client.Rules().Update(ctx, "tasks.shout.concurrency", willow.UpdateRuleRequest{Limit: 9, Mode: willow.RuleModeEnforce}))
+	app, log = declare(4)
+	equal(t, app.Apply(ctx), nil)
+	contains(t, log, "kind=overridden")
+	equal(t, only(t, rules()).Limit, 9)
+	must(client.Apps().Reset(ctx, "shop", willow.ResetRequest{}))
+	equal(t, only(t, rules()).Limit, 4)
 
-	change("", 9, willow.RuleModeShadow)
-	contains(t, declare(5), "mode=shadow")
-	contains(t, deploy(t, client, options{}), "no longer declares a rule")
-	change("mine", 9, willow.RuleModeEnforce)
-	contains(t, declare(5), "another name", "rule=mine")
-	equal(t, rule().Limit, 9)
+	equal(t, only(t, must(client.Apps().Declaration(ctx, "shop")).Tasks), only(t, app.Declaration().Tasks))
+	equal(t, only(t, must(client.Apps().List(ctx)).Apps).Name, "shop")
+	must(client.Apps().Delete(ctx, "shop"))
+	equal(t, len(rules()), 0)
 }
 
-func TestSchedulesFollowTheCodeUnlessAnOperatorHasChangedThem(t *testing.T) {
-	t.Parallel()
-	ctx, client := t.Context(), willowtest.Start(t).Client(t)
-	schedules := client.Queue("tasks").Schedules()
-	declare := func(cron, text string) string {
-		schedule := &tasks.Schedule[Page]{Cron: cron, TimeZone: "Europe/Berlin", Input: Page{"a", text}}
-		return deploy(t, client, options{Schedule: schedule, Retries: new(2), Backoff: time.Second})
-	}
-	schedule := func() willow.Schedule { return only(t, must(schedules.Query(ctx, &willow.Search{}))) }
-	declare("0 3 29 2 *", "x")
-	equal(t, strings.Count(declare("0 3 29 2 *", "x"), "schedule"), 0)
-
-	must(schedules.Pause(ctx, willow.ScheduleActionRequest{KeyValues: schedule().KeyValues}))
-	declare("0 4 29 2 *", "x")
-	declare("0 4 29 2 *", "new input")
-	contains(t, schedule(), "[0 4 29 2 *]", "new input")
-	equal(t, schedule().Paused, true)
-
-	must(schedules.Set(ctx, willow.SetScheduleRequest{Item: schedule().Item, Cron: []string{"0 9 29 2 *"}}))
-	contains(t, declare("0 5 29 2 *", "x"), "an operator has changed")
-	contains(t, deploy(t, client, options{}), "no longer declares a schedule")
-	equal(t, schedule().Cron, []string{"0 9 29 2 *"})
-}
-
-func TestAnExistingQueueKeepsItsSettings(t *testing.T) {
-	t.Parallel()
-	client := willowtest.Start(t).Client(t)
-	before := must(client.Queue("tasks").Create(t.Context(), willow.CreateQueueRequest{}))
-	contains(t, deploy(t, client, options{}), "keep_results=24h0m0s declared=1h0m0s")
-	equal(t, must(client.Queue("tasks").Get(t.Context())).Revision, before.Revision)
-}
-
-func TestTwoVersionsThatStartTogetherLeaveOneSchedule(t *testing.T) {
-	app, server, _ := start(t)
-	at := func(cron string) options {
-		return options{Schedule: &tasks.Schedule[Page]{Cron: cron, Input: Page{"a", "x"}}}
-	}
-	other := sync.OnceFunc(func() { deploy(t, server.Client(t), at("0 3 29 2 *")) })
-	app.SetClient(server.Client(t, afterResponse("/v1/queues/tasks/schedules/query", func(map[string]any) { other() })))
-	tasks.Define(app, "shout", shout, new(at("0 4 29 2 *")))
-	equal(t, app.Apply(t.Context()), nil)
-	only(t, must(server.Client(t).Queue("tasks").Schedules().Query(t.Context(), &willow.Search{})))
-}
-
-func TestAWorkerNamesWhatARenamedTaskHasLeft(t *testing.T) {
+func TestAWorkerStaysRegisteredUntilItStops(t *testing.T) {
 	app, server, log := start(t)
+	ctx, workers := t.Context(), server.Client(t).Workers()
+	finish := make(chan struct{})
+	task := tasks.Define(app, "wait", func(context.Context, *tasks.Job, tasks.None) (int, error) { <-finish; return 1, nil }, nil)
+	stop := serve(t, app, log)
+	first, handle := only(t, must(workers.List(ctx)).Workers), must(task.Enqueue(ctx, tasks.None{}, nil))
+	equal(t, []any{first.Name, int(first.Slots)}, []any{"w1", 2})
+	equal(t, workers.Unregister(ctx, first.ID), nil)
+	live.Eventually(t, "the second registration", func() bool {
+		listed := must(workers.List(ctx)).Workers
+		return len(listed) == 1 && listed[0].Busy == 1
+	})
+	close(finish)
+	stop()
+	equal(t, len(must(workers.List(ctx)).Workers), 0)
+	attempt := only(t, must(handle.Logs(ctx)))
+	equal(t, []string{attempt.Consumer, attempt.Version}, []string{"w1", first.Version})
+}
+
+type newPage struct {
+	Page
+	DryRun bool `json:"dry_run"`
+}
+
+func isDryRun(_ context.Context, _ *tasks.Job, page newPage) (string, error) {
+	return string(must(json.Marshal(page.DryRun))), nil
+}
+
+func TestAJobWithAnUnknownFieldWaitsForAnotherVersion(t *testing.T) {
+	_, server, _ := start(t)
+	ctx, queue := t.Context(), server.Client(t).Queue("tasks")
+	old, oldLog := versionOf(t, server)
+	tasks.Define(old, "shout", shout, &options{Retries: new(0)})
+	current, currentLog := versionOf(t, server)
+	task := tasks.Define(current, "shout", isDryRun, &tasks.Options[newPage]{Retries: new(0)})
+	equal(t, current.Apply(ctx), nil)
+
+	unset := must(task.Enqueue(ctx, newPage{Page{"a", "x"}, false}, nil))
+	listed := must(task.Enqueue(ctx, newPage{Page{"a", "x"}, true}, nil))
+	plain := willow.EnqueueRequest{KeyValues: willow.KV{"task": "shout"}, Data: newPage{Page{"a", "x"}, true}}
+	unlisted := task.Handle(must(queue.Enqueue(ctx, plain)).Item)
+	equal(t, old.RunUntilEmpty(ctx, nil), nil)
+	equal(t, must(unset.Result(ctx)), "X")
+	equal(t, strings.Count(oldLog.String(), "it does not know the field `dry_run`"), 1)
+
+	serve(t, current, currentLog)
+	must(queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: willow.Query(`task = "shout"`), Delay: new(willow.Millis(0))}))
+	equal(t, []string{must(listed.Result(ctx)), must(unlisted.Result(ctx))}, []string{"true", "true"})
+}
+
+func TestAnIgnoredFieldIsDropped(t *testing.T) {
+	app, server, _ := start(t)
+	tasks.Define(app, "shout", shout, &options{IgnoreFields: []string{"dry_run"}})
+	earlier, _ := versionOf(t, server)
+	handle := must(tasks.Declare[newPage, string](earlier, "shout", nil).Enqueue(t.Context(), newPage{Page{"a", "x"}, true}, nil))
+	equal(t, app.RunUntilEmpty(t.Context(), nil), nil)
+	equal(t, must(handle.Status(t.Context())).Result, willow.WorkResultDone)
+}
+
+func TestJobsFollowATaskToAnotherNameAndQueue(t *testing.T) {
+	_, server, _ := start(t)
+	ctx := t.Context()
+	old, oldLog := versionOf(t, server)
+	yell := tasks.Define(old, "yell", shout, nil)
+	equal(t, old.Apply(ctx), nil)
+	beforeRename := must(yell.Enqueue(ctx, Page{"a", "x"}, nil))
+	renamed, _ := versionOf(t, server)
+	task := tasks.Define(renamed, "shout", shout, &options{Aliases: []string{"yell"}})
+	equal(t, renamed.RunUntilEmpty(ctx, nil), nil)
+	equal(t, must(task.Handle(beforeRename.ID).Status(ctx)).Result, willow.WorkResultDone)
+
+	moved, _ := versionOf(t, server)
+	urgent := tasks.Define(moved, "shout", shout, &options{Queue: "urgent", Aliases: []string{"yell"}})
+	equal(t, moved.Apply(ctx), nil)
+	// After a rollback, the first version learns of these names while it runs.
+	serve(t, old, oldLog)
+	afterRename, afterMove := must(task.Enqueue(ctx, Page{"a", "y"}, nil)), must(urgent.Enqueue(ctx, Page{"a", "z"}, nil))
+	equal(t, must(afterRename.Result(ctx))+must(afterMove.Result(ctx)), "YZ")
+}
+
+func TestNoApplyAndDrainCreateNoSchedule(t *testing.T) {
+	app, server, _ := start(t)
 	schedule := &tasks.Schedule[Page]{Cron: "0 3 29 2 *", Input: Page{"a", "x"}}
-	deploy(t, server.Client(t), options{Schedule: schedule, Limits: limits{{Name: "llm", Rate: 5, Window: time.Minute}}})
-	tasks.Define(app, "renamed", shout, &options{Limits: limits{{Name: "llm", Rate: 5, Window: time.Second}}})
-	equal(t, app.Apply(t.Context()), nil)
-	contains(t, log, "no longer declares a rule", "rate-60000ms", "a task that this app does not have", "task:shout")
+	tasks.Define(app, "shout", shout, &options{Schedule: schedule})
+	server.Drain(t)
+	equal(t, app.RunUntilEmpty(t.Context(), &tasks.WorkerOptions{NoApply: true}), nil)
+	equal(t, len(must(server.Client(t).Queue("tasks").Schedules().Query(t.Context(), &willow.Search{})).Items), 0)
 }
 
 func TestWorkersNeedNoPermissionToManageAfterApply(t *testing.T) {
 	app, server, _ := start(t)
-	ctx, clients := t.Context(), clientsOf(t, server, "worker", "items.take")
-	declared := options{
-		Limits: limits{{Concurrency: 9, Per: []string{"tenant"}, Cost: lengthOf}}, Priority: new(int32(0)), Timeout: time.Minute,
-		Schedule: &tasks.Schedule[Page]{Cron: "0 3 29 2 *", Input: Page{"a", "<x>"}},
-	}
-	task := tasks.Define(app, "shout", shout, &declared)
+	ctx, clients := t.Context(), clientsOf(t, server, "items.take")
+	task := tasks.Define(app, "shout", shout, &options{Limits: limits{{Concurrency: 9, Per: []string{"tenant"}, Cost: lengthOf}}})
+	app.SetClient(clients["items.take"])
+	contains(t, app.Apply(ctx), "FORBIDDEN")
 	app.SetClient(clients["admin"])
 	equal(t, app.Apply(ctx), nil)
-	deploy(t, clients["worker"], declared)
-	handle := must(task.Enqueue(ctx, Page{"a", "x"}, nil))
-	app.SetClient(clients["items.take"])
-	contains(t, app.RunUntilEmpty(ctx, nil), "FORBIDDEN", "-no-apply")
-	equal(t, app.RunUntilEmpty(ctx, &tasks.WorkerOptions{NoApply: true}), nil)
-	equal(t, must(handle.Status(ctx)).Result, willow.WorkResultDone)
+	for _, noApply := range []bool{false, true} {
+		app.SetClient(clients["admin"])
+		handle := must(task.Enqueue(ctx, Page{"a", "x"}, nil))
+		app.SetClient(clients["items.take"])
+		equal(t, app.RunUntilEmpty(ctx, &tasks.WorkerOptions{NoApply: noApply}), nil)
+		equal(t, must(handle.Status(ctx)).Result, willow.WorkResultDone)
+	}
+}
+
+func TestAnOlderServerHasToBeUpgraded(t *testing.T) {
+	app, _ := newApp(tasks.Config{})
+	task := tasks.Define(app, "shout", shout, nil)
+	app.SetClient(fake.NewServers(map[string]fake.Handler{"a": func(request *http.Request) (*http.Response, error) {
+		if strings.HasSuffix(request.URL.Path, "/items") {
+			return fake.Responds(400, `{"code": "INVALID_FIELD", "status": 400, "field": "declared"}`)(request)
+		}
+		return fake.Refuses(willow.ErrRouteNotFound, 404, "")(request)
+	}}).Client(t, "a"))
+	ctx, page := t.Context(), Page{"a", "x"}
+	for _, err := range []error{app.Run(ctx, nil), app.Apply(ctx), errorOf(task.Enqueue(ctx, page, nil)), errorOf(task.Map(ctx, nil, nil))} {
+		contains(t, err, "upgrade the server first")
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
 )
 
 // The bounds of one request with several jobs. Every server accepts 64 KiB.
@@ -93,19 +95,33 @@ func (t *Task[In, Out]) newJobs(inputs []In, options *EnqueueOptions) ([]*NewJob
 }
 
 func (t *Task[In, Out]) newJob(input In, options *EnqueueOptions) (*NewJob, error) {
-	data, err := encode(t.app, input, ErrInvalidInput)
+	if _, isMerge := any(input).(mergeInput); isMerge {
+		return nil, errors.New("its input is a Merge, so enqueue it with MapThenWith")
+	}
+	encoded, err := encode(t.app, input, t.shape, ErrInvalidInput)
 	if err != nil {
 		return nil, err
 	}
-	job := &NewJob{Task: t.name, Queue: t.queue, Request: t.template}
-	job.Request.Data = data
-	if job.Request.KeyValues, err = t.keyValues(data); err != nil {
+	job := t.jobWith(encoded)
+	if job.Request.KeyValues, err = t.keyValues(encoded.JSON); err != nil {
 		return nil, err
 	}
 	if job.Request.Costs, err = t.costs(input); err != nil {
 		return nil, err
 	}
 	return job, orZero(options).apply(&job.Request)
+}
+
+// jobWith returns a job with this data and the settings of the task.
+func (d *definition) jobWith(data wire.Encoded) *NewJob {
+	job := &NewJob{Task: d.name, Queue: d.queue, Request: d.template}
+	job.Request.Data, job.Request.Declared = data.JSON, new(*d.template.Declared)
+	job.Request.Declared.Fields = data.Fields
+	if d.shape.IsFree {
+		// With another schema than the worker's, invalid input would count as that of another version, and wait.
+		job.Request.Declared.Schema = ""
+	}
+	return job
 }
 
 // submit passes jobs through the middleware to send. The client is nil if a middleware has not passed them on.
@@ -127,17 +143,10 @@ func (a *App) send(ctx context.Context, client *willow.Client, jobs []*NewJob) e
 		return a.sendOne(ctx, client, jobs[0])
 	}
 	for first := 0; first < len(jobs); {
-		queue, request := client.Queue(jobs[first].Queue), willow.EnqueueBatchRequest{Items: firstChunk(jobs[first:])}
+		queue, request := client.Queue(jobs[first].Queue), willow.EnqueueBatchRequest{Items: firstChunk(jobs[first:], chunkBytes)}
 		reply, err := withQueue(ctx, a, queue, func() (*willow.EnqueueBatchReply, error) { return queue.EnqueueBatch(ctx, request) })
-		if err != nil {
-			return err
-		}
-		for i, result := range reply.Results {
-			if result.Error == nil {
-				a.accept(jobs[first+i], result.Item, result.Status, result.CostExceedsLimit)
-			} else if err == nil {
-				err = fmt.Errorf("job %d: %w", first+i, result.Error)
-			}
+		if err == nil {
+			err = a.acceptAll(jobs, first, reply.Results)
 		}
 		if err != nil {
 			return err
@@ -156,6 +165,18 @@ func (a *App) sendOne(ctx context.Context, client *willow.Client, job *NewJob) e
 	return err
 }
 
+// acceptAll records the results of the jobs from this index on, and returns the first refusal.
+func (a *App) acceptAll(jobs []*NewJob, first int, results []willow.EnqueueResult) (err error) {
+	for i, result := range results {
+		if result.Error == nil {
+			a.accept(jobs[first+i], result.Item, result.Status, result.CostExceedsLimit)
+		} else if err == nil {
+			err = fmt.Errorf("job %d: %w", first+i, result.Error)
+		}
+	}
+	return err
+}
+
 func (a *App) accept(job *NewJob, id willow.ID, status willow.EnqueueStatus, costExceedsLimit bool) {
 	job.ID, job.Status = id, status
 	if costExceedsLimit {
@@ -165,12 +186,12 @@ func (a *App) accept(job *NewJob, id willow.ID, status willow.EnqueueStatus, cos
 }
 
 // firstChunk returns the items of as many jobs as fit into one request, and at least one.
-func firstChunk(jobs []*NewJob) (items []willow.NewItem) {
+func firstChunk(jobs []*NewJob, maxBytes int) (items []willow.NewItem) {
 	size := 0
 	for i, job := range jobs {
 		// The request reports what cannot be encoded.
 		text, _ := json.Marshal(job.Request)
-		if size += len(text) + 1; i > 0 && (i == chunkItems || size > chunkBytes || job.Queue != jobs[0].Queue) {
+		if size += len(text) + 1; i > 0 && (i == chunkItems || size > maxBytes || job.Queue != jobs[0].Queue) {
 			break
 		}
 		items = append(items, itemOf(job.Request))

@@ -22,7 +22,7 @@ type FindOptions struct {
 // Find returns the unfinished and finished jobs of the task, newest first. It ends after an error. options can be nil.
 func (t *Task[In, Out]) Find(ctx context.Context, options *FindOptions) iter.Seq2[willow.JobInfo, error] {
 	return func(yield func(willow.JobInfo, error) bool) {
-		search, err := orZero(options).search(t.name)
+		search, err := orZero(options).search(t.names())
 		var client *willow.Client
 		if err == nil {
 			client, err = t.app.Client()
@@ -35,7 +35,7 @@ func (t *Task[In, Out]) Find(ctx context.Context, options *FindOptions) iter.Seq
 	}
 }
 
-func (o FindOptions) search(task string) (*willow.Search, error) {
+func (o FindOptions) search(names []string) (*willow.Search, error) {
 	where := map[string]willow.Tests{}
 	for key, value := range o.Keys {
 		// Without the condition, the caller would get the jobs of all tenants.
@@ -44,18 +44,21 @@ func (o FindOptions) search(task string) (*willow.Search, error) {
 		}
 		where[key] = willow.Tests{Eq: value}
 	}
-	where[taskKey] = willow.Tests{Eq: task}
-	var states []any
-	for _, state := range o.States {
-		states = append(states, string(state))
-	}
-	if states != nil {
-		where["_willow_state"] = willow.Tests{In: states}
+	where[taskKey] = oneOf(names)
+	if len(o.States) > 0 {
+		where["_willow_state"] = oneOf(o.States)
 	}
 	if !o.Since.IsZero() || !o.Until.IsZero() {
 		where["_willow_age_ms"] = willow.Tests{Lte: ageOf(o.Since), Gte: ageOf(o.Until)}
 	}
 	return &willow.Search{Where: where}, nil
+}
+
+func oneOf[Text ~string](values []Text) (tests willow.Tests) {
+	for _, value := range values {
+		tests.In = append(tests.In, string(value))
+	}
+	return tests
 }
 
 // ageOf returns the milliseconds since a time, or nil for the zero time.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -25,8 +26,6 @@ type Handle[Out any] struct {
 	queue  *willow.Queue
 	// Whether the id comes from the caller, and may be that of another task's job.
 	isUnchecked bool
-	// The groups that the job merges.
-	merged []willow.KV
 	// Why there is no queue.
 	err error
 }
@@ -49,59 +48,68 @@ func (t *Task[In, Out]) handleOf(client *willow.Client, job *NewJob) *Handle[Out
 	return &Handle[Out]{ID: job.ID, Duplicate: isDuplicate, task: t.definition, client: client, queue: client.Queue(job.Queue)}
 }
 
-// check fails unless the handle can be used. It returns the groups that the job merges.
-func (h *Handle[Out]) check(ctx context.Context) ([]willow.KV, error) {
+// check fails unless the handle can be used.
+func (h *Handle[Out]) check(ctx context.Context) error {
 	if !h.isUnchecked {
-		return h.merged, h.err
+		return h.err
 	}
 	item, err := h.queue.GetItem(ctx, h.ID)
 	if errors.Is(err, willow.ErrItemNotFound) {
 		var finished *willow.FinishedItem
 		if finished, err = h.queue.FinishedItems().Get(ctx, h.ID); err == nil {
-			item = &willow.ItemInfo{KeyValues: finished.KeyValues, AfterGroups: finished.AfterGroups}
+			item = &willow.ItemInfo{KeyValues: finished.KeyValues}
 		}
 	}
 	switch {
 	case isForbidden(err), errors.Is(err, willow.ErrItemNotFound):
 		// The history of the queue may still have the result.
-		return nil, h.checkByResult(ctx)
-	case err != nil:
-		return nil, h.task.wrap(err)
-	case item.KeyValues[taskKey] != h.task.name:
-		return nil, h.task.wrap(fmt.Errorf("%w: the job %s belongs to another task; use that task's Handle", willow.ErrItemNotFound, h.ID))
+		return h.checkByResult(ctx)
+	case err == nil && !slices.Contains(h.task.names(), taskOf(item.KeyValues)):
+		err = fmt.Errorf("%w: the job %s belongs to another task; use that task's Handle", willow.ErrItemNotFound, h.ID)
 	}
-	return item.AfterGroups, nil
+	return h.task.wrap(err)
 }
+
+func isForbidden(err error) bool { return errors.Is(err, willow.ErrForbidden) }
 
 // checkByResult lets the server compare the task, which needs no permission to read items.
 func (h *Handle[Out]) checkByResult(ctx context.Context) error {
-	name := strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(h.task.name)
-	_, err := h.queue.GetItemResultWhere(ctx, h.ID, taskKey+` = "`+name+`"`)
-	// An older server has no such condition, and an identity that cancels jobs may be unable to read results.
-	if errors.Is(err, willow.ErrInvalidParameter) || isForbidden(err) {
+	names := h.task.names()
+	for i, name := range names {
+		names[i] = `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`).Replace(name) + `"`
+	}
+	_, err := h.queue.GetItemResultWhere(ctx, h.ID, taskKey+" in ["+strings.Join(names, ", ")+"]")
+	// An identity that cancels jobs may be unable to read results.
+	if isForbidden(err) {
 		return nil
 	}
 	return h.task.wrap(err)
 }
 
-// causeIn describes the first dead letter in the groups of a merge, if the server still has it.
-func (h *Handle[Out]) causeIn(ctx context.Context, groups []willow.KV) string {
-	for _, group := range groups {
-		dead, err := h.client.ItemGroup(group).ResultsPage(ctx, willow.ItemGroupResultsRequest{Result: willow.WorkResultDead, Limit: 1})
-		if err == nil && len(dead.Items) > 0 {
-			return fmt.Sprintf("; member %d: %s", dead.Items[0].Index, dead.Items[0].Reason)
-		}
+// failedMember describes the first dead letter among the members of a merge, if the server still has it.
+func (h *Handle[Out]) failedMember(ctx context.Context) string {
+	group, err := h.queue.GetMap(ctx, h.ID)
+	if err != nil || !h.isMergeOf(group) {
+		return ""
 	}
-	return ""
+	dead, err := h.client.ItemGroup(group.KeyValues).ResultsPage(ctx, willow.ItemGroupResultsRequest{Result: willow.WorkResultDead, Limit: 1})
+	if err != nil || len(dead.Items) == 0 {
+		return ""
+	}
+	return fmt.Sprintf("; member %d: %s", dead.Items[0].Index, dead.Items[0].Reason)
+}
+
+func (h *Handle[Out]) isMergeOf(group *willow.ItemGroup) bool {
+	return group.Merge != nil && group.Merge.Item == h.ID
 }
 
 // Result waits until the job or ctx has ended, and returns the validated output. If the job has failed or was cancelled, the
 // error is a [willow.NotDoneError].
 func (h *Handle[Out]) Result(ctx context.Context) (output Out, err error) {
-	merged, err := h.check(ctx)
+	err = h.check(ctx)
 	// Unlike the check, a wait for the result outlasts a restart of the server.
 	if h.isUnchecked && willow.Retryable(err) && !willow.Retryable(h.queue.Result(ctx, h.ID, nil)) {
-		merged, err = h.check(ctx)
+		err = h.check(ctx)
 	}
 	if err != nil {
 		return output, err
@@ -110,7 +118,7 @@ func (h *Handle[Out]) Result(ctx context.Context) (output Out, err error) {
 	if err = h.queue.Result(ctx, h.ID, &data); err == nil {
 		output, err = decode[Out](h.task.app, data, ErrInvalidOutput)
 	} else if failure, hasFailed := errors.AsType[*willow.NotDoneError](err); hasFailed && failure.Result == willow.WorkResultDead {
-		failure.Reason += h.causeIn(ctx, merged)
+		failure.Reason += h.failedMember(ctx)
 	} else if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("%w; to see why, run `willow why %s %s`", err, h.queue.Name(), h.ID)
 	}
@@ -119,7 +127,7 @@ func (h *Handle[Out]) Result(ctx context.Context) (output Out, err error) {
 
 // Status returns the state and progress of the job, without waiting.
 func (h *Handle[Out]) Status(ctx context.Context) (*willow.ItemResult, error) {
-	if _, err := h.check(ctx); err != nil {
+	if err := h.check(ctx); err != nil {
 		return nil, err
 	}
 	return h.queue.GetItemResult(ctx, h.ID)
@@ -127,18 +135,56 @@ func (h *Handle[Out]) Status(ctx context.Context) (*willow.ItemResult, error) {
 
 // Logs returns the last 20 attempts of the job that have ended, oldest first, with their logs and tracebacks.
 func (h *Handle[Out]) Logs(ctx context.Context) ([]willow.AttemptLog, error) {
-	if _, err := h.check(ctx); err != nil {
+	if err := h.check(ctx); err != nil {
 		return nil, err
 	}
 	logs, err := h.queue.Jobs().Logs(ctx, h.ID)
 	return orZero(logs).Attempts, err
 }
 
-// Cancel removes the job. If it is running, its context is cancelled.
+// Cancel removes the job. If it is running, its context is cancelled. Cancelling a merge also cancels the members of its map.
 func (h *Handle[Out]) Cancel(ctx context.Context) error {
-	if _, err := h.check(ctx); err != nil {
+	if err := h.check(ctx); err != nil {
 		return err
 	}
 	_, err := h.queue.CancelItem(ctx, h.ID)
 	return err
+}
+
+// Progress returns the state and the counts of the map whose merge or member the job is. For another job, the error is
+// [willow.ErrItemGroupNotFound].
+func (h *Handle[Out]) Progress(ctx context.Context) (*willow.ItemGroup, error) {
+	if err := h.check(ctx); err != nil {
+		return nil, err
+	}
+	group, err := h.queue.GetMap(ctx, h.ID)
+	return group, h.task.wrap(explainOldServer(err))
+}
+
+// Retry runs a dead letter again, with the same id. For a merge, it also runs the failed and cancelled members of its map again.
+func (h *Handle[Out]) Retry(ctx context.Context) error {
+	group, err := h.Progress(ctx)
+	if err != nil && !errors.Is(err, willow.ErrItemGroupNotFound) {
+		return err
+	}
+	if err == nil && h.isMergeOf(group) && group.State != willow.ItemGroupStateDone {
+		_, err = h.client.ItemGroup(group.KeyValues).Retry(ctx)
+		return h.task.wrap(err)
+	}
+	job, err := h.queue.Jobs().Get(ctx, h.ID)
+	switch {
+	case err != nil:
+	case job.State != willow.JobStateDead:
+		err = fmt.Errorf("the job %s is %s, and only a dead letter can be retried; enqueue a new job instead", h.ID, job.State)
+	default:
+		// A redrive cannot select a job by its id.
+		var data json.RawMessage
+		if job.Data != nil || job.DataError != "" || job.DataBase64 != "" {
+			err = job.Decode(&data)
+		}
+		if err == nil {
+			err = h.queue.DeadLetters().Correct(ctx, h.ID, willow.CorrectItemRequest{Data: data})
+		}
+	}
+	return h.task.wrap(err)
 }

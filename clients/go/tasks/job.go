@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"sync/atomic"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -29,10 +30,12 @@ type Job struct {
 	// A job has a client in a worker, and a local attempt in Task.Call.
 	client *willow.Client
 	local  *local.Attempt
+	// The error of the latest call of Snooze or GiveUp.
+	decision atomic.Pointer[error]
 }
 
-func (d *definition) jobOf(client *willow.Client, item *willow.Item) *Job {
-	return &Job{Task: d.name, Queue: d.queue, ID: item.Item, Attempt: int(item.Attempt), Item: item, task: d, client: client}
+func (d *definition) jobOf(client *willow.Client, queue string, item *willow.Item) *Job {
+	return &Job{Task: d.name, Queue: queue, ID: item.Item, Attempt: int(item.Attempt), Item: item, task: d, client: client}
 }
 
 // Logger returns a logger whose lines name the queue, the job, its key values and the attempt. The server keeps the end of
@@ -44,23 +47,61 @@ func (j *Job) workerLogger() *slog.Logger {
 	return j.task.app.Logger().With("queue", j.Queue, "item", j.ID, "key_values", j.Item.KeyValues, "attempt", j.Attempt)
 }
 
-// Snooze returns the error that postpones the job without counting an attempt. With [willow.PauseKey], it also pauses the
-// queue's other jobs with the same value of that key.
+// IsLastAttempt reports whether the job becomes a dead letter if this attempt fails.
+func (j *Job) IsLastAttempt() bool { return j.Item.LastAttempt }
+
+// Snooze postpones the job without counting an attempt. Return its error: the job is snoozed whatever the function returns. With
+// [willow.PauseKey], it also pauses the queue's other jobs with the same value of that key.
 func (j *Job) Snooze(delay time.Duration, options ...willow.SnoozeOption) error {
 	j.local.Record(func() { j.local.Snoozed = &delay })
-	return willow.Snooze(delay, options...)
+	return j.decide(willow.Snooze(delay, options...))
 }
 
-// RetryIn logs a failure, and returns the error that retries the job after this delay instead of its backoff.
+// RetryIn logs a failure, and returns the error that retries the job after this delay instead of its backoff. It revokes an
+// earlier call of [Job.Snooze] or [Job.GiveUp].
 func (j *Job) RetryIn(delay time.Duration, cause error) error {
 	j.workerLogger().Warn("willow: a job has failed", "error", cause, "retry_in", delay)
+	j.decision.Store(nil)
 	return willow.RetryIn(delay, cause)
 }
 
-// GiveUp logs a failure, and returns the error that makes the job a dead letter without further attempts.
-func (j *Job) GiveUp(cause error) error {
+// GiveUp logs a failure, and makes the job a dead letter without further attempts. Return its error: the job fails whatever the
+// function returns.
+func (j *Job) GiveUp(cause error) error { return j.decide(j.giveUp(cause)) }
+
+func (j *Job) giveUp(cause error) error {
 	j.workerLogger().Error("willow: a job has failed, and is not retried", "error", cause)
 	return willow.GiveUp(cause)
+}
+
+func (j *Job) decide(decision error) error {
+	j.decision.Store(&decision)
+	return decision
+}
+
+// outcome returns how the attempt ends if its function or middleware has returned this error. They may have dropped a decision,
+// or formatted it with %v.
+func (j *Job) outcome(err error) error {
+	if decision := j.decision.Load(); decision != nil && !errors.Is(err, *decision) {
+		return *decision
+	}
+	return err
+}
+
+// decline leaves the job to another version of its task. It logs each reason once, because such a job comes back.
+func (j *Job) decline(cause error) error {
+	isInvalid := errors.Is(cause, ErrInvalidInput)
+	if j.client != nil && j.task.declined.add(cause.Error()) {
+		message := "willow: a job waits for a worker of another version"
+		if isInvalid {
+			message = "willow: a job has invalid input; unless another version may accept it, it is not retried"
+		}
+		j.workerLogger().Warn(message, "error", cause)
+	}
+	if isInvalid {
+		return willow.DeclineInput(j.task.shape.Schema, cause)
+	}
+	return willow.Decline(cause)
 }
 
 // Used reports the real cost of this attempt, which replaces the estimate of the task's Cost function under rate limits. If the
@@ -108,8 +149,11 @@ func (j *Job) SaveCheckpoint(ctx context.Context, state any) error {
 // LoadCheckpoint decodes the last state that an earlier attempt has saved. If there is none, the value stays as it is.
 func (j *Job) LoadCheckpoint(into any) error { return j.Item.DecodeCheckpoint(into) }
 
-// input returns the JSON of the input: the item's data or, for a merge, the list of the members' outputs.
+// input returns the JSON of the input. A failure handler and a merge get more than the item's data.
 func (j *Job) input(ctx context.Context) ([]byte, error) {
+	if j.task.isHandler && j.Item.Failure != nil {
+		return json.Marshal(failureOf(j.Item))
+	}
 	if len(j.Item.AfterGroups) == 0 {
 		return j.Item.Bytes()
 	}
@@ -121,13 +165,20 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 		more, err := outputsOf(ctx, j.client.ItemGroup(group))
 		_, hasFailed := errors.AsType[*willow.NotDoneError](err)
 		if _, isLost := errors.AsType[*willow.OutputError](err); isLost || hasFailed {
-			return nil, j.GiveUp(err)
+			return nil, j.giveUp(err)
 		} else if err != nil {
 			return nil, err
 		}
 		outputs = append(outputs, more...)
 	}
-	return json.Marshal(outputs)
+	if !j.task.hasArguments {
+		return json.Marshal(outputs)
+	}
+	arguments := j.Item.Data
+	if len(arguments) == 0 || string(arguments) == null {
+		arguments = json.RawMessage("{}")
+	}
+	return json.Marshal(Merge[json.RawMessage, json.RawMessage]{outputs, arguments})
 }
 
 // earlyMergeSnooze is the time between two checks of a merge whose group has not ended.
@@ -140,18 +191,16 @@ func (j *Job) checkEnded(ctx context.Context, keyValues willow.KV) error {
 	case err != nil:
 		return err
 	case group.EndedAgo == nil:
-		return j.Snooze(earlyMergeSnooze)
+		return willow.Snooze(earlyMergeSnooze)
 	case !group.Sealed:
-		return j.GiveUp(errors.New("cannot merge: the map has ended before all its jobs were enqueued"))
+		return j.giveUp(errors.New("cannot merge: the map has ended before all its jobs were enqueued"))
 	}
 	return nil
 }
 
 // warnOfEscape warns once per task. A job of an older producer, or from the command line, may lack what a limit counts.
 func (j *Job) warnOfEscape() {
-	for _, rule := range j.task.rules {
-		if missing := rule.missingIn(j.Item); missing != "" && !j.task.hasEscaped.Swap(true) {
-			j.workerLogger().Warn("willow: a job escapes a limit; declare the same limits in its producer", "rule", rule.Name, "missing", missing)
-		}
+	if missing := j.task.missingIn(j.Item); missing != "" && !j.task.hasEscaped.Swap(true) {
+		j.workerLogger().Warn("willow: a job escapes a limit; declare the same limits in its producer", "missing", missing)
 	}
 }

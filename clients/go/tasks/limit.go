@@ -2,13 +2,10 @@ package tasks
 
 import (
 	"cmp"
-	"crypto/sha256"
 	"errors"
 	"fmt"
-	"maps"
 	"regexp"
 	"slices"
-	"strings"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -26,7 +23,7 @@ type Limit[In any] struct {
 	Per []string
 	// Estimates what a job counts. The default is 1. [Job.Used] corrects the estimate.
 	Cost func(In) int
-	// Shares the limit with the other tasks of the queue that declare it under this name.
+	// Shares the limit with all tasks that declare it under this name, in any queue or app.
 	Name string
 	// The unit of the cost. The default is Name, or else "cost".
 	Unit string
@@ -60,7 +57,11 @@ func (t *Task[In, Out]) addLimit(limit Limit[In]) error {
 	if limit.Cost != nil && !slices.Contains(t.meteredUnits, unit) {
 		t.meteredUnits = append(t.meteredUnits, unit)
 	}
-	t.limits, t.keys, t.rules = append(t.limits, limit), append(t.keys, limit.Per...), append(t.rules, limit.rule(t.queue, t.name))
+	t.limits, t.keys = append(t.limits, limit), append(t.keys, limit.Per...)
+	t.declaredLimits = append(t.declaredLimits, willow.DeclaredLimit{
+		Limit: uint64(max(limit.Concurrency, limit.Rate)), Per: optionalMillis(limit.Window),
+		PerKeys: slices.Compact(slices.Sorted(slices.Values(limit.Per))), Unit: unit, Name: limit.Name,
+	})
 	return checkDuration("Window", limit.Window)
 }
 
@@ -90,69 +91,19 @@ func (t *Task[In, Out]) costs(input In) (costs willow.Costs, _ error) {
 	return costs, nil
 }
 
-const (
-	queueNameKey = "_willow_queue_name"
-	// defaultMarker separates the stem of a rule's name from the limit that the code has declared.
-	defaultMarker = ".default-"
-	// maxStem leaves room for the marker and any limit in the 128 bytes of a name.
-	maxStem = 99
-)
-
-// A rule enforces a limit. All languages derive the same one: see clients/conformance/tasks.
-type rule struct {
-	willow.CreateRuleRequest
-	stem string
-	// The Name of a shared limit.
-	sharedAs string
-}
-
-// conflictsWith reports whether the server could keep only one of two different rules.
-func (r rule) conflictsWith(other rule) bool {
-	if r.Unit == other.Unit && r.Per == other.Per && maps.Equal(r.KeyValues, other.KeyValues) {
-		return r.Name != other.Name
-	}
-	return r.stem == other.stem
-}
-
-// missingIn names a key or a cost without which the rule does not count an item, if there is one.
-func (r rule) missingIn(item *willow.Item) string {
-	for key, value := range r.KeyValues {
-		if value == willow.Any && item.KeyValues[key] == nil {
-			return "key " + key
+// missingIn names a key or a cost that the limits of the task need, and that only the producer of an item can know.
+func (d *definition) missingIn(item *willow.Item) string {
+	for _, limit := range d.declaredLimits {
+		for _, key := range limit.PerKeys {
+			if item.KeyValues[key] == nil {
+				return "key " + key
+			}
 		}
 	}
-	if _, hasCost := item.Costs[r.Unit]; r.Unit != "" && !hasCost {
-		return "cost in " + r.Unit
+	for _, unit := range d.meteredUnits {
+		if _, hasCost := item.Costs[unit]; !hasCost {
+			return "cost in " + unit
+		}
 	}
 	return ""
-}
-
-func (l Limit[In]) rule(queue, task string) rule {
-	request := willow.CreateRuleRequest{
-		KeyValues: willow.KV{queueNameKey: queue}, Limit: willow.Limit(max(l.Concurrency, l.Rate)),
-		Per: willow.MillisOf(l.Window), Unit: l.unit(),
-	}
-	if l.Name == "" {
-		request.KeyValues[taskKey] = task
-	}
-	for _, key := range l.Per {
-		request.KeyValues[key] = willow.Any
-	}
-	kind := "concurrency"
-	if request.Per > 0 {
-		kind = fmt.Sprintf("rate-%dms", request.Per)
-	}
-	stem := queue + "." + cmp.Or(l.Name, task) + "." + kind
-	if request.Unit != "" {
-		stem += "." + request.Unit
-	}
-	if len(l.Per) > 0 {
-		stem += ".per-" + strings.Join(slices.Compact(slices.Sorted(slices.Values(l.Per))), "-")
-	}
-	if len(stem) > maxStem {
-		suffix := fmt.Sprintf("-%.4x", sha256.Sum256([]byte(stem)))
-		stem = strings.ToValidUTF8(stem[:maxStem-len(suffix)], "") + suffix
-	}
-	request.Name = stem + defaultMarker + request.Limit.String()
-	return rule{request, stem, l.Name}
 }

@@ -26,6 +26,23 @@ func TestCallReportsWhatTheJobDid(t *testing.T) {
 	})
 }
 
+func TestASnoozeOrGiveUpSurvivesCodeThatDropsItsError(t *testing.T) {
+	app, _ := newApp(tasks.Config{})
+	app.Use(func(ctx context.Context, job *tasks.Job, next tasks.Handler) error {
+		_ = next(ctx, job)
+		return nil
+	})
+	task := tasks.Define(app, "drop", func(_ context.Context, job *tasks.Job, _ tasks.None) (int, error) {
+		if job.IsLastAttempt() {
+			_ = job.GiveUp(errors.New("no route"))
+			return 1, nil
+		}
+		return 0, fmt.Errorf("calling: %v", job.Snooze(time.Hour))
+	}, nil)
+	equal(t, taskstest.Call(t, task, tasks.None{}, nil).Snoozed, new(time.Hour))
+	equal(t, taskstest.Call(t, task, tasks.None{}, &taskstest.Attempt{IsLast: true}).Err, willow.GiveUp(errors.New("no route")))
+}
+
 func TestTheFirstMiddlewareIsTheOutermost(t *testing.T) {
 	app, _ := newApp(tasks.Config{})
 	var order string
@@ -71,23 +88,27 @@ func TestAJobHasTheSettingsOfItsTask(t *testing.T) {
 	})
 	handle := must(task.Enqueue(t.Context(), map[string]any{"id": uint8(4), "urgent": true}, &tasks.EnqueueOptions{Delay: time.Second}))
 	equal(t, recorder.Jobs()[0].Queue, "office")
-	equal(t, string(must(json.Marshal(recorder.Jobs()[0].Request))), `{"key_values":{"id":4,"task":"bill","urgent":true},`+
-		`"data":{"id":4,"urgent":true},"delay_ms":1000,"max_attempts":1,"backoff":{"initial_ms":1000,"max_ms":60000},`+
-		`"costs":{"bank":1},"max_runtime_ms":60000}`)
+	request := recorder.Jobs()[0].Request
+	backoff := &willow.Backoff{Initial: new(willow.Millis(1000)), Max: new(willow.Millis(60_000))}
+	equal(t, *request.Declared, willow.JobDeclaration{MaxAttempts: 1, Backoff: backoff, MaxRuntime: backoff.Max})
+	request.Declared = nil
+	equal(t, string(must(json.Marshal(request))),
+		`{"key_values":{"id":4,"task":"bill","urgent":true},"data":{"id":4,"urgent":true},"delay_ms":1000,"costs":{"bank":1}}`)
 	equal(t, taskstest.Inputs(recorder, task), []map[string]any{{"id": 4.0, "urgent": true}})
 	equal(t, errorOf(handle.Result(t.Context())), tasks.ErrNotSent)
 }
 
 func TestInvalidOptionsPanic(t *testing.T) {
 	for message, invalid := range map[string]options{
-		"Timeout is 30ns":                  {Timeout: 30},
-		"Retries is negative":              {Retries: new(-1)},
-		"are reserved":                     {Keys: []string{"task"}},
-		"Rate and Window":                  {Limits: limits{{Rate: 5}}},
-		"default-3 would be the same rule": {Limits: limits{{Concurrency: 3, Name: "other", Unit: "api"}}},
-		"default-2 and tasks.api.":         {Limits: limits{{Concurrency: 3, Name: "api"}}},
-		"its own Unit":                     {Limits: limits{{Concurrency: 2, Name: "api"}, {Rate: 5, Window: time.Hour, Name: "api", Cost: lengthOf}}},
-		"Schedule: invalid input":          {Schedule: &tasks.Schedule[Page]{Cron: "* * * * *"}},
+		"Timeout is 30ns":           {Timeout: 30},
+		"Retries is negative":       {Retries: new(-1)},
+		"are reserved":              {Keys: []string{"task"}},
+		"Rate and Window":           {Limits: limits{{Rate: 5}}},
+		`"first" also has the name`: {Aliases: []string{"first"}},
+		"use DefineBatch":           {Batch: willow.Batch{Size: 2}},
+		"needs a Size":              {Batch: willow.Batch{Key: "tenant"}},
+		"its own Unit":              {Limits: limits{{Concurrency: 2, Name: "api"}, {Rate: 5, Window: time.Hour, Name: "api", Cost: lengthOf}}},
+		"Schedule: invalid input":   {Schedule: &tasks.Schedule[Page]{Cron: "* * * * *"}},
 	} {
 		t.Run(message, func(t *testing.T) {
 			app, _ := newApp(tasks.Config{})
@@ -113,7 +134,4 @@ func TestDeclareRefusesWhatWouldBeLost(t *testing.T) {
 	}
 	refuses("no exported field", func() { tasks.Declare[hidden, int](app, "in", nil) })
 	refuses("the field Rows", func() { tasks.Declare[int, struct{ Rows []*hidden }](app, "out", nil) })
-	refuses("the same rule", func() {
-		tasks.Declare[Page, int](app, "llm", &options{Limits: limits{{Concurrency: 1, Unit: "u"}, {Concurrency: 9, Unit: "u", Name: "llm"}}})
-	})
 }

@@ -7,15 +7,14 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"iter"
+	"maps"
+	"reflect"
 	"slices"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
 )
-
-// idempotencyTime is how long the server certainly remembers an idempotency key.
-const idempotencyTime = 5 * time.Minute
 
 // MapOptions are the settings of a map. All are optional.
 type MapOptions struct {
@@ -31,11 +30,23 @@ type MapOptions struct {
 type Group[Out any] struct {
 	// The id of the map.
 	ID string
-	// Has the counts, and cancels or retries all members. Nil if the jobs were intercepted: see [ErrNotSent].
+	// The item group of the members. Nil if the jobs were intercepted: see [ErrNotSent].
 	Items *willow.ItemGroupHandle
 
 	task *definition
 }
+
+// A Merge is the input of a merge with further arguments: see [MapThenWith].
+type Merge[Part, Args any] struct {
+	// The outputs of the members, in the order of their inputs.
+	Results []Part `json:"results"`
+	// The data of the job.
+	Args Args `json:"args"`
+}
+
+type mergeInput interface{ argumentsType() reflect.Type }
+
+func (Merge[Part, Args]) argumentsType() reflect.Type { return reflect.TypeFor[Args]() }
 
 // Map adds a job for each input, as one item group. It sends nothing if an input is invalid. options can be nil.
 func (t *Task[In, Out]) Map(ctx context.Context, inputs []In, options *MapOptions) (*Group[Out], error) {
@@ -55,50 +66,82 @@ func (t *Task[In, Out]) Map(ctx context.Context, inputs []In, options *MapOption
 	return group, nil
 }
 
+// Group returns the jobs of an earlier map of this task. It makes no request. keys is nil, or in a partitioned space has the value
+// of the partition key.
+func (t *Task[In, Out]) Group(id string, keys willow.KV) (*Group[Out], error) {
+	client, err := t.app.Client()
+	if err != nil {
+		return nil, t.wrap(err)
+	}
+	keyValues := willow.KV{}
+	maps.Copy(keyValues, keys)
+	keyValues[taskKey], keyValues[mapKey] = t.name, id
+	return &Group[Out]{ID: id, Items: client.ItemGroup(keyValues), task: t.definition}, nil
+}
+
 // MapThen is [Task.Map] followed by a job of merge, whose input is the outputs in the order of the inputs. The merge takes its
 // key values from the first input. This is a function, because methods cannot have type parameters.
 func MapThen[In, Part, Out any](
 	ctx context.Context, task *Task[In, Part], inputs []In, merge *Task[[]Part, Out], options *MapOptions,
+) (*Handle[Out], error) {
+	arguments := wire.Encoded{JSON: json.RawMessage(null)}
+	if merge.shape.IsTyped() {
+		arguments.Fields = []string{}
+	}
+	return mapThen(ctx, task, inputs, merge, arguments, options)
+}
+
+// MapThenWith is [MapThen] for a merge with further arguments, such as the id of a document. The merge takes its key values from
+// them, or else from the first input.
+func MapThenWith[In, Part, Args, Out any](
+	ctx context.Context, task *Task[In, Part], inputs []In, merge *Task[Merge[Part, Args], Out], args Args, options *MapOptions,
+) (*Handle[Out], error) {
+	arguments, err := encode(merge.app, args, merge.shape, ErrInvalidInput)
+	if err != nil {
+		return nil, merge.wrap(err)
+	}
+	return mapThen(ctx, task, inputs, merge, arguments, options)
+}
+
+func mapThen[In, Part, Parts, Out any](
+	ctx context.Context, task *Task[In, Part], inputs []In, merge *Task[Parts, Out], arguments wire.Encoded, options *MapOptions,
 ) (*Handle[Out], error) {
 	members, err := task.newJobs(inputs, nil)
 	if err != nil {
 		return nil, task.wrap(err)
 	}
 	fanOut := task.newFanOut(options)
-	if fanOut.merge, err = merge.newMerge(members, fanOut.keyValues); err != nil {
+	if fanOut.merge, err = merge.newMerge(members, arguments); err != nil {
 		return nil, merge.wrap(err)
 	}
 	client, err := fanOut.submit(ctx, members)
 	if err != nil {
 		return nil, task.wrap(err)
 	}
-	handle := merge.handleOf(client, fanOut.merge)
-	handle.merged = []willow.KV{fanOut.keyValues}
-	return handle, nil
+	return merge.handleOf(client, fanOut.merge), nil
 }
 
-func (t *Task[In, Out]) newMerge(members []*NewJob, group willow.KV) (job *NewJob, err error) {
-	var first json.RawMessage
-	switch {
-	case len(t.meteredUnits) > 0:
+func (t *Task[In, Out]) newMerge(members []*NewJob, arguments wire.Encoded) (job *NewJob, err error) {
+	if len(t.meteredUnits) > 0 {
 		return nil, errors.New("a merge cannot have a Cost function, because its input is not known yet; remove it")
-	case len(members) > 0:
-		first = members[0].Request.Data.(json.RawMessage)
-	case len(t.keys) > 0:
-		return nil, fmt.Errorf("%w: a merge takes its keys from the first input, so pass at least one", ErrInvalidInput)
 	}
-	job = &NewJob{Task: t.name, Queue: t.queue, Request: t.template}
-	job.Request.Data, job.Request.After = json.RawMessage(null), []willow.Earlier{{Group: group}}
-	if job.Request.KeyValues, err = t.keyValues(first); err == nil {
+	var first json.RawMessage
+	if len(members) > 0 {
+		first = members[0].Request.Data.(json.RawMessage)
+	}
+	job = t.jobWith(arguments)
+	if job.Request.KeyValues, err = t.keyValues(first, arguments.JSON); err == nil {
 		job.Request.Costs, err = t.costs(*new(In))
+	} else if first == nil {
+		err = fmt.Errorf("%w; a merge takes its keys from its arguments or the first input, so pass at least one", err)
 	}
 	return job, err
 }
 
-// A fanOut enqueues a map: the group, its members, the merge, and last the seal. A sealed group is therefore complete.
+// A fanOut enqueues a map in chunks. The server does the rest.
 type fanOut struct {
 	MapOptions
-	app       *App
+	task      *definition
 	keyValues willow.KV
 	// Nil if there is none.
 	merge *NewJob
@@ -107,20 +150,22 @@ type fanOut struct {
 func (d *definition) newFanOut(options *MapOptions) *fanOut {
 	settings := orZero(options)
 	settings.ID = cmp.Or(settings.ID, rand.Text())
-	return &fanOut{MapOptions: settings, app: d.app, keyValues: willow.KV{taskKey: d.name, mapKey: settings.ID}}
+	return &fanOut{MapOptions: settings, task: d, keyValues: willow.KV{taskKey: d.name, mapKey: settings.ID}}
 }
 
 func (f *fanOut) submit(ctx context.Context, jobs []*NewJob) (*willow.Client, error) {
 	if err := checkDuration("Keep", f.Keep); err != nil {
 		return nil, err
 	}
+	// This shows the map to middleware. It is not sent.
 	for i, job := range jobs {
 		job.Request.Group, job.Request.GroupIndex = f.keyValues, new(uint32(i))
 	}
 	if f.merge != nil {
+		f.merge.Request.After = []willow.Earlier{{Group: f.keyValues}}
 		jobs = append(jobs, f.merge)
 	}
-	client, err := f.app.submit(ctx, jobs, f.send)
+	client, err := f.task.app.submit(ctx, jobs, f.send)
 	if err != nil {
 		return nil, fmt.Errorf("the map with the ID %q: %w", f.ID, err)
 	}
@@ -128,155 +173,122 @@ func (f *fanOut) submit(ctx context.Context, jobs []*NewJob) (*willow.Client, er
 }
 
 func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
-	request := willow.CreateItemGroupRequest{Keep: willow.MillisOf(f.Keep)}
+	members := slices.DeleteFunc(slices.Clone(jobs), func(job *NewJob) bool { return job == f.merge })
+	request := willow.EnqueueMapRequest{KeyValues: f.keyValues, Total: uint32(len(members)), Keep: optionalMillis(f.Keep)}
 	if f.CancelOnFailure {
 		request.OnFailure = willow.OnFailureCancel
 	}
-	created, err := client.ItemGroup(f.keyValues).Create(ctx, request)
-	if errors.Is(err, willow.ErrPartitionKeyMissing) {
-		if err = f.addPartitionKey(ctx, client, jobs); err == nil {
-			created, err = client.ItemGroup(f.keyValues).Create(ctx, request)
+	if len(members) < len(jobs) {
+		request.Merge = &willow.MapMerge{Queue: f.merge.Queue, Item: itemOf(f.merge.Request)}
+		request.Merge.Item.After = nil
+	}
+	// The request reports what cannot be encoded.
+	common, _ := json.Marshal(request)
+	for first := 0; ; {
+		request.FirstIndex, request.Items = new(uint32(first)), firstChunk(members[first:], chunkBytes-len(common))
+		if first == 0 && len(request.Items) < len(members) {
+			if err := checkOnePartition(ctx, client, members); err != nil {
+				return err
+			}
+		}
+		reply, err := f.sendChunk(ctx, client, members[first:], request)
+		if err == nil {
+			err = f.task.app.acceptAll(members, first, reply.Results)
+		}
+		if err != nil && (first > 0 || reply != nil) {
+			return fmt.Errorf("%w; the jobs that were added still run, so pass this ID in MapOptions to add only the rest", err)
+		} else if err != nil {
+			return err
+		}
+		if first += len(request.Items); first == len(members) {
+			return f.accept(reply.Group, members, request.Merge != nil)
 		}
 	}
-	if err != nil {
-		return err
-	}
-	hasMembers := len(jobs) > 0 && jobs[0] != f.merge
-	if err = f.fill(ctx, client, created, jobs); err != nil && !created.Sealed && hasMembers {
-		return fmt.Errorf("%w; the jobs that were added still run, so pass this ID in MapOptions to add only the rest", err)
-	}
-	return err
 }
 
-// addPartitionKey gives the group the value that all jobs share. Their requests refer to the same map of key values.
-func (f *fanOut) addPartitionKey(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
+// sendChunk sends a request with the first of these members.
+func (f *fanOut) sendChunk(
+	ctx context.Context, client *willow.Client, members []*NewJob, request willow.EnqueueMapRequest,
+) (*willow.EnqueueMapReply, error) {
+	queue := client.Queue(f.task.queue)
+	if len(members) > 0 {
+		queue = client.Queue(members[0].Queue)
+	}
+	for i := range request.Items {
+		request.Items[i].Group, request.Items[i].GroupIndex = nil, nil
+	}
+	send := func() (*willow.EnqueueMapReply, error) {
+		return withQueue(ctx, f.task.app, queue, func() (*willow.EnqueueMapReply, error) { return queue.EnqueueMap(ctx, request) })
+	}
+	if request.Merge == nil || request.Merge.Queue == queue.Name() {
+		return send()
+	}
+	return withQueue(ctx, f.task.app, client.Queue(request.Merge.Queue), send)
+}
+
+// accept records what the server has made of a complete map.
+func (f *fanOut) accept(group willow.ItemGroup, members []*NewJob, hasMerge bool) error {
+	if f.keyValues = group.KeyValues; !hasMerge {
+		return nil
+	}
+	if group.Merge == nil {
+		return errors.New("it was enqueued earlier without a merge; use a new ID")
+	}
+	f.merge.ID, f.merge.Status = group.Merge.Item, willow.EnqueueStatusCreated
+	// The merge is added with the last member.
+	isNew := func(job *NewJob) bool { return job.Status != willow.EnqueueStatusDuplicate }
+	if group.Age > 0 && !slices.ContainsFunc(members, isNew) {
+		f.merge.Status = willow.EnqueueStatusDuplicate
+	}
+	return nil
+}
+
+// checkOnePartition is for a map of several requests, of which the server could refuse a later one only after the first has run.
+func checkOnePartition(ctx context.Context, client *willow.Client, members []*NewJob) error {
 	partitions, err := client.Partitions().Get(ctx)
 	if err != nil {
 		return err
 	}
-	// An empty map can be in any partition.
-	key, shared := partitions.Key, any("")
-	for i, job := range jobs {
-		value, ok := job.Request.KeyValues[key]
-		switch {
-		case !ok:
-			return fmt.Errorf("the space is partitioned by %s; add it to the Keys of the task %s", key, job.Task)
-		case i > 0 && value != shared:
+	for _, job := range members {
+		if key := partitions.Key; job.Request.KeyValues[key] != members[0].Request.KeyValues[key] {
 			return fmt.Errorf("%w: the space is partitioned by %s; enqueue one map for each %[2]s", ErrInvalidInput, key)
 		}
-		shared = value
 	}
-	f.keyValues[key] = shared
 	return nil
 }
 
-func (f *fanOut) fill(ctx context.Context, client *willow.Client, created *willow.ItemGroup, jobs []*NewJob) error {
-	members := slices.DeleteFunc(slices.Clone(jobs), func(job *NewJob) bool { return job == f.merge })
-	if err := f.app.send(ctx, client, members); err != nil {
-		return err
-	}
-	if len(members) < len(jobs) {
-		// A deleted group with the same key values had the same id, but other members.
-		id := created.ID
-		if len(members) > 0 {
-			id = members[0].ID
-		}
-		f.merge.Request.IdempotencyKey = "map:" + string(id)
-		if err := f.sendMerge(ctx, client, created, len(members)); err != nil {
-			return err
-		}
-	}
-	_, err := client.ItemGroup(f.keyValues).Seal(ctx, willow.SealItemGroupRequest{Total: new(uint32(len(members)))})
+// Progress returns the state and the counts of the map.
+func (g *Group[Out]) Progress(ctx context.Context) (*willow.ItemGroup, error) {
+	return g.call(ctx, (*willow.ItemGroupHandle).Get)
+}
+
+// Cancel cancels the unfinished members, and the merge if there is one.
+func (g *Group[Out]) Cancel(ctx context.Context) error {
+	_, err := g.call(ctx, (*willow.ItemGroupHandle).Cancel)
 	return err
 }
 
-// sendMerge adds the merge once. Its idempotency key needs no permission to read, but expires, so a late repeat looks for it.
-func (f *fanOut) sendMerge(ctx context.Context, client *willow.Client, group *willow.ItemGroup, total int) error {
-	if group.Age.Duration() >= idempotencyTime {
-		id, err := f.findMerge(ctx, client)
-		switch {
-		case isForbidden(err) && int(group.Total) < total:
-			// There is no merge yet, because it is sent after the last member.
-		case isForbidden(err):
-			return fmt.Errorf("after five minutes, a repeat needs the permission queues.read to find its merge: %w", err)
-		case err != nil && !errors.Is(err, willow.ErrQueueNotFound):
-			return err
-		case id != "":
-			f.merge.ID, f.merge.Status = id, willow.EnqueueStatusDuplicate
-			return nil
-		case group.Sealed:
-			return errors.New("it was enqueued earlier, without this merge or with one whose result has expired; use a new ID to run it again")
-		}
-	}
-	if err := f.app.sendOne(ctx, client, f.merge); err != nil || total > 0 {
-		return err
-	}
-	return f.refuseStaleMerge(ctx, client)
+// Retry runs the failed and cancelled members again, and then the merge if there is one.
+func (g *Group[Out]) Retry(ctx context.Context) error {
+	_, err := g.call(ctx, (*willow.ItemGroupHandle).Retry)
+	return err
 }
 
-// refuseStaleMerge fails if an empty map has got the merge of a deleted group. Such a merge has ended before the seal.
-func (f *fanOut) refuseStaleMerge(ctx context.Context, client *willow.Client) error {
-	result, err := client.Queue(f.merge.Queue).GetItemResult(ctx, f.merge.ID)
-	if hasEnded := errors.Is(err, willow.ErrItemNotFound) || err == nil && result.Ended; !hasEnded {
-		return err
+func (g *Group[Out]) call(
+	ctx context.Context, method func(*willow.ItemGroupHandle, context.Context) (*willow.ItemGroup, error),
+) (*willow.ItemGroup, error) {
+	if g.Items == nil {
+		return nil, ErrNotSent
 	}
-	if group, err := client.ItemGroup(f.keyValues).Get(ctx); err != nil || group.Sealed {
-		return err
-	}
-	return errors.New("it is empty, and would get the merge of an earlier map with this ID; use a new ID, or repeat it in ten minutes")
-}
-
-// findMerge returns the id of the merge, or nothing. It searches in the order in which an item moves, so it cannot miss it. The
-// group's Dependents would be empty unless the caller may read all items.
-func (f *fanOut) findMerge(ctx context.Context, client *willow.Client) (willow.ID, error) {
-	queue, group := client.Queue(f.merge.Queue), client.ItemGroup(f.keyValues)
-	search := &willow.Search{Where: map[string]willow.Tests{}, Limit: 1000}
-	for key, value := range f.merge.Request.KeyValues {
-		search.Where[key] = willow.Tests{Eq: value}
-	}
-	for _, items := range []iter.Seq2[willow.ItemInfo, error]{queue.Items(ctx, search), queue.DeadLetters().All(ctx, search)} {
-		for item, err := range items {
-			if err != nil {
-				return "", err
-			}
-			if isMerge, err := f.isMerge(ctx, group, item.AfterGroups, item.Age); isMerge || err != nil {
-				return item.ID, err
-			}
-		}
-	}
-	if current, err := group.Get(ctx); err != nil || !current.Sealed {
-		return "", err
-	}
-	for item, err := range queue.FinishedItems().All(ctx, search) {
-		if err != nil {
-			return "", err
-		}
-		if isMerge, err := f.isMerge(ctx, group, item.AfterGroups, item.Age+item.EndedAgo); isMerge || err != nil {
-			return item.ID, err
-		}
-	}
-	return "", nil
-}
-
-// isMerge reports whether an item depends on this group, and not on a deleted one with the same key values.
-func (f *fanOut) isMerge(ctx context.Context, group *willow.ItemGroupHandle, after []willow.KV, age willow.Millis) (bool, error) {
-	// The search has compared the partition key, if there is one.
-	if len(after) != 1 || after[0][taskKey] != f.keyValues[taskKey] || after[0][mapKey] != f.ID {
-		return false, nil
-	}
-	// The group's age is read last, so it cannot be too small.
-	current, err := group.Get(ctx)
-	return err == nil && age <= current.Age, err
+	group, err := method(g.Items, ctx)
+	return group, g.task.wrap(err)
 }
 
 // Results waits until all members have ended, and returns their outputs in the order of the inputs. If one has not succeeded,
 // the error is its [willow.NotDoneError].
 func (g *Group[Out]) Results(ctx context.Context) ([]Out, error) {
-	if g.Items == nil {
-		return nil, ErrNotSent
-	}
-	if _, err := g.Items.Wait(ctx); err != nil {
-		return nil, g.task.wrap(err)
+	if _, err := g.call(ctx, (*willow.ItemGroupHandle).Wait); err != nil {
+		return nil, err
 	}
 	encoded, err := outputsOf(ctx, g.Items)
 	if err != nil {

@@ -2,7 +2,6 @@ package tasks_test
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"strings"
@@ -30,11 +29,8 @@ func TestAMergeGetsAllOutputsInOrder(t *testing.T) {
 	contains(t, errorOf(tasks.MapThen(t.Context(), task, nil, merge, nil)), "pass at least one")
 }
 
-func TestAMapWithAnIDIsAddedOnceAfterItsIdempotencyKeyHasExpired(t *testing.T) {
+func TestAMapWithAnIDIsAddedOnce(t *testing.T) {
 	app, server, _ := start(t)
-	app.SetClient(server.Client(t, afterResponse("/v1/item-groups", func(body map[string]any) {
-		body["id"], body["age_ms"] = rand.Text(), time.Hour.Milliseconds()
-	})))
 	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
 	for id, pages := range map[string][]Page{"empty": nil, "two": {{"a", "x"}, {"a", "y"}}} {
 		enqueue := func() (*tasks.Handle[string], error) {
@@ -43,9 +39,10 @@ func TestAMapWithAnIDIsAddedOnceAfterItsIdempotencyKeyHasExpired(t *testing.T) {
 		first := must(enqueue())
 		equal(t, must(enqueue()).ID, first.ID)
 		equal(t, server.Drain(t), nil)
-		equal(t, must(enqueue()).ID, first.ID)
+		again := must(enqueue())
+		equal(t, []any{again.ID, again.Duplicate, first.Duplicate}, []any{first.ID, true, false})
 		pages = []Page{{"a", "other"}}
-		contains(t, errorOf(enqueue()), "ITEM_GROUP_")
+		contains(t, errorOf(enqueue()), `the map with the ID "`+id)
 	}
 }
 
@@ -108,58 +105,50 @@ func TestTheIDOfADeletedMapGetsANewMerge(t *testing.T) {
 	}
 }
 
-func TestALateRepeatOfAnUnsealedMapNeverAddsASecondMerge(t *testing.T) {
-	app, server, _ := start(t)
-	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
-	admin := clientsOf(t, server)["admin"]
-	must(admin.Queue("tasks").Create(t.Context(), willow.CreateQueueRequest{}))
-	// Each call has its own identity, and so its own idempotency keys.
-	enqueue := func(ctx context.Context, grants ...willow.Grant) (*tasks.Handle[string], error) {
-		request := willow.CreateIdentityRequest{Name: strings.ToLower(rand.Text()), Grants: append(grants, willow.Grant{Allow: []string{"producer"}})}
-		late := afterResponse("/v1/item-groups", func(body map[string]any) { body["age_ms"] = time.Hour.Milliseconds() })
-		app.SetClient(server.Client(t, late, willow.WithToken(must(admin.Access().CreateIdentity(ctx, request)).Token)))
-		return tasks.MapThen(ctx, task, []Page{{"a", "x"}}, merge, &tasks.MapOptions{ID: "doc"})
+func TestAMergeGetsFurtherArguments(t *testing.T) {
+	type document struct {
+		Tenant string        `json:"tenant"`
+		Wait   time.Duration `json:"wait"`
 	}
-	first := unsealedMap(t, admin)
-	contains(t, errorOf(enqueue(t.Context())), "needs the permission queues.read to find its merge")
-	equal(t, must(enqueue(t.Context(), willow.Grant{Allow: []string{"queues.read"}, Queues: []string{"tasks"}})).ID, first)
+	app, server, _ := start(t)
+	merge := tasks.Define(app, "join", func(ctx context.Context, job *tasks.Job, in tasks.Merge[string, document]) (string, error) {
+		return join(ctx, job, append(in.Results, in.Args.Wait.String()))
+	}, &tasks.Options[tasks.Merge[string, document]]{Keys: []string{"tenant"}})
+	task := tasks.Define(app, "shout", shout, nil)
+	handle := must(tasks.MapThenWith(t.Context(), task, []Page{{"a", "x"}, {"a", "y"}}, merge, document{"b", time.Minute}, nil))
+	equal(t, server.Drain(t), nil)
+	equal(t, must(handle.Result(t.Context())), "b:X,Y,1m0s")
+	contains(t, errorOf(merge.Enqueue(t.Context(), tasks.Merge[string, document]{}, nil)), "MapThenWith")
 }
 
-var docGroup = willow.KV{"task": "shout", "map": "doc"}
-
-// unsealedMap adds what a producer leaves if it crashes before the seal, and returns the id of the merge.
-func unsealedMap(t *testing.T, client *willow.Client) willow.ID {
-	ctx, queue := t.Context(), client.Queue("tasks")
-	must(client.ItemGroup(docGroup).Create(ctx, willow.CreateItemGroupRequest{}))
-	must(queue.Enqueue(ctx, willow.EnqueueRequest{KeyValues: willow.KV{"task": "shout"}, Data: Page{"a", "x"}, Group: docGroup}))
-	return must(queue.Enqueue(ctx, willow.EnqueueRequest{KeyValues: willow.KV{"task": "join"}, After: []willow.Earlier{{Group: docGroup}}})).Item
-}
-
-func TestAnEmptyMapRefusesTheMergeOfADeletedOne(t *testing.T) {
+func TestOneHandleWatchesCancelsAndRetriesAMap(t *testing.T) {
 	app, server, _ := start(t)
-	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
-	enqueue := func() (*tasks.Handle[string], error) {
-		return tasks.MapThen(t.Context(), task, nil, merge, &tasks.MapOptions{ID: "doc"})
-	}
-	first := must(enqueue())
-	server.Drain(t)
-	equal(t, must(enqueue()).ID, first.ID)
-	must(server.Client(t).ItemGroup(docGroup).Delete(t.Context()))
-	for range 2 {
-		contains(t, errorOf(enqueue()), "the merge of an earlier map")
-	}
+	task, merge := tasks.Define(app, "shout", shout, &options{Retries: new(0)}), tasks.Define(app, "join", join, nil)
+	ctx, pages := t.Context(), []Page{{"a", "x"}, {"a", "fail"}}
+	cancelled := merge.Handle(must(tasks.MapThen(ctx, task, pages, merge, &tasks.MapOptions{ID: "first"})).ID)
+	equal(t, cancelled.Cancel(ctx), nil)
+	group := must(task.Group("first", nil))
+	contains(t, errorOf(group.Results(ctx)), "was cancelled")
+	equal(t, must(group.Progress(ctx)).Cancelled, 2)
+	equal(t, must(cancelled.Status(ctx)).Result, willow.WorkResultCancelled)
+
+	failed := merge.Handle(must(tasks.MapThen(ctx, task, pages, merge, nil)).ID)
+	equal(t, len(server.Drain(t)), 2)
+	progress := must(failed.Progress(ctx))
+	equal(t, []uint32{progress.Done, progress.Failed, progress.Total}, []uint32{1, 1, 2})
+	task.Implement(func(context.Context, *tasks.Job, Page) (string, error) { return "fixed", nil })
+	equal(t, failed.Retry(ctx), nil)
+	equal(t, server.Drain(t), nil)
+	contains(t, must(failed.Result(ctx)), ":X,fixed")
 }
 
 func TestARescheduledMergeWaitsForItsGroup(t *testing.T) {
 	app, server, _ := start(t)
 	task, merge := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "join", join, nil)
 	ctx, client := t.Context(), server.Client(t)
-	must(client.Queue("tasks").Create(ctx, willow.CreateQueueRequest{}))
-	id := unsealedMap(t, client)
-	equal(t, app.RunUntilEmpty(ctx, nil), nil)
-	must(client.Queue("tasks").Reschedule(ctx, willow.RescheduleRequest{Item: id, To: willow.RescheduleToNow}))
-	equal(t, app.RunUntilEmpty(ctx, nil), nil)
-	must(task.Map(ctx, []Page{{"a", "x"}, {"a", "y"}}, &tasks.MapOptions{ID: "doc"}))
+	handle := must(tasks.MapThen(ctx, task, []Page{{"a", "x"}, {"a", "y"}}, merge, nil))
+	must(client.Queue("tasks").Reschedule(ctx, willow.RescheduleRequest{Item: handle.ID, To: willow.RescheduleToNow}))
+	equal(t, app.RunUntilEmpty(ctx, &tasks.WorkerOptions{Tasks: []string{"join"}}), nil)
 	equal(t, server.Drain(t), nil)
-	contains(t, must(merge.Handle(id).Result(ctx)), ":X,Y")
+	contains(t, must(handle.Result(ctx)), ":X,Y")
 }

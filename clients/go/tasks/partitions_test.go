@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -38,7 +39,10 @@ func TestAPartitionedSpace(t *testing.T) {
 	app.SetClient(client)
 	task := tasks.Define(app, "shout", shout, &options{Keys: []string{"tenant"}})
 	merge := tasks.Define(app, "join", join, &tasks.Options[[]string]{Keys: []string{"tenant"}})
-	contains(t, errorOf(task.Map(ctx, []Page{{"a", "x"}, {"b", "y"}}, nil)), "one map for each tenant")
+	for _, text := range []string{"x", strings.Repeat("x", 40_000)} {
+		contains(t, errorOf(task.Map(ctx, []Page{{"a", text}, {"b", text}}, nil)), "tenant")
+	}
+	equal(t, len(must(client.ItemGroups().Query(ctx, &willow.Search{})).Items), 0)
 	for _, tenant := range []string{"a", "b"} {
 		pages := []Page{{tenant, "x"}, {tenant, "y"}}
 		merged, group := must(tasks.MapThen(ctx, task, pages, merge, nil)), must(task.Map(ctx, pages, nil))

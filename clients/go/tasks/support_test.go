@@ -1,14 +1,10 @@
 package tasks_test
 
 import (
-	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
-	"net/http"
 	"reflect"
 	"strings"
 	"sync"
@@ -74,19 +70,15 @@ func contains(t *testing.T, got any, parts ...string) {
 	}
 }
 
-// logs collects the lines of an app. It calls onStart when a worker has applied its settings.
+// logs collects the lines of an app.
 type logs struct {
-	mutex   sync.Mutex
-	text    strings.Builder
-	onStart func()
+	mutex sync.Mutex
+	text  strings.Builder
 }
 
 func (l *logs) Write(line []byte) (int, error) {
 	l.mutex.Lock()
 	defer l.mutex.Unlock()
-	if l.onStart != nil && bytes.Contains(line, []byte("a worker is starting")) {
-		l.onStart()
-	}
 	return l.text.Write(line)
 }
 
@@ -119,26 +111,4 @@ func clientsOf(t *testing.T, server *taskstest.Server, roles ...string) map[stri
 		clients[role] = server.Client(t, willow.WithToken(must(clients["admin"].Access().CreateIdentity(t.Context(), request)).Token))
 	}
 	return clients
-}
-
-type roundTripper func(*http.Request) (*http.Response, error)
-
-func (r roundTripper) RoundTrip(request *http.Request) (*http.Response, error) { return r(request) }
-
-// afterResponse calls a function before the client gets a response for this path. The function may change the body.
-func afterResponse(path string, change func(body map[string]any)) willow.Option {
-	return willow.WithHTTPClient(&http.Client{Transport: roundTripper(func(request *http.Request) (*http.Response, error) {
-		response, err := http.DefaultTransport.RoundTrip(request)
-		if err != nil || request.URL.Path != path {
-			return response, err
-		}
-		defer response.Body.Close()
-		var body map[string]any
-		if err := json.NewDecoder(response.Body).Decode(&body); err != nil {
-			return nil, err
-		}
-		change(body)
-		response.Body = io.NopCloser(bytes.NewReader(must(json.Marshal(body))))
-		return response, nil
-	})})
 }

@@ -13,6 +13,7 @@ import (
 
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/tasks/internal/local"
+	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
 )
 
 // The keys that this package sets.
@@ -46,6 +47,15 @@ type Options[In any] struct {
 	Limits []Limit[In]
 	// Enqueues a job periodically.
 	Schedule *Schedule[In]
+	// Earlier names of the task. Its workers also run their jobs.
+	Aliases []string
+	// Fields that were removed from the input, as paths such as "page.lang". Without this, a job that has one waits for a worker
+	// that knows it.
+	IgnoreFields []string
+	// Is enqueued once when a job becomes a dead letter, for any reason.
+	OnFailure *Task[Failure, None]
+	// Which jobs [DefineBatch] runs together. Its Key is added to Keys.
+	Batch willow.Batch
 }
 
 // A Task is a kind of job with the input In and the output Out.
@@ -58,16 +68,32 @@ type Task[In, Out any] struct {
 type definition struct {
 	app               *App
 	name, queue, fair string
-	keys              []string
+	aliases, keys     []string
+	shape             *wire.Shape
+	// Whether the input is a Failure, and whether it is a Merge.
+	isHandler, hasArguments bool
 	// The settings of every job.
-	template willow.EnqueueRequest
-	rules    []rule
+	template       willow.EnqueueRequest
+	declaredLimits []willow.DeclaredLimit
 	// The units that have a cost function.
 	meteredUnits []string
-	schedule     *willow.SetScheduleRequest
+	schedule     *willow.DeclaredSchedule
+	batch        willow.Batch
 	handler      atomic.Pointer[Handler]
+	batchHandler atomic.Pointer[batchHandler]
 	// Whether a worker has warned of a job that escapes a limit.
 	hasEscaped atomic.Bool
+	// The reasons of declines that a worker has logged.
+	declined textSet
+}
+
+// names returns the name of the task and its aliases.
+func (d *definition) names() []string { return append([]string{d.name}, d.aliases...) }
+
+// taskOf returns the name of a job's task.
+func taskOf(keyValues willow.KV) string {
+	name, _ := keyValues[taskKey].(string)
+	return name
 }
 
 // Define adds a task with its function to the app. options can be nil. It panics if the name is taken or the options are invalid.
@@ -96,7 +122,7 @@ func (t *Task[In, Out]) configure(options Options[In]) error {
 	err := cmp.Or(
 		checkDuration("Backoff", options.Backoff), checkDuration("MaxBackoff", options.MaxBackoff),
 		checkDuration("Timeout", options.Timeout), checkDuration("Lease", options.Lease),
-		checkDuration("KeepResults of the app", t.app.config.KeepResults),
+		checkDuration("Batch.Wait", options.Batch.Wait), checkDuration("KeepResults of the app", t.app.config.KeepResults),
 		checkExported(reflect.TypeFor[In](), nil), checkExported(reflect.TypeFor[Out](), nil),
 	)
 	switch {
@@ -104,15 +130,25 @@ func (t *Task[In, Out]) configure(options Options[In]) error {
 		return err
 	case t.name == "":
 		return errors.New("it needs a name")
+	case slices.Contains(options.Aliases, "") || slices.Contains(options.Aliases, t.name):
+		return errors.New("an alias is empty or the name itself; list only earlier names")
+	case options.Batch.Size == 0 && options.Batch != willow.Batch{}:
+		return errors.New("its Batch needs a Size")
 	case options.MaxBackoff != 0 && options.MaxBackoff < options.Backoff:
 		return errors.New("MaxBackoff must be at least Backoff")
 	case orZero(options.Retries) < 0:
 		return errors.New("Retries is negative; use new(0) for a single attempt")
 	}
 	t.queue, t.fair, t.keys = cmp.Or(options.Queue, t.app.config.Queue), options.Fair, slices.Clone(options.Keys)
-	t.template = options.template()
-	if t.fair != "" && t.fair != taskKey {
-		t.keys = append(t.keys, t.fair)
+	t.aliases, t.batch = slices.Clone(options.Aliases), options.Batch
+	if err := t.describeInput(options); err != nil {
+		return err
+	}
+	t.template = options.template(t.shape.Schema)
+	for _, key := range []string{t.fair, t.batch.Key} {
+		if key != "" && key != taskKey {
+			t.keys = append(t.keys, key)
+		}
 	}
 	for _, limit := range options.Limits {
 		if err := t.addLimit(limit); err != nil {
@@ -128,19 +164,36 @@ func (t *Task[In, Out]) configure(options Options[In]) error {
 	return nil
 }
 
-func (o Options[In]) template() willow.EnqueueRequest {
-	request := willow.EnqueueRequest{
-		MaxRuntime: optionalMillis(o.Timeout), Lease: willow.MillisOf(o.Lease), Priority: o.Priority, InOrder: o.InOrder,
+func (t *Task[In, Out]) describeInput(options Options[In]) error {
+	data := reflect.TypeFor[In]()
+	if merge, isMerge := any(*new(In)).(mergeInput); isMerge && data.Kind() == reflect.Struct {
+		data, t.hasArguments = merge.argumentsType(), true
+	} else if t.isHandler = data == reflect.TypeFor[Failure](); t.isHandler {
+		// Its data is that of the failed job.
+		data = reflect.TypeFor[any]()
 	}
+	if t.isHandler && options.OnFailure != nil {
+		return errors.New("the failure of a failure handler calls no other; remove OnFailure")
+	}
+	t.shape = wire.ShapeOf(data, options.IgnoreFields)
+	return nil
+}
+
+// template has retries and timeouts in Declared, where a later version of the task can change them for waiting jobs.
+func (o Options[In]) template(schema string) willow.EnqueueRequest {
+	declared := &willow.JobDeclaration{Schema: schema, MaxRuntime: optionalMillis(o.Timeout), Lease: optionalMillis(o.Lease)}
 	if o.Retries != nil {
-		request.MaxAttempts = willow.Limit(*o.Retries) + 1
+		declared.MaxAttempts = willow.Limit(*o.Retries) + 1
 	}
 	if o.Backoff != 0 || o.MaxBackoff != 0 {
 		// Both are sent, because the queue's default for one could contradict the other.
 		initial, longest := cmp.Or(o.Backoff, min(o.MaxBackoff, time.Second)), cmp.Or(o.MaxBackoff, max(o.Backoff, time.Minute))
-		request.Backoff = &willow.Backoff{Initial: optionalMillis(initial), Max: optionalMillis(longest)}
+		declared.Backoff = &willow.Backoff{Initial: optionalMillis(initial), Max: optionalMillis(longest)}
 	}
-	return request
+	if o.OnFailure != nil {
+		declared.OnFailure = &willow.FailureHandler{Task: o.OnFailure.name, Queue: o.OnFailure.queue}
+	}
+	return willow.EnqueueRequest{Priority: o.Priority, InOrder: o.InOrder, Declared: declared}
 }
 
 // checkDuration catches a bare number such as 30, which the compiler accepts as nanoseconds.
@@ -172,27 +225,39 @@ func (d *definition) wrap(err error) error {
 // Implement sets or replaces the function of the task. Use it if the function needs dependencies, such as a database, or enqueues
 // its own task. Call it before the worker starts.
 func (t *Task[In, Out]) Implement(work func(context.Context, *Job, In) (Out, error)) {
-	t.handler.Store(new(Handler(func(ctx context.Context, job *Job) error {
+	if t.batch.Size > 0 {
+		panic(t.wrap(errors.New("it has the option Batch; use DefineBatch or ImplementBatch")))
+	}
+	t.handler.Store(new(t.handlerOf(work)))
+}
+
+func (t *Task[In, Out]) handlerOf(work func(context.Context, *Job, In) (Out, error)) Handler {
+	return func(ctx context.Context, job *Job) error {
 		data, err := job.input(ctx)
 		if err != nil {
 			return err
 		}
 		input, err := decode[In](t.app, data, ErrInvalidInput)
 		if err != nil {
-			return job.GiveUp(err)
+			return job.decline(err)
 		}
 		output, err := work(ctx, job, input)
-		if err != nil || isNone[Out]() {
+		if err = job.outcome(err); err != nil || isNone[Out]() {
 			return err
 		}
-		encoded, err := encode(t.app, output, ErrInvalidOutput)
+		encoded, err := encode(t.app, output, nil, ErrInvalidOutput)
 		if err != nil {
 			// A retry would repeat the side effects, and most likely fail in the same way.
-			return job.GiveUp(err)
+			return job.giveUp(err)
 		}
-		job.Item.Output = encoded
+		job.Item.Output = encoded.JSON
 		return nil
-	})))
+	}
+}
+
+// attempt runs a handler within the middleware of the app.
+func (d *definition) attempt(ctx context.Context, job *Job, handler Handler) error {
+	return job.outcome(d.app.middleware.around(handler)(ctx, job))
 }
 
 // Call runs one attempt in the calling goroutine, without a server. Input and output pass through JSON, validation and
@@ -202,13 +267,13 @@ func (t *Task[In, Out]) Call(ctx context.Context, input In) (output Out, err err
 	if handler == nil {
 		return output, t.wrap(errors.New("it has no function in this program; use Define or Implement"))
 	}
-	data, err := encode(t.app, input, ErrInvalidInput)
+	encoded, err := encode(t.app, input, nil, ErrInvalidInput)
 	if err != nil {
 		return output, t.wrap(err)
 	}
-	keyValues := willow.KV{taskKey: t.name}
-	// The keys of a merge are not in its input.
-	if data[0] != '[' {
+	data, keyValues := encoded.JSON, willow.KV{taskKey: t.name}
+	// The keys of a merge and of a failure handler are not in their input.
+	if data[0] != '[' && !t.hasArguments && !t.isHandler {
 		if keyValues, err = t.keyValues(data); err != nil {
 			return output, t.wrap(err)
 		}
@@ -218,11 +283,12 @@ func (t *Task[In, Out]) Call(ctx context.Context, input In) (output Out, err err
 		return output, t.wrap(err)
 	}
 	ctx, attempt := local.Take(ctx)
-	job := t.jobOf(nil, &willow.Item{Delivery: willow.Delivery{
+	job := t.jobOf(nil, t.queue, &willow.Item{Delivery: willow.Delivery{
 		KeyValues: keyValues, Data: data, Costs: costs, Attempt: uint32(max(attempt.Number, 1)), Checkpoint: attempt.Checkpoint,
+		LastAttempt: attempt.IsLast,
 	}})
 	job.local = attempt
-	if err := t.app.middleware.around(*handler)(ctx, job); err != nil {
+	if err := t.attempt(ctx, job, *handler); err != nil {
 		return output, err
 	}
 	if data, err = json.Marshal(job.Item.Output); err != nil {

@@ -5,32 +5,19 @@ import (
 	"cmp"
 	"encoding/hex"
 	"encoding/json"
-	"maps"
 	"os"
+	"strconv"
 	"testing"
 	"time"
-
-	willow "github.com/willow-project/willow/clients/go"
 )
 
 type vectors struct {
-	Rules []struct {
-		Queue, Task string
-		Limit       struct {
-			Limit      int
-			Window     willow.Millis `json:"window_ms"`
-			Per        []string
-			Cost       bool
-			Name, Unit string
-		}
-		Rule willow.Rule
+	Durations []struct {
+		JSON   string
+		Millis int64 `json:"ms"`
 	}
-	Schedules []struct {
-		Task, Cron string
-		TimeZone   string    `json:"time_zone"`
-		KeyValues  willow.KV `json:"key_values"`
-	}
-	Values []struct {
+	InvalidDurations []string `json:"invalid_durations"`
+	Values           []struct {
 		Type, Hex string
 		JSON      json.RawMessage
 		UnixMilli int64 `json:"unix_ms"`
@@ -39,34 +26,24 @@ type vectors struct {
 
 func readVectors(t *testing.T) (all vectors) {
 	text, err := os.ReadFile("../../conformance/tasks/vectors.json")
-	if err = cmp.Or(err, json.Unmarshal(text, &all)); err != nil || min(len(all.Rules), len(all.Schedules), len(all.Values)) == 0 {
+	if err = cmp.Or(err, json.Unmarshal(text, &all)); err != nil || min(len(all.Durations), len(all.InvalidDurations), len(all.Values)) == 0 {
 		t.Fatal("no vectors:", err)
 	}
 	return all
 }
 
-func TestRuleVectors(t *testing.T) {
-	for _, vector := range readVectors(t).Rules {
-		given := vector.Limit
-		limit := Limit[None]{Concurrency: given.Limit, Per: given.Per, Name: given.Name, Unit: given.Unit}
-		if given.Window > 0 {
-			limit.Concurrency, limit.Rate, limit.Window = 0, given.Limit, given.Window.Duration()
-		}
-		if given.Cost {
-			limit.Cost = func(None) int { return 1 }
-		}
-		got, want := limit.rule(vector.Queue, vector.Task), vector.Rule
-		if got.Name != want.Name || got.Unit != want.Unit || !maps.Equal(got.KeyValues, want.KeyValues) {
-			t.Errorf("got %+v, want %+v", got, want)
+func TestDurationVectors(t *testing.T) {
+	all, app := readVectors(t), New(nil)
+	for _, vector := range all.Durations {
+		got, err := decode[time.Duration](app, []byte(strconv.Quote(vector.JSON)), ErrInvalidInput)
+		sent, _ := encode(app, got, nil, ErrInvalidInput)
+		if got.Milliseconds() != vector.Millis || roundTrip[time.Duration](t, sent.JSON) != got || bytes.ContainsRune(sent.JSON, 'Y') {
+			t.Error(vector, got, string(sent.JSON), err)
 		}
 	}
-}
-
-func TestScheduleVectors(t *testing.T) {
-	for _, vector := range readVectors(t).Schedules {
-		task := Declare[None, None](New(nil), vector.Task, &Options[None]{Schedule: &Schedule[None]{Cron: vector.Cron, TimeZone: vector.TimeZone}})
-		if got := task.schedule.Item.KeyValues; !maps.Equal(got, vector.KeyValues) {
-			t.Errorf("got %v, want %v", got, vector.KeyValues)
+	for _, text := range all.InvalidDurations {
+		if got, err := decode[time.Duration](app, []byte(strconv.Quote(text)), ErrInvalidInput); err == nil {
+			t.Error(text, got)
 		}
 	}
 }
@@ -93,8 +70,8 @@ func TestValueVectors(t *testing.T) {
 
 func roundTrip[T any](t *testing.T, data []byte) T {
 	value, err := decode[T](New(nil), data, ErrInvalidInput)
-	if again, _ := encode(New(nil), value, ErrInvalidInput); err != nil || !bytes.Equal(again, data) {
-		t.Errorf("%s became %s: %v", data, again, err)
+	if again, _ := encode(New(nil), value, nil, ErrInvalidInput); err != nil || !bytes.Equal(again.JSON, data) {
+		t.Errorf("%s became %s: %v", data, again.JSON, err)
 	}
 	return value
 }

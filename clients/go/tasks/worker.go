@@ -5,8 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -14,7 +12,10 @@ import (
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/calls"
+	"github.com/willow-project/willow/clients/go/internal/transport"
 	"github.com/willow-project/willow/clients/go/internal/wait"
+	"github.com/willow-project/willow/clients/go/tasks/internal/local"
 )
 
 const (
@@ -26,112 +27,92 @@ const (
 
 // WorkerOptions are the settings of a worker. All are optional.
 type WorkerOptions struct {
-	// How many jobs run at the same time, per queue. Tasks with different Fair keys get this many for each key. The default is 16.
+	// How many jobs run at the same time, per queue. Tasks with different Fair keys get this many for each key, and a batch task
+	// runs this many batches. The default is 16.
 	Concurrency int
 	// See [willow.Prefetch]. The default is 0.
 	Prefetch int
-	// How long running jobs may continue at shutdown, before their context is cancelled. The default is 20 s.
+	// How long running jobs may continue at shutdown, before their context is cancelled: see [willow.Grace]. The default is 20 s.
 	Grace time.Duration
 	// Runs only the tasks of these queues, and only those with these names. The default is all.
 	Queues, Tasks []string
-	// Leaves queues, limits and schedules to [App.Apply], for a worker that may not read or change them.
+	// Leaves queues, limits and schedules to [App.Apply]. The declaration of the worker counts only if that has applied it.
 	NoApply bool
 	// For which attempts the server gets the last 64 KiB of [Job.Logger]. The default is [willow.KeepLogsFailed].
 	KeepLogs willow.KeepLogs
+	// Identifies the worker in lists and attempts. The default names the process, such as ann@build-7:4711.
+	Name string
+	// The worker stops gracefully after this many attempts, or if the Go runtime holds more than this many bytes after one. Its
+	// supervisor can then restart it. The default is no bound.
+	MaxJobs   int
+	MaxMemory uint64
+
+	// Is closed at a second signal.
+	graceEnd <-chan struct{}
 }
 
-// Apply creates missing queues, and applies the limits and schedules of the tasks that have a function. [App.Run] does this, too.
-// Call it during a deployment if workers lack the permissions.
-func (a *App) Apply(ctx context.Context) error {
-	byQueue, err := WorkerOptions{}.selectFrom(a.handled())
-	if err != nil {
-		return err
-	}
-	client, err := a.Client()
-	if err != nil {
-		return err
-	}
-	return a.apply(ctx, client, byQueue, true)
-}
-
-func (a *App) apply(ctx context.Context, client *willow.Client, byQueue map[string][]*definition, withSchedules bool) (err error) {
-	for name, tasks := range byQueue {
-		queue, log := client.Queue(name), a.Logger().With("queue", name)
-		if err = a.applyQueue(ctx, log, queue); err == nil {
-			err = a.applyRules(ctx, log, client.Rules(), name, tasks)
-		}
-		if err == nil && withSchedules {
-			err = a.applySchedules(ctx, log, queue, tasks)
-		}
-		if isForbidden(err) {
-			err = fmt.Errorf("%w; or call App.Apply with an identity that has this permission, and start workers with -no-apply", err)
-		}
-		if err != nil {
-			return fmt.Errorf("queue %q: %w", name, err)
-		}
-	}
-	return nil
-}
-
-// Run applies the limits and schedules of the tasks, and runs their jobs until ctx ends. Then it lets running jobs finish, and
-// returns nil. While no server can be reached, it keeps trying. options can be nil.
+// Run registers a worker with the app's declaration, and runs jobs until ctx ends or a bound of the options is reached. Then it
+// lets running jobs finish, and returns nil. While no server can be reached, it keeps trying. options can be nil.
 func (a *App) Run(ctx context.Context, options *WorkerOptions) error {
-	for {
-		workers, err := a.prepare(ctx, orZero(options), true)
+	w, err := a.newWorker(orZero(options))
+	for err == nil {
+		var registration *willow.WorkerRegistration
+		registration, err = w.register(ctx, w.declaration)
 		switch {
+		case err == nil:
+			return w.work(ctx, registration, w.runUntilStopped)
 		case ctx.Err() != nil:
 			return nil
-		case err == nil:
-			return runAll(ctx, workers.pools, (*willow.Worker).Run)
-		case !willow.Retryable(err):
-			return err
-		}
-		a.Logger().Warn("willow: a worker cannot start; retrying", "error", err)
-		wait.For(ctx.Done(), startPause)
-	}
-}
-
-// RunUntilEmpty is [App.Run] for batch programs: it applies no schedules, and returns when no job is running or can start now.
-func (a *App) RunUntilEmpty(ctx context.Context, options *WorkerOptions) error {
-	workers, err := a.prepare(ctx, orZero(options), false)
-	for err == nil {
-		err = runAll(ctx, workers.pools, (*willow.Worker).RunUntilEmpty)
-		// A job may have enqueued another for a pool that had ended already.
-		if ctx.Err() != nil || !workers.hasWorked.Swap(false) {
-			break
+		case willow.Retryable(err):
+			a.Logger().Warn("willow: a worker cannot start; retrying", "error", err)
+			wait.For(ctx.Done(), startPause)
+			err = nil
 		}
 	}
 	return err
 }
 
-// runAll stops all workers at the first error.
-func runAll(ctx context.Context, workers []*willow.Worker, run func(*willow.Worker, context.Context) error) error {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	failures := make([]error, len(workers))
-	var running sync.WaitGroup
-	for i, worker := range workers {
-		running.Go(func() {
-			if failures[i] = run(worker, ctx); failures[i] != nil {
-				stop()
-			}
-		})
+// RunUntilEmpty is [App.Run] for batch programs: it returns when no job is running or can start now.
+func (a *App) RunUntilEmpty(ctx context.Context, options *WorkerOptions) error {
+	w, err := a.newWorker(orZero(options))
+	if err != nil {
+		return err
 	}
-	running.Wait()
-	return errors.Join(failures...)
+	if local.OmitsSchedules(ctx) {
+		w.declaration.Schedules = nil
+	}
+	registration, err := w.register(ctx, w.declaration)
+	if err != nil {
+		return err
+	}
+	return w.work(ctx, registration, w.runUntilEmpty)
 }
 
-// A workerSet has a pool of slots for each queue and fair key, because a dequeue has one queue and one order.
-type workerSet struct {
-	client    *willow.Client
-	options   WorkerOptions
-	pools     []*willow.Worker
-	hasWorked atomic.Bool
+// A worker is one run of an app's tasks, with its registration.
+type worker struct {
+	app         *App
+	client      *willow.Client
+	options     WorkerOptions
+	id          willow.ID
+	tasks       []*servedTask
+	declaration *willow.Declaration
+	// That of the registration.
+	version  string
+	problems textSet
+
+	attempts atomic.Int64
+	// Stops taking jobs.
+	stop       context.CancelFunc
+	retirement sync.Once
+
+	mutex sync.Mutex
+	pools []*pool
+	// Starts a pool that is added while the worker runs. Otherwise nil.
+	startPool func(*pool)
 }
 
-// prepare creates what the selected tasks need on the server. Only a service has schedules, and announces itself.
-func (a *App) prepare(ctx context.Context, options WorkerOptions, isService bool) (*workerSet, error) {
-	byQueue, err := options.selectFrom(a.handled())
+func (a *App) newWorker(options WorkerOptions) (*worker, error) {
+	selected, err := options.selectFrom(a.handled())
 	if err != nil {
 		return nil, err
 	}
@@ -140,100 +121,136 @@ func (a *App) prepare(ctx context.Context, options WorkerOptions, isService bool
 		return nil, err
 	}
 	options.Concurrency, options.Grace = cmp.Or(options.Concurrency, defaultConcurrency), cmp.Or(options.Grace, defaultGrace)
-	if !options.NoApply {
-		if err := a.apply(ctx, client, byQueue, isService); err != nil {
-			return nil, err
+	options.Name = cmp.Or(options.Name, calls.ProcessName())
+	w := &worker{app: a, client: client, options: options, id: willow.ID(transport.NewUUID()), declaration: new(a.Declaration())}
+	// Tasks without a fair key share the slots of the first one in their queue that has one.
+	firstFair := map[string]string{}
+	for _, task := range selected {
+		if task.batch.Size == 0 {
+			firstFair[task.queue] = cmp.Or(firstFair[task.queue], task.fair)
 		}
 	}
-	workers := &workerSet{client: client, options: options}
-	for name, tasks := range byQueue {
-		log := a.Logger().With("queue", name)
-		for fair, pool := range byFairKey(tasks) {
-			workers.addPool(name, fair, pool)
-			if isService {
-				log.Info("willow: a worker is starting", "tasks", slices.Sorted(maps.Keys(pool)), "concurrency", options.Concurrency)
-			}
+	for _, task := range selected {
+		served := &servedTask{definition: task, poolFair: task.fair}
+		if task.batch.Size == 0 {
+			served.poolFair = cmp.Or(task.fair, firstFair[task.queue])
+		}
+		w.tasks = append(w.tasks, served)
+		for _, name := range task.names() {
+			w.serve(served, task.queue, name)
 		}
 	}
-	return workers, nil
+	return w, nil
 }
 
-func (a *App) applyQueue(ctx context.Context, log *slog.Logger, queue *willow.Queue) error {
-	found, err := withQueue(ctx, a, queue, func() (*willow.QueueInfo, error) { return queue.Get(ctx) })
-	if isForbidden(err) {
-		// A token that only allows consuming is enough for a queue that exists.
-		return nil
-	}
-	if declared := a.config.KeepResults; err == nil && declared != 0 && orZero(found.KeepResults) != willow.MillisOf(declared) {
-		log.Warn("willow: KeepResults does not change an existing queue; use `willow queue update --keep-results`",
-			"keep_results", orZero(found.KeepResults).Duration(), "declared", declared)
-	}
-	return err
+func (w *worker) slots() int {
+	w.mutex.Lock()
+	defer w.mutex.Unlock()
+	return len(w.pools) * w.options.Concurrency
 }
 
-// selectFrom validates the options, and returns the tasks to run, by queue.
-func (o WorkerOptions) selectFrom(tasks []*definition) (map[string][]*definition, error) {
-	byQueue := map[string][]*definition{}
-	var known, selected []string
+// work calls run, and keeps the worker registered until that has returned.
+func (w *worker) work(ctx context.Context, registration *willow.WorkerRegistration, run func(context.Context) error) error {
+	w.version = registration.Version
+	w.follow(registration.Tasks)
+	registered, unregister := context.WithCancel(context.WithoutCancel(ctx))
+	var heartbeats sync.WaitGroup
+	heartbeats.Go(func() { w.stayRegistered(registered, registration.ExpiresIn.Duration()) })
+	defer heartbeats.Wait()
+	defer unregister()
+	ctx, w.stop = context.WithCancel(ctx)
+	defer w.stop()
+	return run(ctx)
+}
+
+func (w *worker) runUntilStopped(ctx context.Context) error {
+	var group poolGroup
+	w.mutex.Lock()
+	w.startPool = func(p *pool) {
+		w.app.Logger().Info("willow: a worker is starting",
+			"queue", p.queue, "tasks", p.names(), "concurrency", w.options.Concurrency, "version", w.version)
+		group.start(ctx, w, p, (*willow.Worker).Run)
+	}
+	for _, p := range w.pools {
+		w.startPool(p)
+	}
+	w.mutex.Unlock()
+	<-ctx.Done()
+	w.mutex.Lock()
+	w.startPool = nil
+	w.mutex.Unlock()
+	return group.wait()
+}
+
+func (w *worker) runUntilEmpty(ctx context.Context) error {
+	for {
+		var group poolGroup
+		before := w.attempts.Load()
+		w.mutex.Lock()
+		for _, p := range w.pools {
+			group.start(ctx, w, p, (*willow.Worker).RunUntilEmpty)
+		}
+		w.mutex.Unlock()
+		// A job may have enqueued another for a pool that had ended already.
+		if err := group.wait(); err != nil || ctx.Err() != nil || w.attempts.Load() == before {
+			return err
+		}
+	}
+}
+
+// A poolGroup runs pools, and stops the worker at the first error.
+type poolGroup struct {
+	running sync.WaitGroup
+	mutex   sync.Mutex
+	err     error
+}
+
+// start needs the mutex of the worker.
+func (g *poolGroup) start(ctx context.Context, w *worker, p *pool, run func(*willow.Worker, context.Context) error) {
+	slots := w.newSlots(p)
+	p.slots = slots
+	g.running.Go(func() {
+		err := run(slots, ctx)
+		if err == nil {
+			return
+		}
+		if !slices.ContainsFunc(w.tasks, func(task *servedTask) bool { return task.queue == p.queue }) {
+			// An operator may delete a queue that only earlier versions have used.
+			w.app.Logger().Warn("willow: a worker no longer takes jobs from an earlier queue of its tasks", "queue", p.queue, "error", err)
+			return
+		}
+		g.mutex.Lock()
+		defer g.mutex.Unlock()
+		g.err = errors.Join(g.err, err)
+		w.stop()
+	})
+}
+
+func (g *poolGroup) wait() error {
+	g.running.Wait()
+	return g.err
+}
+
+// selectFrom validates the options, and returns the tasks to run.
+func (o WorkerOptions) selectFrom(tasks []*definition) (selected []*definition, _ error) {
+	var known, queues, names []string
 	for _, task := range tasks {
 		known = append(known, task.name+" in "+task.queue)
 		if (len(o.Queues) == 0 || slices.Contains(o.Queues, task.queue)) && (len(o.Tasks) == 0 || slices.Contains(o.Tasks, task.name)) {
-			byQueue[task.queue], selected = append(byQueue[task.queue], task), append(selected, task.name)
+			selected, queues, names = append(selected, task), append(queues, task.queue), append(names, task.name)
 		}
 	}
 	unmatched := slices.Concat(
-		slices.DeleteFunc(slices.Clone(o.Queues), func(queue string) bool { return byQueue[queue] != nil }),
-		slices.DeleteFunc(slices.Clone(o.Tasks), func(task string) bool { return slices.Contains(selected, task) }),
+		slices.DeleteFunc(slices.Clone(o.Queues), func(queue string) bool { return slices.Contains(queues, queue) }),
+		slices.DeleteFunc(slices.Clone(o.Tasks), func(task string) bool { return slices.Contains(names, task) }),
 	)
 	switch {
 	case len(tasks) == 0:
-		return nil, errors.New("the app has no task with a function; call Define or Implement before starting the worker")
+		return nil, errNoTasks
 	case len(unmatched) > 0:
 		return nil, fmt.Errorf("no task matches %q; the app has %s", unmatched, strings.Join(known, ", "))
-	case o.Concurrency < 0 || o.Prefetch < 0:
-		return nil, errors.New("concurrency and prefetch must not be negative")
+	case o.Concurrency < 0 || o.Prefetch < 0 || o.MaxJobs < 0:
+		return nil, errors.New("concurrency, prefetch and the bound of jobs must not be negative")
 	}
-	return byQueue, errors.Join(checkDuration("Grace", o.Grace), o.KeepLogs.Validate())
-}
-
-// byFairKey splits the tasks of a queue into pools, by name. Tasks without a fair key join the first one that has one.
-func byFairKey(tasks []*definition) map[string]map[string]*definition {
-	first, pools := "", map[string]map[string]*definition{}
-	for _, task := range tasks {
-		first = cmp.Or(first, task.fair)
-	}
-	for _, task := range tasks {
-		key := cmp.Or(task.fair, first)
-		if pools[key] == nil {
-			pools[key] = map[string]*definition{}
-		}
-		pools[key][task.name] = task
-	}
-	return pools
-}
-
-func (w *workerSet) addPool(queue, fair string, tasks map[string]*definition) {
-	// Sorted, because only workers with the same query share a fair rotation.
-	var names []any
-	for _, name := range slices.Sorted(maps.Keys(tasks)) {
-		names = append(names, name)
-	}
-	options := []willow.WorkerOption{
-		&willow.Search{Where: map[string]willow.Tests{taskKey: {In: names}}},
-		willow.Concurrency(w.options.Concurrency), willow.Prefetch(w.options.Prefetch), willow.Grace(w.options.Grace), w.options.KeepLogs,
-	}
-	if fair != "" {
-		options = append(options, willow.FairBy(fair))
-	}
-	w.pools = append(w.pools, w.client.Worker(queue, func(ctx context.Context, item *willow.Item) error {
-		w.hasWorked.Store(true)
-		task := tasks[item.KeyValues[taskKey].(string)]
-		job, began := task.jobOf(w.client, item), time.Now()
-		job.warnOfEscape()
-		err := task.app.middleware.around(*task.handler.Load())(ctx, job)
-		if task.app.Logger().Enabled(ctx, slog.LevelDebug) {
-			job.workerLogger().DebugContext(ctx, "willow: an attempt has ended", "duration", time.Since(began), "error", err)
-		}
-		return err
-	}, options...))
+	return selected, errors.Join(checkDuration("Grace", o.Grace), o.KeepLogs.Validate())
 }

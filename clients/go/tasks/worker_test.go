@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -21,7 +22,10 @@ func TestDrainSkipsDelaysBackoffsAndSnoozes(t *testing.T) {
 		equal(t, job.LoadCheckpoint(&attempts), nil)
 		attempts = append(attempts, job.Attempt)
 		equal(t, job.SaveCheckpoint(ctx, attempts), nil)
-		return attempts, []error{job.Snooze(time.Hour, willow.PauseKey("tenant")), errors.New("flaky"), nil}[len(attempts)-1]
+		if len(attempts) == 1 {
+			return nil, job.Snooze(time.Hour, willow.PauseKey("tenant"))
+		}
+		return attempts, []error{errors.New("flaky"), nil}[len(attempts)-2]
 	}, &options{Keys: []string{"tenant"}, Retries: new(1), Backoff: time.Hour})
 	handle := must(task.Enqueue(t.Context(), Page{"a", "x"}, &tasks.EnqueueOptions{At: time.Now().Add(time.Hour)}))
 	foreign := must(tasks.Declare[tasks.None, int](app, "foreign", nil).Enqueue(t.Context(), tasks.None{}, nil))
@@ -47,6 +51,48 @@ func TestInvalidInputIsADeadLetterAtOnce(t *testing.T) {
 		equal(t, letter.Attempts, 1)
 	}
 	contains(t, log, "is not retried")
+}
+
+func TestAFailureHandlerRunsAfterTheLastAttempt(t *testing.T) {
+	app, server, _ := start(t)
+	var failures []tasks.Failure
+	var isLast []bool
+	handler := tasks.Define(app, "alert", func(_ context.Context, _ *tasks.Job, failure tasks.Failure) (tasks.None, error) {
+		failures = append(failures, failure)
+		return tasks.None{}, nil
+	}, &tasks.Options[tasks.Failure]{Queue: "alerts"})
+	task := tasks.Define(app, "shout", func(ctx context.Context, job *tasks.Job, page Page) (string, error) {
+		isLast = append(isLast, job.IsLastAttempt())
+		return shout(ctx, job, page)
+	}, &options{Keys: []string{"tenant"}, Retries: new(1), OnFailure: handler})
+	handle := must(task.Enqueue(t.Context(), Page{"a", "fail"}, nil))
+	only(t, server.Drain(t))
+	equal(t, isLast, []bool{false, true})
+	var page Page
+	failure := only(t, failures)
+	equal(t, failure.DecodeInput(&page), nil)
+	equal(t, page, Page{"a", "fail"})
+	equal(t, failure, tasks.Failure{
+		ID: handle.ID, Task: "shout", Queue: "tasks", Keys: willow.KV{"task": "shout", "tenant": "a"},
+		Reason: "out of paper", Death: willow.DeathAttemptsExhausted, Attempts: 2, Input: failure.Input,
+	})
+	equal(t, errorOf(handler.Call(t.Context(), failure)), nil)
+	equal(t, failures[1].Keys, failure.Keys)
+
+	task.Implement(func(_ context.Context, _ *tasks.Job, page Page) (string, error) { return page.Text, nil })
+	equal(t, handle.Retry(t.Context()), nil)
+	equal(t, server.Drain(t), nil)
+	equal(t, must(handle.Result(t.Context())), "fail")
+	contains(t, handle.Retry(t.Context()), "is done, and only a dead letter can be retried")
+}
+
+func TestAWorkerStopsAtItsBoundOfJobsOrMemory(t *testing.T) {
+	app, server, _ := start(t)
+	must(tasks.Define(app, "shout", shout, nil).EnqueueMany(t.Context(), slices.Repeat([]Page{{"a", "x"}}, 5), nil))
+	equal(t, app.Run(t.Context(), &tasks.WorkerOptions{Concurrency: 1, MaxJobs: 2, MaxMemory: 1 << 40}), nil)
+	equal(t, must(server.Client(t).Queue("tasks").Get(t.Context())).Counts.Waiting, 3)
+	equal(t, app.Run(t.Context(), &tasks.WorkerOptions{Concurrency: 1, MaxMemory: 1}), nil)
+	equal(t, must(server.Client(t).Queue("tasks").Get(t.Context())).Counts.Waiting, 2)
 }
 
 func TestEnqueueManyReportsRefusalsAndCanBeRepeated(t *testing.T) {
@@ -98,7 +144,7 @@ func TestMainFinishesRunningJobsAfterSIGTERM(t *testing.T) {
 			<-ctx.Done()
 			return context.Cause(ctx).Error(), err
 		}, nil)
-		os.Args = []string{"worker", "-concurrency", "2", "-grace", "0", "-task", "stop"}
+		os.Args = []string{"worker", "-concurrency", "2", "-grace", "0", "-task", "stop", "-name", "w1", "-max-memory", "1.5GiB"}
 		app.Main()
 		return
 	}
@@ -112,12 +158,13 @@ func TestMainFinishesRunningJobsAfterSIGTERM(t *testing.T) {
 	}
 	contains(t, string(output), "tasks=[stop] concurrency=2")
 	equal(t, must(handle.Result(t.Context())), willow.ErrStopping.Error())
+	equal(t, only(t, must(handle.Logs(t.Context()))).Consumer, "w1")
 }
 
 func TestAWorkerWarnsOnceOfJobsThatEscapeALimit(t *testing.T) {
 	app, server, log := start(t)
 	tasks.Define(app, "keyed", shout, &options{Limits: limits{{Concurrency: 1, Per: []string{"tenant"}}}})
-	tasks.Define(app, "shared", shout, &options{Limits: limits{{Concurrency: 1, Name: "db"}}})
+	tasks.Define(app, "shared", shout, &options{Limits: limits{{Concurrency: 9, Name: "db", Cost: lengthOf}}})
 	free := tasks.Define(app, "free", shout, &options{Limits: limits{{Concurrency: 1, Cost: func(Page) int { return 0 }}}})
 	must(free.Enqueue(t.Context(), Page{"a", "x"}, nil))
 	older, _ := newApp(tasks.Config{})

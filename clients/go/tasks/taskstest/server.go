@@ -5,11 +5,13 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/tasks"
+	"github.com/willow-project/willow/clients/go/tasks/internal/local"
 	"github.com/willow-project/willow/clients/go/willowtest"
 )
 
@@ -38,12 +40,12 @@ func Start(t testing.TB, app *tasks.App) *Server {
 }
 
 // Drain runs the jobs of the app until none is left, including retries, merges and the jobs that these enqueue. It skips delays,
-// backoffs and snoozes, but obeys limits. It returns the dead letters of the app's queues.
+// backoffs and snoozes, but obeys limits. It declares no schedules, and returns the dead letters of the app's queues.
 func (s *Server) Drain(t testing.TB) (dead []willow.ItemInfo) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), s.Timeout)
+	ctx, cancel := context.WithTimeout(local.WithoutSchedules(t.Context()), s.Timeout)
 	defer cancel()
-	for {
+	for round := 0; ; round++ {
 		if err := s.app.RunUntilEmpty(ctx, nil); ctx.Err() == nil {
 			check(t, err)
 		}
@@ -53,6 +55,12 @@ func (s *Server) Drain(t testing.TB) (dead []willow.ItemInfo) {
 		}
 		if len(left) == 0 {
 			break
+		}
+		for _, job := range left {
+			// In the first round, the reason may be that of another version, and the job not yet due.
+			if round > 0 && strings.HasPrefix(job.Reason, "no compatible worker") {
+				t.Fatalf("the job %v waits for another version of its task (%s); enqueue it with the app's own task", job.KeyValues, job.Reason)
+			}
 		}
 		if job := left[0]; ctx.Err() != nil {
 			t.Fatalf("jobs are left after %v, such as %v (%s, %d attempts, last failure %q); "+

@@ -17,6 +17,7 @@ import (
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/tasks"
 	"github.com/willow-project/willow/clients/go/tasks/internal/local"
+	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
 )
 
 // An Attempt says in which state [Call] finds the job.
@@ -25,6 +26,8 @@ type Attempt struct {
 	Number int
 	// What an earlier attempt has saved.
 	Checkpoint any
+	// What [tasks.Job.IsLastAttempt] reports.
+	IsLast bool
 }
 
 // An Outcome is what a task has returned and reported.
@@ -45,7 +48,7 @@ type Outcome[Out any] struct {
 func Call[In, Out any](t testing.TB, task *tasks.Task[In, Out], input In, attempt *Attempt) Outcome[Out] {
 	t.Helper()
 	attempt = cmp.Or(attempt, &Attempt{})
-	state := &local.Attempt{Number: attempt.Number}
+	state := &local.Attempt{Number: attempt.Number, IsLast: attempt.IsLast}
 	if attempt.Checkpoint != nil {
 		checkpoint, err := json.Marshal(attempt.Checkpoint)
 		check(t, err)
@@ -55,7 +58,7 @@ func Call[In, Out any](t testing.TB, task *tasks.Task[In, Out], input In, attemp
 	state.Lock()
 	defer state.Unlock()
 	if err == nil || willow.IsFailure(err) {
-		// The task has not returned the error of Snooze, so a worker would not snooze.
+		// A later GiveUp or RetryIn has revoked the snooze.
 		state.Snoozed = nil
 	}
 	return Outcome[Out]{output, err, state.Snoozed, state.Progress, state.Used, state.Checkpoint}
@@ -92,14 +95,16 @@ func (r *Recorder) Jobs() []tasks.NewJob {
 	return slices.Clone(r.jobs)
 }
 
-// Inputs returns the inputs of the recorded jobs of a task, in order. That of a merge is nil.
+// Inputs returns the inputs of the recorded jobs of a task, in order. That of a merge is its zero value.
 func Inputs[In, Out any](recorder *Recorder, task *tasks.Task[In, Out]) (inputs []In) {
 	recorder.t.Helper()
 	for _, job := range recorder.Jobs() {
 		if job.Task == task.Name() {
 			var input In
-			data, err := json.Marshal(job.Request.Data)
-			check(recorder.t, cmp.Or(err, json.Unmarshal(data, &input)))
+			if isMerge := len(job.Request.After) > 0 && job.Request.After[0].Group != nil; !isMerge {
+				data, err := json.Marshal(job.Request.Data)
+				check(recorder.t, cmp.Or(err, wire.Unmarshal(data, &input)))
+			}
 			inputs = append(inputs, input)
 		}
 	}

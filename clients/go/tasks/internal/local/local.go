@@ -1,4 +1,4 @@
-// Package local lets package taskstest prepare and observe an attempt that runs without a server.
+// Package local lets package taskstest prepare and observe an attempt that runs without a server, and leave out schedules.
 package local
 
 import (
@@ -14,6 +14,7 @@ import (
 type Attempt struct {
 	sync.Mutex
 	Number     int
+	IsLast     bool
 	Checkpoint json.RawMessage
 	Progress   []string
 	Used       willow.Costs
@@ -34,6 +35,16 @@ func Take(ctx context.Context) (context.Context, *Attempt) {
 	}
 	return ctx, &Attempt{}
 }
+
+type schedulesKey struct{}
+
+// WithoutSchedules returns a context in which a worker declares no schedules, whose jobs would depend on the time of a test.
+func WithoutSchedules(ctx context.Context) context.Context {
+	return context.WithValue(ctx, schedulesKey{}, true)
+}
+
+// OmitsSchedules reports whether a context comes from [WithoutSchedules].
+func OmitsSchedules(ctx context.Context) bool { return ctx.Value(schedulesKey{}) != nil }
 
 // Record changes the attempt under its mutex. It does nothing if the attempt is nil, as in a worker.
 func (a *Attempt) Record(change func()) {
