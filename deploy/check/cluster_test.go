@@ -55,11 +55,11 @@ func TestNodesOfTheChart(t *testing.T) {
 	}
 }
 
-// scrape returns the names of the metrics that a node tells Prometheus.
-func scrape(r *release) map[string]bool {
-	url := "https://" + r.addresses[1] + "/metrics"
-	request, err := http.NewRequest(http.MethodGet, url, nil)
+// send makes a request to a node as the administrator, and returns the body of its response.
+func send(r *release, method, path, body string) string {
+	request, err := http.NewRequest(method, "https://"+r.addresses[1]+path, strings.NewReader(body))
 	r.must(err)
+	request.Header.Set("Content-Type", "application/json")
 	request.Header.Set("Authorization", "Bearer "+string(r.secrets["willow-admin"]["token"]))
 	client := http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{InsecureSkipVerify: true}}}
 	answer, err := client.Do(request)
@@ -67,22 +67,33 @@ func scrape(r *release) map[string]bool {
 	defer answer.Body.Close()
 	text, err := io.ReadAll(answer.Body)
 	r.must(err)
+	if answer.StatusCode != http.StatusOK {
+		r.t.Fatalf("%s %s: %s: %s", method, path, answer.Status, text)
+	}
+	return string(text)
+}
+
+// scrape returns the names of the metrics that a node tells Prometheus.
+func scrape(r *release) map[string]bool {
 	exists := map[string]bool{}
-	for _, name := range regexp.MustCompile(`(?m)^[a-z_]+`).FindAllString(string(text), -1) {
+	for _, name := range regexp.MustCompile(`(?m)^[a-z_]+`).FindAllString(send(r, http.MethodGet, "/metrics", ""), -1) {
 		exists[name] = true
 	}
 	return exists
 }
 
-// metricsExist looks for each metric in a scrape. Those of queues and attempts exist only after a job has run.
+// metricsExist looks for each metric in a scrape. Those of queues and attempts exist only after a job has run, and those of workers
+// while one is registered.
 func metricsExist(t *testing.T, r *release) {
 	for _, command := range []string{"queue create builds", "item enqueue builds task=compile", "item work builds --until-empty -- /bin/true"} {
 		_, err := r.exec("willow-1", strings.Fields(command)...)
 		r.must(err)
 	}
+	send(r, http.MethodPut, "/v1/workers/0b7e6f0a-4c1d-4e8a-9f3b-2d5c7a1e9b40", `{"name": "builder", "slots": 1, "lease_ms": 600000,
+		"tasks": [{"queue": "builds", "task": "compile"}], "declaration": {"tasks": [{"queue": "builds", "name": "compile"}]}}`)
 	// A scrape reads the node's own replica, which may lag.
 	exists := scrape(r)
-	for began := time.Now(); !exists["willow_attempts_total"] && time.Since(began) < patience; exists = scrape(r) {
+	for began := time.Now(); !(exists["willow_attempts_total"] && exists["willow_queue_unserved_jobs"]) && time.Since(began) < patience; exists = scrape(r) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	used := 0
