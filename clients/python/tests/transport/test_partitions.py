@@ -101,7 +101,7 @@ def test_map_and_merge(shop: Client, cluster: testing.Cluster) -> None:
     def inputs(tenants: str) -> list[Page]:
         return [Page(tenant, number) for number, tenant in enumerate(tenants)]
 
-    with pytest.raises(InvalidInputError, match="one map for each tenant"):
+    with pytest.raises(InvalidInputError, match=r"one map for each.*`tenant`"):
         double.map(inputs("ab")).enqueue()
     merges = [double.map(inputs(tenants)).then(total).enqueue(id="doc") for tenants in ("aa", "bbb", "aa")]
     maps = [double.map(inputs(tenants)).enqueue() for tenants in ("cc", "")]

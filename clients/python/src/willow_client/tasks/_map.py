@@ -142,6 +142,9 @@ async def send_chunks(
                 warn_of_cost(jobs[index], result)
             start += len(items)
     except BaseException as error:
+        if isinstance(error, RefusedError) and error.code in ("ACROSS_PARTITIONS", "PARTITION_KEY_MISSING"):
+            cure = "give the tasks the partition key in keys=, and enqueue one map for each of its values"
+            raise InvalidInputError(f"the space is partitioned, so {cure} ({error})") from error
         is_untouched = not reply and isinstance(error, RefusedError)
         if not (is_untouched or reply.get("group", {}).get("sealed")):
             id = request["key_values"]["map"]
