@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+from typing import Any
 
 import httpx
 import pytest
@@ -86,3 +87,25 @@ def test_work_that_ignores_the_grace_period_is_released(
         assert (queue.get_item(id)["state"], queue.get_item(id)["attempts"]) == ("waiting", 0)
     finally:
         go_on.set()
+
+
+def test_a_stop_just_before_a_dequeue_is_not_missed(
+    direct: Client, relay: Relay, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    cancel, has_cancelled = _worker.Run._cancel_dequeues, threading.Event()
+
+    def cancel_and_tell(run: _worker.Run[Any]) -> None:
+        cancel(run)
+        has_cancelled.set()
+
+    def stop_first() -> str:
+        worker.stop()
+        has_cancelled.wait()
+        return "0" * 32
+
+    monkeypatch.setattr(_worker.Run, "_cancel_dequeues", cancel_and_tell)
+    monkeypatch.setattr(_worker, "random_id", stop_first)
+    with Client(relay.url).space(direct._core.space) as client:
+        worker = client.worker("jobs")(lambda _: None)
+        worker.run()
+    assert not relay.bodies("dequeue")

@@ -286,6 +286,10 @@ class Run(SubClient[R]):
         while not self._stopping.is_set():
             key, ended = random_id(), self._drain.ended if self._drain else 0
             self._waiting.add(key)
+            if self._stopping.is_set():
+                # `_end` may have looked for waiting calls just before, so nothing would cancel this one.
+                self._waiting.discard(key)
+                break
             try:
                 items, sent = await self._dequeue_with_retries(key)
             except BaseException as error:
