@@ -38,6 +38,9 @@ PARTS = {
     "Jobs": "get=get_job find=query_jobs logs=get_job_logs",
     "ItemGroups": "create=create_item_group seal=seal_item_group get=get_item_group results=get_item_group_results "
     "find=query_item_groups cancel=cancel_item_group retry=retry_item_group delete=delete_item_group",
+    "Maps": "enqueue=enqueue_map get=get_map",
+    "Apps": "apply=apply_declaration list=list_apps declaration=get_declaration reset=reset_app delete=delete_app",
+    "RegisteredWorkers": "register=register_worker unregister=unregister_worker list=list_workers",
     "History": "find=query_history count=count_history",
     "Schedules": "set=set_schedule delete=delete_schedule run=run_schedule pause=pause_schedule resume=resume_schedule "
     "find=query_schedules",
@@ -51,7 +54,7 @@ PARTS = {
     "Partitions": "get=get_partitions set=set_partitions isolate=isolate_value rejoin=rejoin_value top=get_top_values",
 }
 # What an object of such a class is about. Its calls do not ask for this again.
-SCOPES = {"Overrides": 1, "Queue": 1, "Channels": 1, "DeadLetters": 1, "FinishedItems": 1, "Jobs": 1, "History": 1, "Schedules": 1}
+SCOPES = {"Overrides": 1, "Queue": 1, "Channels": 1, "DeadLetters": 1, "FinishedItems": 1, "Jobs": 1, "Maps": 1, "History": 1, "Schedules": 1}
 
 # What the Python client can create or change with one call.
 ENSURED = {"Queues": "queue", "Rules": "rule"}

@@ -25,7 +25,7 @@ OMITTED = {"ErrorCode", "Facts", "ItemError", "WeightedFair"}
 # Types for which an empty value is the same as nothing.
 VALUES = {"ID", "KV", "LeaseToken", "Limit", "Millis", "SessionID"}
 # Numbers for which 0 is not the same as nothing. Others are left out of a request if they are 0, unless it allows 0.
-POINTERS = {"calls_per_second", "calls_at_once", "factor", "max_items: Limit", "updatable"}
+POINTERS = {"apply", "calls_per_second", "calls_at_once", "factor", "max_items: Limit", "updatable"}
 # Numbers for which 0 is the same as nothing.
 PLAIN = {"EnqueueRequest.delay_ms", "HeldLockRequest.token", "NewItem.delay_ms", "Overview.missing_queues", "wait_ms"}
 # JSON whose types only the caller knows.
@@ -47,6 +47,8 @@ RAW = {
 }
 # Lists that are pointers, because programs compare their structs with ==.
 COMPARABLE = {"PatchQueueRequest.metric_keys", "UpdateQueueRequest.metric_keys"}
+# Fields whose usual name would be that of another field.
+FIELD_NAMES = {"DeclaredLimit.per": "PerKeys"}
 # Fields that the client treats in a special way.
 FIELDS = {
     "request_id": "A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.",
@@ -149,7 +151,8 @@ class Writer:
         for field in sorted(fields, key=lambda field: self.places.get(f"{name}.{field}", len(self.places))):
             kind, omitted = self.field_type(name, field, fields[field], field in required)
             text = FIELDS.get(f"{name}.{field}") or FIELDS.get(field) or plain(described(fields[field]))
-            lines += f'{wrapped(text, chr(9) + "// ")}\n\t{camel(field)} {kind} `json:"{field}{omitted}"`\n'
+            member = FIELD_NAMES.get(f"{name}.{field}") or camel(field)
+            lines += f'{wrapped(text, chr(9) + "// ")}\n\t{member} {kind} `json:"{field}{omitted}"`\n'
         return f"{about_type(name, schema)}type {name} struct {{\n{lines}}}\n"
 
     def parts(self, schema: Schema) -> list[Schema]:
