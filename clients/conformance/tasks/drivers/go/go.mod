@@ -1,0 +1,7 @@
+module github.com/willow-project/willow/clients/conformance/tasks/drivers/go
+
+go 1.26
+
+require github.com/willow-project/willow/clients/go v0.0.0
+
+replace github.com/willow-project/willow/clients/go => ../../../../go

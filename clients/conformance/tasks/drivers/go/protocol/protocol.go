@@ -1,0 +1,107 @@
+// Package protocol has what the drivers for the current and the released client share.
+package protocol
+
+import (
+	"bufio"
+	"encoding/json"
+	"fmt"
+	"os"
+	"time"
+
+	"github.com/willow-project/willow/clients/go/tasks"
+)
+
+// App is what the driver must declare. harness/spec.py describes the fields.
+type App struct {
+	Name, Version string
+	Tasks         []Task
+}
+
+type Task struct {
+	Name, Kind, Queue, Schedule string
+	Knows, Aliases              []string
+	Remote                      bool
+	Retries                     *int
+	NIsText                     bool     `json:"n_is_text"`
+	IgnoreFields                []string `json:"ignore_fields"`
+	Backoff                     Millis   `json:"backoff_ms"`
+	Timeout                     Millis   `json:"timeout_ms"`
+	Lease                       Millis   `json:"lease_ms"`
+	OnFailure                   string   `json:"on_failure"`
+	IfOverlapping               string   `json:"if_overlapping"`
+	Limits                      []struct {
+		Limit     int
+		Window    Millis `json:"per_ms"`
+		Per, Name string
+	}
+}
+
+type Millis int
+
+func (m Millis) duration() time.Duration { return time.Duration(m) * time.Millisecond }
+
+type Command struct {
+	Do, Task, ID, Merge, Separator string
+	Input, Inputs                  json.RawMessage
+	DryRun                         bool `json:"dry_run"`
+}
+
+// Decode panics if the runner has sent something else than a T.
+func Decode[T any](data []byte) (value T) {
+	if err := json.Unmarshal(data, &value); err != nil {
+		panic(err)
+	}
+	return value
+}
+
+func ReadApp() App { return Decode[App]([]byte(os.Getenv("CONFORMANCE_APP"))) }
+
+// Options returns the options that the released client has, too.
+func Options[In any](task Task) *tasks.Options[In] {
+	options := &tasks.Options[In]{
+		Queue: task.Queue, Retries: task.Retries,
+		Backoff: task.Backoff.duration(), Timeout: task.Timeout.duration(), Lease: task.Lease.duration(),
+	}
+	for _, given := range task.Limits {
+		limit := tasks.Limit[In]{Concurrency: given.Limit, Name: given.Name}
+		if given.Window > 0 {
+			limit.Concurrency, limit.Rate, limit.Window = 0, given.Limit, given.Window.duration()
+		}
+		if given.Per != "" {
+			limit.Per = []string{given.Per}
+		}
+		options.Limits = append(options.Limits, limit)
+	}
+	if task.Schedule != "" {
+		options.Schedule = &tasks.Schedule[In]{Cron: task.Schedule}
+	}
+	return options
+}
+
+// Send writes one message to the runner.
+func Send(kind string, value any) {
+	text, err := json.Marshal(map[string]any{kind: value})
+	if err != nil {
+		panic(err)
+	}
+	fmt.Printf("@driver %s\n", text)
+}
+
+// Main answers commands until the runner has gone. Without the argument "produce", it is a worker, too.
+func Main(app *tasks.App, execute func(Command) (any, error)) {
+	serve := func() {
+		for lines := bufio.NewScanner(os.Stdin); lines.Scan(); {
+			if reply, err := execute(Decode[Command](lines.Bytes())); err != nil {
+				Send("error", err.Error())
+			} else {
+				Send("reply", reply)
+			}
+		}
+		os.Exit(1)
+	}
+	if len(os.Args) == 2 && os.Args[1] == "produce" {
+		serve()
+	}
+	go serve()
+	app.Main()
+}
