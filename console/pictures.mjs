@@ -1,11 +1,11 @@
 // Takes pictures of the console, with real servers.
 //
 //   npm run pictures -- FOLDER [PATTERN]   all screens, light and dark, in three widths; or those whose file names match
-//   npm run pictures -- --docs             the pictures of the documents
+//   npm run pictures -- --docs [PATTERN]   the pictures of the documents; or those whose names match
 import { join } from 'node:path'
 import { fillIn, launch, openPage } from './tests/browser.mjs'
 import { fillIncident } from './tests/incident.mjs'
-import { addCircle, fillCompany, fillPipeline } from './tests/scenes.mjs'
+import { addCircle, fillCompany, fillFleet, fillPipeline } from './tests/scenes.mjs'
 import { call, start, startEmpty, until } from './tests/servers.mjs'
 
 const [folder, pattern = ''] = process.argv.slice(2)
@@ -18,13 +18,14 @@ const first = async (url, path, query = {}) => (await call(url, `/v1${path}/quer
 const blocked = async (url) => `#/queues/builds/item/${(await first(url, '/queues/builds/items', { where: { os: { eq: 'windows' }, branch: { eq: 'fix-typo' } } })).id}`
 const retried = async (url) => `#/queues/checks/item/${(await until('a check is tried again', () => first(url, '/queues/checks/history', { where: { _willow_attempt: { eq: 2 } } }))).item}`
 const form = (button, fields) => (page) => fillIn(page, page.getByRole('button', { name: button }).first(), fields)
-/** The ids of the items of the pipeline. */
+/** The ids of the items of the pipeline, or of the fleet. */
 let ids
 
 /** For each server: the name of a picture, its address, and what to do there. */
 const SCREENS = {
   empty: [
     ['empty', ''],
+    ['no-workers', '#/workers'],
     ['access', '#/access'],
     ['first-identity', '#/access', form('Enable access control')],
     ['new-queue', '', async (page) => (await form('New queue', { Name: 'builds' })(page)).getByText('More settings').click()],
@@ -61,6 +62,18 @@ const SCREENS = {
     ['paused-schedule', '#/queues/summaries/schedules'],
     ['change-schedule', '#/queues/summaries/schedules', form('Change')],
   ],
+  fleet: [
+    ['workers', '#/workers'],
+    ['unserved', ''],
+    ['reset-app', '#/workers', form('Reset operator changes')],
+    ['declared-rules', '#/limits'],
+    ['declared-rule', '#/limits/tasks.summarize.concurrency.per-tenant'],
+    ['declared-schedules', '#/queues/tasks/schedules'],
+    ['versioned-attempts', () => `#/queues/tasks/item/${ids.failed}`],
+    ['failure-handler', () => `#/queues/tasks/item/${ids.handler}`],
+    ['unserved-job', async (url) => `#/queues/tasks/item/${(await first(url, '/queues/tasks/items', { where: { task: { eq: 'thumbnail' } } })).id}`],
+    ['map', '#/item-groups/map=7 task=summarize'],
+  ],
   incident: [
     ['incident', ''],
     ['failures', '#/failures'],
@@ -95,7 +108,7 @@ const SCREENS = {
 }
 /** The screens in the documents, with their sizes. */
 const IN_DOCS = {
-  'traceback': [1280, 900], 'metrics': [1280, 1110],
+  'traceback': [1280, 900], 'metrics': [1280, 1110], 'workers': [1280, 850],
   'item-group': [1280, 700], 'overview': [1280, 915], 'timeline': [1280, 590], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 615],
 }
 
@@ -104,13 +117,14 @@ const SERVERS = {
   company: [startEmpty, fillCompany],
   circle: [startEmpty, addCircle],
   pipeline: [startEmpty, async (url) => (ids = await fillPipeline(url))],
+  fleet: [startEmpty, async (url) => (ids = await fillFleet(url))],
   // The charts need real time: this takes five minutes.
   incident: [startEmpty, (url) => fillIncident(url, { rounds: 110, successes: 45, round_ms: 2500 })],
   dev: [() => start('dev', '--listen', '127.0.0.1:0'), (url) => until('work has ended', async () => (await call(url, '/v1/queues/checks/history/query', { limit: ENDED })).items.length === ENDED)],
 }
 
 function picturesOf(name) {
-  if (folder === '--docs') return name in IN_DOCS ? [{ path: `../docs/images/console-${name}.png`, colorScheme: 'light', size: IN_DOCS[name] }] : []
+  if (folder === '--docs') return name in IN_DOCS && new RegExp(pattern).test(name) ? [{ path: `../docs/images/console-${name}.png`, colorScheme: 'light', size: IN_DOCS[name] }] : []
   const all = ['light', 'dark'].flatMap((colorScheme) => WIDTHS.map((width) => ({ file: `${name}-${width}-${colorScheme}.png`, colorScheme, size: [width, 900] })))
   return all.filter(({ file }) => new RegExp(pattern).test(file)).map((picture) => ({ ...picture, path: join(folder, picture.file) }))
 }

@@ -32,10 +32,12 @@
   import Queues from './screens/Queues.svelte'
   import Rule from './screens/Rule.svelte'
   import WhatIf from './screens/WhatIf.svelte'
+  import Workers from './screens/Workers.svelte'
 
   const SCREENS: Record<string, [name: string, screen: Component, ofOne?: Component]> = {
     '': ['Overview', Overview],
     queues: ['Queues', Queues],
+    workers: ['Workers', Workers],
     'item-groups': ['Groups', ItemGroups, ItemGroup],
     failures: ['Failures', Failures],
     limits: ['Limits', Limits, Rule],
@@ -112,13 +114,13 @@
 
 <style>
   header {
-    display: flex; flex-wrap: wrap; align-items: center; gap: .4rem 1.25rem; padding: .6rem clamp(1rem, 4vw, 2.5rem);
+    display: flex; flex-wrap: wrap; align-items: center; gap: .4rem 1rem; padding: .6rem clamp(1rem, 4vw, 1.5rem);
     background: var(--card); border-bottom: 1px solid var(--line);
   }
   .name { display: flex; align-items: center; gap: .45rem; font-weight: 700; font-size: 1.1rem; color: inherit; text-decoration: none; }
   .name svg { width: 1.35rem; fill: var(--accent); }
-  nav { display: flex; gap: .15rem; }
-  nav a { color: var(--quiet); text-decoration: none; padding: .3rem .5rem; border-radius: 8px; font-weight: 550; white-space: nowrap; }
+  nav { display: flex; }
+  nav a { color: var(--quiet); text-decoration: none; padding: .3rem .42rem; border-radius: 8px; font-weight: 550; white-space: nowrap; }
   nav a:hover { color: var(--text); }
   nav a[aria-current] { color: var(--accent); background: var(--accent-back); }
   .end { margin-left: auto; display: flex; align-items: center; gap: .5rem; }

@@ -27,7 +27,7 @@ const SCREENS = {
   '#/queues/builds/channels': 'A channel is',
   '#/queues/builds/given-up': 'There are no dead letters.',
   '#/queues/builds/schedules': 'There are no schedules yet',
-  '#/queues': 'Free workers',
+  '#/queues': 'Free slots',
   '#/access': 'This server is open',
   '#/queues/checks/history': 'runner-',
   '#/queues/builds/items?q=os = linux': 'strings need quotes',

@@ -1,4 +1,5 @@
 // Data for tests and pictures: a company in which work waits for every kind of cause.
+import { randomUUID } from 'node:crypto'
 import { call, until } from './servers.mjs'
 
 const ANY = { any: true }
@@ -116,4 +117,51 @@ export async function fillPipeline(url, total = 10_000, done = 7210) {
   for (const kind of ['digest', 'cleanup']) await post('/queues/summaries/schedules', { cron: ['0 2 1 * *'], item: { key_values: { kind } } }, 'PUT')
   await post('/queues/summaries/schedules/pause', { key_values: { kind: 'cleanup' } })
   return { summary, finished, snoozed, limited, paused }
+}
+
+/** Registers a worker with all tasks of a declaration, for ten minutes: the longest lease. */
+export function register(url, name, slots, declaration, running = {}) {
+  const tasks = declaration.tasks.map(({ name, queue = 'tasks' }) => ({ queue, task: name, running: running[name] }))
+  return call(url, `/v1/workers/${randomUUID()}`, { name, slots, tasks, declaration, lease_ms: 600_000 }, 'PUT')
+}
+
+/** Two apps that disagree about a shared limit. One is in a rollout, has changes by an operator, and jobs of a removed task. */
+export async function fillFleet(url) {
+  const post = (path, ...rest) => call(url, `/v1${path}`, ...rest)
+  const documents = (version, limit) => ({
+    app: 'documents',
+    version,
+    tasks: [
+      { name: 'summarize', max_attempts: 1, on_failure: { task: 'notify' }, limits: [{ limit, per: ['tenant'] }, { limit: 8, name: 'openai' }] },
+      ...['clean_up', 'digest', 'merge', 'notify', 'split'].map((name) => ({ name })),
+    ],
+    schedules: [
+      { queue: 'tasks', item: { key_values: { task: 'clean_up' } }, cron: ['0 3 1 * *'], if_overlapping: 'skip' },
+      { queue: 'tasks', item: { key_values: { task: 'digest' } }, cron: ['0 8 1 * *'], time_zone: 'Europe/Berlin' },
+    ],
+  })
+  await register(url, 'documents-5d9c-x7k2p', 16, documents('1.4.2', 6))
+  await register(url, 'documents-7f4b-9wq1m', 16, documents('1.5.0', 3), { summarize: 4, notify: 1 })
+  await register(url, 'documents-7f4b-c3ht8', 16, documents('1.5.0', 3))
+  await register(url, 'chat-0', 4, { app: 'chat', version: 'c81e728d', tasks: [{ name: 'reply', queue: 'chats', limits: [{ limit: 20, name: 'openai' }] }] })
+  await post('/limiter/rules/tasks.summarize.concurrency.per-tenant', { mode: 'enforce', limit: 5 }, 'PUT')
+  await post('/queues/tasks/schedules', { item: { key_values: { task: 'clean_up' } }, cron: ['30 4 1 * *'], if_overlapping: 'skip' }, 'PUT')
+
+  const key_values = { task: 'summarize', tenant: 'acme' }
+  const take = async (task, max_items) => {
+    const request = { consumer: 'documents-7f4b-9wq1m', version: '1.5.0', query: { where: { task: { eq: task } } }, max_items, lease_ms: HOUR, wait_ms: 600_000 }
+    return (await post('/queues/tasks/dequeue', request)).items
+  }
+  await post('/queues/tasks/items', { key_values, data: { page: 41 }, declared: {} })
+  const [{ item: failed, lease_token }] = await take('summarize', 1)
+  await post('/queues/tasks/settle', { items: [{ item: failed, lease_token, action: 'nack', reason: 'TimeoutError: the model did not answer', traceback: TRACEBACK }] })
+  const [{ item: handler }] = await take('notify', 1)
+  const items = times(4, (page) => ({ key_values, data: { page }, declared: {} }))
+  const merge = { queue: 'tasks', item: { key_values: { task: 'merge', tenant: 'acme' } } }
+  const { group } = await post('/queues/tasks/maps', { key_values: { task: 'summarize', map: 7 }, items, total: 4, merge })
+  await take('summarize', 4)
+  // A free slot, until the server stops.
+  take('split', 1).catch(() => {})
+  await post('/queues/tasks/items/batch', { items: times(12, () => ({ key_values: { task: 'thumbnail', tenant: 'globex' }, declared: {} })) })
+  return { failed, handler, merge: group.merge.item }
 }

@@ -60,7 +60,7 @@ export const sealGroup = (group: ItemGroup, after: After) =>
 export const cancelGroup = (group: ItemGroup, after: After) =>
   act(group, after, {
     verb: 'Cancel',
-    text: `Cancels ${many(group.pending, 'unfinished member')}, and any that are added later. Workers of items in flight are told to stop.`,
+    text: `Cancels ${many(group.pending, 'unfinished member')}, and any that are added later.${group.merge ? ' Its merge is cancelled, too.' : ''} Workers of items in flight are told to stop.`,
     done: 'The group is being cancelled.',
     isDangerous: true,
   })
@@ -68,7 +68,7 @@ export const cancelGroup = (group: ItemGroup, after: After) =>
 export const retryGroup = (group: ItemGroup, after: After) =>
   act(group, after, {
     verb: 'Retry',
-    text: `Runs ${many(group.failed + group.cancelled, 'failed or cancelled member')} again, and requeues the items that were dead-lettered because of the group.`,
+    text: `Runs ${many(group.failed + group.cancelled, 'failed or cancelled member')} again, and requeues ${group.merge ? 'its merge and ' : ''}the items that were dead-lettered because of the group.`,
     done: 'The group is being retried.',
   })
 

@@ -2,7 +2,7 @@
 import { ask, askAfter, type After, type Field, type Question } from '../lib/ask.svelte'
 import { change, read, type Bucket, type ChainLink, type KeyValues, type Override, type Page, type Rule } from '../lib/api'
 import { limitOf, wholeNumber } from '../lib/inputs'
-import { inWords, isAny, pairsText, pairWords, pattern, WAITING } from '../lib/pairs'
+import { inWords, isAny, pairsText, pairWords, pattern, QUEUE, WAITING } from '../lib/pairs'
 import { command } from '../lib/shell'
 import { amount, count, inWindow, periodStart, plain } from '../lib/text'
 import { stepOf } from '../lib/what-if'
@@ -15,6 +15,9 @@ export function allowed(limit: Limit, rule: Counted): string {
   if (limit === 'unlimited') return rule.unit ? `any number of ${rule.unit}` : 'any number'
   return Number(limit) ? `${amount(Number(limit), rule.unit)} ${inWindow(rule) || (WAITING in rule.key_values ? 'waiting' : 'at once')}` : rule.unit ? `no ${rule.unit}` : 'nothing'
 }
+
+/** The keys whose values a rule counts separately. A shared rule matches any queue, but has one count for all. */
+export const countedBy = ({ key_values, shared }: Rule): KeyValues => Object.fromEntries(Object.entries(key_values).filter(([key]) => !shared || key !== QUEUE))
 
 export const LIMIT: Field = { label: 'Limit', help: 'A number, or “unlimited”' }
 export const ANCHOR: Field = { label: 'Anchor date', kind: 'date', help: 'Optional: a day on which it resets', isOptional: true }
@@ -33,7 +36,7 @@ function changing(rule: Rule, override: Override | undefined, value: Limit, afte
   const { name, key_values, limit: before, revision } = override ?? rule
   return {
     title: `Change the limit of ${override ? `the override ${name}` : name}`,
-    text: 'This takes effect immediately. Work that already exceeds a lower limit is not stopped.',
+    text: `This takes effect immediately. Work that already exceeds a lower limit is not stopped.${rule.declared && !override ? ` Your value replaces that of ${rule.declared.app}, also after deployments, until you reset it.` : ''}`,
     verb: 'Change',
     fields: [{ ...LIMIT, value: String(value) }],
     effect: (limit) => instead(rule, key_values, limit, before),
@@ -54,7 +57,7 @@ export const changeLimit = (rule: Rule, after: After, override?: Override, limit
 export function deleteRule(rule: Rule, after: After) {
   ask({
     title: `Delete the rule ${rule.name}`,
-    text: 'Work that it held back can start immediately. Its overrides are deleted, too. Isolated queues keep their copies.',
+    text: `Work that it held back can start immediately. Its overrides are deleted, too. Isolated queues keep their copies.${rule.declared?.limit === undefined ? '' : ` It returns when a worker of ${rule.declared.app} starts.`}`,
     verb: 'Delete',
     isDangerous: true,
     command: () => command('rule delete', [rule.name]),

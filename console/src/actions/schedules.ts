@@ -60,8 +60,9 @@ function fieldsOf(old: Schedule | undefined): Field[] {
 }
 
 /** The options that the form has no fields for. The command replaces the whole schedule, so it must repeat them. */
-const keptOptions = ({ item, if_missed }: Schedule): Options => ({
+const keptOptions = ({ item, if_missed, if_overlapping }: Schedule): Options => ({
   'if-missed': if_missed === 'add_one' ? undefined : if_missed.replace('_', '-'),
+  'if-overlapping': if_overlapping === 'skip' ? if_overlapping : undefined,
   'max-attempts': item.max_attempts?.toString(),
   'backoff': timeText(item.backoff?.initial_ms),
   'max-backoff': timeText(item.backoff?.max_ms),
@@ -85,11 +86,11 @@ function setting(queue: string, old: Schedule | undefined, others: Schedule[], a
     if (!isZone(time_zone)) throw new Error(`${time_zone} is not a time zone. Use a name such as Europe/Berlin or UTC.`)
     const payload = old?.item.data_base64 ? {} : { data: ifGiven(data, dataOf), data_base64: undefined, content_type: undefined }
     const item = { ...old?.item, key_values: keyValues(pairs), ...payload, costs: ifGiven(costs, costsOf), max_runtime_ms: ifGiven(runtime, msOf) }
-    return { item, cron: cronsOf(when, time, own), time_zone, if_missed: old?.if_missed }
+    return { item, cron: cronsOf(when, time, own), time_zone, if_missed: old?.if_missed, if_overlapping: old?.if_overlapping }
   }
   return {
     title: old ? `Change the schedule of ${pairsText(old.key_values)}` : `New schedule for ${queue}`,
-    text: old ? 'Its other options stay as they are.' : 'It enqueues a recurring item. It replaces a schedule with the same key values.',
+    text: old ? `Its other options stay as they are.${old.declared ? ` Your change replaces what ${old.declared.app} declares, also after deployments, until you reset it.` : ''}` : 'It enqueues a recurring item. It replaces a schedule with the same key values.',
     verb: 'Set the schedule',
     fields: fieldsOf(old),
     effect: (pairs, ...inputs) => {
@@ -154,10 +155,10 @@ export function runSchedule(queue: string, { key_values }: Schedule, after: Afte
   })
 }
 
-export function deleteSchedule(queue: string, { key_values }: Schedule, after: After) {
+export function deleteSchedule(queue: string, { key_values, declared }: Schedule, after: After) {
   ask({
     title: `Delete the schedule of ${pairsText(key_values)}`,
-    text: 'No more items are enqueued. An item that is already waiting remains.',
+    text: `No more items are enqueued. An item that is already waiting remains.${declared ? ` The schedule returns when a worker of ${declared.app} starts. To stop it for longer, pause it.` : ''}`,
     verb: 'Delete',
     isDangerous: true,
     command: () => command('schedule delete', [queue, ...pairWords(key_values)]),

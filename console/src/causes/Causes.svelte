@@ -1,6 +1,6 @@
 <!-- What is in the way: what waits, the causes with the largest first, who has them, and what helps. -->
 <script lang="ts">
-  import type { Cause } from '../lib/api'
+  import type { Cause, RegisteredWorker } from '../lib/api'
   import type { After } from '../lib/ask.svelte'
   import { leastHeight, restOf, sourcesOf } from '../lib/flows'
   import { pairsText } from '../lib/pairs'
@@ -11,7 +11,7 @@
   import What from './What.svelte'
   import Who from './Who.svelte'
 
-  let { causes, after }: { causes: Cause[]; after: After } = $props()
+  let { causes, workers = [], after }: { causes: Cause[]; workers?: RegisteredWorker[]; after: After } = $props()
   const sources = $derived(sourcesOf(causes))
   /** A row stays the same when the order changes, and keeps the focus. */
   const rows = $derived.by(() => {
@@ -41,7 +41,7 @@
         {@const rest = restOf(cause)}
         <li bind:offsetHeight={heights[id]} onpointerenter={() => (pointed = id)} onpointerleave={() => (pointed = undefined)}>
           <b class="number">{count(cause.waiting)}<span class="unseen"> wait:</span></b>
-          <div class="what"><What {cause} /></div>
+          <div class="what"><What {cause} {workers} /></div>
           <div class="from">
             <span class="bar" style:width="{(cause.waiting / causes[0]!.waiting) * 100}%" style:background={colourOf(cause)}></span>
             {#each cause.queues as { queue, waiting } (queue)}<span>{count(waiting)} in <a href={route.to(['queues', queue, 'items'])}>{queue}</a></span>{/each}

@@ -1,18 +1,20 @@
 <!-- A cause in two lines: what it is, and how it stands. -->
 <script lang="ts">
-  import type { Cause, Query } from '../lib/api'
+  import type { Cause, Query, RegisteredWorker } from '../lib/api'
   import { otherPairs } from '../lib/common'
   import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
   import { amount, count, duration, inWindow, many, taintText, visible } from '../lib/text'
   import Pairs from '../parts/Pairs.svelte'
   import Which from '../parts/Which.svelte'
+  import { capacityOf } from '../workers/workers'
 
-  let { cause }: { cause: Cause } = $props()
+  let { cause, workers }: { cause: Cause; workers: RegisteredWorker[] } = $props()
   const PAIRS = 4
   const { kind, limit, lock, query, taints = [], in_flight = 0, consumers_waiting = 0 } = $derived(cause)
   const queue = $derived(cause.queues[0]?.queue ?? '')
   const ofQueue = $derived(route.to(['queues', queue, 'items']))
+  const capacity = $derived(capacityOf(workers, queue))
   /** The queue is named beside it. */
   const pairs = $derived(otherPairs(limit?.key_values ?? {}, queue ? { [QUEUE]: queue } : {}))
 </script>
@@ -40,7 +42,11 @@
   <p>Items with the same key values run in FIFO order</p>
 {:else if kind === 'no_worker'}
   <div><a href={ofQueue}>{consumers_waiting ? 'No worker asks for these' : in_flight ? 'All workers are busy' : 'No worker'}</a></div>
-  <p>{consumers_waiting ? `${many(consumers_waiting, 'free worker asks', 'free workers ask')} for other work of ${queue}` : in_flight ? `None is free for ${queue}` : `No worker is polling ${queue}`}</p>
+  {#if capacity.workers}
+    <p>{many(capacity.workers, 'worker')} of {queue}, with {count(capacity.busy)} of {many(capacity.slots, 'slot')} busy</p>
+  {:else}
+    <p>{consumers_waiting ? `${many(consumers_waiting, 'free slot waits', 'free slots wait')} for other work of ${queue}` : in_flight ? `None is free for ${queue}` : `No worker is polling ${queue}`}</p>
+  {/if}
 {:else}
   <div><b>A {kind}</b></div>
 {/if}

@@ -5,7 +5,7 @@
   import type { Item, Job } from '../lib/api'
   import { outputText } from '../lib/results'
   import { route } from '../lib/route.svelte'
-  import { bytes, costsText, count, duration } from '../lib/text'
+  import { bytes, costsText, count, duration, visible } from '../lib/text'
   import Linked from '../parts/Linked.svelte'
   import Payload from './Payload.svelte'
 
@@ -32,6 +32,14 @@
   <h2>Details</h2>
   <dl>
     <dt>Id</dt><dd><code>{of.id}</code></dd>
+    {#if of.failure}
+      {@const { item: failed, queue, task, reason, death } = of.failure}
+      <dt>Handles the failure of</dt>
+      <dd>
+        <a href={route.to(['queues', queue, 'item', failed])}>{task ? `${visible(task)} ` : ''}<code>{failed.slice(0, 8)}</code> in {visible(queue)}</a>:
+        <Linked text={reason ?? death.replaceAll('_', ' ')} />
+      </dd>
+    {/if}
     {#if finished}
       {@const ago = finished.ended_ago_ms ?? 0}
       <dt>Ended</dt><dd>{duration(ago)} ago, {duration(of.age_ms - ago)} after it was enqueued</dd>
@@ -52,11 +60,15 @@
         {#each of.after_groups ?? [] as pairs, index (index)}<div>the item group <GroupLink {pairs} /></div>{/each}
       </dd>
     {/if}
+    {#if item?.on_failure}
+      {@const { task, queue: target } = item.on_failure}
+      <dt>Failure handler</dt><dd>{task ? `${visible(task)} in` : 'An item in'} {visible(target ?? queue)}</dd>
+    {/if}
     {#if item?.max_runtime_ms}<dt>Maximum runtime</dt><dd>{duration(item.max_runtime_ms)} per attempt</dd>{/if}
     {#if item?.lease_expires_in_ms !== undefined}<dt>Lease expires in</dt><dd>{duration(item.lease_expires_in_ms)}</dd>{/if}
     {#if item?.due_in_ms !== undefined}<dt>Due in</dt><dd>{duration(item.due_in_ms)}</dd>{/if}
     {#if item?.last_progress}<dt>Last progress</dt><dd><Linked text={item.last_progress} /></dd>{/if}
-    {#if of.reason && !isReasonShown}<dt>Last failure</dt><dd><Linked text={of.reason} /></dd>{/if}
+    {#if of.reason && !isReasonShown}<dt>{of.reason.startsWith('no compatible worker') ? 'Declined' : 'Last failure'}</dt><dd><Linked text={of.reason} /></dd>{/if}
     {#if item?.traceparent}<dt>Trace</dt><dd><code>{item.traceparent.split('-')[1]}</code></dd>{/if}
   </dl>
 </section>

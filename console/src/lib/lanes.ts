@@ -1,5 +1,5 @@
 /** Who worked when: the work of a queue in lanes, for its timeline. */
-import type { Bucket, Item, KeyValues, Rule } from './api'
+import type { Bucket, Item, KeyValues, RegisteredWorker, Rule } from './api'
 import type { Ended } from './feed'
 import { QUEUE } from './pairs'
 import { plain } from './text'
@@ -27,7 +27,7 @@ export interface Group {
   /** How much is allowed at once. Nothing, if this is not known. */
   limit?: number
   rule?: string
-  /** The part of the limit, or of the worker's time, that was used: 0 to 1. */
+  /** The part of the limit, or of the worker's slots, that was used: 0 to 1. */
   used?: number
   /** The median of the waits, in ms. */
   waited_ms: number
@@ -83,7 +83,7 @@ function placesOf(value: string, key: string, rule: Rule | undefined, buckets: B
 }
 
 /** Puts the work between these times into lanes. The groups with the most work come first in `most`, then all by name. */
-export function groupsOf(bars: Bar[], by: string, rule: Rule | undefined, buckets: Bucket[], [begin, end]: [number, number], most: number) {
+export function groupsOf(bars: Bar[], by: string, rule: Rule | undefined, buckets: Bucket[], [begin, end]: [number, number], most: number, workers: RegisteredWorker[]) {
   const byName = new Map<string, Bar[]>()
   for (const bar of bars) {
     const value = by === WORKER ? bar.consumer : bar.key_values[by]
@@ -102,7 +102,9 @@ export function groupsOf(bars: Bar[], by: string, rule: Rule | undefined, bucket
     // Each bar stays in its lane while others leave the picture.
     const { lanes, hidden } = packed(ofAllTimes, limit ?? 1, isShown)
     const bars = ofAllTimes.filter(isShown)
-    const places = by === WORKER ? 1 : limit
+    // A worker that is not registered has at least as many slots as it has used at once.
+    const slots = workers.reduce((sum, worker) => sum + (worker.name === name ? worker.slots : 0), 0) || lanes.length
+    const places = by === WORKER ? slots : limit
     const waits = bars.map(({ waited_ms }) => waited_ms).sort((one, other) => one - other)
     return {
       name, lanes, hidden, bars, waited_ms: waits[waits.length >> 1] ?? 0,

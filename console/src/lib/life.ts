@@ -26,6 +26,8 @@ export interface Attempt extends Step {
   traceback?: string | undefined
   logs?: string | undefined
   logs_error?: string | undefined
+  /** The version of the worker's app. */
+  version?: string | undefined
   /** Whether a worker had the item. */
   isWork: boolean
 }
@@ -45,10 +47,10 @@ export function attemptsOf(entries: HistoryEntry[], item: Item | undefined, now:
   })
   ended.sort((one, other) => one.to - other.to)
   if (item?.state !== 'in_flight') return ended
-  const { id, attempts: attempt, consumer, progress, waited_ms = 0, worked_ms = 0 } = item
+  const { id, attempts: attempt, consumer, version, progress, waited_ms = 0, worked_ms = 0 } = item
   // It has ended between the two reads.
   if ((ended.at(-1)?.to ?? 0) > now - worked_ms + SAME) return ended
-  return [...ended, { kind: 'running', attempt, consumer, progress, waited_ms, from: steady(`${id}/${attempt}`, now - worked_ms), to: now, isWork: true }]
+  return [...ended, { kind: 'running', attempt, consumer, version, progress, waited_ms, from: steady(`${id}/${attempt}`, now - worked_ms), to: now, isWork: true }]
 }
 
 /** The attempts of the history, after those that only the item itself still knows. */
@@ -77,7 +79,7 @@ export function withLogs(attempts: Attempt[], logs: JobLogs['attempts'], of: Ite
   function complete(attempt: Attempt): Attempt {
     const log = take(left, (one) => one.attempt === attempt.attempt && one.result === attempt.kind)
     const failed = ['failed', 'dead'].includes(attempt.kind) ? take(kept, (one) => one.attempt === attempt.attempt) : undefined
-    return { ...attempt, traceback: log?.traceback ?? failed?.traceback, logs: log?.logs, logs_error: log?.logs_error }
+    return { ...attempt, traceback: log?.traceback ?? failed?.traceback, logs: log?.logs, logs_error: log?.logs_error, version: log?.version ?? attempt.version }
   }
   return attempts.toReversed().map(complete).reverse()
 }

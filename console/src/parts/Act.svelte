@@ -5,12 +5,12 @@
   import { permissions } from '../lib/permissions.svelte'
 
   interface Props extends HTMLButtonAttributes {
-    /** The permission that the action needs. */
-    needs: string
+    /** The permission that the action needs, or all of several. */
+    needs: string | string[]
     queue?: string
     children: Snippet
   }
   let { needs, queue, children, ...others }: Props = $props()
 </script>
 
-{#if permissions.has(needs, queue)}<button {...others}>{@render children()}</button>{/if}
+{#if [needs].flat().every((permission) => permissions.has(permission, queue))}<button {...others}>{@render children()}</button>{/if}

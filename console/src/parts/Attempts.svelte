@@ -4,7 +4,7 @@
   import { clock } from '../lib/clock.svelte'
   import type { Attempt } from '../lib/life'
   import { outputText, RESULTS } from '../lib/results'
-  import { costsText, duration } from '../lib/text'
+  import { costsText, duration, visible } from '../lib/text'
   import Linked from './Linked.svelte'
   import Time from './Time.svelte'
 
@@ -16,11 +16,11 @@
 
 <div class="spread"><h2>Attempts</h2><span class="quiet">Times in {clock.offset(attempts[0]!.to)}</span></div>
 <ol>
-  {#each attempts as { attempt, kind, consumer, from, to, waited_ms, reason, output, progress, used, isWork }, index (index)}
+  {#each attempts as { attempt, kind, consumer, version, from, to, waited_ms, reason, output, progress, used, isWork }, index (index)}
     <li>
       <b class="quiet">{isWork ? `${attempt}.` : ''}</b>
       <Time at={from} isBare />
-      <span class="worker">{isWork ? (consumer ?? 'an unnamed worker') : 'no worker had it'}</span>
+      <span class="worker">{isWork ? (consumer ?? 'an unnamed worker') : 'no worker had it'}{#if version}<small class="quiet">version {visible(version)}</small>{/if}</span>
       <span class="quiet">{#if waited_ms !== undefined}waited {duration(waited_ms)} once ready{isWork ? ', ' : ''}{/if}{#if isWork}{kind === 'running' ? 'runs for' : 'ran'} {duration(to - from)}{/if}</span>
       <div class="end">
         <span class="pill {kind}">{kind === 'running' ? 'in flight' : RESULTS[kind as keyof typeof RESULTS]}</span>
@@ -46,6 +46,7 @@
   li { display: grid; grid-column: 1 / -1; grid-template-columns: subgrid; padding: .5rem 0; border-top: 1px solid var(--line); align-items: baseline; }
   b { font-weight: 550; }
   .worker { overflow-wrap: anywhere; }
+  .worker small { display: block; }
   .end { display: flex; flex-wrap: wrap; gap: .3rem .7rem; align-items: baseline; overflow-wrap: anywhere; }
   pre { grid-column: 2 / -1; margin-top: .4rem; max-height: 20rem; overflow: auto; contain: inline-size; }
   details { grid-column: 2 / -1; margin-top: .3rem; contain: inline-size; }

@@ -9,16 +9,19 @@
   import Limited from './Limited.svelte'
   import Pairs from './Pairs.svelte'
   import Which from './Which.svelte'
+  import Sentence from '../workers/Sentence.svelte'
 
   /** `isFirst`: the page is about the first item of the channel, whose costs the explanation has. */
   let { of, queue, hasAhead = true, isFirst = true }: { of: ChannelExplanation; queue: string; hasAhead?: boolean; isFirst?: boolean } = $props()
+  const reasons = $derived(of.reasons.filter(({ reason }) => !(of.unserved && reason === 'no_consumer_matches')))
 </script>
 
-{#if of.eligible && !of.reasons.length}
+{#if of.eligible && !of.reasons.length && !of.unserved}
   <p><strong>Nothing is blocking it.</strong> The next free worker that asks for it gets it.</p>
 {/if}
 <ul>
-  {#each of.reasons as reason (reason)}
+  {#if of.unserved}<li><strong><Sentence text={of.unserved} /></strong> <a href={route.to(['workers'])}>Go to the workers</a></li>{/if}
+  {#each reasons as reason (reason)}
     <li>
       {#if reason.reason === 'limited'}
         <strong>A limit is full.</strong> <Limited by={reason.denied_by} who={isFirst ? 'It' : 'An item ahead of it'} />
@@ -37,7 +40,7 @@
         <strong>It is not due yet.</strong> The first item is due in {duration(reason.due_in_ms)}.
       {:else if reason.reason === 'no_consumer_matches'}
         <strong>No worker asks for it.</strong>
-        {reason.waiting ? `Free workers that ask for other items: ${count(reason.waiting)}.` : 'No worker is free, or none has been started.'}
+        {reason.waiting ? `Free slots that wait for other items: ${count(reason.waiting)}.` : 'No worker is free, or none has been started.'}
       {:else if reason.reason === 'after'}
         <strong>It is waiting for its dependencies.</strong>
         {#each reason.items as item (item.id)}

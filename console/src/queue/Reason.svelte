@@ -50,6 +50,7 @@
     }
     if (reason.reason === 'paused' && known?.pause_ends_in_ms) return `a pause that ends within ${duration(known.pause_ends_in_ms)}`
     if (reason.reason === 'tainted') return `taint ${reason.taints.map(taintText).join(', ')}`
+    if (reason.reason === 'no_consumer_matches' && known?.unserved) return 'a worker that runs its task'
     const words: Partial<Record<Reason['reason'], string>> = { paused: 'a pause', no_consumer_matches: 'a free worker', after: 'its dependencies', in_flight: 'an earlier item', not_due: 'an earlier item' }
     return words[reason.reason]
   }

@@ -1,5 +1,6 @@
 <!-- The items that a queue gets again and again. -->
 <script lang="ts">
+  import { MANAGE_APPS, resetApp } from '../actions/apps'
   import { changeSchedule, createSchedule, cronInWords, deleteSchedule, pauseSchedule, runSchedule } from '../actions/schedules'
   import { read, type Page, type Schedule } from '../lib/api'
   import { live } from '../lib/live.svelte'
@@ -11,12 +12,14 @@
   import Table from '../parts/Table.svelte'
   import Time from '../parts/Time.svelte'
   import Trouble from '../parts/Trouble.svelte'
+  import Owner from '../workers/Owner.svelte'
 
   let { queue }: { queue: string } = $props()
   const schedules = live(() => {
     const page_token = route.param('page') || undefined
     return (signal) => read<Page<Schedule>>(`${pathOf(queue)}/schedules/query`, { count: true, limit: 50, page_token }, signal)
   }, 10_000)
+  const inWords = ({ cron, time_zone }: Pick<Schedule, 'cron' | 'time_zone'>) => (cron.length ? `“${[...cron.map((one) => cronInWords(one) ?? one), time_zone].join(', ')}”` : undefined)
 </script>
 
 <section class="card stack">
@@ -35,6 +38,14 @@
             <td class="bare">
               {#each schedule.cron as cron, index (index)}{#if cronInWords(cron)}<span title={cron}>{cronInWords(cron)}</span>{:else}<code>{cron}</code>{/if},{' '}{/each}
               <span class="quiet">{schedule.time_zone}</span>
+              {#if schedule.if_overlapping === 'skip'}<span class="pill" title="A run is skipped while the previous one waits or runs">no overlap</span>{/if}
+              {#if schedule.declared}
+                {@const { declared } = schedule}
+                <div>
+                  <small><Owner of={declared} value={inWords(declared)} /></small>
+                  {#if declared.overridden}<Act needs={MANAGE_APPS} onclick={() => resetApp(declared.app, { queue }, schedules.again)}>Reset …</Act>{/if}
+                </div>
+              {/if}
             </td>
             <td>{#if schedule.paused}<span class="pill paused">paused</span>{:else if schedule.next_at}<Time at={Date.parse(schedule.next_at)} precision="minute" />{:else}never again{/if}</td>
             <td class:none={!schedule.last}>

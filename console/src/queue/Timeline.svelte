@@ -1,6 +1,6 @@
 <!-- The timeline of a queue: who worked when, and how much waited. The address has the grouping and the span of time. -->
 <script lang="ts">
-  import { read, type Activity, type Bucket, type Item, type Page, type Queue, type Rule } from '../lib/api'
+  import { read, type Activity, type Bucket, type Item, type Page, type Queue, type Rule, type WorkerList } from '../lib/api'
   import { spanOf } from '../lib/axis'
   import { clock } from '../lib/clock.svelte'
   import { Feed } from '../lib/feed'
@@ -13,6 +13,7 @@
   import Lanes from '../parts/Lanes.svelte'
   import Spans from '../parts/Spans.svelte'
   import Trouble from '../parts/Trouble.svelte'
+  import { liveIfAvailable } from '../workers/workers'
   import Work from './Work.svelte'
 
   let { queue, of }: { queue: string; of: Queue | undefined } = $props()
@@ -52,6 +53,7 @@
     const query = { where: { _willow_queue_name: { exists: true } }, limit: 200 }
     return rulesBy((await read<Page<Rule>>('/limiter/rules/query', query, signal).catch(() => ({ items: [] }))).items, queue)
   }, 60_000)
+  const registered = liveIfAvailable<WorkerList>('/workers', LONG_PAUSE)
   const activity = live(() => async (signal) => (await read<Activity>(`${path}/activity`, undefined, signal)).minutes, 15_000)
 
   const bars = $derived(work.value?.bars ?? [])
@@ -71,7 +73,7 @@
   const range = $derived<[number, number]>(isPast ? [chosen.from, chosen.to] : [now - spanOf(span)!, now])
   const since = $derived(work.value?.oldest ?? range[1])
   const known = $derived<[number, number]>([Math.min(Math.max(range[0], since), range[1] - 1), range[1]])
-  const found = $derived(groupsOf(bars, by, rules.value?.get(by), work.value?.buckets ?? [], known, GROUPS))
+  const found = $derived(groupsOf(bars, by, rules.value?.get(by), work.value?.buckets ?? [], known, GROUPS, registered.value?.workers ?? []))
   const shown = $derived(found.groups.flatMap(({ bars }) => bars))
 
   /** How many items were in the queue at the end of each minute, backwards from now. */

@@ -17,6 +17,7 @@
   const found = live(() => async (signal) => read<ItemGroup>('/item-groups/get', { key_values: keyValues(pairs) }, signal))
   const isGone = $derived(found.error instanceof Refusal && found.error.code === 'ITEM_GROUP_NOT_FOUND')
   const group = $derived(isGone ? undefined : found.value)
+  const dependents = $derived((group?.dependents ?? []).filter(({ item }) => item !== group?.merge?.item))
   let members = $state<Members>()
 
   function again() {
@@ -24,6 +25,10 @@
     members?.again()
   }
 </script>
+
+{#snippet link({ queue, item }: { queue: string; item: string })}
+  <a href={route.to(['queues', queue, 'item', item])}><code>{item.slice(0, 8)}</code> in {visible(queue)}</a>
+{/snippet}
 
 <div class="stack">
   <p class="quiet"><a href={route.to(['item-groups'])}>Item groups</a> / group</p>
@@ -50,9 +55,10 @@
       <dl>
         <dt>Sealed</dt><dd>{group.sealed ? 'Yes, it accepts no more members' : 'No, it accepts members and cannot be done until it is sealed'}</dd>
         <dt>If a member fails</dt><dd>{ON_FAILURE[group.on_failure]}</dd>
-        {#if group.dependents?.length}
+        {#if group.merge}<dt>Merge</dt><dd>{@render link(group.merge)}</dd>{/if}
+        {#if dependents.length}
           <dt>Dependent items</dt>
-          <dd>{#each group.dependents as { queue, item } (item)}<div><a href={route.to(['queues', queue, 'item', item])}><code>{item.slice(0, 8)}</code> in {visible(queue)}</a></div>{/each}</dd>
+          <dd>{#each dependents as dependent (dependent.item)}<div>{@render link(dependent)}</div>{/each}</dd>
         {/if}
         <dt>Age</dt><dd>{duration(group.age_ms)}{group.ended_ago_ms === undefined ? '' : `, ended ${duration(group.ended_ago_ms)} ago`}</dd>
         <dt>Kept for</dt><dd>{duration(group.keep_ms)} after its last change</dd>

@@ -1,6 +1,6 @@
 <!-- The rules, how full they are, and whether something would pass them. -->
 <script lang="ts">
-  import { allowed, changeLimit, deleteRule } from '../actions/limits'
+  import { allowed, changeLimit, countedBy, deleteRule } from '../actions/limits'
   import { createRule } from '../actions/new-rule'
   import { parseQuery, read, type Explanation, type Page, type Queue, type Rule } from '../lib/api'
   import { costsOf, ifGiven } from '../lib/inputs'
@@ -18,6 +18,7 @@
   import QueryBar from '../parts/QueryBar.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
+  import RuleOwner from '../workers/RuleOwner.svelte'
 
   const rules = live(() => {
     const page_token = route.param('page') || undefined
@@ -94,8 +95,9 @@
         <tbody>
           {#each rules.value.items as rule (rule.id)}
             <tr>
-              <td class="name"><a href={route.to(['limits', rule.id])}>{rule.name}</a> {#if rule.mode === 'shadow'}<span class="pill" title="It denies nothing, and counts what it would deny">shadow: would have denied {count(rule.shadow_denials)}</span>{/if}</td>
-              <td><Pairs pairs={rule.key_values} /></td>
+              <td class="name"><a href={route.to(['limits', rule.id])}>{rule.name}</a> {#if rule.mode === 'shadow'}<span class="pill" title="It denies nothing, and counts what it would deny">shadow: would have denied {count(rule.shadow_denials)}</span>{/if}
+                {#if rule.declared}<div><small><RuleOwner {rule} /></small></div>{/if}</td>
+              <td>{#if Object.keys(countedBy(rule)).length}<Pairs pairs={countedBy(rule)} />{/if} {#if rule.shared}<span class="pill">across all queues</span>{/if}</td>
               <td class="number">{allowed(rule.limit, rule)}</td>
               <td class="number" class:none={!rule.overrides}>{count(rule.overrides)}</td>
               <td><div class="actions"><Act needs="limits.manage" onclick={() => changeLimit(rule, rules.again)}>Change …</Act>

@@ -6,7 +6,7 @@
   import Circles from '../chain/Circles.svelte'
   import { groupsIn, readFailures, totalIn } from '../failures/failures'
   import Summary from '../failures/Summary.svelte'
-  import { read, type Overview, type Page, type Queue } from '../lib/api'
+  import { read, type AppList, type Overview, type Page, type Queue, type WorkerList } from '../lib/api'
   import { clock } from '../lib/clock.svelte'
   import { restOf } from '../lib/flows'
   import { live } from '../lib/live.svelte'
@@ -23,6 +23,9 @@
   import Trouble from '../parts/Trouble.svelte'
   import Welcome from '../parts/Welcome.svelte'
   import Reason from '../queue/Reason.svelte'
+  import Problems from '../workers/Problems.svelte'
+  import Unserved from '../workers/Unserved.svelte'
+  import { liveIfAvailable } from '../workers/workers'
 
   /** Queues that are shown: those in which most waits. */
   const QUEUES = 8
@@ -37,6 +40,11 @@
     const order_by = [{ key: '_willow_waiting', direction: 'desc' }, { key: QUEUE }]
     return (signal) => read<Page<Queue>>('/queues/query', { order_by, limit: QUEUES }, signal)
   })
+  const registered = liveIfAvailable<WorkerList>('/workers', 3000)
+  const apps = liveIfAvailable<AppList>('/apps', 10_000)
+  const { workers = [], unserved = [] } = $derived(registered.value ?? ({} as Partial<WorkerList>))
+  /** An operator's change is deliberate, and needs no warning. */
+  const problems = $derived((apps.value?.problems ?? []).filter(({ kind }) => kind !== 'overridden' && kind !== 'undeclared'))
   const { queues: all, locks, causes = [], missing_queues, is_restricted } = $derived(overview.value ?? ({} as Partial<Overview>))
   const explained = $derived(causes.reduce((sum, { waiting }) => sum + waiting, 0))
   const waiting = $derived.by(() => {
@@ -63,7 +71,7 @@
   const isHealthy = $derived.by(() => {
     const found = failures.value
     const isComplete = !failures.error && found?.signs === signs && !found.examined.some(({ trouble }) => trouble) && !found.skipped
-    return !hasFailures && !missing_queues && (all ? isComplete : !is_restricted)
+    return !hasFailures && !unserved.length && !problems.length && !missing_queues && (all ? isComplete : !is_restricted)
   })
   const alarm = $derived.by(() => {
     const since = Math.min(...groupsIn(failures.value, 'dead').map(({ firstAt }) => firstAt ?? Infinity))
@@ -82,9 +90,10 @@
     [all?.delayed, 'delayed', by('delayed')],
     [all?.dead_letters ?? 0, 'dead-lettered', route.to(['failures'])],
     [discarded, 'discarded by retention', route.to(['failures'])],
+    [workers.length, workers.length === 1 ? 'worker' : 'workers', route.to(['workers'])],
     [locks?.held, locks?.held === 1 ? 'lock held' : 'locks held', route.to(['locks'])],
   ])
-  const again = () => [overview, queues, failures].forEach(({ again }) => again())
+  const again = () => [overview, queues, failures, registered].forEach(({ again }) => again())
 </script>
 
 {#snippet summary()}<Summary of={failures.value} {deaths} {retries} sinceMs={HOUR} />{/snippet}
@@ -102,12 +111,14 @@
   <Trouble of={overview} />
   {#if failures.error && !overview.error}<Trouble of={failures} />{/if}
   {#if alarm}{@render summary()}{/if}
+  <Unserved of={unserved} most={LISTED} />
+  <Problems of={problems} most={LISTED} />
   <Circles found={overview.value?.deadlocks} after={again} />
   {#if overview.value}
     <section class="card" aria-label="Bottlenecks" hidden={Boolean(alarm) && !waiting && !missing_queues && !is_restricted}>
       {#if alarm && waiting}<h2>{waitingText}</h2>{/if}
       {#if causes.length}
-        <Causes {causes} after={again} />
+        <Causes {causes} {workers} after={again} />
       {:else if !waiting}
         <p class="free">
           {#if isHealthy}<svg viewBox="0 0 24 24" role="img" aria-label="All is well"><circle cx="12" cy="12" r="12" /><path d="m7 12.500 3.500 3.500 6.500-7.500" /></svg>{/if}
@@ -144,7 +155,7 @@
     <div class="spread"><h2>Queues</h2><Act needs="queues.manage" onclick={createQueue}>New queue …</Act></div>
     <Trouble of={queues} />
     {#if queues.value?.items.length}
-      <QueueTable queues={queues.value.items} order="waiting" />
+      <QueueTable queues={queues.value.items} {workers} order="waiting" />
       {#if queues.value.next_page_token}<p class="note"><a href={route.to(['queues'])}>All {all ? many(all.total, 'queue') : 'queues'}</a></p>{/if}
     {:else if queues.value}
       <p class="quiet">There is no queue yet. Producers enqueue items, and workers dequeue them.</p>

@@ -1,7 +1,7 @@
 <!-- All queues, by name or by one of their counts. -->
 <script lang="ts">
   import { createQueue } from '../actions/settings'
-  import { read, type Page, type Queue } from '../lib/api'
+  import { read, type Page, type Queue, type WorkerList } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { QUEUE } from '../lib/pairs'
   import { route } from '../lib/route.svelte'
@@ -9,6 +9,7 @@
   import Pages from '../parts/Pages.svelte'
   import QueueTable from '../parts/QueueTable.svelte'
   import Trouble from '../parts/Trouble.svelte'
+  import { liveIfAvailable } from '../workers/workers'
 
   const [order, begin] = $derived([route.param('order'), route.param('begin')])
   const queues = live(() => {
@@ -20,6 +21,7 @@
     }
     return (signal) => read<Page<Queue>>('/queues/query', query, signal)
   })
+  const registered = liveIfAvailable<WorkerList>('/workers', 3000)
 </script>
 
 <div class="stack">
@@ -29,7 +31,7 @@
       oninput={(event) => location.replace(route.with({ begin: event.currentTarget.value, page: undefined }))} />
     <Trouble of={queues} />
     {#if queues.value?.items.length}
-      <QueueTable queues={queues.value.items} {order} {begin} />
+      <QueueTable queues={queues.value.items} workers={registered.value?.workers ?? []} {order} {begin} />
       <Pages of={queues.value} one="queue" />
     {:else if queues.value}
       <p class="quiet">{begin ? 'No name starts with this.' : 'There is no queue yet.'}</p>

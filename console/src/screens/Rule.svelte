@@ -1,6 +1,7 @@
 <!-- One rule: what is used under it, its shares and its overrides. -->
 <script lang="ts">
-  import { allowed, changeLimit, createOverride, createShare, deleteOverride, deleteRule } from '../actions/limits'
+  import { MANAGE_APPS, resetApp } from '../actions/apps'
+  import { allowed, changeLimit, countedBy, createOverride, createShare, deleteOverride, deleteRule } from '../actions/limits'
   import { read, type Override, type Page, type Rule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
@@ -13,6 +14,7 @@
   import Pairs from '../parts/Pairs.svelte'
   import Table from '../parts/Table.svelte'
   import Trouble from '../parts/Trouble.svelte'
+  import RuleOwner from '../workers/RuleOwner.svelte'
 
   const id = route.path[1]!
   const path = `/limiter/rules/${encodeURIComponent(id)}`
@@ -20,6 +22,7 @@
   const overrides = live(() => (signal) => read<Page<Override>>(`${path}/overrides/query`, { limit: 100, count: true }, signal))
   const shares = $derived(overrides.value?.items.filter(({ guarantee }) => guarantee !== undefined) ?? [])
   const others = $derived(overrides.value?.items.filter(({ guarantee }) => guarantee === undefined) ?? [])
+  const toList = () => (location.hash = route.to(['limits']))
   named(() => rule.value?.name)
 </script>
 
@@ -32,16 +35,19 @@
       <div class="row">
         {#if !spaces.isPartitioned}<a class="button" href={route.to(['what-if'], { rule: of.name })}>What if …</a>{/if}
         <Act needs="limits.manage" onclick={() => changeLimit(of, rule.again)}>Change the limit …</Act>
-        <Act needs="limits.manage" class="danger" onclick={() => deleteRule(of, () => (location.hash = route.to(['limits'])))}>Delete …</Act>
+        {#if of.declared && (of.declared.overridden || of.declared.limit === undefined)}<Act needs={MANAGE_APPS} onclick={() => resetApp(of.declared!.app, { rule: of.name }, () => (of.declared?.limit === undefined ? toList() : rule.again()))}>Reset …</Act>{/if}
+        <Act needs="limits.manage" class="danger" onclick={() => deleteRule(of, toList)}>Delete …</Act>
       </div>
     {/if}
   </div>
   <Trouble of={rule} />
   {#if rule.value}
     <p>
-      Allows <b>{allowed(rule.value.limit, rule.value)}</b> for each <Pairs pairs={rule.value.key_values} />
+      Allows <b>{allowed(rule.value.limit, rule.value)}</b> {#if Object.keys(countedBy(rule.value)).length}for each <Pairs pairs={countedBy(rule.value)} />{/if}
+      {#if rule.value.shared}<span class="pill">across all queues</span>{/if}
       {#if rule.value.mode === 'shadow'}<span class="pill">shadow mode: would have denied {count(rule.value.shadow_denials)}</span>{/if}
     </p>
+    {#if rule.value.declared}<p><RuleOwner rule={rule.value} /></p>{/if}
     {#if rule.value.each}<p class="quiet">{periodStart(rule.value)}</p>{/if}
     <section class="card"><h2>Usage</h2><Buckets rule={rule.value.name} /></section>
     <section class="card">
