@@ -363,3 +363,30 @@ tests:
         summary: >-
           An item in the queue mail of the space default could start, and has waited for 30m 0s.
         runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowWorkersBehind.md
+
+- name: jobs stay without a worker in one queue, but not in a rollout or on a stalled replica
+  interval: 1m
+  input_series:
+  - series: 'willow_queue_unserved_jobs{job="willow", instance="n0", space="default", queue="mail"}'
+    values: 0x4 12x25 0x10
+  - series: 'willow_queue_unserved_jobs{job="willow", instance="n1", space="default", queue="mail"}'
+    values: 0x4 12x25 0x10
+  - series: 'willow_queue_unserved_jobs{job="willow", instance="n0", space="default", queue="rollout"}'
+    values: 0x10 300x10 0x20
+  - series: 'willow_queue_unserved_jobs{job="willow", instance="n0", space="default", queue="stalled"}'
+    values: 0x40
+  - series: 'willow_queue_unserved_jobs{job="willow", instance="n1", space="default", queue="stalled"}'
+    values: 0x40
+  - series: 'willow_queue_unserved_jobs{job="willow", instance="n2", space="default", queue="stalled"}'
+    values: 7x40
+  alert_rule_test:
+  - {alertname: WillowJobsUnserved, eval_time: 19m, exp_alerts: []}
+  - alertname: WillowJobsUnserved
+    eval_time: 21m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, space: default, queue: mail}
+      exp_annotations:
+        summary: >-
+          Jobs in the queue mail of the space default that no live worker can run: 12.
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowJobsUnserved.md
+  - {alertname: WillowJobsUnserved, eval_time: 32m, exp_alerts: []}

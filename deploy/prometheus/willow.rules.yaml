@@ -1,7 +1,7 @@
 # Alerts for Willow. The job in Prometheus must have the name `willow`. Each alert has a page in docs/runbook.
 #
 # `critical`: wake somebody. `warning`: look at it today. The thresholds of WillowItemsWait, WillowWorkersBehind,
-# WillowFailureRateHigh and WillowCallersDenied depend on how you use Willow.
+# WillowJobsUnserved, WillowFailureRateHigh and WillowCallersDenied depend on how you use Willow.
 groups:
 - name: willow
   # With a scrape every 15 s, an outage pages within two minutes. `cargo xtask alerts` tests this.
@@ -261,3 +261,12 @@ groups:
         An item in the queue {{ $labels.queue }} of the space {{ $labels.space }} could start, and has waited for
         {{ $value | humanizeDuration }}.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowWorkersBehind.md
+  # A rollout or a start from zero replicas leaves jobs without a worker for a few minutes.
+  - alert: WillowJobsUnserved
+    expr: quantile by (job, namespace, space, queue) (0.5, willow_queue_unserved_jobs) >= 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Jobs in the queue {{ $labels.queue }} of the space {{ $labels.space }} that no live worker can run: {{ $value | humanize }}.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowJobsUnserved.md
