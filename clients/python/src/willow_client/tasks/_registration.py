@@ -39,7 +39,8 @@ class Registration:
         self._running = dict.fromkeys(self._tasks, 0)
         self._lock = threading.Lock()
         self._problems: set[str] = set()
-        self._interval = 0.0
+        self._lease = 0.0
+        """In seconds."""
         self._ended = Event()
 
     @contextlib.contextmanager
@@ -73,11 +74,11 @@ class Registration:
 
     async def _renew(self) -> None:
         runtime, is_failing = self._app.client._core.runtime, False
-        while not await runtime.wait(self._ended, self._interval):
+        while not await runtime.wait(self._ended, self._lease / HEARTBEATS_PER_LEASE):
             try:
                 # One server that hangs must leave time to ask the next.
-                core = self._app.client._core.untraced().changed(attempt_timeout=self._interval)
-                is_registered = await self._send(core.changed(timeout=2 * self._interval), with_declaration=False)
+                core = self._app.client._core.untraced().changed(attempt_timeout=self._lease / 4)
+                is_registered = await self._send(core.changed(timeout=self._lease), with_declaration=False)
                 if not is_registered and not self._ended.is_set():
                     await self._send(core, with_declaration=True)
                 is_failing = False
@@ -100,7 +101,7 @@ class Registration:
 
     def _note(self, reply: WorkerRegistration) -> None:
         self.version = reply["version"]
-        self._interval = max(reply["expires_in_ms"], 1000) / 1000 / HEARTBEATS_PER_LEASE
+        self._lease = max(reply["expires_in_ms"], 1000) / 1000
         for change in reply["changes"]:
             log.info("applied: %s", describe_change(change))
         for detail in (problem["detail"] for problem in reply["problems"]):
