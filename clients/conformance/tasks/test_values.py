@@ -23,8 +23,10 @@ CASES = 25
 SECOND_NS = 10**9
 YEAR_S = 365 * 86_400
 
-RESOLUTION_NS: dict[Language, int] = {"typescript": 1_000_000, "python": 1000, "go": 1}
-"""Of timestamps and durations. A coarser receiver gets a neighboring value."""
+TIMESTAMP_NS: dict[Language, int] = {"typescript": 1_000_000, "python": 1000, "go": 1}
+"""The resolution of each language. A coarser receiver gets a neighboring value."""
+
+DURATION_NS: dict[Language, int] = TIMESTAMP_NS | {"typescript": 1}
 
 OPTIONAL = ("number", "at", "wait", "day", "uuid", "decimal")
 
@@ -60,7 +62,7 @@ class Generator:
     """Makes values that the producer's types can hold."""
 
     def __init__(self, random: Random, producer: Language) -> None:
-        self._random, self._resolution = random, RESOLUTION_NS[producer]
+        self._random, self._timestamp_ns, self._duration_ns = random, TIMESTAMP_NS[producer], DURATION_NS[producer]
 
     def values(self) -> Json:
         random = self._random
@@ -72,7 +74,7 @@ class Generator:
             "waits": [self._duration() for _ in range(random.randrange(3))],
             "counts": list({self._text(): random.randrange(-9, 9) for _ in range(random.randrange(3))}.items()),
             "number": repr(self._float()),
-            "at": [random.randrange(-200 * YEAR_S, 500 * YEAR_S), self._fraction(), 900 * random.randrange(-48, 57)],
+            "at": self._timestamp(),
             "wait": self._duration(),
             "day": date.fromordinal(random.randint(1, date.max.toordinal())).isoformat(),
             "uuid": str(uuid.UUID(int=random.getrandbits(128), version=4)),
@@ -93,20 +95,24 @@ class Generator:
         [number] = struct.unpack("d", self._random.randbytes(8))
         return self._random.choice([self._random.choice(FLOATS), number if math.isfinite(number) else 0.5])
 
-    def _fraction(self) -> int:
-        return self._random.choice([0, self._resolution, self._random.randrange(0, SECOND_NS, self._resolution)])
+    def _fraction(self, resolution_ns: int) -> int:
+        return self._random.choice([0, resolution_ns, self._random.randrange(0, SECOND_NS, resolution_ns)])
+
+    def _timestamp(self) -> list[int]:
+        seconds, offset = self._random.randrange(-200 * YEAR_S, 500 * YEAR_S), 900 * self._random.randrange(-48, 57)
+        return [seconds, self._fraction(self._timestamp_ns), offset]
 
     def _duration(self) -> list[int]:
         bound = self._random.choice([1, 100, 86_400 * 3, 290 * YEAR_S])
-        return [self._random.choice([0, 30, self._random.randrange(-bound, bound)]), self._fraction()]
+        return [self._random.choice([0, 30, self._random.randrange(-bound, bound)]), self._fraction(self._duration_ns)]
 
 
 def nanoseconds(parts: list[int]) -> int:
     return parts[0] * SECOND_NS + parts[1]
 
 
-def differences(sent: Json, received: Json, resolution_ns: int) -> list[str]:
-    def is_same_time(one: list[int], other: list[int]) -> bool:
+def differences(sent: Json, received: Json, receiver: Language) -> list[str]:
+    def is_same_time(one: list[int], other: list[int], resolution_ns: int = DURATION_NS[receiver]) -> bool:
         return abs(nanoseconds(one) - nanoseconds(other)) < resolution_ns
 
     def is_equal(name: str) -> bool:
@@ -116,7 +122,7 @@ def differences(sent: Json, received: Json, resolution_ns: int) -> list[str]:
         if name == "waits":
             return len(one) == len(other) and all(map(is_same_time, one, other))
         if name in ("at", "wait"):
-            return is_same_time(one, other)
+            return is_same_time(one, other, (TIMESTAMP_NS if name == "at" else DURATION_NS)[receiver])
         if convert := COMPARED_AS.get(name):
             return convert(one) == convert(other)
         return bool(one == other)
@@ -140,15 +146,15 @@ class Pair:
 
     def faults(self, values: Json) -> list[str]:
         """Raises `CommandError` if the producer refuses the values."""
-        task, resolution = self._receiver, RESOLUTION_NS[self._receiver]
+        task = self._receiver
         id = self._producer.enqueue(task, values)
         try:
             returned = self._producer.call("result", task=task, id=id)
         except CommandError as error:
             is_refused = self._space.job(id)["state"] == "dead" and not self._worker.runs_of(id)
             return [] if is_refused and exceeds_type(values, task) else [f"{values}: {error}"]
-        arrived = differences(values, self._worker.wait_for_run(id)["input"], resolution)
-        return arrived or [f"in the result, {fault}" for fault in differences(values, returned, resolution)]
+        arrived = differences(values, self._worker.wait_for_run(id)["input"], task)
+        return arrived or [f"in the result, {fault}" for fault in differences(values, returned, task)]
 
 
 def app(language: Language) -> App:

@@ -24,19 +24,19 @@ export function valuesSchema() {
 
 type Parts = [seconds: number, nanoseconds: number];
 
-const millisecondsOf = ([seconds, nanoseconds]: Parts) => seconds * 1000 + nanoseconds / 1e6;
+const second = 1_000_000_000n;
 
-function partsOf(milliseconds: number): Parts {
-  const seconds = Math.trunc(milliseconds / 1000);
-  return [seconds, Math.round((milliseconds - seconds * 1000) * 1e6)];
+const partsOf = (nanoseconds: bigint): Parts => [Number(nanoseconds / second), Number(nanoseconds % second)];
+
+function durationOf([seconds, nanoseconds]: Parts): tasks.TimeSpan {
+  const total = BigInt(seconds) * second + BigInt(nanoseconds);
+  const [whole, fraction] = partsOf(total < 0 ? -total : total);
+  return new tasks.TimeSpan(`${total < 0 ? "-" : ""}PT${whole}.${`${fraction}`.padStart(9, "0")}S`);
 }
 
-function durationOf(parts: Parts): tasks.TimeSpan {
-  const milliseconds = millisecondsOf(parts);
-  return new tasks.TimeSpan(`${milliseconds < 0 ? "-" : ""}PT${(Math.abs(milliseconds) / 1000).toFixed(3)}S`);
-}
-
-const describeDuration = (duration: tasks.TimeSpan) => partsOf(duration.milliseconds);
+const timestampOf = ([seconds, nanoseconds]: Parts) => new Date(seconds * 1000 + nanoseconds / 1e6);
+const describeTimestamp = (at: Date) => partsOf(BigInt(at.getTime()) * 1_000_000n);
+const describeDuration = (duration: tasks.TimeSpan) => partsOf(duration.nanoseconds);
 
 /** For each field, the functions from and to its description. */
 const conversions: Record<string, [(description: any) => unknown, (value: any) => unknown]> = {
@@ -47,7 +47,7 @@ const conversions: Record<string, [(description: any) => unknown, (value: any) =
   waits: [(waits) => waits.map(durationOf), (waits) => waits.map(describeDuration)],
   counts: [Object.fromEntries, Object.entries],
   number: [Number, String],
-  at: [(parts) => new Date(millisecondsOf(parts)), (at) => partsOf(at.getTime())],
+  at: [timestampOf, describeTimestamp],
   wait: [durationOf, describeDuration],
   day: [String, String],
   uuid: [String, String],
