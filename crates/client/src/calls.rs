@@ -173,6 +173,7 @@ macro_rules! queries {
 }
 
 mod access;
+mod apps;
 mod bulk;
 mod chains;
 mod check;
@@ -187,15 +188,18 @@ mod item_groups;
 mod items;
 mod jobs;
 mod login;
+mod maps;
 mod partitions;
 mod result;
 mod spaces;
+pub use apps::{Apps, Workers};
 pub use chains::LockHistory;
 pub use ended::History;
 pub use finished::FinishedItems;
 pub use in_use::{Buckets, Consumers};
 pub use item_groups::{GroupResults, ItemGroupHandle, ItemGroups};
 pub use jobs::Jobs;
+pub use maps::Maps;
 
 impl Locks {
     /// Acquires one lock, or several at once.

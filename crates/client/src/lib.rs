@@ -67,8 +67,9 @@ use tokio::time::Instant;
 
 pub use backup::{Backup, BackupSpace};
 pub use calls::{
-    Buckets, Channels, Consumers, Counters, DeadLetters, FinishedItems, GroupResults, History, Holds, ItemGroupHandle,
-    ItemGroups, Items, Jobs, LockHistory, Locks, Overrides, QueueHandle, Queues, Rules, Schedules, Sessions,
+    Apps, Buckets, Channels, Consumers, Counters, DeadLetters, FinishedItems, GroupResults, History, Holds,
+    ItemGroupHandle, ItemGroups, Items, Jobs, LockHistory, Locks, Maps, Overrides, QueueHandle, Queues, Rules,
+    Schedules, Sessions, Workers,
 };
 pub use error::{BackupError, Error};
 pub use events::Events;

@@ -56,8 +56,17 @@ impl Queues {
             metric_keys: request.metric_keys.clone(),
             defaults: request.defaults,
             request_id: None,
+            on_failure: request.on_failure.clone(),
         };
-        if has(&json(&existing), &json(&change)) { Ok(existing) } else { handle.update(&change, None).await }
+        // A handler is replaced as a whole.
+        let handler = existing.on_failure.clone().unwrap_or_default();
+        let has_handler = change.on_failure.as_ref().is_none_or(|given| *given == handler);
+        let settings = queue::PatchQueueRequest { on_failure: None, ..change.clone() };
+        if has_handler && has(&json(&existing), &json(&settings)) {
+            Ok(existing)
+        } else {
+            handle.update(&change, None).await
+        }
     }
 }
 
