@@ -16,7 +16,9 @@ use tokio::time::Instant;
 use willow_api::{
     Costs, ErrorCode, Id, KeyValues, Revision,
     chain::Holding,
-    item::{Delivered, Delivery, ExtendRequest, LeaseRequest, NackReply, NackRequest, SettleAction, Settlement},
+    item::{
+        Delivered, Delivery, ExtendRequest, JobFailure, LeaseRequest, NackReply, NackRequest, SettleAction, Settlement,
+    },
     keys::SessionId,
     limiter::{HeartbeatHoldRequest, HoldSpec, IncrementRequest, ReleaseHoldReply},
     lock::{AcquireRequest, Grant, HeldLockRequest, LockMode, LockSpec},
@@ -438,6 +440,18 @@ impl DeliveryGuard {
     #[must_use]
     pub fn delivery(&self) -> &Delivery {
         &self.delivery
+    }
+
+    /// Whether the item becomes a dead letter if this attempt fails.
+    #[must_use]
+    pub fn is_last_attempt(&self) -> bool {
+        self.delivery.last_attempt
+    }
+
+    /// The failure that this item handles, if it is a failure handler.
+    #[must_use]
+    pub fn failure(&self) -> Option<&JobFailure> {
+        self.delivery.failure.as_ref()
     }
 
     /// Its data, if it is JSON. An item without data has `null`.

@@ -36,6 +36,8 @@ pub use batch::{BatchOptions, BatchWorker};
 
 /// The first pause between two attempts to reach a server.
 const PAUSE: Duration = Duration::from_millis(500);
+/// How long the work may still run after the worker was stopped, by default. Kubernetes kills a program after 30 s.
+const GRACE: Duration = Duration::from_secs(20);
 /// How many bytes of a reason the server keeps.
 const MAX_REASON: usize = 256;
 /// How many bytes of a consumer name the server accepts.
@@ -83,6 +85,7 @@ pub struct Worker {
     request: DequeueRequest,
     /// How many items `run` may hold besides those that it works on.
     prefetch: usize,
+    grace: Duration,
     next: Option<Next>,
     /// The last call for an item, if its response may have been lost.
     unresolved: Option<CancelOnDrop>,
@@ -108,7 +111,15 @@ impl Items {
     pub fn worker(&self, request: DequeueRequest) -> Worker {
         let consumer = request.consumer.or_else(|| Some(process_name()));
         let request = DequeueRequest { max_items: Some(1), request_id: None, consumer, ..request };
-        Worker { items: self.clone(), request, prefetch: 0, next: None, unresolved: None, is_noted: false.into() }
+        Worker {
+            items: self.clone(),
+            request,
+            prefetch: 0,
+            grace: GRACE,
+            next: None,
+            unresolved: None,
+            is_noted: false.into(),
+        }
     }
 }
 
@@ -122,6 +133,12 @@ impl Worker {
     #[must_use]
     pub fn prefetch(self, items: usize) -> Self {
         Self { prefetch: items, ..self }
+    }
+
+    /// Sets how long running work may continue after [`Worker::run`] was told to stop. The default is 20 s.
+    #[must_use]
+    pub fn grace(self, grace: Duration) -> Self {
+        Self { grace, ..self }
     }
 
     /// The next item, whose lease is renewed until you end the work on it. `None` if there was none within the `wait_ms` of
@@ -195,7 +212,8 @@ impl Worker {
         Ok(Some(item))
     }
 
-    /// Ends the work on an item, and takes the next one with the same call.
+    /// Ends the work on an item, and takes the next one with the same call. If the server refuses this outcome for good, the
+    /// attempt fails with that reason. The result then has both a `status` and the refusal as its `error`.
     ///
     /// # Errors
     /// See [`Error`].

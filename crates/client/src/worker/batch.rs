@@ -10,7 +10,7 @@ use super::{
     Item, WorkEnd, Worker, is_gone, known_start,
     run::{WAIT_MS, supervise},
     settlement,
-    settling::{Fetched, Finished, is_valid, log_redelivery},
+    settling::{Fetched, Finished, is_valid, log_redelivery, log_refusal},
     tasks::{Signals, failure, joined},
 };
 use crate::{Error, clock::Moment, clock::millis};
@@ -64,7 +64,7 @@ impl BatchWorker {
         E: Display + 'static,
     {
         self.0.request.wait_ms = Some(WAIT_MS);
-        let (client, signals) = (self.0.items.client.clone(), Signals::default());
+        let (client, grace, signals) = (self.0.items.client.clone(), self.0.grace, Signals::default());
         let (worker, mut slots) = (Arc::new(self), JoinSet::new());
         for _ in 0..concurrency.max(1) {
             slots.spawn(Arc::clone(&worker).repeat(signals.clone(), work.clone()));
@@ -77,7 +77,7 @@ impl BatchWorker {
             }
             result
         });
-        supervise(task, signals, client, stop).await
+        supervise(task, signals, client, grace, stop).await
     }
 
     async fn repeat<F, R, E>(self: Arc<Self>, signals: Signals, work: F) -> Result<(), Error>
@@ -98,9 +98,7 @@ impl BatchWorker {
                 }
             }
             for result in self.finish(items.into_iter().zip(ends).collect()).await {
-                if let Some(error) = result.map_or_else(Some, |result| result.error.map(Error::Refused)) {
-                    log_redelivery(&error);
-                }
+                result.as_ref().map_or_else(log_redelivery, log_refusal);
             }
         }
         Ok(())
@@ -186,7 +184,14 @@ where
         ended = &mut task => ended,
         _ = signals.interrupt.run_until_cancelled(lost(items)) => {
             task.abort();
-            task.await
+            tokio::select! {
+                biased;
+                ended = &mut task => ended,
+                () = signals.abandoned() => {
+                    tracing::warn!("the work blocks its thread, so its items are released while it runs");
+                    return vec![WorkEnd::Returned; items.len()];
+                }
+            }
         }
     };
     let failed = |reason| WorkEnd::Failed { delay: None, reason: Some(reason) };

@@ -15,6 +15,7 @@ use std::{
     time::Duration,
 };
 
+use futures_util::FutureExt as _;
 use tokio::{
     task::{self, JoinError, JoinSet},
     time::{Instant, sleep_until},
@@ -122,7 +123,8 @@ impl Slots {
 
     /// Works until the worker is stopped and has nothing left.
     pub(super) async fn run(mut self) -> Result<(), Error> {
-        let stop = self.signals.stop.clone();
+        let (stop, signals) = (self.signals.stop.clone(), self.signals.clone());
+        let mut abandoned = pin!(signals.abandoned().fuse());
         let (mut stopped, mut timer) = (pin!(stop.cancelled()), pin!(sleep_until(Instant::now())));
         loop {
             let (now, is_stopped) = (Instant::now(), stop.is_cancelled());
@@ -148,6 +150,7 @@ impl Slots {
                 Some(ended) = self.running.join_next_with_id() => self.end(ended),
                 () = &mut timer, if deadline.is_some() => {}
                 () = &mut stopped, if !is_stopped => {}
+                () = &mut abandoned, if is_stopped => self.abandon(),
             }
             while let Some(ended) = self.running.try_join_next_with_id() {
                 self.end(ended);
@@ -222,6 +225,20 @@ impl Slots {
             tracing::warn!(item = %id, %queue, %key_values, attempt, reason, "the work on an item has failed");
         }
         self.add_finished(Finished { settlement: settlement(&item, end), item: Some(item) });
+    }
+
+    /// Releases the items whose work has ignored the interrupt.
+    fn abandon(&mut self) {
+        while let Some(ended) = self.running.try_join_next_with_id() {
+            self.end(ended);
+        }
+        // Dropping the set aborts each task at its next `await`.
+        self.running = JoinSet::new();
+        self.newest.running = 0;
+        for (item, _) in std::mem::take(&mut self.in_flight).into_values() {
+            tracing::warn!(item = %item.delivery().item, "the work blocks its thread, so its item is released while it runs");
+            self.add_finished(Finished { settlement: settlement(&item, WorkEnd::Returned), item: Some(item) });
+        }
     }
 
     fn release(&mut self, delivery: &Delivery) {

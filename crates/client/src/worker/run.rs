@@ -15,8 +15,8 @@ use crate::{Client, Error};
 /// How long a worker waits for an item in one call. It is less than a lease, so that a frozen worker costs an item only one
 /// attempt.
 pub(super) const WAIT_MS: u64 = 20_000;
-/// How long the work may still run after the worker was stopped. Kubernetes kills a program after 30 s.
-const GRACE: Duration = Duration::from_secs(20);
+/// How long after the grace period a worker still tries to release its items.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The task of a worker. If this is dropped, it gives back its items.
 struct Running {
@@ -29,7 +29,8 @@ struct Running {
 impl Worker {
     /// Calls `work` for each item, for `concurrency` items at the same time, until `stop` resolves, such as
     /// [`stop_signal`](crate::stop_signal()). Then the worker takes nothing new, and lets the running work end. Work that
-    /// takes more than 20 s longer is interrupted, and goes back to the queue.
+    /// outlasts the [grace period](Worker::grace) is interrupted, and goes back to the queue without counting an attempt, even if
+    /// it blocks its thread. This returns at most 5 s later.
     ///
     /// - If `work` fails or panics, the item is tried again, or becomes a dead letter.
     /// - If the lease is lost, for example because the work was cancelled or has timed out, the future of `work` is dropped.
@@ -52,7 +53,7 @@ impl Worker {
         let request = DequeueRequest { wait_ms: Some(WAIT_MS), ..self.request };
         let (worker, signals) = (self.items.worker(request).prefetch(self.prefetch), Signals::default());
         let task = tokio::spawn(Slots::new(worker, concurrency.max(1), signals.clone(), spawner(work)).run());
-        supervise(task, signals, self.items.client.clone(), stop).await
+        supervise(task, signals, self.items.client.clone(), self.grace, stop).await
     }
 }
 
@@ -61,6 +62,7 @@ pub(super) async fn supervise(
     task: JoinHandle<Result<(), Error>>,
     signals: Signals,
     client: Client,
+    grace: Duration,
     stop: impl Future,
 ) -> Result<(), Error> {
     let mut running = Running { task: Some(task), signals: signals.clone(), client };
@@ -70,11 +72,14 @@ pub(super) async fn supervise(
         () = signals.stop.cancelled() => {}
         result = running.join() => return result,
     }
-    if let Ok(result) = timeout(GRACE, running.join()).await {
+    if let Ok(result) = timeout(grace, running.join()).await {
         return result;
     }
     signals.interrupt.cancel();
-    running.join().await
+    timeout(RELEASE_TIMEOUT, running.join()).await.unwrap_or_else(|_overdue| {
+        tracing::warn!("not all items could be released after the grace period; they return when their leases expire");
+        Ok(())
+    })
 }
 
 impl Running {

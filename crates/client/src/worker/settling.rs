@@ -5,10 +5,10 @@ use std::{mem, sync::Arc};
 use futures_util::future::join_all;
 use willow_api::{
     ErrorCode, Problem,
-    item::{Delivery, DequeueRequest, SettleReply, SettleRequest, Settlement},
+    item::{Delivery, DequeueRequest, SettleAction, SettleReply, SettleRequest, SettleResult, Settlement},
 };
 
-use super::{Item, PAUSE, Worker};
+use super::{Item, PAUSE, Worker, is_gone, shortened};
 use crate::{
     Error, Items,
     clock::Moment,
@@ -74,7 +74,8 @@ impl Worker {
         Fetched { deliveries, sent }
     }
 
-    /// As long as a lease lasts, a result still counts when the server is back. So this goes on trying while `is_valid`.
+    /// Settles items. If the server refuses one for good, its attempt fails with that reason, instead of with an expired lease.
+    /// The caller must send each one alone if the whole request is refused.
     pub(super) async fn send_settlements(
         &self,
         items: Vec<Settlement>,
@@ -84,11 +85,57 @@ impl Worker {
         let prefetch = self.prefetch > 0;
         let next = || DequeueRequest { wait_ms: None, max_items: Some(wanted), prefetch, ..self.request.clone() };
         let mut request = SettleRequest { items, next: (wanted > 0).then(next), request_id: None };
+        let mut reply = match (self.send_request(&mut request, &is_valid).await, &request.items[..]) {
+            (Err(Error::Refused(problem)), [only]) if !is_about_next(&problem) => {
+                let failed = self.fail(only, &problem, &is_valid).await.ok_or(Error::Refused(problem))?;
+                return Ok(SettleReply { results: vec![failed], next: Vec::new() });
+            }
+            (reply, _) => reply?,
+        };
+        for (result, refused) in reply.results.iter_mut().zip(&request.items) {
+            if let Some(problem) = &result.error
+                && let Some(failed) = self.fail(refused, problem, &is_valid).await
+            {
+                *result = failed;
+            }
+        }
+        Ok(reply)
+    }
+
+    /// Fails the attempt whose settlement was refused. `None` if this is not right, or not possible either.
+    async fn fail(&self, refused: &Settlement, problem: &Problem, is_valid: impl Fn() -> bool) -> Option<SettleResult> {
+        let error = Error::Refused(Box::new(problem.clone()));
+        let is_final = problem.status < 500 && !problem.retryable && problem.code != ErrorCode::Unauthenticated;
+        // A release must never cost an attempt.
+        if !is_final || is_gone(&error) || refused.action == SettleAction::Release {
+            return None;
+        }
+        let Settlement { item, lease_token, give_up, used, traceback, logs, reason, .. } = refused.clone();
+        let own = reason.map(|reason| format!("; the work had failed: {reason}")).unwrap_or_default();
+        let reason = Some(shortened(format!("the server refused the settlement: {}{own}", problem.detail)));
+        let nack = Settlement {
+            give_up,
+            used,
+            traceback,
+            logs,
+            reason,
+            ..Settlement::new(item, lease_token, SettleAction::Nack)
+        };
+        let mut request = SettleRequest { items: vec![nack], next: None, request_id: None };
+        let result = Box::pin(self.send_request(&mut request, is_valid)).await.ok()?.results.pop()?;
+        result.error.is_none().then(|| SettleResult { error: Some(Box::new(problem.clone())), ..result })
+    }
+
+    /// As long as a lease lasts, a result still counts when the server is back. So this goes on trying while `is_valid`.
+    async fn send_request(
+        &self,
+        request: &mut SettleRequest,
+        is_valid: impl Fn() -> bool,
+    ) -> Result<SettleReply, Error> {
         loop {
-            let call = self.items.settle_call(&request)?;
+            let call = self.items.settle_call(request)?;
             // The request id stays: the server ignores the hints when it recognizes a retry, and an attempt may have succeeded.
-            let plain =
-                |error: &Error| remove_hints(&mut request, error).then(|| self.items.settle_call(&request).ok())?;
+            let plain = |error: &Error| remove_hints(request, error).then(|| self.items.settle_call(request).ok())?;
             let reply = self.send_until_response(call, PAUSE, |_| is_valid(), plain).await;
             match (reply, &mut request.items[..]) {
                 // The work is done all the same.
@@ -145,16 +192,23 @@ pub(super) fn is_valid(finished: &Finished) -> bool {
 /// Reports what has gone wrong, and returns the next items.
 fn next_of(reply: Result<SettleReply, Error>) -> Vec<Delivery> {
     let Ok(reply) = reply.inspect_err(log_redelivery) else { return Vec::new() };
-    for result in reply.results {
-        if let Some(error) = result.error {
-            tracing::warn!(item = %result.item, error = error.detail, "the server refuses the result of an item");
-        }
-    }
+    reply.results.iter().for_each(log_refusal);
     reply.next
+}
+
+pub(super) fn log_refusal(SettleResult { item, status, error, .. }: &SettleResult) {
+    if let Some(error) = error {
+        let has_failed = status.is_some();
+        tracing::warn!(%item, error = error.detail, has_failed, "the server refuses the result of an item");
+    }
 }
 
 pub(super) fn log_redelivery(error: &Error) {
     tracing::warn!(%error, "an item will be redelivered, because its lease expired or its result did not arrive");
+}
+
+fn is_about_next(problem: &Problem) -> bool {
+    problem.facts.field.as_ref().is_some_and(|field| field.starts_with("next"))
 }
 
 fn is_about_usage(problem: &Problem) -> bool {

@@ -11,6 +11,9 @@ use tokio_util::sync::CancellationToken;
 use super::{Item, WorkEnd};
 use crate::Lease;
 
+/// How long interrupted work has to reach an `await`. If it takes longer, it blocks its thread.
+const INTERRUPT_TIMEOUT: Duration = Duration::from_secs(1);
+
 /// What the tasks of a worker share.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Signals {
@@ -18,6 +21,14 @@ pub(super) struct Signals {
     pub(super) stop: CancellationToken,
     /// Interrupt the running work. Each item gets it, and the `Arc` is cheaper to clone than the token.
     pub(super) interrupt: Arc<CancellationToken>,
+}
+
+impl Signals {
+    /// Resolves when the worker stops waiting for the work that it has interrupted.
+    pub(super) async fn abandoned(&self) {
+        self.interrupt.cancelled().await;
+        tokio::time::sleep(INTERRUPT_TIMEOUT).await;
+    }
 }
 
 /// Spawns the work on an item, with the token that interrupts it. It hides the type of the user's function, so that the

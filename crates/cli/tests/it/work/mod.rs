@@ -3,6 +3,7 @@
 mod partitioned;
 mod pipeline;
 mod run;
+mod rust;
 pub(crate) mod scripts;
 
 use std::{
