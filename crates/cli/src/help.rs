@@ -5,9 +5,10 @@ use std::{ffi::OsString, fmt::Write as _};
 use clap::Command;
 
 /// Every command is in one group.
-const GROUPS: [(&str, &[&str]); 7] = [
+const GROUPS: [(&str, &[&str]); 8] = [
     ("Diagnosis", &["overview", "why", "deadlock", "whatif", "changes"]),
     ("Work queue", &["queue", "item", "group", "channel", "dead-letter", "schedule", "history"]),
+    ("Deployment", &["apply", "export", "app", "worker"]),
     ("Limits", &["rule", "override", "share", "limit", "bucket", "counter", "hold"]),
     ("Locks", &["lock", "session"]),
     ("Administration", &["space", "cluster", "access", "tls"]),

@@ -21,6 +21,7 @@ mod bench;
 mod commands;
 mod connection;
 mod dev;
+mod document;
 mod embedded;
 mod exec;
 mod help;
@@ -41,7 +42,7 @@ use clap::{
 };
 use willow_client::{Client, Options};
 
-use commands::{admin, diagnose, limits, locks, queues};
+use commands::{admin, apps, diagnose, limits, locks, queues};
 use output::failure::Failure;
 use output::{Format, Output};
 
@@ -130,6 +131,16 @@ enum Command {
     /// Recently finished work of a queue
     #[command(subcommand)]
     History(queues::history::Verb),
+    /// Apply a file that declares queues, tasks, rules and schedules
+    Apply(apps::apply::Arguments),
+    /// Print the queues, rules and schedules as a file for `willow apply`
+    Export(apps::export::Arguments),
+    /// Apps: the owners of declared queues, tasks, rules and schedules
+    #[command(subcommand)]
+    App(apps::Verb),
+    /// Task workers: their versions, tasks and slots
+    #[command(subcommand)]
+    Worker(apps::worker::Verb),
     /// Simulate past wait times with a different limit, share or number of workers
     #[command(subcommand, name = "whatif")]
     WhatIf(diagnose::what_if::Verb),
@@ -241,7 +252,7 @@ fn hint_for(command: &str, word: &str) -> Option<&'static str> {
         ("schedule", "add" | "create") => "`willow schedule set` creates or replaces a schedule",
         ("lock", "unlock") => "`willow lock release` releases a lock",
         ("enqueue", "--retries" | "--max-retries") => "`--max-attempts` counts the first attempt and all retries",
-        ("willow", "work" | "worker") => "`willow item work` runs a worker",
+        ("willow", "work") | ("worker", "run" | "start") => "`willow item work` runs a worker",
         ("enqueue", "--max-duration" | "--time-limit") => "`--max-runtime` bounds one attempt",
         _ => return None,
     })
@@ -336,6 +347,10 @@ async fn call(command: Command, client: &Client, output: &Output) -> Result<Exit
         Command::DeadLetter(verb) => queues::dead_letter::run(client, verb, output).await?,
         Command::Schedule(verb) => queues::schedule::run(client, verb, output).await?,
         Command::History(verb) => queues::history::run(client, verb, output).await?,
+        Command::Apply(arguments) => apps::apply::run(client, arguments, output).await?,
+        Command::Export(arguments) => apps::export::run(client, arguments, output).await?,
+        Command::App(verb) => apps::run(client, verb, output).await?,
+        Command::Worker(verb) => apps::worker::run(client, verb, output).await?,
         Command::WhatIf(verb) => diagnose::what_if::run(client, verb, output).await?,
         Command::Changes(arguments) => diagnose::changes::run(client, arguments, output).await?,
         Command::Space(verb) => admin::space::run(client, verb, output).await?,

@@ -1,6 +1,7 @@
 //! One module for each noun. Most verbs are one call of the API.
 
 pub(crate) mod admin;
+pub(crate) mod apps;
 pub(crate) mod diagnose;
 pub(crate) mod interrupt;
 pub(crate) mod leases;

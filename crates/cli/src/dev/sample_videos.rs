@@ -48,6 +48,7 @@ pub(crate) async fn fill(client: &Client) -> anyhow::Result<()> {
         time_zone: Some("Europe/Berlin".into()),
         if_missed: None,
         request_id: None,
+        if_overlapping: Default::default(),
     };
     client.queue(QUEUE).schedules().set(&nightly).await?;
     Ok(())

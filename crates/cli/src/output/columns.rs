@@ -40,6 +40,8 @@ pub(crate) const RULES: Columns = &[
     "buckets",
     "shadow_denials",
     "revision",
+    "?owner",
+    "?declared_limit",
 ];
 pub(crate) const OVERRIDES: Columns =
     &["name", "key_values", "limit", "guarantee", "each|per_ms", "?anchor_date", "state", "revision"];
@@ -149,8 +151,17 @@ pub(crate) const DELIVERIES: Columns = &[
     "?checkpoint",
     "data",
 ];
-pub(crate) const SCHEDULES: Columns =
-    &["key_values", "cron", "time_zone", "?paused", "next_at", "last.was_due_at", "last.not_added"];
+pub(crate) const SCHEDULES: Columns = &[
+    "key_values",
+    "cron",
+    "time_zone",
+    "?paused",
+    "next_at",
+    "last.was_due_at",
+    "last.not_added",
+    "?owner",
+    "?declared_cron",
+];
 pub(crate) const GRANTS: Columns = &["lock", "token", "mode", "depth"];
 pub(crate) const RULE_REASONS: Columns = &[
     "name",
@@ -221,8 +232,26 @@ pub(crate) const JOBS_CSV: Columns = &[
     "?output",
     "?output_error",
 ];
-pub(crate) const ATTEMPT_LOGS: Columns =
-    &["attempt", "result", "ended_ago_ms", "worked_ms", "consumer", "reason", "traceback", "logs", "?logs_error"];
+pub(crate) const ATTEMPT_LOGS: Columns = &[
+    "attempt",
+    "result",
+    "ended_ago_ms",
+    "worked_ms",
+    "consumer",
+    "reason",
+    "traceback",
+    "logs",
+    "?logs_error",
+    "?version",
+];
+
+pub(crate) const APPS: Columns = &["name", "in_force", "other_versions", "workers", "tasks"];
+pub(crate) const APP_VERSIONS: Columns = &["version", "in_force", "workers", "introduced_ago_ms"];
+pub(crate) const APP_TASKS: Columns = &["queue", "task", "version"];
+pub(crate) const DECLARATION_CHANGES: Columns = &["action", "kind", "name", "before", "after"];
+pub(crate) const WORKERS: Columns =
+    &["name", "app", "version", "in_force", "busy", "slots", "age_ms", "seen_ago_ms", "tasks"];
+pub(crate) const UNSERVED_JOBS: Columns = &["queue", "task", "jobs", "reason"];
 
 /// The paths of the columns, without the optional ones that no row has.
 pub(super) fn present(columns: Columns, rows: &[Value]) -> Vec<&'static str> {

@@ -33,6 +33,7 @@ macro_rules! with_options {
             "?options.group",
             "?options.group_index",
             "?options.after_groups",
+            "?options.on_failure",
             $($after,)*
         ]
     };

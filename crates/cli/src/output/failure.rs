@@ -42,6 +42,7 @@ pub(crate) mod code {
     pub(crate) const UNAVAILABLE: u8 = 5;
     pub(crate) const LOST: u8 = 6;
     pub(crate) const NOT_ALLOWED: u8 = 7;
+    pub(crate) const DIFFERENT: u8 = 8;
     /// This code and the next are the same as in shells.
     pub(crate) const NOT_EXECUTABLE: u8 = 126;
     pub(crate) const NO_SUCH_COMMAND: u8 = 127;

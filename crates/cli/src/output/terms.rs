@@ -6,9 +6,11 @@ use crate::output::human_ms;
 
 /// The commands for calls that an error advises.
 const COMMANDS: &[(&str, &str)] = &[
+    ("GET /v1/apps", "willow app list"),
     ("GET /v1/partitions", "willow space partitions"),
     ("GET /v1/queues/{queue}/taints", "willow queue taints"),
     ("GET /v1/spaces", "willow space list"),
+    ("GET /v1/workers", "willow worker list"),
     ("POST /v1/item-groups", "willow group create"),
     ("POST /v1/queues", "willow queue create"),
     ("POST /v1/queues/{queue}/channels/query", "willow channel list"),
@@ -73,6 +75,8 @@ pub(crate) fn option(field: &str) -> String {
         "items[0].used" => "--used".to_owned(),
         "items[0].pause_key" => "--pause-key".to_owned(),
         "items[0].checkpoint" => "the checkpoint".to_owned(),
+        "on_failure.task" => "--on-failure-task".to_owned(),
+        "on_failure.queue" => "--on-failure-queue".to_owned(),
         "each" => "--per".to_owned(),
         "keys_url" => "--keys-url".to_owned(),
         "Authorization: Bearer" => "`willow login` or --token-file".to_owned(),

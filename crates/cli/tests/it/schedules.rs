@@ -56,7 +56,14 @@ async fn after_outage(seconds: u64) -> Added {
     for if_missed in [IfMissed::AddOne, IfMissed::AddEach, IfMissed::Skip] {
         let item = NewItem::new(key_values(if_missed));
         let (cron, if_missed) = (cron.clone(), Some(if_missed));
-        let set = SetScheduleRequest { item, cron, time_zone: None, if_missed, request_id: None };
+        let set = SetScheduleRequest {
+            item,
+            cron,
+            time_zone: None,
+            if_missed,
+            request_id: None,
+            if_overlapping: Default::default(),
+        };
         queue.schedules().set(&set).await.expect("a new schedule");
     }
     server.kill().expect("it runs");

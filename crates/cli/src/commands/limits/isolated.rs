@@ -4,12 +4,17 @@ use willow_api::limiter::{Override, Rule};
 use willow_client::Client;
 use willow_query::Query;
 
-use crate::output::{Output, failure::Failure};
+use crate::{
+    commands::apps::owner,
+    output::{Output, failure::Failure},
+};
 
-/// Prints a rule that was created or changed.
-pub(super) fn show_changed(rule: &Rule, output: &Output) -> Result<(), Failure> {
+/// Prints a rule with its notes.
+pub(super) fn show_rule(rule: &Rule, output: &Output) -> Result<(), Failure> {
     note_missed(&rule.missed_queues);
-    output.one(rule)
+    output.one(rule)?;
+    owner::note_rule(rule);
+    Ok(())
 }
 
 /// Prints an override or a share that was created or changed.

@@ -13,11 +13,12 @@ use willow_client::{Client, Error, Pages};
 use willow_model::{Origin, fields, reserved::QUEUE_WAITING};
 use willow_query::Query;
 
-use super::isolated::{note_isolated_queues, show_changed, show_changed_override};
+use super::isolated::{note_isolated_queues, show_changed_override, show_rule};
 use crate::commands::{
+    apps::owner,
     as_many_keys,
     diagnose::{explain, keys::KeysArguments, lookalikes},
-    print_query,
+    print_query, print_query_as,
 };
 use crate::{
     args::{QueryArguments, Window, costs::Cost, limit, pattern, probe, query_of, window},
@@ -337,7 +338,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             };
             create(client, request, if_missing, output).await
         }
-        Verb::Get { which } => output.one(&rules.get(&which.rule(client).await?).await?),
+        Verb::Get { which } => show_rule(&rules.get(&which.rule(client).await?).await?, output),
         Verb::Update { which, limit, per, time_zone, mode, name, if_match } => {
             let rule = which.rule(client).await?;
             // The API replaces both limit and mode. So the one that does not change comes from the rule, at this
@@ -358,18 +359,27 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 request_id: None,
             };
             let revision = if_match.map_or(now.revision, Revision);
-            show_changed(&rules.update(&rule, &request, Some(revision)).await?, output)
+            show_rule(&rules.update(&rule, &request, Some(revision)).await?, output)
         }
-        Verb::Delete { which, if_match } => {
-            rules.delete(&which.rule(client).await?, if_match.map(Revision)).await?;
-            note_isolated_queues(client).await;
-            Ok(())
-        }
+        Verb::Delete { which, if_match } => delete(client, &which.rule(client).await?, if_match.map(Revision)).await,
         Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
-        Verb::Query(query) => {
-            print_query(&query, |query| rules.query_all(query), output, ("rule", &fields::RULES), RULES).await
-        }
+        Verb::Query(query) => list(client, &query, output).await,
     }
+}
+
+async fn list(client: &Client, query: &QueryArguments, output: &Output) -> Result<(), Failure> {
+    let rows = async |found: Vec<_>| found.into_iter().map(|rule| owner::rule_row(rule, output)).collect::<Vec<_>>();
+    let rules = client.rules();
+    print_query_as(query, |query| rules.query_all(query), output, ("rule", &fields::RULES), RULES, rows).await
+}
+
+async fn delete(client: &Client, rule: &str, revision: Option<Revision>) -> Result<(), Failure> {
+    // Permission to delete does not imply permission to read.
+    let before = client.rules().get(rule).await.ok();
+    client.rules().delete(rule, revision).await?;
+    before.iter().for_each(owner::note_deleted_rule);
+    note_isolated_queues(client).await;
+    Ok(())
 }
 
 async fn create(client: &Client, request: CreateRuleRequest, if_missing: bool, output: &Output) -> Result<(), Failure> {
@@ -381,7 +391,7 @@ async fn create(client: &Client, request: CreateRuleRequest, if_missing: bool, o
         if let Some(old) = before.iter().find(|old| old.id == rule.id && old.name != rule.name) {
             eprintln!("note: the rule {:?} had these key values and this window, so it was replaced", old.name);
         }
-        return show_changed(&rule, output);
+        return show_rule(&rule, output);
     }
     let made = match rules.create(&request).await {
         // Older servers let rules with different windows coexist only on request.
@@ -390,7 +400,7 @@ async fn create(client: &Client, request: CreateRuleRequest, if_missing: bool, o
         }
         made => made,
     };
-    show_changed(&made?, output)
+    show_rule(&made?, output)
 }
 
 /// The rules that have the key values of this request, as far as the caller may list them.

@@ -70,7 +70,7 @@ pub(crate) enum Verb {
         #[arg(long, value_enum)]
         result: Option<Outcome>,
     },
-    /// Cancel the unfinished members of a group
+    /// Cancel the unfinished members of a group, and its merge
     Cancel(Which),
     /// Run the failed and cancelled members of a group again
     Retry(Which),
@@ -171,10 +171,10 @@ fn show(group: &ItemGroup, output: &Output) -> Result<(), Failure> {
     if output.format() != Format::Table {
         return output.one(group);
     }
-    let ItemGroup { key_values, state, on_failure, keep_ms, age_ms, dependents, .. } = group;
+    let ItemGroup { key_values, state, on_failure, keep_ms, age_ms, dependents, merge, .. } = group;
     output.one(&serde_json::json!({
         "key_values": key_values, "state": state, "progress": group_progress(group), "on_failure": on_failure,
-        "keep_ms": keep_ms, "age_ms": age_ms, "dependents": dependents,
+        "keep_ms": keep_ms, "age_ms": age_ms, "dependents": dependents, "merge": merge,
     }))
 }
 

@@ -34,7 +34,9 @@ use crate::{
         costs::Cost,
         duration,
         groups::{After, AfterGroup},
-        key_values, ms, read_query, stdin_or, time,
+        key_values, ms,
+        on_failure::OnFailure,
+        read_query, stdin_or, time,
     },
     commands::interrupt,
     output::{
@@ -166,6 +168,8 @@ pub(crate) struct Enqueue {
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
+    #[command(flatten)]
+    on_failure: OnFailure,
     #[command(flatten)]
     cost: Cost,
     #[command(flatten)]
@@ -419,6 +423,7 @@ fn new_item(enqueue: Enqueue) -> Result<NewItem, Failure> {
         other.queue.clone_from(&enqueue.after_queue);
     }
     item.after.extend(enqueue.after_group.earlier()?);
+    item.on_failure = enqueue.on_failure.handler();
     item.costs = enqueue.cost.amounts()?;
     enqueue.membership.apply([&mut item])?;
     item.expires_in_ms = enqueue.expires_in.map(ms);

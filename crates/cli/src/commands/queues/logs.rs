@@ -40,7 +40,7 @@ pub(super) async fn show(client: &Client, which: &WhichItem, output: &Output) ->
 
 /// A heading for the attempt, and below it the logs and the traceback.
 fn section(attempt: &AttemptLog) -> String {
-    let AttemptLog { attempt, result, ended_ago_ms, worked_ms, consumer, reason, traceback, logs, logs_error } =
+    let AttemptLog { attempt, result, ended_ago_ms, worked_ms, consumer, reason, traceback, logs, logs_error, version } =
         attempt;
     let result = match result {
         WorkResult::Done => "done",
@@ -49,8 +49,9 @@ fn section(attempt: &AttemptLog) -> String {
         WorkResult::Cancelled => "cancelled",
     };
     let consumer = consumer.as_ref().map(|name| format!(", at {}", printable(name))).unwrap_or_default();
+    let version = version.as_ref().map(|version| format!(", version {}", printable(version))).unwrap_or_default();
     let (worked, ago) = (human_ms(*worked_ms), human_ms(*ended_ago_ms));
-    let mut lines = vec![format!("attempt {attempt}: {result} after {worked}, {ago} ago{consumer}")];
+    let mut lines = vec![format!("attempt {attempt}: {result} after {worked}, {ago} ago{consumer}{version}")];
     lines.extend(reason.iter().map(|reason| format!("reason: {}", printable(reason))));
     // `item work` sends the end of stderr as the traceback, and the logs have it, too. Its first line may be cut.
     let logged: HashSet<&str> = logs.iter().flat_map(|logs| logs.lines()).collect();
@@ -78,7 +79,9 @@ fn escaped(text: &str) -> String {
 
 fn escaped_row(attempt: &AttemptLog) -> AttemptLog {
     let mut row = attempt.clone();
-    for text in [&mut row.consumer, &mut row.reason, &mut row.traceback, &mut row.logs].into_iter().flatten() {
+    for text in
+        [&mut row.consumer, &mut row.reason, &mut row.traceback, &mut row.logs, &mut row.version].into_iter().flatten()
+    {
         *text = escaped(text);
     }
     row
@@ -113,13 +116,14 @@ mod tests {
             traceback: Some(traceback.to_owned()),
             logs: Some(logs.to_owned()),
             logs_error: None,
+            version: Some("v2".to_owned()),
         }
     }
 
     #[test]
     fn an_attempt_is_shown_as_plain_text() {
         expect![[r#"
-            attempt 2: dead-lettered after 1.2s, 1m 30s ago, at worker\u{7}
+            attempt 2: dead-lettered after 1.2s, 1m 30s ago, at worker\u{7}, version v2
             reason: Timeout: \u{1b}[2J
             logs:
               page 7

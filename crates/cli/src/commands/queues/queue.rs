@@ -7,7 +7,7 @@ use willow_api::{
     ErrorCode, Revision,
     channel::TaintChannelsRequest,
     limiter::Limit,
-    queue::{CreateQueueRequest, PatchQueueRequest, QueueActionRequest, StandingPause},
+    queue::{CreateQueueRequest, FailureHandler, PatchQueueRequest, QueueActionRequest, StandingPause},
     space::IsolateQueueRequest,
 };
 use willow_client::{Client, Error};
@@ -23,7 +23,10 @@ use crate::commands::{
     note_other_value, note_unknown_keys, print_query,
 };
 use crate::{
-    args::{ItemOptions, QueryArguments, bytes, duration, key_values, limit, ms, read_query, size_limit, some_query},
+    args::{
+        ItemOptions, QueryArguments, bytes, duration, key_values, limit, ms, on_failure::OnFailure, read_query,
+        size_limit, some_query,
+    },
     output::{CONSUMERS, Format, Output, QUEUES, failure::Failure},
     quote::word,
 };
@@ -57,6 +60,8 @@ pub(crate) struct Settings {
     metric_keys: Option<Vec<String>>,
     #[command(flatten)]
     items: ItemOptions,
+    #[command(flatten)]
+    on_failure: OnFailure,
 }
 
 impl Settings {
@@ -71,6 +76,7 @@ impl Settings {
             max_record_bytes: self.max_record_bytes,
             metric_keys: self.metric_keys.map(|keys| keys.into_iter().filter(|key| !key.is_empty()).collect()),
             defaults: Some(self.items.request()),
+            on_failure: self.on_failure.handler(),
             request_id: None,
         }
     }
@@ -89,6 +95,7 @@ impl Settings {
             max_record_bytes: given.max_record_bytes,
             metric_keys: given.metric_keys,
             defaults: given.defaults,
+            on_failure: given.on_failure,
             request_id: None,
         })
     }
@@ -138,6 +145,9 @@ pub(crate) enum Verb {
         /// Apply only if it has this revision (optimistic concurrency)
         #[arg(long)]
         if_match: Option<u64>,
+        /// Remove the queue's failure handler
+        #[arg(long, conflicts_with_all = ["on_failure_task", "on_failure_queue"])]
+        no_on_failure: bool,
         /// Lower the retention even if this can discard archived dead letters
         #[arg(long)]
         force: bool,
@@ -301,8 +311,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             let (consumers, fields) = (client.queue(&queue).consumers(), ("consumer", &fields::CONSUMERS));
             print_query(&query, |query| consumers.query_all(query), output, fields, CONSUMERS).await
         }
-        Verb::Update { queue, settings, if_match, force } => {
-            let patch = settings.patch();
+        Verb::Update { queue, settings, if_match, no_on_failure, force } => {
+            let mut patch = settings.patch();
+            patch.on_failure = patch.on_failure.or_else(|| no_on_failure.then(FailureHandler::default));
             if !force {
                 records::check_update(client, &queue, &patch).await?;
             }

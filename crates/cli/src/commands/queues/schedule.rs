@@ -6,14 +6,14 @@ use clap::{Subcommand, ValueEnum};
 use willow_api::{
     ErrorCode, Problem,
     item::NewItem,
-    schedule::{self, ScheduleActionRequest, SetScheduleRequest},
+    schedule::{self, Schedule, ScheduleActionRequest, SetScheduleRequest},
 };
 use willow_client::{Client, Error};
 
 use super::item;
-use crate::commands::{NO_FIELDS, diagnose::lookalikes, find, print_query};
+use crate::commands::{NO_FIELDS, apps::owner, diagnose::lookalikes, find, print_query_as};
 use crate::{
-    args::{ItemOptions, QueryArguments, costs::Cost, duration, key_values, ms},
+    args::{ItemOptions, QueryArguments, costs::Cost, duration, key_values, ms, on_failure::OnFailure},
     output::{Output, SCHEDULES, failure::Failure},
     quote::word,
 };
@@ -70,11 +70,16 @@ pub(crate) struct Set {
     /// Catch-up policy for runs that were missed while the cluster was unavailable
     #[arg(long, value_enum, default_value = "add-one")]
     if_missed: IfMissed,
+    /// What happens to a run while an item with the same key values waits or runs [default: enqueue]
+    #[arg(long, value_enum)]
+    if_overlapping: Option<IfOverlapping>,
     /// Item data as JSON; `-` reads standard input
     #[arg(long)]
     data: Option<String>,
     #[command(flatten)]
     options: ItemOptions,
+    #[command(flatten)]
+    on_failure: OnFailure,
     #[command(flatten)]
     cost: Cost,
     /// Time to live: dead-letter an item if it is not completed within this time. A running attempt is not interrupted
@@ -102,18 +107,35 @@ impl From<IfMissed> for schedule::IfMissed {
     }
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum IfOverlapping {
+    /// Enqueue another item
+    Enqueue,
+    /// Skip this run
+    Skip,
+}
+
+impl From<IfOverlapping> for schedule::IfOverlapping {
+    fn from(if_overlapping: IfOverlapping) -> Self {
+        match if_overlapping {
+            IfOverlapping::Enqueue => Self::Enqueue,
+            IfOverlapping::Skip => Self::Skip,
+        }
+    }
+}
+
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     let schedules = |queue: &str| client.queue(queue).schedules();
     match verb {
         Verb::Set(set) => {
-            let schedules = schedules(&set.which.queue);
-            output.one(&schedules.set(&request(*set)?).await?)
+            let queue = set.which.queue.clone();
+            show(&queue, &schedules(&queue).set(&request(*set)?).await?, output)
         }
         Verb::Get(which) => {
             let (schedules, wanted) = (schedules(&which.queue), key_values(&which.key_values)?);
             let pages = |query| schedules.query_all(query);
             if let Some(found) = find(&wanted, pages, |schedule| &schedule.key_values).await? {
-                return output.one(&found);
+                return show(&which.queue, &found, output);
             }
             let hint = lookalikes::hint(&wanted, pages).await;
             let list = format!("`willow schedule list {}` shows all", word(&which.queue));
@@ -122,7 +144,17 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Query { queue, query } => {
             let schedules = schedules(&queue);
-            print_query(&query, |query| schedules.query_all(query), output, ("schedule", &NO_FIELDS), SCHEDULES).await
+            let rows =
+                async |found: Vec<_>| found.into_iter().map(|one| owner::schedule_row(one, output)).collect::<Vec<_>>();
+            print_query_as(
+                &query,
+                |query| schedules.query_all(query),
+                output,
+                ("schedule", &NO_FIELDS),
+                SCHEDULES,
+                rows,
+            )
+            .await
         }
         Verb::Run(which) => match schedules(&which.queue).run(&which.request()?).await {
             Ok(item) => output.one(&item),
@@ -136,11 +168,25 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             Ok(schedule) => output.one(&schedule),
             Err(error) => Err(missing(error, &which, client).await),
         },
-        Verb::Delete(which) => match schedules(&which.queue).delete(&which.request()?).await {
-            Ok(_) => Ok(()),
-            Err(error) => Err(missing(error, &which, client).await),
-        },
+        Verb::Delete(which) => delete(client, &which).await,
     }
+}
+
+fn show(queue: &str, schedule: &Schedule, output: &Output) -> Result<(), Failure> {
+    output.one(schedule)?;
+    owner::note_schedule(queue, schedule);
+    Ok(())
+}
+
+async fn delete(client: &Client, which: &Which) -> Result<(), Failure> {
+    let (schedules, wanted) = (client.queue(&which.queue).schedules(), key_values(&which.key_values)?);
+    // Permission to delete does not imply permission to read.
+    let before = find(&wanted, |query| schedules.query_all(query), |schedule| &schedule.key_values).await;
+    if let Err(error) = schedules.delete(&which.request()?).await {
+        return Err(missing(error, which, client).await);
+    }
+    before.iter().flatten().for_each(owner::note_deleted_schedule);
+    Ok(())
 }
 
 /// If there is no such schedule, another one may look like it.
@@ -161,8 +207,10 @@ fn request(set: Set) -> Result<SetScheduleRequest, Failure> {
     let mut new = NewItem::new(key_values(&set.which.key_values)?);
     new.data = set.data.as_deref().map(item::json).transpose()?;
     new.set_options(set.options.request());
+    new.on_failure = set.on_failure.handler();
     new.costs = set.cost.amounts()?;
     new.expires_in_ms = set.expires_in.map(ms);
     let (cron, time_zone, if_missed) = (set.cron, set.time_zone, Some(set.if_missed.into()));
-    Ok(SetScheduleRequest { item: new, cron, time_zone, if_missed, request_id: None })
+    let if_overlapping = set.if_overlapping.map(Into::into);
+    Ok(SetScheduleRequest { item: new, cron, time_zone, if_missed, if_overlapping, request_id: None })
 }
