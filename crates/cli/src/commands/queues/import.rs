@@ -4,10 +4,11 @@
 mod broken_orders;
 mod copies;
 mod exported;
-mod json_error;
+mod format;
 mod location;
 mod present;
 mod read;
+mod separators;
 
 use std::{
     collections::{HashMap, HashSet},
@@ -29,7 +30,7 @@ use willow_input::table::Hints;
 use willow_model::Origin;
 
 use crate::{
-    args::{ItemOptions, costs::Cost},
+    args::{ItemOptions, costs::Cost, on_failure::OnFailure},
     commands::queues::group::Membership,
     exec::signals::Signals,
     output::{
@@ -92,17 +93,34 @@ pub(crate) struct Import {
     #[command(flatten)]
     options: ItemOptions,
     #[command(flatten)]
+    on_failure: OnFailure,
+    #[command(flatten)]
     cost: Cost,
     #[command(flatten)]
     membership: Membership,
 }
 
 pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) -> Result<(), Failure> {
-    let Import { queue, file, keys, data, text, dry_run, again, header, sheet, encoding, options, cost, membership } =
-        arguments;
+    let Import {
+        queue,
+        file,
+        keys,
+        data,
+        text,
+        dry_run,
+        again,
+        header,
+        sheet,
+        encoding,
+        options,
+        cost,
+        membership,
+        on_failure,
+    } = arguments;
     let name = if file.as_os_str() == "-" { "standard input".to_owned() } else { file.display().to_string() };
     let wrong = |reason: String| Failure::usage(format!("{name}: {reason}"));
     let bytes = read_bytes(&file).map_err(|error| wrong(error.to_string()))?;
+    format::check(&file, &bytes, encoding.as_deref()).map_err(wrong)?;
     let [keys, data, text] = [keys, data, text].map(|names| names.iter().map(|name| name.trim().to_owned()).collect());
     let Read { mut items, read_as, notes, source } =
         read::items(&bytes, &Choice { keys, data, text }, &Hints { header, sheet, encoding }).map_err(wrong)?;
@@ -111,6 +129,7 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
     let named = if again { HashSet::new() } else { name_repeats(&mut items)? };
     for found in &mut items {
         found.item.set_options(options.complete(found.item.options()));
+        found.item.on_failure = found.item.on_failure.take().or_else(|| on_failure.handler());
         for (unit, amount) in cost.amounts()? {
             found.item.costs.entry(unit).or_insert(amount);
         }

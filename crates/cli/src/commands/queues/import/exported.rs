@@ -10,7 +10,10 @@ use willow_api::{
 use willow_input::table::{Cell, Row};
 use willow_model::{KeyValues, Origin};
 
-use crate::output::{self, cells, export};
+use crate::{
+    document::json_reason,
+    output::{self, cells, export},
+};
 
 pub(super) const WITHOUT_DATA: &str = "the data of this item is not in the file; export it with `willow item list --data` or `willow dead-letter list --data`";
 
@@ -128,7 +131,7 @@ fn with_options(key_values: &KeyValues, fields: &[(&str, &Cell)]) -> Result<NewI
             read(&alone).is_err()
         });
         let column = wrong.map_or("*", |(path, _)| path);
-        format!("the column \"{}{column}\": {}", export::OPTIONS, super::json_error::reason(&error))
+        format!("the column \"{}{column}\": {}", export::OPTIONS, json_reason(&error))
     })?;
     Ok(NewItem { key_values: key_values.clone().into(), ..item })
 }
@@ -140,6 +143,6 @@ pub(super) fn earlier(ids: Vec<Id>) -> Vec<Earlier> {
 
 /// The same for item groups, from the JSON of `after_groups`.
 pub(super) fn earlier_groups(json: &str) -> Result<Vec<Earlier>, String> {
-    let groups: Vec<KeyValues> = serde_json::from_str(json).map_err(|error| super::json_error::reason(&error))?;
+    let groups: Vec<KeyValues> = serde_json::from_str(json).map_err(|error| json_reason(&error))?;
     Ok(groups.into_iter().map(|group| Earlier { group: Some(group.into()), ..Earlier::default() }).collect())
 }

@@ -18,10 +18,12 @@ use willow_model::{KeyValues, Origin, Value, limits::ITEM_DATA_BYTES, text};
 
 use super::{
     exported::{self, Before},
-    json_error::reason,
+    format::is_meant_as_json,
     location::Source,
+    separators,
 };
 use crate::{
+    document::json_reason as reason,
     output::cells::{self, is_json},
     quote::word,
 };
@@ -67,7 +69,7 @@ enum Field<'a> {
 }
 
 /// Fields of a listed item that a new one can have, too.
-const KEPT: [&str; 19] = [
+const KEPT: [&str; 20] = [
     "key_values",
     "data",
     "data_base64",
@@ -87,20 +89,26 @@ const KEPT: [&str; 19] = [
     "costs",
     "group",
     "group_index",
+    "on_failure",
 ];
 
 /// Reads a file.
 pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read, String> {
     if let Ok((text, encoding)) = decode_any(bytes, hints.encoding.as_deref())
-        && (text.trim_start().starts_with(['{', '['])
-            || text.lines().any(|line| line.starts_with('{') && is_json(line)))
+        && is_meant_as_json(&text)
     {
         let (items, notes) = of_json(&text, Some(choice))?;
         return Ok(Read { items, read_as: format!("JSON in {encoding}"), notes, source: Source::default() });
     }
     let mut table = choice.table(bytes, hints)?;
     let mut notes: Vec<String> = skipped(&table.skipped).into_iter().collect();
+    notes.extend(skip_markdown_rule(&mut table));
     if choice.is_empty() && exported::is_list(&table.columns) {
+        // Willow writes commas between the columns. With semicolons, a spreadsheet may have rewritten the numbers, too.
+        if separators::has_semicolons(&table) {
+            let found = separators::check(&table, |column| column == "data" || exported::is_key(column));
+            notes.extend(found.unwrap_or_else(|ambiguity| vec![ambiguity]));
+        }
         let item = |row: &Row| at_line(row.line, exported::item(&table.columns, row));
         let items = table.rows.iter().map(item).collect::<Result<_, _>>()?;
         let read_as = format!("an exported list in {}", table.read_as);
@@ -111,6 +119,8 @@ pub(super) fn items(bytes: &[u8], choice: &Choice, hints: &Hints) -> Result<Read
     choice.check_header(&table)?;
     table.keep_white_space(&choice.text);
     notes.append(&mut table.layout.notes);
+    let is_used = |name: &String| choice.is_key(name) || choice.is_data(name);
+    notes.extend(separators::check(&table, |name| is_used(name) && !choice.text.contains(name))?);
     let mut found = Vec::new();
     for row in &table.rows {
         let fields = table.columns.iter().map(String::as_str).zip(row.cells.iter().map(Field::Cell));
@@ -129,6 +139,19 @@ fn skipped(lines: &[usize]) -> Option<String> {
     let cure = "--header sets the line of the header";
     (!lines.is_empty())
         .then(|| format!("skipped {noun} {} as a title, a code fence or a repeated header; {cure}", names.join(", ")))
+}
+
+/// Removes the line below the header of a Markdown table, such as `|---|:-:|`, and says so.
+fn skip_markdown_rule(table: &mut Table) -> Option<String> {
+    let is_dashes = |(name, cell): (&String, &Cell)| match cell {
+        Cell::Empty => name.is_empty(),
+        Cell::Typed(text) | Cell::Text(text) => {
+            text.contains('-') && text.trim_matches(':').trim_matches('-').is_empty()
+        }
+    };
+    let is_rule =
+        table.read_as.contains("a bar between") && table.columns.iter().zip(&table.rows.first()?.cells).all(is_dashes);
+    is_rule.then(|| format!("skipped line {}, which underlines the header", table.rows.remove(0).line))
 }
 
 /// Says that the items in these lines lack a key. `what` is in its place.
@@ -187,6 +210,9 @@ fn of_json(text: &str, choice: Option<&Choice>) -> Result<(Vec<ParsedItem>, Vec<
     let mut notes: Vec<_> = null_keys.iter().filter_map(|(name, lines)| lacks_key(name, "null", lines)).collect();
     if columns.contains("key_values") && columns.contains("checkpoint") {
         notes.push("checkpoints are not imported; these items start from the beginning".to_owned());
+    }
+    if columns.contains("key_values") && columns.contains("failure") {
+        notes.push("failure handlers are imported as plain items, without the failure that they handle".to_owned());
     }
     Ok((found, notes))
 }

@@ -274,3 +274,13 @@ fn a_title_does_not_become_a_key() {
         assert!(read(table, keys, &[]).unwrap_err().contains("--header 4"));
     }
 }
+
+#[test]
+fn other_notations_do_not_become_items() {
+    let fenced = read("```json\n[\n  {\n    \"tenant\": \"a\"\n  }\n]\n```\n", &["tenant"], &[]).unwrap_err();
+    assert!(fenced.starts_with("line 1: expected a JSON value"), "{fenced}");
+    let german = "tenant;count;price\na;12;3,50\nb;1.234;9,90\n";
+    assert!(read(german, &["tenant"], &[]).unwrap_err().contains("may mean 1234"));
+    assert_eq!(read(german, &["tenant"], &["price"]).unwrap().len(), 2);
+    assert_eq!(read("| a | b |\n|---|:-:|\n| x | - |\n", &[], &[]).unwrap(), ["3: a=x b=- -"]);
+}
