@@ -15,8 +15,10 @@ mod attempt;
 pub(super) mod report;
 
 use std::{
+    collections::HashMap,
     ffi::OsString,
     ops::RangeInclusive,
+    pin::pin,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -49,6 +51,8 @@ const WAIT: Duration = Duration::from_secs(20);
 const SAME_SIGNAL: Duration = Duration::from_millis(500);
 /// How long after the grace period a command that ignores SIGTERM is killed.
 const KILL_DELAY: Duration = Duration::from_secs(5);
+/// How long after that the worker still tries to release its items.
+const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The pause after a failed call.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How many signals may wait until the commands have got them.
@@ -160,6 +164,16 @@ struct Count {
     failed: u64,
 }
 
+impl Count {
+    const DONE: Self = Self { done: 1, failed: 0 };
+    const FAILED: Self = Self { done: 0, failed: 1 };
+
+    fn add(&mut self, other: Self) {
+        self.done += other.done;
+        self.failed += other.failed;
+    }
+}
+
 /// `willow item work`
 pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<(), Failure> {
     // The commands have processes of their own. So one thread is enough for what remains.
@@ -202,10 +216,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         signals: passed_on.clone(),
         active,
     });
-    if let Some(grace) = grace {
-        // It ends with the `LocalSet`.
-        tokio::task::spawn_local(stop_after(grace, phase.clone()));
-    }
+    let mut overdue = pin!(stop_after(grace, phase.clone()));
     let mut running = JoinSet::new();
     for _ in 0..concurrency {
         let work = Arc::clone(&work);
@@ -219,9 +230,8 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         tokio::select! {
             ended = running.join_next() => match ended {
                 None => break,
-                Some(Ok((result, Count { done, failed }))) => {
-                    count.done += done;
-                    count.failed += failed;
+                Some(Ok((result, of_slot))) => {
+                    count.add(of_slot);
                     if let Err(error) = result {
                         advance(&phase, Phase::Finishing);
                         failure.get_or_insert(error);
@@ -229,6 +239,7 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
                 }
                 Some(Err(error)) => return Err(anyhow::Error::from(error).into()),
             },
+            error = &mut overdue => return Err(error.into()),
             signal = signals.next() => match signal {
                 Signal::INT | Signal::TERM => next_phase(&phase, &mut last_signal),
                 // An error means that no command runs.
@@ -258,8 +269,9 @@ fn advance(phase: &watch::Sender<Phase>, to: Phase) {
     phase.send_modify(|phase| *phase = to.max(*phase));
 }
 
-/// Stops the commands when the worker has been finishing for this long.
-async fn stop_after(grace: Duration, phase: watch::Sender<Phase>) {
+/// Stops the commands when the worker has been finishing for this long. It resolves when the worker must exit in any case.
+async fn stop_after(grace: Option<Duration>, phase: watch::Sender<Phase>) -> anyhow::Error {
+    let Some(grace) = grace else { return std::future::pending().await };
     // The sender is ours, so this cannot fail.
     drop(phase.subscribe().wait_for(|phase| *phase > Phase::Working).await);
     sleep(grace).await;
@@ -267,6 +279,8 @@ async fn stop_after(grace: Duration, phase: watch::Sender<Phase>) {
     advance(&phase, Phase::Stopping);
     sleep(KILL_DELAY).await;
     advance(&phase, Phase::Killing);
+    sleep(RELEASE_TIMEOUT).await;
+    anyhow::anyhow!("not all items could be released after the grace period; they return when their leases expire")
 }
 
 impl Work {
@@ -303,25 +317,8 @@ impl Work {
                     return Err(failure);
                 }
             };
-            let mut ends = Vec::new();
-            for (item, outcome) in items.into_iter().zip(outcomes) {
-                self.record(item.delivery(), &outcome, count);
-                if let Outcome::Ended(end) = outcome {
-                    ends.push((item, end));
-                }
-            }
-            let (is_last, mut unsettled) = (*self.phase.borrow() > Phase::Working, None);
-            for settled in worker.finish(ends, is_last).await {
-                match settled {
-                    Ok(SettleResult { item, status: Some(SettleStatus::DeadLetter), .. }) => {
-                        eprintln!("item {item} is dead-lettered and will not be retried");
-                    }
-                    Ok(SettleResult { item, error: Some(error), .. }) => eprintln!("note: item {item}: {error}"),
-                    Ok(_) => {}
-                    Err(error) => unsettled = Some(error),
-                }
-            }
-            if let Some(error) = unsettled {
+            let is_last = *self.phase.borrow() > Phase::Working;
+            if let Err(error) = self.settle(&mut worker, items.into_iter().zip(outcomes), is_last, count).await {
                 outage.pause(error).await?;
             }
             if is_last {
@@ -330,25 +327,62 @@ impl Work {
         }
     }
 
-    /// Counts an outcome, and prints it unless it is a success.
-    fn record(&self, Delivery { item, key_values, attempt, .. }: &Delivery, outcome: &Outcome, count: &mut Count) {
-        let reason = match outcome {
-            Outcome::Lost | Outcome::Ended(WorkEnd::Returned) => return,
-            Outcome::Ended(WorkEnd::Done | WorkEnd::DoneWith(_) | WorkEnd::Again(_)) => {
-                count.done += 1;
-                return;
+    /// Tells the server the outcomes of a run, and counts them.
+    async fn settle(
+        &self,
+        worker: &mut Source,
+        outcomes: impl Iterator<Item = (Item, Outcome)>,
+        is_last: bool,
+        count: &mut Count,
+    ) -> Result<(), Error> {
+        let (mut ends, mut counts, mut result) = (Vec::new(), HashMap::new(), Ok(()));
+        for (item, outcome) in outcomes {
+            counts.insert(item.delivery().item, self.record(item.delivery(), &outcome));
+            if let Outcome::Ended(end) = outcome {
+                ends.push((item, end));
             }
+        }
+        for settled in worker.finish(ends, is_last).await {
+            let SettleResult { item, status, error, .. } = match settled {
+                Ok(settled) => settled,
+                Err(error) => {
+                    result = Err(error);
+                    continue;
+                }
+            };
+            match error {
+                Some(error) if status.is_some() => {
+                    counts.insert(item, Count::FAILED);
+                    eprintln!("item {item} has failed, because the server refused its outcome: {error}");
+                }
+                Some(error) => eprintln!("note: item {item}: {error}"),
+                None => {}
+            }
+            if status == Some(SettleStatus::DeadLetter) {
+                eprintln!("item {item} is dead-lettered and will not be retried");
+            }
+        }
+        counts.into_values().for_each(|one| count.add(one));
+        result
+    }
+
+    /// How an outcome counts. It is printed unless it is a success.
+    fn record(&self, Delivery { item, key_values, attempt, .. }: &Delivery, outcome: &Outcome) -> Count {
+        let reason = match outcome {
+            Outcome::Lost | Outcome::Ended(WorkEnd::Returned) => return Count::default(),
+            Outcome::Ended(WorkEnd::Done | WorkEnd::DoneWith(_) | WorkEnd::Again(_)) => return Count::DONE,
             Outcome::Ended(WorkEnd::Snooze { delay, .. }) => {
-                return eprintln!("item {item} ({key_values}) is snoozed for {}", human_ms(ms(*delay)));
+                eprintln!("item {item} ({key_values}) is snoozed for {}", human_ms(ms(*delay)));
+                return Count::default();
             }
             Outcome::TimedOut => "timed out",
             Outcome::Ended(WorkEnd::Failed { reason, .. }) => reason.as_deref().unwrap_or_default(),
             Outcome::Ended(WorkEnd::GivenUp(reason)) => reason,
         };
-        count.failed += 1;
         // The command has written the rest of the reason to stderr itself.
         let (how, queue) = (reason.split(": ").next().unwrap_or_default(), &self.queue);
         eprintln!("item {item} ({key_values}) has failed: {how} (queue {queue}, attempt {attempt})");
+        Count::FAILED
     }
 
     fn worker(&self, wait: Duration) -> Source {

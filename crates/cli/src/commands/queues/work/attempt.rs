@@ -118,7 +118,7 @@ impl Work {
         command.env("WILLOW_OUTPUT", returned);
         let first = items[0].delivery();
         let mut variables = item_env(&self.queue, first);
-        for (name, value) in details(first) {
+        for (name, value) in details(first).into_iter().chain(failure_details(first)) {
             // This worker may itself be the command of another one.
             command.env_remove(name);
             variables.extend(value.map(|value| (name.to_owned(), value)));
@@ -228,7 +228,7 @@ async fn stopped(items: &[Item], reported: Vec<Option<WorkEnd>>, has_report: boo
 }
 
 /// The variables that only some deliveries have.
-fn details(delivery: &Delivery) -> [(&'static str, Option<String>); 6] {
+fn details(delivery: &Delivery) -> [(&'static str, Option<String>); 7] {
     let groups: Vec<String> = delivery.after_groups.iter().map(ToString::to_string).collect();
     // A text comes back as `willow item checkpoint` has got it.
     let state = |json: &str| {
@@ -241,6 +241,25 @@ fn details(delivery: &Delivery) -> [(&'static str, Option<String>); 6] {
         ("WILLOW_GROUP_INDEX", delivery.group_index.map(|index| index.to_string())),
         (AFTER_GROUPS, (!groups.is_empty()).then(|| groups.join("\n"))),
         ("WILLOW_TIMEOUT_MS", delivery.timeout_in_ms.map(|ms| ms.to_string())),
+        ("WILLOW_LAST_ATTEMPT", Some(delivery.last_attempt.to_string())),
+    ]
+}
+
+/// The variables of a failure handler.
+fn failure_details(delivery: &Delivery) -> [(&'static str, Option<String>); 6] {
+    let failure = serde_json::json!(delivery.failure);
+    let text = |field: &str| match &failure[field] {
+        serde_json::Value::Null => None,
+        serde_json::Value::String(text) => Some(text.replace('\0', "")),
+        other => Some(other.to_string()),
+    };
+    [
+        ("WILLOW_FAILURE_ITEM", text("item")),
+        ("WILLOW_FAILURE_QUEUE", text("queue")),
+        ("WILLOW_FAILURE_TASK", text("task")),
+        ("WILLOW_FAILURE_REASON", text("reason")),
+        ("WILLOW_FAILURE_DEATH", text("death")),
+        ("WILLOW_FAILURE_ATTEMPTS", text("attempts")),
     ]
 }
 
