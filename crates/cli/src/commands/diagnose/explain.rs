@@ -30,7 +30,21 @@ struct Row {
 /// All reasons. If a consumer would get an item, the lack of a waiting one is not a reason. `queue` is for commands that help.
 fn rows(explanation: &ChannelExplanation, queue: &str) -> Vec<Row> {
     let explains = |reason: &&Reason| !explanation.eligible || **reason != Reason::NoConsumerMatches { waiting: 0 };
-    explanation.reasons.iter().filter(explains).map(|reason| row(reason, explanation, queue)).collect()
+    let rows = explanation.reasons.iter().filter(explains).map(|reason| row(reason, explanation, queue));
+    rows.chain(unserved(explanation)).collect()
+}
+
+fn unserved(explanation: &ChannelExplanation) -> Option<Row> {
+    explanation.unserved.clone().map(|sentence| Row { reason: "no worker", details: vec![sentence] })
+}
+
+/// Says so if the workers have declined an item.
+pub(super) fn note_declined(item: &Item) {
+    let is_declined =
+        |reason: &&String| item.state != ItemState::InFlight && reason.starts_with("no compatible worker");
+    if let Some(reason) = item.reason.as_ref().filter(is_declined) {
+        eprintln!("{}; `willow worker list` shows the versions that run", output::printable(reason));
+    }
 }
 
 fn row(reason: &Reason, explanation: &ChannelExplanation, queue: &str) -> Row {
@@ -123,6 +137,7 @@ async fn print_reasons(
     let is_alone = explanation.reasons.contains(&Reason::NoConsumerMatches { waiting: 0 });
     // Who may ask for a channel need not have the right to see the queue.
     if is_alone
+        && explanation.unserved.is_none()
         && let Ok(found) = client.queue(queue).get().await
         && (can_start || found.counts.in_flight > 0)
     {
@@ -138,7 +153,7 @@ pub(in crate::commands) fn print_more<'a>(
     queue: &str,
     output: &Output,
 ) -> Result<(), Failure> {
-    let rows: Vec<_> = reasons.map(|reason| row(reason, explanation, queue)).collect();
+    let rows: Vec<_> = reasons.map(|reason| row(reason, explanation, queue)).chain(unserved(explanation)).collect();
     if rows.is_empty() {
         return Ok(());
     }
@@ -302,6 +317,7 @@ pub(in crate::commands) async fn item(client: &Client, queue: &str, item: Id, ou
     }
     output.list(std::slice::from_ref(&explanation.item), EXPLAINED_ITEM)?;
     let ItemExplanation { item, ahead, channel } = explanation;
+    note_declined(&item);
     match (item.state, channel) {
         (ItemState::Dead, _) if item.attempts == 0 && !item.after_groups.is_empty() => {
             eprintln!("it is a dead letter; if its group has failed, `willow group retry` retries both");

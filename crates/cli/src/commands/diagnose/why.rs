@@ -123,6 +123,7 @@ async fn print(
         _ => item.key_values.to_string(),
     };
     output.line(&text(&who, &chain))?;
+    explain::note_declined(item);
     // The chain has one limit. If it has no holder, only the explanation says why it has no capacity.
     let has_holder = chain.links.first().is_some_and(|link| link.party.is_some());
     let is_news = |reason: &&Reason| match reason {
