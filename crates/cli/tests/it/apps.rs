@@ -21,6 +21,7 @@ END
         willow rule update per-tenant --limit 7
         willow schedule set mail kind=digest --cron '0 9 * * MON'
         willow apply willow.yaml
+        fails willow apply willow.yaml --check
         willow rule list -o csv | grep ',7,.*,platform,100'
         willow schedule list mail | grep '0 9 .*platform  *0 7 '
         willow app reset platform

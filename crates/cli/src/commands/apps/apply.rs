@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use willow_api::app::ApplyRequest;
+use willow_api::app::{ApplyRequest, DeclarationProblemKind};
 use willow_client::{Client, Error};
 
 use super::{file, needs_newer_server, show_changes};
@@ -39,7 +39,7 @@ pub(crate) struct Arguments {
     /// Print the difference, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Like --dry-run, but exit with 8 if there is a difference
+    /// Like --dry-run, but exit with 8 if there is a difference, or an operator has overridden a declared value
     #[arg(long)]
     check: bool,
     /// Syntax of the file [default: by its extension, otherwise by its content]
@@ -64,7 +64,8 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
     let reply = client.apps().apply(&request).await;
     let reply = reply.map_err(|error| in_file(&error, &root).map_or_else(|| needs_newer_server(error), wrong))?;
     show_changes(&reply, request.dry_run, output)?;
-    if check && !reply.changes.is_empty() { Err(Failure::Silent(code::DIFFERENT)) } else { Ok(()) }
+    let is_overridden = reply.problems.iter().any(|problem| problem.kind == DeclarationProblemKind::Overridden);
+    if check && (is_overridden || !reply.changes.is_empty()) { Err(Failure::Silent(code::DIFFERENT)) } else { Ok(()) }
 }
 
 /// A refusal with its line, if the server has named a field of the file.
