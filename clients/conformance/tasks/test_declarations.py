@@ -142,4 +142,4 @@ def test_a_schedule_runs_until_its_task_is_removed(fleet: Fleet, space: Space, l
     space.wait_for_state(scheduled, "done")
     old.stop()
     wait_until_equal(space.schedules, [])
-    assert space.workers().keys() == {new.name}
+    wait_until_equal(lambda: set(space.workers()), {new.name})

@@ -34,7 +34,7 @@ class Deployment:
         self._fleet, self._space, self._languages, self._record = fleet, space, languages, record
         # The load depends on timing, so it must not draw from the generator of the plan.
         self._plan, self._load = Random(f"{seed} {languages}"), Random(seed)
-        self._changes = itertools.cycle(self._plan.sample(CHANGES, len(CHANGES)))
+        self._changes = itertools.cycle(self._plan.sample(["name", "queue", "schedule"], 3))
         self._numbers = itertools.count(1)
         self._parameters = self._plan.random() < 0.5
         self._history = [Version()]
@@ -50,7 +50,9 @@ class Deployment:
         if released:
             self._start_released(released)
         self._replace(self._history[0], is_killing=False)
-        self._deploy(is_killing=False)
+        # With the same name and queue, a released worker competes for the jobs that have the new field.
+        self._history.append(self._next_version({"parameters", "limits"}))
+        self._replace(self._history[-1], is_killing=False)
         for index, step in enumerate(steps):
             self._note(step.__name__)
             if released and index == len(steps) // 2:
@@ -84,9 +86,9 @@ class Deployment:
         self._start(self._history[-1])
         self._converge([*old, self._start(self._history[-2])], is_killing)
 
-    def _next_version(self) -> Version:
+    def _next_version(self, changes: set[str] | None = None) -> Version:
         version, number = self._history[-1], next(self._numbers)
-        for change in sorted({next(self._changes), *self._plan.sample(CHANGES, 2)}):
+        for change in sorted(changes or {next(self._changes), *self._plan.sample(CHANGES, 2)}):
             version = version.changed(change, number, self._plan)
         return version
 
