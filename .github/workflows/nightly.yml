@@ -27,12 +27,16 @@ jobs:
           - cargo build --package willow && cargo xtask alerts
           - cargo build --package willow && cargo xtask kubernetes
           - cargo build --package willow && cargo xtask keycloak
+          - cargo build --package willow && cargo xtask tasks --seeds 50
           # Only checks that the benchmark programs work.
           - cargo build --package willow && cargo xtask bench clients --willow target/debug/willow --rounds 1 --count 100
           # Without the variable, this includes the test that compiles an API server of Kubernetes.
           - env -u CI ./run test go controllers
     steps:
       - uses: actions/checkout@v4
+        with:
+          # `cargo xtask tasks` takes released clients from the history.
+          fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
       - if: contains(matrix.command, 'proxies')
         uses: mamba-org/setup-micromamba@v2

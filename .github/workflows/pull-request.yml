@@ -19,13 +19,13 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lanes: [format lints, unit slow, process, console clients docs, sim, go controllers, java, deploy, proxies]
+        lanes: [format lints, unit slow, process, console clients docs, sim tasks, go controllers, java, deploy, proxies]
     env:
       CARGO_PROFILE_DEV_DEBUG: "false"
     steps:
       - uses: actions/checkout@v4
         with:
-          # The demo runs over the history.
+          # The demo runs over the history, and the lane `tasks` takes released clients from it.
           fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
         with:

@@ -1,10 +1,12 @@
 //! Tests the Python and the TypeScript client with real servers, and how these and the Rust client are installed.
 
+use std::path::Path;
+
 use anyhow::Context as _;
 use willow_harness::promises;
 use xshell::{Shell, cmd};
 
-use crate::{demo, installs, packages, setup, skip};
+use crate::{demo, installs, packages, setup, skip, tasks};
 
 /// The folder of the Python tools for the client.
 pub(crate) const VENV: &str = "target/venv-clients";
@@ -32,6 +34,7 @@ fn python(sh: &Shell) -> anyhow::Result<()> {
     }
     // Container images often set this. Each process that a test starts would then compile its modules again.
     let _bytecode = sh.push_env("PYTHONDONTWRITEBYTECODE", "");
+    setup::postgres(sh)?;
     installs::python(sh)?;
     setup::venv(sh, VENV)?;
     let tools = sh.current_dir().join(VENV).join("bin");
@@ -48,9 +51,18 @@ fn python(sh: &Shell) -> anyhow::Result<()> {
         .context("run `ruff format` on these files, from clients/python")?;
     cmd!(sh, "{tools}/mypy").run()?;
     cmd!(sh, "{tools}/mypy {PYTHON_TOOLS...}").run()?;
+    check_task_suite(sh, &tools)?;
     cmd!(sh, "{tools}/pytest --quiet").run()?;
     cmd!(sh, "{tools}/pytest --quiet -p no:asyncio ../../packaging/server").run()?;
     promises::check("python.txt", &cmd!(sh, "{tools}/python ../promises/python.py").quiet().read()?)
+}
+
+/// The lane `tasks` runs this code. It is checked here, where mypy has already analyzed the client.
+fn check_task_suite(sh: &Shell, tools: &Path) -> anyhow::Result<()> {
+    let suite = format!("../../{}", tasks::SUITE);
+    cmd!(sh, "{tools}/ruff check --quiet {suite}").run()?;
+    cmd!(sh, "{tools}/ruff format --quiet --check {suite}").run()?;
+    Ok(cmd!(sh, "{tools}/mypy --exclude node_modules {suite}").run()?)
 }
 
 fn typescript(sh: &Shell) -> anyhow::Result<()> {
@@ -65,5 +77,7 @@ fn typescript(sh: &Shell) -> anyhow::Result<()> {
     setup::node_modules(sh, "../../bench/clients/typescript")?;
     let options = ["--strict", "--skipLibCheck", "--target", "es2022", "--module", "nodenext", "--types", "node"];
     cmd!(sh, "node node_modules/typescript/bin/tsc --noEmit --checkJs {options...} {JAVASCRIPT...}").run()?;
+    let driver = format!("../../{}/drivers/typescript", tasks::SUITE);
+    cmd!(sh, "node node_modules/typescript/bin/tsc --project {driver}").run()?;
     promises::check("typescript.txt", &cmd!(sh, "node ../promises/typescript.mjs .").quiet().read()?)
 }

@@ -72,7 +72,7 @@ pub(crate) fn test_module(sh: &Shell, module: &Path, options: &[&str]) -> anyhow
     Ok(cmd!(sh, "go test {options...} -count=1 -vet=all ./...").env("WILLOW_BIN", willow).run()?)
 }
 
-fn check_format(sh: &Shell, module: &Path) -> anyhow::Result<()> {
+pub(crate) fn check_format(sh: &Shell, module: &Path) -> anyhow::Result<()> {
     let unformatted = cmd!(sh, "gofmt -l {module}").read()?;
     anyhow::ensure!(unformatted.is_empty(), "run `gofmt -w .` in {}:\n{unformatted}", module.display());
     Ok(())

@@ -24,6 +24,7 @@ mod setup;
 mod simulate;
 mod site;
 mod skip;
+mod tasks;
 mod test;
 mod tidy;
 mod try_upgrade;
@@ -86,6 +87,12 @@ enum Task {
     Kubernetes(kubernetes::Arguments),
     /// Test the Python and the TypeScript client with real servers, if the languages are installed. Run `cargo build` first
     Clients,
+    /// Run the conformance suite of the task layers of Python, TypeScript and Go. Run `cargo build` first
+    Tasks {
+        /// Those of pytest, such as `--seeds 20` or `-k maps`
+        #[arg(allow_hyphen_values = true, trailing_var_arg = true)]
+        arguments: Vec<String>,
+    },
     /// Build the documentation site in target/site/html, and check the links of all pages. Run `cargo build` first
     Site {
         /// Also run the examples of all pages, with real servers, in each language that is installed
@@ -152,6 +159,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::Go => go::test_client(&sh).and_then(|()| go::test_controllers(&sh)),
         Task::Kubernetes(arguments) => kubernetes::run(&sh, &arguments),
         Task::Clients => clients::test(&sh),
+        Task::Tasks { arguments } => tasks::test(&sh, &arguments),
         Task::Site { pages, .. } if !pages.is_empty() => site::read(&sh, &pages),
         Task::Site { test: false, .. } => site::build(&sh).map(drop),
         Task::Site { test: true, .. } => site::test(&sh),

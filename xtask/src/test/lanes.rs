@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use xshell::{Shell, cmd};
 
-use crate::{clients, console, deploy, go, java, proxies, setup, simulate, site, skip};
+use crate::{clients, console, deploy, go, java, proxies, setup, simulate, site, skip, tasks};
 
 /// Each takes several seconds of CPU time.
 const SEEDS: [&str; 2] = ["--seeds", "30"];
@@ -55,6 +55,8 @@ pub(crate) enum Lane {
     Docs,
     /// 30 seeds of the simulator
     Sim,
+    /// The conformance suite of the task layers. Needs Python, Node.js and Go
+    Tasks,
     /// The Go client. Needs Go
     Go,
     /// The Kubernetes controllers. Needs Go
@@ -101,6 +103,7 @@ impl Lane {
             Self::Clients => clients::test(sh),
             Self::Docs => site::test(sh),
             Self::Sim => simulate::run_built(sh, &SEEDS),
+            Self::Tasks => tasks::test(sh, &[]),
             Self::Go => go::test_client(sh),
             Self::Controllers => go::test_controllers(sh),
             Self::Java => java::test(sh),
