@@ -267,6 +267,8 @@ features! {
     ArchivedDependents = 21,
     /// The counts of bulk operations move with the last values of a partition.
     MovedOperations = 21,
+    /// A segment of dead letters keeps its position when some are taken out.
+    StableSegmentAges = 21,
 }
 
 /// This build is too old for the log.

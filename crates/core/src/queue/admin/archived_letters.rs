@@ -14,7 +14,7 @@ use super::{
     return_dead_letter::{is_queue_full, return_dead_letter},
 };
 use crate::{
-    Context,
+    Context, Feature,
     limiter::Limiter,
     limits,
     queue::{
@@ -105,7 +105,7 @@ pub(super) fn take_from_segment(
     if selected.is_empty() {
         return purged;
     }
-    let sequence = queues.records.segment_rows().get(slot).expect("the caller's segment is stored").sequence;
+    let (newest_ms, sequence) = queues.records.segment_rows().get(slot).expect("the caller's segment is stored").age();
     queues.records.remove(Unit::Sealed(slot));
     for record in selected {
         purged.is_done = purged.is_done || must_stop(queues, queue, purge);
@@ -116,9 +116,13 @@ pub(super) fn take_from_segment(
         }
     }
     if !staying.is_empty() {
-        // Its newest record is no newer than before, so it stays behind the position of this operation.
         let staying: Vec<_> = staying.into_iter().map(Arc::new).collect();
-        queues.records.restore_segment(queue, sequence, Segment::seal(&staying, cx));
+        let mut segment = Segment::seal(&staying, cx);
+        // An older one could fall behind the position of another operation, which would skip it.
+        if cx.has(Feature::StableSegmentAges) {
+            segment.keep_age(newest_ms);
+        }
+        queues.records.restore_segment(queue, sequence, segment);
     }
     purged
 }

@@ -3,6 +3,7 @@
 use willow_core::{
     LogVersion, Reading, Refusal,
     journal::QueryJournal,
+    partition::HashRange,
     queue::{
         After, BulkProgress, ChangeItemGroup, CountArchivedLetters, CreateItemGroup, CreateQueue, Error,
         GetBulkOperation, GroupChange, JobState, Member, NewItem, OnFailure, Other, PurgeDeadLetters, QueryJobs,
@@ -10,7 +11,7 @@ use willow_core::{
     },
     read::{ReadOperation, Step},
 };
-use willow_model::{Id, visits};
+use willow_model::{Id, Key, visits};
 
 use super::{bench, large, nack, query, without_dead_letters_in_memory};
 use crate::support::{
@@ -278,4 +279,29 @@ fn version_19_drops_dead_letters_beyond_the_limit_and_an_upgrade_keeps_the_rest(
     redrive(&mut bench, "", 1001);
     assert_eq!(final_progress(&mut bench).items, 5);
     check_replay_and_restore(&mut bench.logged, 12);
+}
+
+/// The segments of a split overlap in time. So one that loses its newest record could fall behind the position of another redrive.
+#[test]
+fn concurrent_redrives_miss_nothing_in_split_segments() {
+    for first in 0..8 {
+        let mut bench = bench(QueueConfig { max_dead_letters: 0, ..config() });
+        for n in 0..16 {
+            bench.run(item(&format!("n={n}"), "x"), nack("no", true));
+            bench.logged.pass(10);
+        }
+        let range = HashRange { first: first * (u32::MAX / 16), last: (first + 8) * (u32::MAX / 16) };
+        for sequence in 0..=32 {
+            let split = Some((Key::new("n").unwrap(), range));
+            bench.logged.call(SupplySegment { queue: bench.view().id, sequence, split, parts: Some(Vec::new()) });
+        }
+        let all =
+            |remainder| (0..16).filter(move |n| n % 2 == remainder).map(|n| format!("n = {n}")).collect::<Vec<_>>();
+        for remainder in [0, 1] {
+            let redrive = Redrive::new(q(), Some(query(&all(remainder).join(" or "))), u32::MAX);
+            bench.logged.call(redrive);
+        }
+        bench.logged.finish_jobs();
+        assert_eq!(bench.view().counts.waiting, 16, "range {first}");
+    }
 }

@@ -215,6 +215,11 @@ impl Segment {
         }
     }
 
+    /// Lets a segment that was just sealed count as if its newest record were of this time.
+    pub(in crate::queue) fn keep_age(&mut self, newest_ms: u64) {
+        self.recorded_ms.last = self.recorded_ms.last.max(newest_ms);
+    }
+
     /// Whether this dependency of its dead letters has succeeded since it was sealed.
     pub(super) fn has_succeeded(&self, dependency: Id) -> bool {
         self.dependencies.binary_search(&(dependency, true)).is_ok()
