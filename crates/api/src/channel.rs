@@ -229,6 +229,10 @@ pub struct ChannelExplanation {
     /// With the reason `after`: the item groups among the dependencies.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub after_groups: Vec<ItemGroup>,
+    /// Present if its items are jobs of a task that no registered worker runs: a sentence that says so.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub unserved: Option<String>,
 }
 
 /// How many waiting items are delivered before an item, if workers take the most urgent first. Items that a limit

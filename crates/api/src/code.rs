@@ -149,6 +149,7 @@ error_codes! {
     BacklogFull "BACKLOG_FULL" 429 Soon "The backlog limit is reached";
     QueueDraining "QUEUE_DRAINING" 409 Never "The queue is draining";
     ChannelNotFound "CHANNEL_NOT_FOUND" 404 Never "There is no such channel";
+    AppNotFound "APP_NOT_FOUND" 404 Never "There is no such app";
     ItemGroupNotFound "ITEM_GROUP_NOT_FOUND" 404 Never "There is no such item group";
     ItemGroupConflict "ITEM_GROUP_CONFLICT" 409 Never "The state of the item group does not allow this";
     QueueHasDependencies "QUEUE_HAS_DEPENDENCIES" 409 Never "The queue is tied to item groups or other queues";

@@ -6,6 +6,7 @@ mod finished;
 mod new_item;
 mod positions;
 mod source;
+mod task;
 mod upkeep;
 
 use serde::{Deserialize, Serialize};
@@ -26,7 +27,7 @@ use crate::{
 
 pub use willow_model::words::{CalendarPeriod, Death, Direction, Missing, TaintEffect};
 
-pub use self::{delivery::*, fair::*, finished::*, new_item::*, positions::*, source::*, upkeep::*};
+pub use self::{delivery::*, fair::*, finished::*, new_item::*, positions::*, source::*, task::*, upkeep::*};
 pub use crate::{
     order::{OrderBy, RoundRobin},
     queue::IfFailed,
@@ -253,6 +254,10 @@ pub struct DequeueRequest {
     /// Batching: all items have the same value for this key as the first one, or lack it alike.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub batch_key: Option<String>,
+    /// The version of a registered worker. It must decline jobs with fields that it does not know. Without it, you get
+    /// only jobs that every version of their task can run.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub version: Option<String>,
 }
 
 /// The items that were taken. Empty if none arrived before the timeout.
@@ -345,6 +350,17 @@ pub struct Delivery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub last_progress: Option<String>,
+    /// The fields of the input that its producer has passed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub fields: Option<Vec<String>>,
+    /// Whether it becomes a dead letter if this attempt fails.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub last_attempt: bool,
+    /// If it is a failure handler: the item that has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub failure: Option<JobFailure>,
 }
 
 /// The state of an item.
@@ -527,6 +543,18 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub queue: Option<String>,
+    /// If it is a failure handler: the item that has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub failure: Option<JobFailure>,
+    /// The version of the worker that has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub version: Option<String>,
+    /// Its own failure handler.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub on_failure: Option<FailureHandler>,
 }
 
 crate::object::object! {

@@ -6,7 +6,7 @@ use willow_model::words::WorkResult;
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
 use crate::{
-    item::{ItemState, RawJson},
+    item::{EnqueueResult, ItemState, NewItem, RawJson},
     keys::{Id, KeyValues, KeyValuesInput},
     object::present,
 };
@@ -200,6 +200,10 @@ pub struct ItemGroup {
     /// Up to 10 of the unfinished items and dead letters that depend on it. Empty if you may not see all items.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub dependents: Vec<GroupDependent>,
+    /// The merge, if it is a map that has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub merge: Option<GroupDependent>,
 }
 
 /// An item that depends on an item group.
@@ -265,7 +269,70 @@ pub struct GroupMember {
     pub reason: Option<String>,
 }
 
+/// Adds members to a map. Send the same request for each part of them.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[cfg_attr(feature = "schema", schema(example = json!(
+    {"key_values": {"task": "ocr", "map": "m7"}, "items": [{"key_values": {"task": "ocr"}, "data": {"page": 1}}],
+    "total": 1, "merge": {"queue": "tasks", "item": {"key_values": {"task": "index"}}}}
+)))]
+pub struct EnqueueMapRequest {
+    /// The key values of its group, such as `task` and a random `map`. In a partitioned space, the server adds the
+    /// partition key.
+    #[cfg_attr(feature = "schema", schema(value_type = KeyValuesSchema))]
+    pub key_values: KeyValuesInput,
+    /// Up to 1000 members.
+    pub items: Vec<NewItem>,
+    /// The index of the first of them. The default is 0.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub first_index: Option<u32>,
+    /// The number of all members.
+    pub total: u32,
+    /// The item that runs after all of them, and reads their results.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub merge: Option<MapMerge>,
+    /// What happens if a member is dead-lettered or cancelled. The default is `fail`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<OnFailure>,
+    /// How long the group and its results are kept after its last change, in ms. The default is a day.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub keep_ms: Option<u64>,
+    /// Not needed, because a repeated request adds only what is missing.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
+    pub request_id: Option<String>,
+}
+
+/// The merge of a map.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, remote = "Self")]
+pub struct MapMerge {
+    /// The name of its queue.
+    pub queue: String,
+    /// The item.
+    pub item: NewItem,
+}
+
+/// A map, and what became of the members in the request.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!(
+    {"group": {"id": "0190163d-8694-739b-aea5-966c26f8ad97", "key_values": {"task": "ocr", "map": "m7"}, "state":
+    "running", "sealed": true, "on_failure": "fail", "keep_ms": 86400000, "total": 1, "pending": 1, "done": 0,
+    "failed": 0, "cancelled": 0, "age_ms": 0}, "results": []}
+)))]
+pub struct EnqueueMapReply {
+    /// Its group.
+    pub group: ItemGroup,
+    /// One for each member, in order. If one is refused, the map stays open until it is sent again.
+    pub results: Vec<EnqueueResult>,
+}
+
 crate::object::object! {
+    EnqueueMapRequest,
+    MapMerge,
     CreateItemGroupRequest,
     SealItemGroupRequest,
     ItemGroupRequest,

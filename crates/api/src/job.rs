@@ -126,6 +126,10 @@ pub struct Job {
     /// True for a dead letter that is on disk, because it exceeds `max_dead_letters`. It can still be redriven.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub archived: bool,
+    /// If it is a failure handler: the item that has failed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub failure: Option<crate::item::JobFailure>,
 }
 
 /// What the attempts of a job have logged.
@@ -172,4 +176,8 @@ pub struct AttemptLog {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub logs_error: Option<String>,
+    /// The version of its worker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub version: Option<String>,
 }

@@ -15,6 +15,7 @@
 #![cfg_attr(feature = "schema", allow(unused_qualifications, reason = "ToSchema expands to qualified paths"))]
 
 mod admin;
+pub mod app;
 pub mod calls;
 pub mod chain;
 pub mod channel;

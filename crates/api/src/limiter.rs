@@ -313,6 +313,13 @@ pub struct Rule {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub anchor_date: Option<String>,
+    /// What an app declares, if it owns the rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub declared: Option<RuleDeclaration>,
+    /// Whether it is a shared limit of tasks. Then all queues count in the same buckets.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub shared: bool,
 }
 
 /// Adds to a counter if every limit allows it.
@@ -477,6 +484,20 @@ pub struct SetCounterRequest {
     /// With `only_begun`: sets the windows that count this unit, instead of those without one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub unit: Option<String>,
+}
+
+/// What an app declares of a rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct RuleDeclaration {
+    /// The name of the app.
+    pub app: String,
+    /// The declared limit. Absent if the app no longer declares the rule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub limit: Option<Limit>,
+    /// Whether an operator has changed the rule. That wins until the app is reset.
+    pub overridden: bool,
 }
 
 crate::object::object! {

@@ -170,6 +170,7 @@ mod tests {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         let json = serde_json::to_string(&request).unwrap();
         assert_eq!(json, r#"{"name":"q","max_items":1,"defaults":{"priority":-1}}"#);

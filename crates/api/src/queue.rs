@@ -124,6 +124,9 @@ pub struct CreateQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_items = 3))]
     pub metric_keys: Option<Vec<String>>,
+    /// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<FailureHandler>,
 }
 
 impl CreateQueueRequest {
@@ -141,6 +144,7 @@ impl CreateQueueRequest {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
             defaults: None,
             request_id: None,
         }
@@ -196,6 +200,10 @@ pub struct UpdateQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_items = 3))]
     pub metric_keys: Option<Vec<String>>,
+    /// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+    /// out, it stays. `{}` removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<FailureHandler>,
 }
 
 /// Changes some settings of a queue. Those that you leave out stay as they are.
@@ -250,6 +258,10 @@ pub struct PatchQueueRequest {
     #[serde(default, skip_serializing_if = "Option::is_none", deserialize_with = "present")]
     #[cfg_attr(feature = "schema", schema(nullable = false, max_items = 3))]
     pub metric_keys: Option<Vec<String>>,
+    /// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler. If you leave it
+    /// out, it stays. `{}` removes it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub on_failure: Option<FailureHandler>,
 }
 
 /// A queue.
@@ -357,6 +369,10 @@ pub struct Queue {
     /// What its records hold.
     #[serde(default)]
     pub records: QueueRecords,
+    /// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub on_failure: Option<FailureHandler>,
 }
 
 /// What the records of a queue hold.
@@ -507,8 +523,26 @@ pub struct WaitingConsumer {
     pub ends_in_ms: u64,
 }
 
+/// The item that is enqueued, exactly once, when another one becomes a dead letter. It has the same data and the same
+/// key values, and its delivery has `failure`. Without `task` and `queue`, there is no handler.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields, remote = "Self")]
+#[cfg_attr(feature = "schema", schema(example = json!(
+    {"task": "refund"}
+)))]
+pub struct FailureHandler {
+    /// Its value of the key `task`. The default is that of the failed item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub task: Option<String>,
+    /// The name of its queue. The default is that of the failed item.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub queue: Option<String>,
+}
+
 crate::object::object! {
     Backoff,
+    FailureHandler,
     ItemDefaults,
     CreateQueueRequest,
     UpdateQueueRequest,

@@ -9,7 +9,7 @@ use crate::{
     keys::{Id, KeyValues, KeyValuesInput, Revision},
 };
 
-pub use willow_model::words::IfMissed;
+pub use willow_model::words::{IfMissed, IfOverlapping};
 
 /// Adds an item on a cron schedule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -38,6 +38,9 @@ pub struct SetScheduleRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// What happens if the previous item is still waiting or running. The default is `enqueue`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub if_overlapping: Option<IfOverlapping>,
 }
 
 /// The schedule of a recurring item.
@@ -78,6 +81,28 @@ pub struct Schedule {
     /// Whether its due times are skipped.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub paused: bool,
+    /// Present if a due time is skipped while the previous item is waiting or running.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub if_overlapping: Option<IfOverlapping>,
+    /// What an app declares, if it owns the schedule.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub declared: Option<ScheduleDeclaration>,
+}
+
+/// What an app declares of a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct ScheduleDeclaration {
+    /// The name of the app.
+    pub app: String,
+    /// The declared expressions.
+    pub cron: Vec<String>,
+    /// Their time zone.
+    pub time_zone: String,
+    /// Whether an operator has changed the schedule. That wins until the app is reset.
+    pub overridden: bool,
 }
 
 /// What happened at a due time.

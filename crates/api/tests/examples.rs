@@ -44,6 +44,11 @@ macro_rules! check {
 #[test]
 fn requests() {
     check!(
+        willow_api::app::ApplyRequest,
+        willow_api::app::Declaration,
+        willow_api::app::RegisterWorkerRequest,
+        willow_api::app::ResetRequest,
+        willow_api::item_group::EnqueueMapRequest,
         lock::AcquireRequest,
         lock::HeldLockRequest,
         lock::ValidateRequest,

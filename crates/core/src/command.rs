@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
 use crate::{
-    Feature, LogVersion, SpaceNumber, access, catalogue,
+    Feature, LogVersion, SpaceNumber, access, apps, catalogue,
     command::request::{CallId, Request, RequestId},
     cursor,
     declaration::{Declaration, Growth, Retry},
@@ -84,6 +84,8 @@ pub enum Command {
     Routed(Box<partition::Routed>),
     /// The upkeep of a partitioned space.
     Partition(Box<partition::PartitionCommand>),
+    /// Apps and workers.
+    App(apps::Command),
 }
 
 /// Changes the settings of a space.
@@ -172,6 +174,7 @@ impl Command {
             Self::AddEntry(operation) => operation,
             Self::ConfigureSpace(operation) => operation,
             Self::Partition(command) => &**command,
+            Self::App(command) => command.declaration(),
         }
     }
 

@@ -34,6 +34,8 @@ pub mod chain;
 pub mod changes;
 #[macro_use]
 pub mod command;
+// After `command`, whose macros it uses.
+pub mod apps;
 mod context;
 pub mod cursor;
 mod dedup;

@@ -337,6 +337,33 @@ pub const METRIC_VALUE_BYTES: usize = 200;
 /// A series that has not changed for this time, in ms, gives way to new ones.
 pub const METRIC_UNUSED_MS: u64 = 24 * 60 * 60 * 1000;
 
+/// The apps of a space.
+pub const APPS: usize = 200;
+/// The versions that an app remembers.
+pub const APP_VERSIONS: usize = 100;
+/// The versions of an app that have workers or are in force.
+pub const LIVE_VERSIONS: usize = 32;
+/// The length of a version's name, and of a schema's.
+pub const VERSION_BYTES: usize = 128;
+/// The size of a declaration, as JSON.
+pub const DECLARATION_BYTES: usize = 1024 * 1024;
+/// The tasks of a declaration, and likewise its queues.
+pub const DECLARED_TASKS: usize = 2000;
+/// Its rules, with the limits of its tasks.
+pub const DECLARED_RULES: usize = 1000;
+/// Its schedules.
+pub const DECLARED_SCHEDULES: usize = 200;
+/// The sum of these over all apps of a space. Each plan reads them all.
+pub const DECLARED_IN_SPACE: usize = 5000;
+/// The name of a task and its aliases.
+pub const TASK_NAMES: usize = 8;
+/// The fields of a task's input, and of a job's.
+pub const TASK_FIELDS: usize = 512;
+/// The registered workers of a space.
+pub const WORKERS: usize = 10_000;
+/// The shortest and the longest lease of a worker, in ms.
+pub const WORKER_LEASE_MS: (u64, u64) = (1000, 600_000);
+
 /// The most records in a segment. Sealing them takes about a millisecond.
 #[must_use]
 pub fn segment_rows() -> usize {

@@ -12,6 +12,7 @@ use willow_model::Id;
 
 use crate::{
     LogVersion, Machine, Refusal, Space, SpaceNumber,
+    apps::{GetAppSource, GetApps, GetWorkerAdvice, GetWorkers, IsReconciled, PlanDeclaration},
     chain::{FindDeadlocks, GetHoldingChain, GetItemChain, GetLockChain},
     changes::FindChanges,
     declaration::{ReadDeclaration, RoutesRead},
@@ -322,6 +323,18 @@ reads! {
     CountArchivedLetters,
     /// The counters and histograms of all queues.
     GetMeters,
+    /// What a declaration would change.
+    PlanDeclaration,
+    /// All apps.
+    GetApps,
+    /// The declaration of an app, as it was sent.
+    GetAppSource,
+    /// Whether what apps declare is in force.
+    IsReconciled,
+    /// What a worker must know of other versions.
+    GetWorkerAdvice,
+    /// The registered workers.
+    GetWorkers,
 }
 
 impl Read {

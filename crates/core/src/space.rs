@@ -4,6 +4,7 @@ mod fork;
 pub(crate) mod journal;
 pub(crate) mod partition;
 pub(crate) mod placement;
+mod reconcile;
 pub(crate) mod retry;
 
 use serde::{Deserialize, Serialize};
@@ -13,6 +14,7 @@ use crate::{
     Command, Context, Effect, Feature, Outcome, Refusal, Reply, Request, WaiterId,
     access::{AccessControl, Fences},
     answer::{Answer, Answered, Lookup, Step},
+    apps::Apps,
     catalogue::Catalogue,
     command::Initialize,
     context::{jobs::Job, timer::Timer},
@@ -111,6 +113,7 @@ pub struct Space {
     pub(crate) locker: Locker,
     pub(crate) limiter: Limiter,
     pub(crate) queues: Queues,
+    pub(crate) apps: Apps,
     /// Set in the home and in the partitions of a partitioned space.
     pub(crate) partition: Table<partition::Partition>,
     pub(crate) home: partition::home::Home,
@@ -241,6 +244,8 @@ impl Space {
             Timer::FinishedItems(slot) => self.queues.expire_finished(slot.row(), &mut self.cx),
             Timer::Records(slot) => self.queues.check_records(slot.row(), &mut self.cx),
             Timer::ItemGroup(slot) => self.queues.expire_group(slot.row(), &mut self.cx),
+            Timer::Worker(slot) => self.apps.remove_worker(slot.row(), &mut self.cx),
+            Timer::Apps => self.reconcile_if_due(),
         }
     }
 
@@ -347,15 +352,19 @@ impl Space {
             Command::CallerGone(command) => self.caller_gone(&command),
             Command::CancelRequest(command) => self.cancel_request(&command),
             Command::Lock(command) => self.locker.apply(command, &mut self.cx),
+            Command::App(command) => self.apply_to_apps(command),
             Command::Limit(command) => {
+                self.note_new_rule(&command);
                 let reply = self.limiter.apply(command, &mut self.cx);
                 if let Some(rule) = self.limiter.new_item_scan.take() {
                     self.continue_rule(rule);
                 }
                 reply
             }
+            Command::Queue(queue::Command::DeclareQueue(declare)) => self.declare_queue(&declare),
             Command::Queue(command) => {
-                if matches!(command, queue::Command::Enqueue(_) | queue::Command::AddDueItem(_)) {
+                use queue::Command::{AddDueItem, Enqueue, EnqueueMap};
+                if matches!(command, Enqueue(_) | EnqueueMap(_) | AddDueItem(_)) {
                     self.cx.id_salt = if self.cx.has(Feature::SaltedItemIds) { self.cluster.id_salt() } else { 0 };
                 }
                 self.queues.apply(command, &mut self.limiter, &mut self.cx)
@@ -380,6 +389,7 @@ impl Space {
     /// Handles the consequences of a command or a deadline: gives available channels to waiting consumers, and records
     /// and sends the answers of waits that have ended.
     pub(crate) fn follow_up(&mut self) {
+        self.queues.continue_maps(&mut self.limiter, &mut self.cx);
         self.queues.serve_consumers(&mut self.limiter, &mut self.cx);
         for (operation, items) in self.queues.take_completed_operations() {
             self.journal.complete(operation, items, self.cx.now_ms);

@@ -3,6 +3,7 @@
 //! These types are below all services, because a wait ends long after its command, in whichever code frees the resource. Each
 //! service exports its own part.
 
+pub(crate) mod app;
 pub(crate) mod attempt;
 pub(crate) mod chain;
 pub(crate) mod costs;
@@ -23,4 +24,5 @@ pub(crate) mod queue;
 pub(crate) mod queue_error;
 pub(crate) mod queue_outcome;
 mod shift;
+pub(crate) mod task;
 pub(crate) mod transfer;

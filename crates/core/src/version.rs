@@ -269,6 +269,9 @@ features! {
     MovedOperations = 21,
     /// A segment of dead letters keeps its position when some are taken out.
     StableSegmentAges = 21,
+    /// Apps declare their state and workers register. Jobs follow the declaration of their task, and can have a failure handler. A map
+    /// and its merge are one thing.
+    Declarations = 21,
 }
 
 /// This build is too old for the log.

@@ -166,6 +166,8 @@ impl Stage {
             beside: true,
             anchor: view.anchor,
             unit: view.unit.clone(),
+            spans_queues: view.spans_queues,
+            owner: None,
         })?;
         let mut result = Ok(());
         for one in &rule.overrides {

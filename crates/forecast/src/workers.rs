@@ -170,6 +170,7 @@ fn request(queue: &QueueCopy, asked: Option<&Dequeue>) -> Dequeue {
         wait_ms: WAIT_MAX_MS,
         consumer: None,
         batch: None,
+        version: None,
     }
 }
 

@@ -224,6 +224,10 @@ pub enum Bug {
     ArchiveLeftBehind,
     /// Records: a snapshot does not hold the payloads of segments.
     SegmentFreedTooEarly,
+    /// Apps: the version whose worker has started last is in force.
+    LastStartDecides,
+    /// Failure handlers: only an item that was given up gets its handler.
+    HandlerOnlyForGiveUp,
 }
 
 impl Bug {
@@ -300,6 +304,8 @@ impl Bug {
         Self::EvictedDeadLetterDropped,
         Self::ArchiveLeftBehind,
         Self::SegmentFreedTooEarly,
+        Self::LastStartDecides,
+        Self::HandlerOnlyForGiveUp,
     ];
 
     /// The bug with this name, as [`Debug`](std::fmt::Debug) writes it.

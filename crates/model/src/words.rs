@@ -42,6 +42,41 @@ pub enum IfMissed {
     Skip,
 }
 
+impl IfMissed {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::AddOne => "add_one",
+            Self::AddEach => "add_each",
+            Self::Skip => "skip",
+        }
+    }
+}
+
+/// What happens if the previous item of a schedule is still waiting or running at a due time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum IfOverlapping {
+    /// The next item is added anyway.
+    #[default]
+    Enqueue,
+    /// This due time is skipped.
+    Skip,
+}
+
+impl IfOverlapping {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Enqueue => "enqueue",
+            Self::Skip => "skip",
+        }
+    }
+}
+
 /// A calendar period.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -93,6 +128,17 @@ pub enum Position {
     Front,
     /// After them.
     Back,
+}
+
+impl Position {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Front => "front",
+            Self::Back => "back",
+        }
+    }
 }
 
 /// Where items are brought forward to.
@@ -355,6 +401,93 @@ impl Death {
             Self::AttemptsExhausted => "attempts_exhausted",
             Self::Expired => "expired",
             Self::GivenUp => "given_up",
+        }
+    }
+}
+
+/// A kind of resource that an app declares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum DeclaredKind {
+    /// A queue, or its settings.
+    Queue,
+    /// A task.
+    Task,
+    /// A rule, or the limit of a task.
+    Rule,
+    /// A schedule.
+    Schedule,
+}
+
+impl DeclaredKind {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Queue => "queue",
+            Self::Task => "task",
+            Self::Rule => "rule",
+            Self::Schedule => "schedule",
+        }
+    }
+}
+
+/// What a declaration does to a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum DeclarationAction {
+    /// It is created.
+    Create,
+    /// Its settings change.
+    Update,
+    /// It is deleted.
+    Delete,
+    /// It exists as declared, and the app becomes its owner.
+    Adopt,
+}
+
+impl DeclarationAction {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Update => "update",
+            Self::Delete => "delete",
+            Self::Adopt => "adopt",
+        }
+    }
+}
+
+/// Why something is not as an app declares.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum DeclarationProblemKind {
+    /// Two declarations contradict each other.
+    Conflict,
+    /// An operator has set another value.
+    Overridden,
+    /// It is no longer declared, but stays because an operator has changed it.
+    Undeclared,
+    /// The server cannot make the change.
+    Failed,
+    /// The workers of a version may not apply its declaration.
+    Unauthorized,
+}
+
+impl DeclarationProblemKind {
+    /// Its name.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Conflict => "conflict",
+            Self::Overridden => "overridden",
+            Self::Undeclared => "undeclared",
+            Self::Failed => "failed",
+            Self::Unauthorized => "unauthorized",
         }
     }
 }

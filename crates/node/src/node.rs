@@ -271,9 +271,8 @@ impl Node {
         const ORDERED_BYTES: usize = 8 * 1024;
         let (inner, data) = (&self.inner, &self.inner.data);
         let space = match command.itself() {
-            Command::Queue(command) => inner.space_of_queue(space, || command.queue()),
             Command::CancelRequest(_) | Command::Limit(willow_core::limiter::Command::Check(_)) => return false,
-            _ => space,
+            command => inner.space_of_queue(space, || command.queue()),
         };
         if !crate::write::fair_queue::is_small(
             command.weight() + crate::write::encoded_command::work_of_bytes(ORDERED_BYTES - 1),
@@ -297,9 +296,8 @@ impl Node {
     ) -> BoxFuture<'_, Result<Proposed, ProposeError>> {
         let inner = &self.inner;
         let space = match command.itself() {
-            Command::Queue(command) => inner.space_of_queue(space, || command.queue()),
             Command::CancelRequest(cancel) => return Box::pin(inner.cancel_everywhere(space, *cancel, caller)),
-            _ => space,
+            command => inner.space_of_queue(space, || command.queue()),
         };
         self.propose_at(space, command, request_id, caller)
     }

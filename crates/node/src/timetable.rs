@@ -198,7 +198,7 @@ mod tests {
 
     fn timetable(cron: &[&str], time_zone: &str) -> Timetable {
         let cron = cron.iter().map(|cron| (*cron).into()).collect();
-        Timetable { cron, time_zone: time_zone.into(), if_missed: IfMissed::AddOne }
+        Timetable { cron, time_zone: time_zone.into(), if_missed: IfMissed::AddOne, if_overlapping: Default::default() }
     }
 
     fn ms(time: &str) -> u64 {

@@ -10,3 +10,5 @@ pub(crate) mod queue_lists;
 mod record_metrics;
 pub(crate) mod scrape;
 pub(crate) mod startable;
+pub(crate) mod unserved;
+mod worker_metrics;

@@ -6,6 +6,18 @@
 //!  it has an id        ──► the resource is looked up; if it is hidden, the operation gets an id that nothing has
 //! ```
 
+/// Operations that name nothing that could be hidden. Ids of sessions and holds are secret.
+macro_rules! free {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
+                Ok(())
+            }
+        })+
+    };
+}
+
+mod apps;
 mod facets;
 mod in_use;
 mod item_groups;
@@ -45,6 +57,8 @@ use crate::{
     auth::{PageKey, Principal},
     reply::Failure,
 };
+
+pub(crate) use apps::{rights, whole_space};
 
 /// Marks an unsaved rule. No stored rule has a name with a control character.
 const UNSAVED: char = '\0';
@@ -179,17 +193,6 @@ fn only_channels(scope: &Scope) -> Failure {
     let reason =
         format!("this applies to the whole queue, and you may see only its channels where {}", scope.condition());
     Problem::new(ErrorCode::Forbidden, reason).advise("list them with `POST /v1/queues/{queue}/channels/query`").into()
-}
-
-/// Operations that name nothing that could be hidden. Ids of sessions and holds are secret.
-macro_rules! free {
-    ($($operation:ty),+ $(,)?) => {
-        $(impl Restrict for $operation {
-            fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
-                Ok(())
-            }
-        })+
-    };
 }
 
 free!(CancelRequest, CreateSession, EndSession, ReleaseHold, AddEntry);
@@ -445,11 +448,26 @@ macro_rules! with_whole_queue {
     };
 }
 
-with_whole_queue!(GetQueue, GetActivity, QueryConsumers, UpdateQueue, PatchQueue, DeleteQueue);
+with_whole_queue!(GetQueue, GetActivity, QueryConsumers, DeleteQueue);
+
+impl Restrict for UpdateQueue {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility
+            .whole_queue(&self.queue)
+            .and_then(|()| visibility.check_queue_handler(self.config.on_failure.as_ref()))
+    }
+}
+
+impl Restrict for PatchQueue {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.whole_queue(&self.queue).and_then(|()| visibility.check_queue_handler(self.on_failure.as_ref()))
+    }
+}
 
 impl Restrict for CreateQueue {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
-        visibility.whole_queue(&Selector::Name(self.name.clone()))
+        visibility.whole_queue(&Selector::Name(self.name.clone()))?;
+        visibility.check_queue_handler(self.config.on_failure.as_ref())
     }
 }
 
@@ -466,7 +484,7 @@ impl Restrict for ConfigureQueue {
 impl Restrict for Enqueue {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         let Self { queue, items } = self;
-        items.iter().try_for_each(|item| visibility.check_ties(queue, item))?;
+        items.iter_mut().try_for_each(|item| visibility.check_ties(queue, item))?;
         // Otherwise, a client could use a key before others do, and their items would count as duplicates.
         // An item that is added once in a period is the same for all callers, and they cannot choose its key.
         for key in items.iter_mut().filter_map(|item| item.idempotency_key.as_mut()).filter(|key| can_choose(key)) {

@@ -91,6 +91,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::EvictedDeadLetterDropped
         | Bug::ArchiveLeftBehind
         | Bug::SegmentFreedTooEarly => &["one record for each item"],
+        Bug::LastStartDecides => &["declarations are in force"],
+        Bug::HandlerOnlyForGiveUp => &["one handler for each dead letter"],
         // These are not in `Bug::ALL`.
         Bug::TornTailAccepted
         | Bug::AppliedEntryOverwritten

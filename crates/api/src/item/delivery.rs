@@ -183,7 +183,7 @@ pub struct Settlement {
     /// With `nack`: its new position in the channel. It replaces `retry_position`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub position: Option<Position>,
-    /// With `nack`: why it failed. Willow stores this text with the item. At most 256 bytes.
+    /// With `nack` or `decline`: why. Willow stores this text with the item. At most 256 bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_length = 256))]
     pub reason: Option<String>,
@@ -230,6 +230,10 @@ pub struct Settlement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(max_length = 65536))]
     pub logs: Option<String>,
+    /// With `decline`: the input is invalid for a task with this `schema`. Unless another version may accept it, the
+    /// job is dead-lettered.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub input_schema: Option<String>,
 }
 
 impl Settlement {
@@ -256,6 +260,7 @@ impl Settlement {
             traceback: None,
             pause_key: None,
             logs: None,
+            input_schema: None,
         }
     }
 
@@ -281,6 +286,8 @@ pub enum SettleAction {
     Extend,
     /// Like `release`, but the item is only delivered again after `delay_ms`. In strict order, the items behind it wait.
     Snooze,
+    /// This version of the worker cannot run the job. It waits for another one, without an attempt.
+    Decline,
 }
 
 impl SettleAction {
@@ -293,6 +300,7 @@ impl SettleAction {
             Self::Release => "release",
             Self::Extend => "extend",
             Self::Snooze => "snooze",
+            Self::Decline => "decline",
         }
     }
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use willow_model::reserved::RESULT_ERROR;
 
-use super::source::ItemSource;
+use super::{FailureHandler, JobDeclaration, source::ItemSource};
 use crate::{
     keys::{Costs, Id, KeyValues, KeyValuesInput},
     limiter::{CalendarPeriod, Limit},
@@ -208,6 +208,12 @@ macro_rules! new_item {
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 #[cfg_attr(feature = "schema", schema(maximum = 1000000))]
                 pub group_index: Option<u32>,
+                /// For a job of a task: what its producer declares of that task.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                pub declared: Option<JobDeclaration>,
+                /// What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                pub on_failure: Option<FailureHandler>,
                 $($extra)*
             }
         }
@@ -270,6 +276,8 @@ macro_rules! with_fields_of {
             costs: $item.costs,
             group: $item.group,
             group_index: $item.group_index,
+            declared: $item.declared,
+            on_failure: $item.on_failure,
             $($extra)*
         }
     };
@@ -343,6 +351,8 @@ impl NewItem {
             costs: Costs::new(),
             group: None,
             group_index: None,
+            declared: None,
+            on_failure: None,
         }
     }
 

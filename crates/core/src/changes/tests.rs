@@ -51,6 +51,8 @@ impl World {
             in_order: false,
             costs: Default::default(),
             max_runtime_ms: None,
+            inherited: Default::default(),
+            job: None,
         };
         let config = QueueConfig {
             max_bytes: None,
@@ -61,6 +63,7 @@ impl World {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         self.apply(CreateQueue { name: "q".into(), key_values: None, config }).unwrap();
     }
@@ -141,6 +144,7 @@ impl World {
             consumer: None,
             is_prefetch: false,
             batch: None,
+            version: None,
         };
         let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = self.apply(take) else { panic!("not refused") };
         self.delivered.extend(deliveries.iter().map(|one| Delivered { item: one.item, token: one.token }));

@@ -366,6 +366,7 @@ impl Command {
             Self::Lock(command) => command.if_match(),
             Self::Limit(command) => command.if_match(),
             Self::Queue(command) => command.if_match(),
+            Self::App(command) => command.if_match(),
             // Only the services have resources with a revision.
             _ => None,
         };

@@ -42,6 +42,10 @@ pub(crate) enum Timer {
     ItemGroup(Slot<tag::ItemGroup>),
     /// Records of a queue may have to be sealed, or may have expired.
     Records(Slot<tag::Queue>),
+    /// The lease of a worker ends.
+    Worker(Slot<tag::Worker>),
+    /// What apps declare is compared with what exists.
+    Apps,
 }
 
 impl Timer {

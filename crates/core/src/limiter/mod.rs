@@ -29,7 +29,7 @@ mod rules;
 pub(crate) mod state;
 mod transfer;
 
-pub(crate) use crate::types::costs::Demand;
+pub(crate) use crate::types::{costs::Demand, limit::split_declared_limit};
 pub(crate) use admission::claim::Claim;
 pub(crate) use admission::claim::Denied;
 pub(crate) use admission::loans::BlockedWork;
@@ -71,7 +71,7 @@ pub use crate::{
         limit::check::{CheckStatus, Checked, CheckedLimit},
         limit::{
             AnchorDate, Blocking, CounterView, HoldView, Increment, Incremented, Lent, Limit, Outcome, OverrideView,
-            Renewal, Retry, RuleView, State,
+            Renewal, Retry, RuleOwner, RuleView, State,
         },
         limit_error::Error,
     },

@@ -2,6 +2,7 @@
 
 pub(super) mod awaited;
 pub(super) mod check_hold;
+mod declared;
 pub(crate) mod dry_run;
 pub(super) mod explain;
 pub(crate) mod gather;

@@ -280,7 +280,7 @@ fn owner_of_window<'a>(row: &'a BucketStarts, key: &Key) -> RowOwner<'a> {
 }
 
 /// Loans cannot make these kinds of rules exact.
-fn check_rule(
+pub(super) fn check_rule(
     name: &str,
     key_values: &KeyValues,
     mode: RuleMode,

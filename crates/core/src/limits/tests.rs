@@ -100,6 +100,8 @@ impl World {
             in_order: false,
             costs: Default::default(),
             max_runtime_ms: None,
+            inherited: Default::default(),
+            job: None,
         };
         let config = QueueConfig {
             max_bytes: None,
@@ -110,6 +112,7 @@ impl World {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         self.apply(queue::Command::CreateQueue(CreateQueue { name: name.into(), key_values: None, config }).into())
     }
@@ -151,6 +154,8 @@ fn rule(name: &str, key_values: &str, limit: u64) -> Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     Command::from(rule)
 }
@@ -181,6 +186,7 @@ fn dequeue(order: Order, wait_ms: u64) -> Command {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     };
     queue::Command::Dequeue(dequeue).into()
 }

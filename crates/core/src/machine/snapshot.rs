@@ -364,10 +364,11 @@ impl Space {
         self.limiter.rebuild(&mut self.cx);
         self.queues.rebuild(&mut self.limiter, &mut self.cx);
         self.limiter.finish_rebuild();
+        self.apps.rebuild(&mut self.cx);
     }
 
     /// All tables with their tags in snapshots. Tags are never reused: 0–9 belong to the space itself, 10–19 to the
-    /// Locker, 20–29 and 80–89 to the Limiter, 30–49 and 90–99 to the Queue, 50–59 to access control, 70–79 to partitions.
+    /// Locker, 20–29 and 80–89 to the Limiter, 30–49 and 90–99 to the Queue, 50–59 to access control, 70–79 to partitions, 100–109 to apps.
     fn tables(&mut self) -> Vec<(u8, &mut dyn Snapshot)> {
         let mut tables: Vec<(u8, &mut dyn Snapshot)> = vec![
             (tables::REQUESTS, &mut self.dedup.records),
@@ -392,6 +393,7 @@ impl Space {
         tables.extend(self.locker.tables());
         tables.extend(self.limiter.tables());
         tables.extend(self.queues.tables());
+        tables.extend(self.apps.tables());
         tables
     }
 }

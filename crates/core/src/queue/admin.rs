@@ -6,6 +6,7 @@ pub(super) mod change_item;
 pub(super) mod configure_queue;
 pub(super) mod create_queue;
 pub(super) mod dead_letters;
+pub(super) mod declare_queue;
 pub(super) mod delete_channel;
 pub(super) mod delete_queue;
 pub(super) mod delete_schedule;

@@ -113,6 +113,12 @@ operations! {
     /// Gives up records, because a disk is nearly full.
     ShedRecords(it) => it.apply(queues, cx),
         () = Outcome::RecordsChanged => ();
+    /// Stores what apps declare of a queue.
+    DeclareQueue(it) => it.apply(queues, limiter, cx),
+        () = Outcome::Scheduled => ();
+    /// Adds members to a map, and its merge.
+    EnqueueMap(it) => it.apply(queues, limiter, cx),
+        (ItemGroupView, Vec<Result<Enqueued, Error>>) = Outcome::MapEnqueued(reply) => *reply;
 }
 
 impl Command {

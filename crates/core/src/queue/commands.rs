@@ -5,6 +5,7 @@ pub(super) mod add_due_item;
 pub(super) mod await_result;
 pub(super) mod dequeue;
 pub(super) mod enqueue;
+pub(super) mod enqueue_map;
 pub(super) mod extend;
 pub(super) mod nack;
 pub(super) mod release;

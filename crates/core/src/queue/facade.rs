@@ -238,6 +238,10 @@ impl Queues {
         change_item::release_due_item(self, wall_ms, limiter, cx)
     }
 
+    pub(crate) fn continue_maps(&mut self, limiter: &mut Limiter, cx: &mut Context) {
+        super::item_groups::merges::continue_maps(self, limiter, cx)
+    }
+
     pub(crate) fn end_due_pause(&mut self, slot: Slot<QueueRow>, limiter: &mut Limiter, cx: &mut Context) {
         resume::end_due_pause(self, slot, limiter, cx)
     }

@@ -10,6 +10,7 @@
 
 pub(super) mod commands;
 pub(super) mod members;
+pub(super) mod merges;
 pub(super) mod reads;
 pub(super) mod rows;
 pub(super) mod tasks;

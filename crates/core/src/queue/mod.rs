@@ -38,24 +38,29 @@ pub use crate::types::{
     attempt::{FailedAttempt, ItemDetails, PastAttempts},
     dequeue::{BatchOptions, Dequeue, Fair, Order, Toleration, TolerationOperator},
     item::{
-        After, Backoff, Data, ItemChange, ItemOptions, ItemSource, NewItem, Other, Period, SomeBackoff,
-        SomeItemOptions, Timing,
+        After, Backoff, Data, FailureHandler, Inherited, ItemChange, ItemOptions, ItemSource, JobDeclaration,
+        JobOptions, NewItem, Other, Period, SomeBackoff, SomeItemOptions, TaskSettings, Timing,
     },
     item_group::{ItemGroupView, Member, MemberCounts},
     queue::{
         BulkProgress, ChannelView, Counts, FinishedCounts, LastDue, NO_MAX_BYTES, QueueConfig, QueueView, RecordCounts,
-        ScheduleView, Taint, Timetable,
+        ScheduleOwner, ScheduleView, Taint, Timetable,
     },
     queue_error::{DependencyProblem, Error, GroupConflict},
     queue_outcome::{
         Delivered, Delivery, Enqueued, How, ItemCancelled, LeaseToken, Nacked, Outcome, Redriven, Removed, Rescheduled,
         Resolved, SettleReply, Settled, SourceStatus,
     },
+    task::{
+        DerivedCost, JobFailure, NO_COMPATIBLE_WORKER, QueueDeclaration, QueueSettings, ScheduleInForce, TASK_KEY,
+        TaskInForce, task_of,
+    },
 };
 pub use crate::types::{item_group::GroupTies, past_pause::PastPause};
 pub use admin::cancel::{Cancel, CancelItem};
 pub use admin::configure_queue::{ConfigureQueue, QueueChange};
 pub use admin::create_queue::CreateQueue;
+pub use admin::declare_queue::{DeclareQueue, incompatible_jobs};
 pub use admin::delete_channel::DeleteChannel;
 pub use admin::delete_queue::DeleteQueue;
 pub use admin::delete_schedule::DeleteSchedule;
@@ -79,6 +84,7 @@ pub use commands::ack::Ack;
 pub use commands::add_due_item::AddDueItem;
 pub use commands::await_result::AwaitResult;
 pub use commands::enqueue::Enqueue;
+pub use commands::enqueue_map::EnqueueMap;
 pub use commands::extend::Extend;
 pub use commands::nack::Nack;
 pub use commands::release::Release;
@@ -122,6 +128,7 @@ pub use state::query_taints::{GetQueryTaints, QueryTaints};
 pub use state::records::meters::{Durations, METER_BUCKETS_MS, Meter};
 pub use state::schedules::{DueSchedule, GetSchedule, IfMissed, QuerySchedules};
 pub(crate) use transfer::check_size_limits;
+pub(crate) use validate::{check_job_declaration, check_schedule, check_settings};
 pub use willow_model::words::JobState;
 pub use willow_model::words::{ItemGroupState, OnFailure};
 

@@ -333,6 +333,7 @@ fn unblocked(channel: Channel, queue: Slot<QueueRow>) -> Channel {
 }
 
 fn without_group(mut item: Item) -> Item {
+    item.notes.iter_mut().for_each(|notes| notes.is_merge = false);
     item.notes.iter_mut().for_each(|notes| notes.membership = None);
     item
 }

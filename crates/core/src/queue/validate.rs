@@ -3,7 +3,10 @@
 use willow_model::{KeyValues, Origin, limits as model_limits};
 use willow_query::Query;
 
-use super::{Backoff, Data, Error, ItemOptions, NewItem, QueueConfig, Timetable, Timing};
+use super::{
+    Backoff, Data, Error, FailureHandler, Inherited, ItemOptions, JobDeclaration, NewItem, QueueConfig, QueueSettings,
+    Timetable, Timing,
+};
 use crate::{Context, Feature, LogVersion, access::chosen_part, limits, types::item::split_old_trace};
 
 /// Largest growth factor of a backoff, in thousandths.
@@ -83,6 +86,7 @@ pub(super) fn options(options: &ItemOptions, version: LogVersion) -> Result<(), 
 pub(super) fn config(config: &QueueConfig, version: LogVersion) -> Result<(), Error> {
     delay("keep_results_ms", config.keep_results_ms.unwrap_or(0))?;
     delay("keep_records_ms", config.keep_records_ms.unwrap_or(0))?;
+    config.on_failure.iter().try_for_each(handler)?;
     length("metric_keys", config.metric_keys().count(), limits::METRIC_KEYS)?;
     options(&config.defaults, version).map_err(|error| match error {
         Error::OutOfBounds { field, bounds } => out_of_bounds(&format!("defaults.{field}"), bounds),
@@ -115,7 +119,11 @@ pub(super) fn data(data: &Data, content_type: &str) -> Result<(), Error> {
 
 /// Checks a new item, except its options and its key values.
 pub(super) fn item(item: &NewItem, cx: &Context) -> Result<(), Error> {
-    let version = cx.version;
+    item_at(item, cx.version, (cx.now_ms, cx.after(limits::ITEM_DELAY_MAX_MS)))
+}
+
+fn item_at(item: &NewItem, version: LogVersion, (now_ms, latest_ms): (u64, u64)) -> Result<(), Error> {
+    item.on_failure.as_deref().map_or(Ok(()), handler)?;
     let content_type = if version.has(Feature::TraceInContentType) {
         split_old_trace(&item.content_type).0
     } else {
@@ -131,12 +139,12 @@ pub(super) fn item(item: &NewItem, cx: &Context) -> Result<(), Error> {
     let timing = timing.unwrap_or(&none);
     if let Some(expires_in_ms) = item.expires_in_ms {
         range("expires_in_ms", expires_in_ms, 1, limits::ITEM_DELAY_MAX_MS)?;
-        let due_in_ms = timing.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(cx.now_ms)).max(item.delay_ms);
+        let due_in_ms = timing.due_ms.map_or(0, |due_ms| due_ms.saturating_sub(now_ms)).max(item.delay_ms);
         if version.has(Feature::DueTimes) && expires_in_ms <= due_in_ms {
             return Err(out_of_bounds("expires_in_ms", format!("more than {due_in_ms}, when the item is due")));
         }
     }
-    if timing.due_ms.is_some_and(|due_ms| due_ms > cx.after(limits::ITEM_DELAY_MAX_MS)) {
+    if timing.due_ms.is_some_and(|due_ms| due_ms > latest_ms) {
         return Err(out_of_bounds("due_at", "at most 366 days from now"));
     }
     delay("postpone_max_ms", timing.postpone_max_ms.unwrap_or(0))?;
@@ -147,8 +155,53 @@ pub(super) fn item(item: &NewItem, cx: &Context) -> Result<(), Error> {
 }
 
 /// Checks only sizes: the machine does not know the calendar.
-pub(super) fn timetable(timetable: &Timetable) -> Result<(), Error> {
+fn timetable(timetable: &Timetable) -> Result<(), Error> {
     range("cron", timetable.cron.len() as u64, 1, limits::CRON_EXPRESSIONS as u64)?;
     let texts = timetable.cron.iter().map(|cron| ("cron", cron)).chain([("time_zone", &timetable.time_zone)]);
     texts.into_iter().try_for_each(|(field, text)| range(field, text.len() as u64, 1, limits::LABEL_BYTES as u64))
+}
+
+/// Checks a schedule, except its due times, which [`item`] does.
+pub(crate) fn check_schedule(
+    new: &NewItem,
+    times: &Timetable,
+    defaults: &ItemOptions,
+    version: LogVersion,
+) -> Result<(), Error> {
+    item_at(new, version, (u64::MAX, u64::MAX))?;
+    key_values(&new.key_values)?;
+    options(&defaults.with(&new.options), version)?;
+    new.declared.iter().try_for_each(|declared| check_job_declaration(declared, defaults))?;
+    timetable(times)?;
+    let (field, why) = match () {
+        () if new.idempotency_key.is_some() => ("idempotency_key", "only the first one would be added"),
+        () if new.source.is_some() => ("source", "it has no position"),
+        () if new.member.is_some() => ("group", "a group ends"),
+        () => return Ok(()),
+    };
+    Err(out_of_bounds(field, format!("a recurring item has none, because {why}")))
+}
+
+fn handler(FailureHandler { task, queue }: &FailureHandler) -> Result<(), Error> {
+    task.iter().try_for_each(|task| range("on_failure.task", task.len() as u64, 1, limits::LABEL_BYTES as u64))?;
+    let name = queue.as_deref().map_or(Ok(()), willow_model::check_name);
+    name.map_err(|error| out_of_bounds("on_failure.queue", error.to_string()))
+}
+
+/// Checks what a producer or an app declares of a task in a queue with these defaults.
+pub(crate) fn check_job_declaration(declared: &JobDeclaration, defaults: &ItemOptions) -> Result<(), Error> {
+    let JobDeclaration { fields, schema, settings } = declared;
+    length("fields", fields.as_ref().map_or(0, Vec::len), limits::TASK_FIELDS)?;
+    fields.iter().flatten().try_for_each(|field| label("fields", Some(field)))?;
+    length("schema", schema.as_deref().map_or(0, str::len), limits::VERSION_BYTES)?;
+    settings.on_failure.iter().try_for_each(handler)?;
+    let mut own = ItemOptions { inherited: Inherited::ALL, ..defaults.clone() };
+    own.inherit(settings, defaults);
+    options(&own, LogVersion::NEWEST)
+}
+
+/// Checks the declared settings of a queue that is created with `new_queue`.
+pub(crate) fn check_settings(settings: &QueueSettings, new_queue: &QueueConfig) -> Result<(), Error> {
+    config(&settings.to_patch("".into()).applied_to(new_queue), LogVersion::NEWEST)?;
+    range("history_bytes", settings.history_bytes.unwrap_or(0), 0, limits::HISTORY_BYTES_OF_QUEUE)
 }

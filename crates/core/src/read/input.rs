@@ -2,6 +2,7 @@
 
 use crate::{
     Space,
+    apps::{Apps, World},
     journal::Journal,
     limiter::{BlockedItems, Limiter},
     locker::Locker,
@@ -52,5 +53,18 @@ impl<'a> Input<'a> for (&'a Limiter, &'a dyn BlockedItems) {
 impl<'a> Input<'a> for Services<'a> {
     fn of(space: &'a Space) -> Self {
         Self { locker: &space.locker, limiter: &space.limiter, queues: &space.queues }
+    }
+}
+
+impl<'a> Input<'a> for (&'a Apps, World<'a>) {
+    fn of(space: &'a Space) -> Self {
+        (&space.apps, space.world())
+    }
+}
+
+/// With whether a partition may still lack a definition.
+impl<'a> Input<'a> for (&'a Apps, World<'a>, bool) {
+    fn of(space: &'a Space) -> Self {
+        (&space.apps, space.world(), !space.home.definitions.is_empty())
     }
 }

@@ -12,6 +12,7 @@ use crate::limiter::{Check, CheckEntry};
 use crate::partition::{Expectation, HashRange, PartitionCommand, RowPosition, Transfer};
 use crate::{
     Batch, Command, Envelope, LogVersion, SpaceNumber,
+    apps::{AppDeclaration, ApplyDeclaration, Rights},
     changes::Followed,
     ids::id_of,
     limiter::{CreateOverride, CreateRule, NamedBucket, RuleMode, Selector},
@@ -50,6 +51,8 @@ fn item_options() -> ItemOptions {
         in_order: false,
         costs: Default::default(),
         max_runtime_ms: None,
+        inherited: Default::default(),
+        job: None,
     }
 }
 
@@ -63,6 +66,7 @@ fn queue_config() -> QueueConfig {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     }
 }
 
@@ -77,6 +81,8 @@ fn machine() -> Machine {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     let override_ = CreateOverride {
         rule: named("r"),
@@ -106,7 +112,12 @@ fn machine() -> Machine {
     };
     let queue = CreateQueue { name: "q".into(), key_values: None, config: queue_config() };
     let item = NewItem::new(kv("job=a"), b"data"[..].into(), "text/plain");
-    let timetable = Timetable { cron: vec!["* * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::Skip };
+    let timetable = Timetable {
+        cron: vec!["* * * * *".into()],
+        time_zone: "UTC".into(),
+        if_missed: IfMissed::Skip,
+        if_overlapping: Default::default(),
+    };
     let schedule = SetSchedule { queue: named("q"), item: item.clone(), timetable, due_ms: Some(1) };
     let enqueue = Enqueue { queue: named("q"), items: vec![item] };
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
@@ -116,7 +127,7 @@ fn machine() -> Machine {
     let cancel = ChangeItemGroup { key_values: kv("g=1"), change: GroupChange::Cancel };
     let member = Some(Member { group: kv("g=1"), index: None }.into());
     let member = Enqueue { queue: named("q"), items: vec![NewItem { member, ..enqueue.items[0].clone() }] };
-    let commands: [Command; 12] = [
+    let commands: [Command; 13] = [
         machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into(),
         rule.into(),
         override_.into(),
@@ -129,8 +140,24 @@ fn machine() -> Machine {
         group.into(),
         cancel.into(),
         member.into(),
+        app().into(),
     ];
     machine_after(commands)
+}
+
+fn app() -> ApplyDeclaration {
+    let declaration = AppDeclaration {
+        app: Some("shop".into()),
+        version: "1".into(),
+        digest: 1,
+        source: b"{}"[..].into(),
+        new_queue: queue_config(),
+        queues: vec![],
+        tasks: vec![],
+        rules: vec![],
+        schedules: vec![],
+    };
+    ApplyDeclaration { declaration: declaration.into(), rights: Rights::All, only_queue: None }
 }
 
 fn machine_after(commands: impl IntoIterator<Item = Command>) -> Machine {
@@ -287,6 +314,12 @@ fn every_read_and_its_reply_come_through_unchanged() {
         GetBulkOperation { queue: queue.clone(), operation: Id::from_u128(1) }.into(),
         CountArchivedLetters { queue: queue.clone(), query: query(), redrives: false }.into(),
         GetMeters.into(),
+        PlanDeclaration(app()).into(),
+        GetApps::default().into(),
+        GetAppSource { app: "shop".into() }.into(),
+        IsReconciled.into(),
+        GetWorkerAdvice { worker: item }.into(),
+        GetWorkers.into(),
         FindUnknownKeys { queue: queue.clone(), query: "jbo = \"a\"".parse().unwrap() }.into(),
         CountItemsAhead { queue: queue.clone(), channel, item: Some(item), query: None }.into(),
         FindHolders { bucket }.into(),

@@ -26,6 +26,7 @@ impl Space {
             }
         }
         take(&mut self.locker).discard(&mut self.cx);
+        self.apps.keep_only_apps_of(name, &mut self.cx);
         self.queues.delete_groups(&mut self.cx);
         self.queues.delete_all_but(queue, &mut self.limiter, &mut self.cx);
         self.follow_up();

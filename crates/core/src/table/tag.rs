@@ -50,3 +50,4 @@ pub(crate) enum FairKey {}
 pub(crate) enum Away {}
 pub(crate) enum ResultWait {}
 pub(crate) enum ItemGroup {}
+pub(crate) enum Worker {}

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
-use super::{item_group::Member, payload::Blob};
+use super::{item_group::Member, payload::Blob, task::JobFailure};
 
 /// An attempt that has failed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,4 +62,7 @@ pub struct ItemDetails {
     pub after_groups: Vec<KeyValues>,
     /// Its earlier attempts.
     pub past: PastAttempts,
+    /// Set for a failure handler.
+    #[serde(rename = "+21 failure")]
+    pub failure: Option<Box<JobFailure>>,
 }

@@ -1,5 +1,7 @@
 //! What a worker asks for. A waiting worker is stored with its request.
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use willow_model::{Key, Value};
 use willow_query::{OrderBy, Query};
@@ -32,6 +34,9 @@ pub struct Dequeue {
     /// Collects a batch, instead of replying with the first items.
     #[serde(rename = "+14 batch")]
     pub batch: Option<Box<BatchOptions>>,
+    /// The version of a worker that checks whether it knows the fields of a job. Others get only jobs that every version can run.
+    #[serde(rename = "+21 version")]
+    pub version: Option<Arc<str>>,
 }
 
 /// How a dequeue collects up to `max_items` items.

@@ -5,7 +5,10 @@ use std::{borrow::Cow, ops::Deref, sync::Arc};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use willow_model::{Id, KeyValues, words::Position};
 
-use super::{costs::Costs, item_group::Member};
+use super::{
+    costs::{Costs, Unit},
+    item_group::Member,
+};
 use crate::{Feature, LogVersion};
 
 /// A new item.
@@ -41,6 +44,12 @@ pub struct NewItem {
     /// The group that it joins.
     #[serde(rename = "+14 member")]
     pub member: Option<Box<Member>>,
+    /// What its producer declares of its task.
+    #[serde(rename = "+21 declared")]
+    pub declared: Option<Box<JobDeclaration>>,
+    /// Its own failure handler, instead of that of its task or its queue.
+    #[serde(rename = "+21 on_failure")]
+    pub on_failure: Option<Box<FailureHandler>>,
 }
 
 impl NewItem {
@@ -154,6 +163,82 @@ pub struct ItemOptions {
     /// The longest time that one attempt may take, in ms. In an update of a queue's defaults, `None` means no change, and 0 no limit.
     #[serde(rename = "+14 max_runtime_ms")]
     pub max_runtime_ms: Option<u64>,
+    /// Those of the options above that follow the declaration of its task. A queue has none.
+    #[serde(rename = "+21 inherited")]
+    pub inherited: Inherited,
+    /// What only jobs, and items with a failure handler, have.
+    #[serde(rename = "+21 job")]
+    pub job: Option<Arc<JobOptions>>,
+}
+
+/// The options that a job has not set itself.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "they are those of `ItemOptions`")]
+pub struct Inherited {
+    pub max_attempts: bool,
+    pub backoff: bool,
+    pub lease: bool,
+    pub max_runtime: bool,
+}
+
+impl Inherited {
+    /// None of them.
+    pub const NONE: Self = Self { max_attempts: false, backoff: false, lease: false, max_runtime: false };
+    pub(crate) const ALL: Self = Self { max_attempts: true, backoff: true, lease: true, max_runtime: true };
+}
+
+/// See [`ItemOptions::job`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobOptions {
+    /// See [`JobDeclaration`].
+    pub fields: Option<Vec<Box<str>>>,
+    /// See [`JobDeclaration`].
+    pub schema: Option<Box<str>>,
+    /// The units of those costs that the server has added for the limits of its task.
+    pub derived_units: Vec<Unit>,
+    /// Its own failure handler.
+    pub on_failure: Option<FailureHandler>,
+    /// That of its task, as its producer has declared it.
+    pub declared_handler: Option<FailureHandler>,
+}
+
+/// What the producer of a job declares of its task.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct JobDeclaration {
+    /// The fields of the input that the job passes. `None` if its task is untyped.
+    pub fields: Option<Vec<Box<str>>>,
+    /// Identifies the types of the input.
+    pub schema: Option<Box<str>>,
+    /// They apply until the server has a declaration of the task.
+    pub settings: TaskSettings,
+}
+
+/// What a task sets for those of its jobs that do not. What is `None` comes from the queue.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "they are those of `SomeItemOptions`")]
+pub struct TaskSettings {
+    pub max_attempts: Option<Option<u32>>,
+    pub backoff: SomeBackoff,
+    pub lease_ms: Option<u64>,
+    pub max_runtime_ms: Option<u64>,
+    pub on_failure: Option<FailureHandler>,
+}
+
+/// The item that is enqueued when another one becomes a dead letter. Without a task and a queue, there is none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct FailureHandler {
+    /// Its value of the key `task`. `None` is that of the failed item.
+    pub task: Option<Box<str>>,
+    /// The name of its queue. `None` is that of the failed item.
+    pub queue: Option<Box<str>>,
+}
+
+impl FailureHandler {
+    /// Whether it only removes another handler.
+    #[must_use]
+    pub const fn is_none(&self) -> bool {
+        self.task.is_none() && self.queue.is_none()
+    }
 }
 
 /// Exponential backoff. The delay before attempt n+1 is `min(max, initial · factor^(n-1))`. It then changes randomly by

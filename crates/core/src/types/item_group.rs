@@ -59,6 +59,9 @@ pub struct ItemGroupView {
     pub ended_ago_ms: Option<u64>,
     /// The first items that wait for it or for a redrive, or that are reading its results, each with the name of its queue.
     pub dependents: Vec<(Box<str>, Id)>,
+    /// If it is a map: its merge, with the name of its queue.
+    #[serde(rename = "+21 merge")]
+    pub merge: Option<(Box<str>, Id)>,
 }
 
 /// The groups of an item, by their ids.

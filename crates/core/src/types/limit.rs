@@ -170,6 +170,35 @@ pub struct RuleView {
     /// Where its calendar periods start.
     #[serde(rename = "+14 anchor")]
     pub anchor: Option<AnchorDate>,
+    /// See [`crate::limiter::CreateRule::spans_queues`].
+    #[serde(rename = "+21 spans_queues")]
+    pub spans_queues: bool,
+    /// The app that declares it.
+    #[serde(rename = "+21 owner")]
+    pub owner: Option<Box<RuleOwner>>,
+}
+
+/// The app that declares a rule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RuleOwner {
+    /// Its name.
+    pub app: Box<str>,
+    /// What it declares. `None` if it no longer does.
+    pub declared: Option<(Limit, RuleMode)>,
+    /// Whether the limit and the mode are those of an operator.
+    pub is_overridden: bool,
+}
+
+impl RuleOwner {
+    pub(crate) fn of(app: &str, limit: Limit, mode: RuleMode) -> Self {
+        Self { app: app.into(), declared: Some((limit, mode)), is_overridden: false }
+    }
+}
+
+/// The stem and the declared limit in the name that a released task layer gives to a rule, such as `tasks.send.concurrency.default-3`.
+pub(crate) fn split_declared_limit(name: &str) -> Option<(&str, u64)> {
+    let (stem, limit) = name.rsplit_once(".default-")?;
+    Some((stem, limit.parse().ok()?))
 }
 
 /// An override.

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::PageTokenError;
 
-use super::{chain, limit, limit_error, lock, lock_error, queue_error, queue_outcome};
+use super::{app, chain, limit, limit_error, lock, lock_error, queue_error, queue_outcome};
 use crate::types::partition::{PartitionError, PartitionOutcome};
 use crate::{
     LogVersion, SpaceNumber, access, catalogue,
@@ -51,6 +51,8 @@ pub enum Outcome {
     Identity(Box<access::Identity>),
     /// A step of the upkeep of a partitioned space.
     Partition(PartitionOutcome),
+    /// Apps and workers.
+    App(app::Outcome),
 }
 
 /// Why a command was refused. Each family of operations has its own error enum. The API maps each error to a code.
@@ -125,6 +127,9 @@ pub enum Refusal {
     /// The space is partitioned.
     #[error(transparent)]
     Partition(#[from] PartitionError),
+    /// Apps and workers.
+    #[error(transparent)]
+    App(#[from] app::Error),
 }
 
 impl Outcome {

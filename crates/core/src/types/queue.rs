@@ -3,12 +3,12 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{
     Id, Key, KeyValues, Revision,
-    words::{IfMissed, TaintEffect},
+    words::{IfMissed, IfOverlapping, TaintEffect},
 };
 use willow_query::Query;
 
 use super::{
-    item::{ItemOptions, NewItem},
+    item::{FailureHandler, ItemOptions, NewItem},
     queue_error::Error,
 };
 use crate::{SpaceNumber, limits, queue::admin::pause::PauseKind};
@@ -38,6 +38,9 @@ pub struct QueueConfig {
     /// The keys that label its metrics.
     #[serde(rename = "+20 metric_keys")]
     pub metric_keys: Option<Vec<Key>>,
+    /// For items that have none of their own or of their task. In an update, `None` means no change.
+    #[serde(rename = "+21 on_failure")]
+    pub on_failure: Option<FailureHandler>,
 }
 
 impl QueueConfig {
@@ -214,6 +217,20 @@ pub struct Timetable {
     pub time_zone: Box<str>,
     /// What happens if the cluster was not there at a due time.
     pub if_missed: IfMissed,
+    /// What happens if its previous item has not ended.
+    #[serde(rename = "+21 if_overlapping")]
+    pub if_overlapping: IfOverlapping,
+}
+
+/// The app that declares a schedule.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleOwner {
+    /// Its name.
+    pub app: Box<str>,
+    /// What it declares.
+    pub timetable: Timetable,
+    /// Whether an operator has set another timetable or another item.
+    pub is_overridden: bool,
 }
 
 /// What happened at the last due time.
@@ -243,4 +260,7 @@ pub struct ScheduleView {
     /// Whether its due times are skipped.
     #[serde(rename = "+14 is_paused")]
     pub is_paused: bool,
+    /// The app that declares it.
+    #[serde(rename = "+21 owner")]
+    pub owner: Option<Box<ScheduleOwner>>,
 }

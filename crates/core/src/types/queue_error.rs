@@ -190,6 +190,18 @@ pub enum Error {
     /// A slow read needs a segment of dead letters that was rewritten and freed meanwhile.
     #[error("dead letters were redriven or removed while the query was reading them; retry it")]
     RecordsMoved,
+    /// A schedule has skipped a due time.
+    #[error("skipped, because the previous item {item} is still waiting or running")]
+    PreviousRunUnfinished {
+        /// That item.
+        item: Id,
+    },
+    /// A released task layer has made this schedule.
+    #[error("skipped, because the app {app} declares the schedules of this task")]
+    ScheduleSuperseded {
+        /// The name of that app.
+        app: Box<str>,
+    },
 }
 
 /// Why an item group refuses a request.
@@ -220,6 +232,12 @@ pub enum GroupConflict {
         "has lost {0} items and their results, because their queue was deleted or isolated; delete the group, and add them again"
     )]
     MembersLost(u32),
+    /// It is a map with another number of members.
+    #[error("is a map of {0} jobs, and this one has another number; give each map an id of its own")]
+    OtherTotal(u32),
+    /// It is a map with another merge.
+    #[error("is a map whose merge has another task, queue or input; give each map an id of its own")]
+    OtherMerge,
 }
 
 /// Why a dependency cannot be met.

@@ -8,7 +8,7 @@ use willow_model::{Id, KeyValues, Revision};
 use super::{
     attempt::ItemDetails,
     costs::Costs,
-    item::Data,
+    item::{Data, JobOptions},
     item_group::ItemGroupView,
     payload::{HasPayload, PayloadRef},
     queue::{ChannelView, QueueView},
@@ -66,6 +66,8 @@ pub enum Outcome {
     ItemGroup(ItemGroupView),
     /// A segment was supplied, or records were shed.
     RecordsChanged,
+    /// The group of a map, and a result for each of the members in the command.
+    MapEnqueued(Box<(ItemGroupView, Vec<Result<Enqueued, Error>>)>),
 }
 
 /// The result of enqueuing an item.
@@ -161,6 +163,12 @@ pub struct Delivery {
     /// Its group and its checkpoint.
     #[serde(rename = "+14 details")]
     pub details: Option<Box<ItemDetails>>,
+    /// Whether the item becomes a dead letter if this attempt fails.
+    #[serde(rename = "+21 is_last_attempt")]
+    pub is_last_attempt: bool,
+    /// The fields of its input, and its failure handler.
+    #[serde(rename = "+21 job")]
+    pub job: Option<Arc<JobOptions>>,
 }
 
 impl Delivery {

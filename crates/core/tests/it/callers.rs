@@ -117,6 +117,8 @@ fn each() -> Vec<Scarce> {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     logged.apply(rule).expect("a new rule");
     logged.apply(increment(0)).expect("there is capacity");

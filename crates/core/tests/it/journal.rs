@@ -50,6 +50,8 @@ fn create_rule(name: &str, limit: u64) -> CreateRule {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     }
 }
 
@@ -65,6 +67,7 @@ fn update_rule(name: &str, new_name: Option<&str>, limit: u64) -> UpdateRule {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
     }
 }
 
@@ -191,11 +194,17 @@ fn settings_of_a_queue_are_there_if_they_are_different() {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     };
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
     let taint_all = |taints| TaintChannels { queue: q(), filter: Filter::all(), taints };
     let schedule = |cron: &str| {
-        let timetable = Timetable { cron: vec![cron.into()], time_zone: "UTC".into(), if_missed: IfMissed::Skip };
+        let timetable = Timetable {
+            cron: vec![cron.into()],
+            time_zone: "UTC".into(),
+            if_missed: IfMissed::Skip,
+            if_overlapping: Default::default(),
+        };
         SetSchedule { queue: q(), item: item("n=1", "x"), timetable, due_ms: Some(u64::MAX) }
     };
     let history = ConfigureQueue { change: QueueChange::Patch(patch(10)), history_bytes: 0 };

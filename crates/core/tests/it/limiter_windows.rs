@@ -31,6 +31,8 @@ fn per_minute(key_values: &str, limit: u64) -> CreateRule {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     }
 }
 
@@ -159,6 +161,7 @@ fn rules_with_a_window_need_version_2_of_the_log() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
     };
     let since = |command: Command| command.since();
     assert_eq!([since(without.into()), since(update(Limit::Unlimited).into())], [LogVersion::FIRST; 2]);
@@ -272,6 +275,7 @@ fn rules_with_the_same_keys_count_side_by_side() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
     };
     assert!(matches!(logged.apply(update), Err(Refusal::Limit(Error::AlreadyExists { .. }))));
     check_replay_and_restore(&mut logged, 0);

@@ -97,6 +97,8 @@ fn rule(name: &str, key_values: KeyValues, limit: u64) -> Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     })
 }
 
@@ -174,6 +176,7 @@ fn many_waiters_are_served_in_steps_and_in_order() {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         };
         log.within_budget("another limit", Command::UpdateRule(update));
     }
@@ -195,6 +198,8 @@ fn many_windows_that_end_together_are_handled_in_steps() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     let counter = |number: u64| KeyValues::user([("a", number)]).unwrap();
     log.fill(std::iter::once(Command::CreateRule(per_minute)));
@@ -270,6 +275,7 @@ fn a_rule_with_many_overrides_changes_and_goes_in_steps() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
     };
     log.within_budget("rename the rule", Command::UpdateRule(update));
     let query = format!("{} = \"b\" limit 1 count", willow_model::reserved::RULE_NAME).parse().unwrap();
@@ -309,6 +315,8 @@ fn an_explanation_does_not_block_the_machine() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     });
     let key_values = KeyValues::user([("a", 3_u64), ("b", 3_u64)]).unwrap();
     let explain = ExplainLimits { key_values, amount: 1, rules: rules.collect(), costs: Default::default() };

@@ -38,6 +38,8 @@ fn machine() -> Machine {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     bench.logged.apply(of_each).expect("the first rule");
     let Logged { mut machine, .. } = bench.logged;

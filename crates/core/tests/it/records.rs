@@ -90,6 +90,7 @@ impl Bench {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         change(&mut patch);
         self.logged.call(patch);

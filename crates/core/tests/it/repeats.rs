@@ -91,6 +91,8 @@ fn a_repeated_answer_about_a_hold_after_a_wait_shows_the_remaining_time() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     logged.apply(rule).expect("a new rule");
     let before = held(&logged.apply(hold(0)));

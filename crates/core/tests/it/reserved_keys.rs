@@ -67,6 +67,8 @@ fn commands_with_them_need_version_2() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     let enqueue = |key_values: &str| Enqueue { queue: q(), items: vec![item("a=1", ""), item(key_values, "")] };
     let create = |labels: &str| CreateQueue { name: "a".into(), key_values: Some(kv(labels)), config: config() };

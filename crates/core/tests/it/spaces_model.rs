@@ -69,6 +69,8 @@ fn rule() -> Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     }
     .into()
 }

@@ -85,6 +85,8 @@ impl World {
             in_order: false,
             costs: Default::default(),
             max_runtime_ms: None,
+            inherited: Default::default(),
+            job: None,
         };
         // Records would make a short history longer.
         let keep_ms = (history_bytes < HISTORY_BYTES_OF_QUEUE).then_some(0);
@@ -97,6 +99,7 @@ impl World {
             keep_records_ms: keep_ms,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         let change = QueueChange::Create(CreateQueue { name: name.into(), key_values: None, config });
         self.ask(ConfigureQueue { change, history_bytes });
@@ -113,6 +116,8 @@ impl World {
             beside: true,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         })
         .id
     }
@@ -130,6 +135,8 @@ impl World {
             beside: true,
             unit: Some("tokens".into()),
             anchor: None,
+            owner: None,
+            spans_queues: false,
         });
         world.workers(10, "w", "");
         let mut job = Job::new(0, "tenant=a", MINUTE);
@@ -161,6 +168,7 @@ impl World {
                 consumer: Some(format!("{name}-{number}").into()),
                 is_prefetch: false,
                 batch: None,
+                version: None,
             };
             change(&mut request);
             self.dequeue(request);

@@ -40,10 +40,7 @@ impl Node {
 impl Inner {
     /// The spaces that would store what this command adds.
     pub(super) fn storing(&self, space: SpaceNumber, command: &Command) -> Vec<SpaceNumber> {
-        let space = match command.itself() {
-            Command::Queue(command) => self.space_of_queue(space, || command.queue()),
-            _ => space,
-        };
+        let space = self.space_of_queue(space, || command.itself().queue());
         self.partitioned.storing(space, command).unwrap_or_else(|| vec![space])
     }
 

@@ -94,6 +94,9 @@ impl PartitionedSpaces {
             Command::Queue(willow_core::queue::Command::Enqueue(enqueue)) => {
                 enqueue.items.iter().map(|item| owner(&item.key_values)).collect()
             }
+            Command::Queue(willow_core::queue::Command::EnqueueMap(enqueue)) => {
+                enqueue.items.iter().map(|item| owner(&item.key_values)).collect()
+            }
             Command::Queue(willow_core::queue::Command::Settle(settle)) => {
                 let large = settle.settlements.iter().filter(|it| it.has_payload());
                 Some(large.flat_map(|it| owners_of_item(it.delivered.item)).collect())

@@ -117,7 +117,12 @@ mod tests {
     fn after(outage_minutes: u64, if_missed: IfMissed) -> Vec<(u64, bool)> {
         let begin = 1_800_000_000_000 / (10 * MINUTE) * 10 * MINUTE;
         let now_ms = begin + outage_minutes * MINUTE + 1;
-        let timetable = Timetable { cron: vec!["*/10 * * * *".into()], time_zone: "UTC".into(), if_missed };
+        let timetable = Timetable {
+            cron: vec!["*/10 * * * *".into()],
+            time_zone: "UTC".into(),
+            if_missed,
+            if_overlapping: Default::default(),
+        };
         let (mut due, mut commands) = (Some(begin), Vec::new());
         while let Some(due_ms) = due.filter(|due_ms| *due_ms <= now_ms) {
             let (space, queue, channel) = (SpaceNumber::DEFAULT, Id::from_u128(1), Id::from_u128(2));

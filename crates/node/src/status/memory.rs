@@ -29,7 +29,9 @@ impl MemoryUse {
     pub(crate) fn refuses(self, command: &Command) -> bool {
         match self {
             Self::Normal => false,
-            Self::High => matches!(command.itself(), Command::Queue(queue::Command::Enqueue(_))),
+            Self::High => {
+                matches!(command.itself(), Command::Queue(queue::Command::Enqueue(_) | queue::Command::EnqueueMap(_)))
+            }
             Self::Full => command.stores_more(),
         }
     }

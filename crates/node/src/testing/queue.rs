@@ -28,6 +28,8 @@ pub(crate) fn create() -> CreateQueue {
         in_order: false,
         costs: Default::default(),
         max_runtime_ms: None,
+        inherited: Default::default(),
+        job: None,
     };
     let config = QueueConfig {
         max_bytes: None,
@@ -38,6 +40,7 @@ pub(crate) fn create() -> CreateQueue {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     };
     CreateQueue { name: "builds".into(), key_values: None, config }
 }
@@ -68,6 +71,7 @@ pub(crate) fn dequeue(wait_ms: u64) -> Dequeue {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     }
 }
 

@@ -38,6 +38,7 @@ pub(crate) fn finished(view: core::FinishedView, data_error: Option<String>) -> 
 
 /// A new item like this one, whose data is loaded. It depends on the same groups, so that it can read their results.
 pub(crate) fn again(view: core::ItemView) -> core::NewItem {
+    let costs = view.options.stated_costs();
     let core::ItemOptions {
         updatable,
         max_attempts,
@@ -47,8 +48,10 @@ pub(crate) fn again(view: core::ItemView) -> core::NewItem {
         priority,
         weight,
         in_order,
-        costs,
+        costs: _,
         max_runtime_ms,
+        inherited,
+        job,
     } = view.options;
     let backoff = core::SomeBackoff {
         initial_ms: Some(backoff.initial_ms),
@@ -56,17 +59,28 @@ pub(crate) fn again(view: core::ItemView) -> core::NewItem {
         max_ms: Some(backoff.max_ms),
         jitter_milli: Some(backoff.jitter_milli),
     };
-    let options = core::SomeItemOptions {
-        updatable: Some(updatable),
+    let core::JobOptions { fields, schema, on_failure, declared_handler, .. } =
+        job.as_deref().cloned().unwrap_or_default();
+    let settings = core::TaskSettings {
         max_attempts: Some(max_attempts),
         backoff,
-        retry_position: Some(retry_position),
         lease_ms: Some(lease_ms),
+        max_runtime_ms: Some(max_runtime_ms.unwrap_or(0)),
+        on_failure: declared_handler,
+    };
+    // What a job has inherited follows its task again.
+    let options = core::SomeItemOptions {
+        updatable: Some(updatable),
+        max_attempts: settings.max_attempts.filter(|_| !inherited.max_attempts),
+        backoff: if inherited.backoff { core::SomeBackoff::default() } else { backoff },
+        retry_position: Some(retry_position),
+        lease_ms: settings.lease_ms.filter(|_| !inherited.lease),
         priority: Some(priority),
         weight: Some(weight),
         in_order: Some(in_order),
-        max_runtime_ms: Some(max_runtime_ms.unwrap_or(0)),
+        max_runtime_ms: settings.max_runtime_ms.filter(|_| !inherited.max_runtime),
     };
+    let is_job = inherited != core::Inherited::NONE || fields.is_some() || settings.on_failure.is_some();
     let others: Vec<_> =
         view.details.into_iter().flat_map(|details| details.after_groups).map(core::Other::Group).collect();
     let after = (!others.is_empty()).then_some(core::After { others, ignores_failures: false, ended: Vec::new() });
@@ -75,6 +89,8 @@ pub(crate) fn again(view: core::ItemView) -> core::NewItem {
         options,
         costs,
         timing,
+        declared: is_job.then(|| Box::new(core::JobDeclaration { fields, schema, settings })),
+        on_failure: on_failure.map(Box::new),
         ..core::NewItem::new(view.key_values, view.data.unwrap_or_default(), &view.content_type)
     }
 }

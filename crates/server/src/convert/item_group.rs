@@ -26,6 +26,7 @@ pub(crate) fn group(view: core::ItemGroupView) -> ItemGroup {
             .into_iter()
             .map(|(queue, item)| GroupDependent { queue: queue.into(), item })
             .collect(),
+        merge: view.merge.map(|(queue, item)| GroupDependent { queue: queue.into(), item }),
     }
 }
 

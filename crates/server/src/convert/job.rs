@@ -57,6 +57,7 @@ pub(crate) fn job(view: core::JobView, with_data: bool, data_error: Option<Strin
         costs: item.costs,
         used: ending.map(|ending| costs_out(&ending.used)).unwrap_or_default(),
         archived: is_archived,
+        failure: item.failure,
     }
 }
 
@@ -73,6 +74,7 @@ pub(crate) fn failed_attempts(view: core::JobView, wall_ms: u64) -> Vec<core::At
         traceback: failure.traceback,
         logs: None,
         has_lost_logs: false,
+        version: None,
     };
     view.item.details.into_iter().flat_map(|details| details.past.failures).map(attempt).collect()
 }
@@ -85,6 +87,7 @@ pub(crate) fn attempt(attempt: core::AttemptLog, error: Option<String>) -> Attem
         ended_ago_ms: attempt.ended_ago_ms,
         worked_ms: attempt.worked_ms,
         consumer: owned(attempt.consumer),
+        version: attempt.version.as_deref().map(str::to_owned),
         reason: owned(attempt.reason),
         traceback: text(attempt.traceback),
         logs: text(attempt.logs),

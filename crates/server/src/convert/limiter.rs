@@ -1,10 +1,11 @@
 //! Rules, overrides, counters, explain.
 
 use willow_api::{
-    ErrorCode, Problem,
+    ErrorCode, KeyValuesInput, Problem,
     limiter::{
-        Blocking, Bucket, CalendarPeriod, Counter, Explanation, Hold, IncrementReply, Limit, LimitExplanation,
-        LimitHolder, LimitHolderKind, ListedHold, Override, Rule, RuleExplanation, RuleState, UnsavedRule, Verdict,
+        Blocking, Bucket, CalendarPeriod, Counter, CreateRuleRequest, Explanation, Hold, IncrementReply, Limit,
+        LimitExplanation, LimitHolder, LimitHolderKind, ListedHold, Override, Rule, RuleDeclaration, RuleExplanation,
+        RuleState, UnsavedRule, Verdict,
     },
     lock::RenewedReply,
 };
@@ -12,7 +13,7 @@ use willow_core::{
     limiter as core,
     queue::{Holder, HolderKind},
 };
-use willow_model::Origin;
+use willow_model::{KeyValues, Origin, ValueRef};
 
 use super::{costs_out, misplaced, owned};
 use crate::reply::Failure;
@@ -56,6 +57,33 @@ pub(crate) fn anchor(date: Option<&str>) -> Result<Option<core::AnchorDate>, Fai
     date.map(|date| core::AnchorDate::parse(date).ok_or_else(invalid)).transpose()
 }
 
+/// The key values of a new rule or override. On the command line, `*` stands for any value. A user who writes this in
+/// JSON would otherwise get a rule that limits nothing.
+pub(crate) fn new_pattern(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
+    let key_values = super::key_values(input, Origin::Pattern, "key_values")?;
+    if let Some((key, _)) = key_values.iter().find(|(_, value)| *value == ValueRef::String("*")) {
+        let detail = format!("the value of {key} is the text `*`; for any value, write {{\"any\": true}}");
+        return Err(Problem::new(ErrorCode::InvalidKeyValues, detail).at("key_values").into());
+    }
+    Ok(key_values)
+}
+
+/// `now_ms` is in ms since the Unix epoch.
+pub(crate) fn create_rule(request: CreateRuleRequest, now_ms: u64) -> Result<core::CreateRule, Failure> {
+    Ok(core::CreateRule {
+        key_values: new_pattern(&request.key_values)?,
+        name: super::name(request.name)?,
+        limit: limit(request.limit, request.per_ms, request.each, "")?,
+        mode: request.mode.unwrap_or_default(),
+        beside: request.beside.unwrap_or(true),
+        zone: zone(request.each, request.time_zone.as_deref(), now_ms)?,
+        unit: request.unit.map(Into::into),
+        anchor: anchor(request.anchor_date.as_deref())?,
+        spans_queues: false,
+        owner: None,
+    })
+}
+
 /// The length of a window that is not a period of the calendar.
 pub(super) fn sliding_ms(limit: core::Limit) -> Option<u64> {
     limit.per_ms().filter(|_| limit.calendar().is_none())
@@ -93,6 +121,12 @@ pub(crate) fn rule(view: core::RuleView) -> Rule {
         unit: view.unit.as_deref().map(str::to_owned),
         anchor_date: view.anchor.map(|date| date.to_string()),
         missed_queues: Vec::new(),
+        declared: view.owner.map(|owner| RuleDeclaration {
+            limit: owner.declared.map(|(limit, _)| limit_out(limit)),
+            overridden: owner.is_overridden,
+            app: owner.app.into(),
+        }),
+        shared: view.spans_queues,
     }
 }
 
@@ -234,6 +268,8 @@ pub(crate) fn unsaved(rule: UnsavedRule, at: usize) -> Result<core::CreateRule, 
         zone: None,
         unit: rule.unit.map(Into::into),
         anchor: None,
+        owner: None,
+        spans_queues: false,
     })
 }
 

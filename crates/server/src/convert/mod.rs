@@ -1,11 +1,13 @@
 //! Converts the types of the API to those of the log, and back.
 
 pub(crate) mod access;
+pub(crate) mod app;
 pub(crate) mod cause;
 pub(crate) mod chain;
 pub(crate) mod changes;
 pub(crate) mod check;
 pub(crate) mod cluster;
+pub(crate) mod dequeue;
 pub(crate) mod explain;
 pub(crate) mod facets;
 pub(crate) mod finished;
@@ -23,6 +25,7 @@ pub(crate) mod refusal;
 pub(crate) mod schedule;
 pub(crate) mod settlement;
 pub(crate) mod space;
+pub(crate) mod task;
 
 use willow_api::{ErrorCode, Id, KeyValues, KeyValuesInput, Page, Problem, QueryInput, page};
 use willow_core::{Listing, access::can_choose, limiter::Selector};

@@ -5,15 +5,15 @@ use willow_api::{
     channel::{Channel, PatchMetadataRequest, QueryTaints, Taint},
     limiter::Limit,
     queue::{
-        Backoff, CreateQueueRequest, ItemCounts, ItemDefaults, PatchQueueRequest, PauseKind, Queue, QueueRecords,
-        QueueState, RemovedReply, StandingPause, WaitingConsumer,
+        Backoff, CreateQueueRequest, FailureHandler, ItemCounts, ItemDefaults, PatchQueueRequest, PauseKind, Queue,
+        QueueRecords, QueueState, RemovedReply, StandingPause, WaitingConsumer,
     },
 };
 use willow_core::{limiter::Selector, queue as core};
 use willow_model::{Key, KeyValues, Origin, Revision, Value, fields::Fields};
 use willow_query::{Filter, Query};
 
-use super::{invalid, misplaced, out_of_bounds, some_key_values};
+use super::{invalid, misplaced, out_of_bounds, owned, some_key_values};
 use crate::reply::Failure;
 
 /// The default for the most dead letters of a queue.
@@ -30,6 +30,8 @@ const DEFAULTS: core::ItemOptions = core::ItemOptions {
     in_order: false,
     costs: willow_core::limiter::Costs::NONE,
     max_runtime_ms: None,
+    inherited: core::Inherited::NONE,
+    job: None,
 };
 
 pub(crate) fn waiting_consumer(consumer: core::WaitingConsumer) -> WaitingConsumer {
@@ -48,6 +50,7 @@ pub(crate) fn create(request: CreateQueueRequest) -> Result<core::CreateQueue, F
             Keeping::new(
                 (request.keep_results_ms, request.keep_records_ms, request.max_record_bytes),
                 request.metric_keys,
+                request.on_failure,
             )?,
             request.defaults,
         )?,
@@ -58,24 +61,32 @@ pub(crate) fn removed(removed: core::Removed) -> RemovedReply {
     RemovedReply { items: removed.items, continuing: removed.continuing, operation: None }
 }
 
-/// The settings for what a queue keeps of its finished work. `None` is the default, or no change.
+/// The settings for what a queue does with its finished work. `None` is the default, or no change.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Keeping {
     keep_results_ms: Option<u64>,
     keep_records_ms: Option<u64>,
     max_record_bytes: Option<u64>,
     metric_keys: Option<Vec<Key>>,
+    on_failure: Option<core::FailureHandler>,
 }
 
 impl Keeping {
     pub(crate) fn new(
         (keep_results_ms, keep_records_ms, max_record_bytes): (Option<u64>, Option<u64>, Option<u64>),
         metric_keys: Option<Vec<String>>,
+        on_failure: Option<FailureHandler>,
     ) -> Result<Self, Failure> {
         let key =
             |(at, key)| super::known_key(key, &Fields::none("the labels of metrics"), &format!("metric_keys[{at}]"));
         let metric_keys = metric_keys.map(|keys| keys.into_iter().enumerate().map(key).collect()).transpose()?;
-        Ok(Self { keep_results_ms, keep_records_ms, max_record_bytes, metric_keys })
+        Ok(Self {
+            keep_results_ms,
+            keep_records_ms,
+            max_record_bytes,
+            metric_keys,
+            on_failure: on_failure.map(handler),
+        })
     }
 }
 
@@ -83,7 +94,7 @@ pub(crate) fn config(
     max_items: Option<Limit>,
     max_bytes: Option<u64>,
     max_dead_letters: Option<u64>,
-    Keeping { keep_results_ms, keep_records_ms, max_record_bytes, metric_keys }: Keeping,
+    Keeping { keep_results_ms, keep_records_ms, max_record_bytes, metric_keys, on_failure }: Keeping,
     defaults: Option<ItemDefaults>,
 ) -> Result<core::QueueConfig, Failure> {
     let mut defaults = defaults.unwrap_or_default();
@@ -98,6 +109,7 @@ pub(crate) fn config(
         keep_records_ms,
         max_record_bytes,
         metric_keys,
+        on_failure,
         max_dead_letters: max_dead_letters.unwrap_or(MAX_DEAD_LETTERS),
         defaults: DEFAULTS.with(&options(defaults).map_err(|failure| failure.inside("defaults."))?),
     })
@@ -110,7 +122,7 @@ pub(crate) fn patch(
 ) -> Result<core::PatchQueue, Failure> {
     let defaults = options(request.defaults.unwrap_or_default()).map_err(|failure| failure.inside("defaults."))?;
     let numbers = (request.keep_results_ms, request.keep_records_ms, request.max_record_bytes);
-    let keeping = Keeping::new(numbers, request.metric_keys)?;
+    let keeping = Keeping::new(numbers, request.metric_keys, request.on_failure)?;
     let settings = (request.max_items, request.max_bytes, request.max_dead_letters, request.history_bytes);
     if settings == Default::default() && keeping == Keeping::default() && defaults == core::SomeItemOptions::default() {
         return Err(Problem::new(ErrorCode::InvalidField, "give at least one setting to change").into());
@@ -127,6 +139,7 @@ pub(crate) fn patch(
         keep_records_ms: keeping.keep_records_ms,
         max_record_bytes: keeping.max_record_bytes,
         metric_keys: keeping.metric_keys,
+        on_failure: keeping.on_failure,
     })
 }
 
@@ -241,6 +254,7 @@ pub(crate) fn queue(view: core::QueueView, now_ms: u64) -> Queue {
         keep_records_ms: view.config.keep_records_ms(),
         max_record_bytes: view.config.max_record_bytes.unwrap_or(willow_core::limits::RECORD_BYTES_DEFAULT),
         metric_keys: view.config.metric_keys().map(str::to_owned).collect(),
+        on_failure: view.config.on_failure.map(handler_out),
         records: QueueRecords { jobs, bytes, archived_dead_letters, discarded_dead_letters, complete_for_ms },
         finished_items: view.finished.items,
         finished_bytes: view.finished.bytes,
@@ -333,4 +347,33 @@ pub(crate) fn metadata(request: PatchMetadataRequest) -> Result<MetadataPatch, F
     });
     let set = pairs.collect::<Result<_, Failure>>()?;
     Ok((set, request.taints.map(|taints| taints.into_iter().map(taint).collect())))
+}
+
+pub(crate) fn handler(FailureHandler { task, queue }: FailureHandler) -> core::FailureHandler {
+    core::FailureHandler { task: task.map(Into::into), queue: queue.map(Into::into) }
+}
+
+pub(super) fn handler_out(core::FailureHandler { task, queue }: core::FailureHandler) -> FailureHandler {
+    FailureHandler { task: owned(task), queue: owned(queue) }
+}
+
+pub(super) fn some_options_out(some: core::SomeItemOptions) -> ItemDefaults {
+    let thousandths = |number: u32| f64::from(number) / 1000.0;
+    let backoff = Backoff {
+        initial_ms: some.backoff.initial_ms,
+        factor: some.backoff.factor_milli.map(thousandths),
+        max_ms: some.backoff.max_ms,
+        jitter: some.backoff.jitter_milli.map(thousandths),
+    };
+    ItemDefaults {
+        updatable: some.updatable,
+        max_attempts: some.max_attempts.map(max_attempts_out),
+        backoff: (backoff != Backoff::default()).then_some(backoff),
+        retry_position: some.retry_position,
+        lease_ms: some.lease_ms,
+        priority: some.priority,
+        weight: some.weight,
+        in_order: some.in_order,
+        max_runtime_ms: some.max_runtime_ms,
+    }
 }

@@ -2,7 +2,7 @@
 
 use willow_api::{ErrorCode, Problem, limiter::Blocking};
 use willow_core::partition::PartitionError;
-use willow_core::{Refusal, access, catalogue, chain, limiter, locker, queue, space_list};
+use willow_core::{Refusal, access, apps, catalogue, chain, limiter, locker, queue, space_list};
 use willow_node::{BackupError, ClusterError, ProposeError, ReadError, SnapshotError, Unavailable};
 
 use super::invalid::out_of_bounds;
@@ -145,6 +145,11 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
         Refusal::Group(error) => Problem::new(group(&error), detail),
         Refusal::SpaceList(error) => space(&error, detail),
         Refusal::Partition(error) => partition(&error, detail),
+        Refusal::App(apps::Error::NoSuchApp(_)) => {
+            Problem::new(ErrorCode::AppNotFound, detail).advise("list them with `GET /v1/apps`")
+        }
+        Refusal::App(apps::Error::Invalid { field, .. }) => Problem::new(ErrorCode::InvalidField, detail).at(field),
+        Refusal::App(apps::Error::Unauthorized(_)) => Problem::new(ErrorCode::Forbidden, detail),
         Refusal::RightsChanged => {
             Problem::new(ErrorCode::RightsChanged, detail).with(|facts| facts.retry_after_ms = Some(100))
         }
@@ -350,7 +355,10 @@ fn queue(error: queue::Error, detail: String) -> Problem {
             .advise("find schedules with `POST /v1/queues/{queue}/schedules/query`"),
         E::NoSuchItemGroup { .. } => plain(ErrorCode::ItemGroupNotFound),
         E::ItemGroupConflict { .. } => plain(ErrorCode::ItemGroupConflict),
-        E::RecordsLost { .. } => plain(ErrorCode::Internal),
+        // Only a schedule shows the last two, as text.
+        E::RecordsLost { .. } | E::PreviousRunUnfinished { .. } | E::ScheduleSuperseded { .. } => {
+            plain(ErrorCode::Internal)
+        }
         E::RecordsMoved => plain(ErrorCode::Overloaded),
         E::TooManySchedules => plain(ErrorCode::TooManySchedules),
         E::AlreadyAdded { .. } => plain(ErrorCode::AlreadyAdded),

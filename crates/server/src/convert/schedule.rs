@@ -2,14 +2,13 @@
 
 use willow_api::{
     item::NewItem,
-    queue::{Backoff, ItemDefaults},
-    schedule::{LastDue, Schedule, SetScheduleRequest},
+    schedule::{IfOverlapping, LastDue, Schedule, ScheduleDeclaration, SetScheduleRequest},
 };
 use willow_core::{id_of, limiter::Selector, queue as core};
 use willow_model::{Id, Kind, Revision};
 use willow_node::{next_due, on_the_clock};
 
-use super::{UTC, item, misplaced, queue};
+use super::{UTC, item, misplaced, queue, task};
 use crate::reply::Failure;
 
 /// The parts of a cron expression, and how many values each has. Most expressions have no seconds.
@@ -63,6 +62,7 @@ pub(crate) fn set(request: SetScheduleRequest, queue: Selector, now_ms: u64) -> 
         cron: request.cron.into_iter().map(Into::into).collect(),
         time_zone: request.time_zone.as_deref().unwrap_or(UTC).into(),
         if_missed: request.if_missed.unwrap_or_default(),
+        if_overlapping: request.if_overlapping.unwrap_or_default(),
     };
     let due_ms = next_due(&timetable, now_ms).map_err(|error| {
         let field = if matches!(error, willow_node::TimetableError::NoSuchTimeZone(_)) { "time_zone" } else { "cron" };
@@ -81,11 +81,20 @@ pub(crate) fn set(request: SetScheduleRequest, queue: Selector, now_ms: u64) -> 
 pub(crate) fn as_set(set: core::SetSchedule) -> core::ScheduleView {
     let core::SetSchedule { queue, item, timetable, due_ms } = set;
     let channel = Id::derive(Kind::Channel, Some(id_of(&queue)), item.key_values.as_bytes());
-    core::ScheduleView { channel, item, timetable, revision: Revision(0), due_ms, last: None, is_paused: false }
+    core::ScheduleView {
+        channel,
+        item,
+        timetable,
+        revision: Revision(0),
+        due_ms,
+        last: None,
+        is_paused: false,
+        owner: None,
+    }
 }
 
 pub(crate) fn schedule(view: core::ScheduleView) -> Schedule {
-    let core::Timetable { cron, time_zone, if_missed } = view.timetable;
+    let core::Timetable { cron, time_zone, if_missed, if_overlapping } = view.timetable;
     let last = view.last.map(|core::LastDue { due_ms, added }| {
         let (item, not_added) = match added {
             Some(Ok(item)) => (Some(item), None),
@@ -109,6 +118,13 @@ pub(crate) fn schedule(view: core::ScheduleView) -> Schedule {
         revision: view.revision,
         paused: view.is_paused,
         item: new_item(view.item),
+        if_overlapping: Some(if_overlapping).filter(|it| *it != IfOverlapping::default()),
+        declared: view.owner.map(|owner| ScheduleDeclaration {
+            cron: task::texts(&owner.timetable.cron),
+            time_zone: owner.timetable.time_zone.into(),
+            overridden: owner.is_overridden,
+            app: owner.app.into(),
+        }),
     }
 }
 
@@ -118,7 +134,7 @@ fn new_item(item: core::NewItem) -> NewItem {
     let mut shown = NewItem::new(item.key_values);
     shown.content_type = data_base64.is_some().then(|| item.content_type.into());
     (shown.data, shown.data_base64) = (data, data_base64);
-    shown.set_options(options(item.options));
+    shown.set_options(queue::some_options_out(item.options));
     shown.delay_ms = (item.delay_ms > 0).then_some(item.delay_ms);
     shown.expires_in_ms = item.expires_in_ms;
     shown.costs = super::costs_out(&item.costs);
@@ -126,28 +142,9 @@ fn new_item(item: core::NewItem) -> NewItem {
     shown.postpone_max_ms = timing.postpone_max_ms;
     (shown.after, shown.if_failed) = item::after_out(timing.after);
     shown.traceparent = item.trace.as_deref().map(str::to_owned);
+    shown.declared = item.declared.map(|declared| task::declaration_out(*declared));
+    shown.on_failure = item.on_failure.map(|handler| queue::handler_out(*handler));
     shown
-}
-
-fn options(some: core::SomeItemOptions) -> ItemDefaults {
-    let thousandths = |number: u32| f64::from(number) / 1000.0;
-    let backoff = Backoff {
-        initial_ms: some.backoff.initial_ms,
-        factor: some.backoff.factor_milli.map(thousandths),
-        max_ms: some.backoff.max_ms,
-        jitter: some.backoff.jitter_milli.map(thousandths),
-    };
-    ItemDefaults {
-        updatable: some.updatable,
-        max_attempts: some.max_attempts.map(queue::max_attempts_out),
-        backoff: (backoff != Backoff::default()).then_some(backoff),
-        retry_position: some.retry_position,
-        lease_ms: some.lease_ms,
-        priority: some.priority,
-        weight: some.weight,
-        in_order: some.in_order,
-        max_runtime_ms: some.max_runtime_ms,
-    }
 }
 
 #[cfg(test)]

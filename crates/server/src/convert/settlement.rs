@@ -20,13 +20,14 @@ use crate::reply::Failure;
 
 /// Refuses an option that its action would ignore.
 fn check_options(it: &wire::Settlement, at: usize) -> Result<(), Failure> {
-    use SettleAction::{Ack, Extend, Nack, Release, Snooze};
-    let options: [(&str, &[SettleAction], bool); 13] = [
+    use SettleAction::{Ack, Decline, Extend, Nack, Release, Snooze};
+    let options: [(&str, &[SettleAction], bool); 14] = [
         ("again_in_ms", &[Ack], it.again_in_ms.is_some()),
         ("output", &[Ack, Nack], it.output.is_some()),
         ("delay_ms", &[Nack, Snooze], it.delay_ms.is_some()),
         ("position", &[Nack], it.position.is_some()),
-        ("reason", &[Nack], it.reason.is_some()),
+        ("reason", &[Nack, Decline], it.reason.is_some()),
+        ("input_schema", &[Decline], it.input_schema.is_some()),
         ("give_up", &[Nack], it.give_up),
         ("traceback", &[Nack], it.traceback.is_some()),
         ("logs", &[Ack, Nack], it.logs.is_some()),
@@ -69,6 +70,11 @@ pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core
             let reason = label(reason, &field("reason"))?;
             core::Settling::Nack { delay_ms, position, reason, gives_up: give_up, output }
         }
+        SettleAction::Decline => core::Settling::Decline {
+            reason: label(reason, &field("reason"))?
+                .ok_or_else(|| misplaced(&field("reason"), "a decline needs a `reason`"))?,
+            schema: label(settlement.input_schema, &field("input_schema"))?,
+        },
         SettleAction::Release if unstarted => core::Settling::ReleaseUnstarted,
         SettleAction::Release => core::Settling::Release,
         SettleAction::Extend => core::Settling::Extend { lease_ms, progress: progress.take() },

@@ -7,8 +7,8 @@ use hyper::body::Incoming;
 use serde::de::DeserializeOwned;
 use willow_api::partition;
 use willow_api::{
-    ErrorCode, Problem, access, changes, channel, check, cluster, facets, history, item, item_group, limiter, lock,
-    login, page, query_text, queue, request, schedule, space,
+    ErrorCode, Problem, access, app, changes, channel, check, cluster, facets, history, item, item_group, limiter,
+    lock, login, page, query_text, queue, request, schedule, space,
 };
 
 use super::{Extract, RawBody, RequestContext, params, subject};
@@ -62,6 +62,10 @@ macro_rules! wire {
             }
         })+
     };
+}
+
+impl Wire for app::RegisterWorkerRequest {
+    const MAX_BYTES: Option<usize> = Some(config::ENQUEUE_BYTES);
 }
 
 wire! {
@@ -176,6 +180,25 @@ wire! {
         const MAX_BYTES: Option<usize> = Some(config::ENQUEUE_BYTES);
         fn subject(&self) -> Option<String> {
             subject::pairs(&self.item.key_values)
+        }
+    };
+    app::ApplyRequest {
+        const MAX_BYTES: Option<usize> = Some(config::ENQUEUE_BYTES);
+        fn subject(&self) -> Option<String> {
+            self.declaration.app.clone()
+        }
+    };
+    app::ResetRequest {
+        fn subject(&self) -> Option<String> {
+            self.rule.clone().or_else(|| self.queue.clone())
+        }
+    };
+    item_group::EnqueueMapRequest {
+        const MAX_BYTES: Option<usize> = Some(config::BATCH_BYTES);
+        fn continue_trace(&mut self, traceparent: &str) {
+            for item in self.items.iter_mut().chain(self.merge.as_mut().map(|merge| &mut merge.item)) {
+                item.traceparent.get_or_insert_with(|| traceparent.to_owned());
+            }
         }
     };
     item_group::CreateItemGroupRequest;

@@ -91,7 +91,7 @@ fn argument(name: &str) -> Value {
     let (description, schema) = match name {
         "queue" | "rule" | "override" => (format!("The {name}'s id or name"), json!({"type": "string"})),
         "space" => ("The space's name".to_owned(), json!({"type": "string"})),
-        "identity" | "issuer" | "provider" => (format!("The name of the {name}"), json!({"type": "string"})),
+        "app" | "identity" | "issuer" | "provider" => (format!("The name of the {name}"), json!({"type": "string"})),
         "node" => ("The node's id".to_owned(), json!({"type": "integer", "format": "uint64"})),
         "group" => ("The group's id".to_owned(), json!({"type": "integer", "format": "uint32"})),
         _ => (format!("The {name}'s id"), json!({"$ref": "#/components/schemas/Id"})),

@@ -2,6 +2,7 @@
 //! reply. [`table`] has everything else about a call, in one row.
 
 pub(crate) mod access;
+mod apps;
 mod calls;
 mod chains;
 mod changes;
@@ -25,6 +26,7 @@ pub(crate) mod rules;
 pub(crate) mod sessions;
 pub(crate) mod spaces;
 pub(crate) mod table;
+mod workers;
 
 use serde::Deserialize;
 use willow_api::Consistency;

@@ -11,6 +11,7 @@ pub(super) mod history;
 pub(super) mod item_groups;
 pub(super) mod items;
 pub(super) mod jobs;
+pub(super) mod maps;
 mod payloads;
 pub(super) mod queues;
 pub(super) mod results;

@@ -3,7 +3,7 @@
 use axum::response::Response;
 use http::StatusCode;
 use willow_api::{
-    Consistency, ErrorCode, KeyValuesInput, Problem, QueryInput,
+    Consistency, ErrorCode, Problem, QueryInput,
     limiter::{CreateOverrideRequest, CreateRuleRequest, Override, Rule, UpdateOverrideRequest, UpdateRuleRequest},
     queue::DoneReply,
 };
@@ -14,7 +14,7 @@ use willow_core::{
         QueryRules, RuleView, Selector, UpdateOverride, UpdateRule,
     },
 };
-use willow_model::{KeyValues, Origin, ValueRef, fields, reserved};
+use willow_model::{KeyValues, Origin, fields, reserved};
 
 use super::{ReadParams, paging};
 use crate::{
@@ -58,38 +58,17 @@ async fn changed_override_reply(app: &InSpace, status: StatusCode, written: Over
 }
 
 pub(crate) async fn create_rule(app: Allowed<LimitsManage>, body: Body<CreateRuleRequest>) -> HandlerResult {
-    let request = body.value;
-    let key_values = new_pattern(&request.key_values)?;
-    check_queue(&app, &key_values).await?;
-    let create = CreateRule {
-        key_values,
-        name: convert::name(request.name)?,
-        limit: to::limit(request.limit, request.per_ms, request.each, "")?,
-        mode: request.mode.unwrap_or_default(),
-        beside: request.beside.unwrap_or(true),
-        zone: to::zone(request.each, request.time_zone.as_deref(), app.backend.wall_clock_ms())?,
-        unit: request.unit.map(Into::into),
-        anchor: to::anchor(request.anchor_date.as_deref())?,
-    };
+    let names_beside = body.value.beside.is_some();
+    let create = to::create_rule(body.value, app.backend.wall_clock_ms())?;
+    check_queue(&app, &create.key_values).await?;
     let created = match app.propose(create.clone(), body.caller.clone()).await {
         // During an upgrade, the log may still be too old for several rules with the same key values.
-        Err(failure) if failure.0.code == ErrorCode::ChangePending && request.beside.is_none() => {
+        Err(failure) if failure.0.code == ErrorCode::ChangePending && !names_beside => {
             app.propose(CreateRule { beside: false, ..create }, body.caller).await
         }
         created => created,
     };
     Ok(changed_rule_reply(&app, StatusCode::CREATED, created?).await)
-}
-
-/// The key values of a new rule or override. On the command line, `*` stands for any value. A user who writes this in
-/// JSON would otherwise get a rule that limits nothing.
-fn new_pattern(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
-    let key_values = convert::key_values(input, Origin::Pattern, "key_values")?;
-    if let Some((key, _)) = key_values.iter().find(|(_, value)| *value == ValueRef::String("*")) {
-        let detail = format!("the value of {key} is the text `*`; for any value, write {{\"any\": true}}");
-        return Err(Problem::new(ErrorCode::InvalidKeyValues, detail).at("key_values").into());
-    }
-    Ok(key_values)
 }
 
 /// Refuses a rule for a queue that is isolated. It would have no effect here.
@@ -137,6 +116,7 @@ pub(crate) async fn update_rule(
         zone: to::zone(request.each, request.time_zone.as_deref(), app.backend.wall_clock_ms())?,
         unit: request.unit.map(Into::into),
         anchor: to::anchor(request.anchor_date.as_deref())?,
+        owner: None,
     };
     Ok(changed_rule_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
 }
@@ -159,7 +139,7 @@ pub(crate) async fn create_override(
     let request = body.value;
     let create = CreateOverride {
         rule,
-        key_values: new_pattern(&request.key_values)?,
+        key_values: to::new_pattern(&request.key_values)?,
         name: convert::name(request.name)?,
         limit: to::limit(request.limit, None, None, "")?,
         guarantee: request.guarantee,

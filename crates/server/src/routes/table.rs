@@ -264,6 +264,7 @@ macro_rules! endpoints {
 }
 
 mod access;
+mod apps;
 mod forecast;
 mod gateway;
 mod item_groups;
@@ -279,7 +280,7 @@ mod spaces;
 
 pub(crate) use gateway::SHOULD_RATE_LIMIT;
 
-static PARTS: [&Part; 13] = [
+static PARTS: [&Part; 14] = [
     &locks::PART,
     &limiter::PART,
     &gateway::PART,
@@ -287,6 +288,7 @@ static PARTS: [&Part; 13] = [
     &items::PART,
     &jobs::PART,
     &item_groups::PART,
+    &apps::PART,
     &forecast::PART,
     &spaces::PART,
     &partitions::PART,

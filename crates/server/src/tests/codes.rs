@@ -177,6 +177,7 @@ async fn queues(seen: &mut Seen) {
 }
 
 async fn item_groups(seen: &mut Seen) {
+    seen.post("/v1/apps/shop/reset", &json!({}), C::AppNotFound).await;
     let group = json!({"key_values": {"doc": 1}});
     seen.post("/v1/item-groups/get", &group, C::ItemGroupNotFound).await;
     seen.server.post("/v1/item-groups", &group).await.ok(200);

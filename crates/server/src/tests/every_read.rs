@@ -82,6 +82,8 @@ impl Scene {
         post("/v1/limiter/counters/increment", json!({"key_values": key_values, "hold": {"ttl_ms": HOUR_MS}})).await;
         let counters = post("/v1/limiter/counters/query", json!({"where": {"_willow_queue_name": {"eq": name}}})).await;
         post("/v1/item-groups", json!({"key_values": key_values})).await;
+        post("/v1/apps/apply", json!({"declaration": {"app": name, "tasks": [{"name": name, "queue": "other"}]}}))
+            .await;
         let finished = post(&format!("{queue}/finished-items/query"), json!({})).await;
         let ids = [
             ("{item}", &waiting["item"]),
@@ -90,7 +92,7 @@ impl Scene {
             ("{lock}", &lock["lock"]),
             ("{counter}", &counters["items"][0]["id"]),
         ];
-        let names = ["{queue}", "{rule}", "{override}"].map(|argument| (argument, name.to_owned()));
+        let names = ["{queue}", "{rule}", "{override}", "{app}"].map(|argument| (argument, name.to_owned()));
         let arguments = ids.map(|(argument, id)| (argument, text(id))).into_iter().chain(names).collect();
         Self { server, arguments, key_values, lock_token: lock["token"].clone(), running, asks_all_spaces: false }
     }
@@ -135,7 +137,8 @@ impl Scene {
                 self.server.space.is_some() && ["/when", "/what-if"].iter().any(|end| endpoint.path.ends_with(end));
             // The progress of a bulk operation stays where it ran.
             let is_local = endpoint.path.starts_with("/v1/partitions") || endpoint.path.ends_with("{operation}");
-            if !placement::is_in_space(endpoint.path) || is_local || is_refused {
+            // A queue with a map cannot be isolated.
+            if !placement::is_in_space(endpoint.path) || is_local || is_refused || endpoint.path.contains("/maps/") {
                 continue;
             }
             let fill = |path: String, (argument, value): (&&str, &String)| path.replace(argument, value);
@@ -179,7 +182,7 @@ pub(super) fn without(value: &mut Value, fields: &[&str]) {
 /// Removes from a reply what may differ after its resources were spread.
 fn normalize(reply: &mut Value, read: &str, spread: Spread) {
     // How old a cached reply is, and estimates that count down with the age of their forecast.
-    without(reply, &["age_ms", "earliest_in_ms", "likely_in_ms", "latest_in_ms"]);
+    without(reply, &["age_ms", "introduced_ago_ms", "earliest_in_ms", "likely_in_ms", "latest_in_ms"]);
     match spread {
         Spread::OneSpace => {}
         Spread::AllSpaces => without(reply, &["space"]),

@@ -12,7 +12,9 @@ use super::harness::{PATIENCE, POLL_INTERVAL};
 const VARIABLE: &str = "WILLOW_TEST_PLACEMENT";
 pub(super) const OTHER_SPACE: &str = "other";
 /// The parts of the API that belong to a space.
-const IN_SPACE: [&str; 11] = [
+const IN_SPACE: [&str; 13] = [
+    "apps",
+    "workers",
     "item-groups",
     "changes",
     "deadlocks",

@@ -27,6 +27,7 @@ use super::{
     data_usage::{self, DataUsage},
     record_metrics::{self, QueueRecords},
     startable::{self, Backlog, Series},
+    worker_metrics::WorkerMetrics,
 };
 use crate::{app::App, convert::refusal, os, reply::Failure};
 
@@ -87,6 +88,7 @@ struct QueueTotals {
     startable: Vec<Series>,
     records: Vec<QueueRecords>,
     of_windows: Vec<DataUsage>,
+    workers: WorkerMetrics,
 }
 
 impl QueueTotals {
@@ -108,6 +110,7 @@ impl QueueTotals {
         self.startable.extend(other.startable);
         self.records.extend(other.records);
         self.of_windows.extend(other.of_windows);
+        self.workers.add(other.workers);
     }
 }
 
@@ -161,6 +164,9 @@ async fn totals_of_space(
     let windows =
         DataUsage { bytes: view.window_bytes, max_bytes: Some(app.window_bound().max_bytes), ..usage.clone() };
     let mut totals = QueueTotals { of_spaces: vec![usage], of_windows: vec![windows], ..QueueTotals::default() };
+    if isolated.is_none() {
+        totals.workers = WorkerMetrics::of_space(app, space, &name).await;
+    }
     let mut query = willow_query::Query { limit: willow_model::limits::PAGE_LIMIT, ..Default::default() };
     let mut meters = BTreeMap::<_, Vec<_>>::new();
     // During an upgrade, there are none yet.
@@ -309,6 +315,7 @@ impl Moment {
         )?;
         startable::encode(out.0, &queues.startable)?;
         record_metrics::encode(out.0, &queues.records)?;
+        queues.workers.encode(out.0)?;
         data_usage::encode(out.0, "queue", "one queue", &queues.of_queues)?;
         data_usage::encode(out.0, "space", "one space", &queues.of_spaces)?;
         data_usage::encode(out.0, "window", "the rate limit windows of one space", &queues.of_windows)?;

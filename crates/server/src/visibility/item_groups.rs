@@ -2,7 +2,7 @@
 
 use willow_core::{
     limiter::Selector,
-    queue::{ChangeItemGroup, GroupChange, NewItem, Other, SetSchedule},
+    queue::{ChangeItemGroup, Enqueue, EnqueueMap, GroupChange, NewItem, Other, SetSchedule},
 };
 
 use super::{NOWHERE, Restrict, Visibility, refused};
@@ -10,7 +10,15 @@ use crate::reply::Failure;
 
 impl Visibility<'_> {
     /// Whether the caller may name the groups and the other queues of a new item.
-    pub(super) fn check_ties(&self, queue: &Selector, item: &NewItem) -> Result<(), Failure> {
+    pub(super) fn check_ties(&self, queue: &Selector, item: &mut NewItem) -> Result<(), Failure> {
+        item.on_failure.iter().try_for_each(|handler| self.check_handler(queue, &item.key_values, handler))?;
+        // A producer need not have the rights of the task's handler, which then comes only from the declaration of the app.
+        if let Some(declared) = &mut item.declared {
+            declared
+                .settings
+                .on_failure
+                .take_if(|handler| self.check_handler(queue, &item.key_values, handler).is_err());
+        }
         let check_group = |group| self.in_queue(queue, |visibility| visibility.check(group));
         item.member.iter().try_for_each(|member| check_group(&member.group))?;
         item.dependencies().iter().try_for_each(|other| match other {
@@ -26,7 +34,7 @@ impl Visibility<'_> {
 
 impl Restrict for SetSchedule {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
-        visibility.check_ties(&self.queue, &self.item)?;
+        visibility.check_ties(&self.queue, &mut self.item)?;
         visibility.in_queue(&self.queue, |visibility| visibility.check(&self.item.key_values))
     }
 }
@@ -39,5 +47,20 @@ impl Restrict for ChangeItemGroup {
             return Ok(());
         }
         Err(refused("a group can have items in any queue, and your permission is only for some queues"))
+    }
+}
+
+impl Restrict for EnqueueMap {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        visibility.in_queue(&self.queue, |visibility| visibility.check(&self.group.key_values))?;
+        let mut members = Enqueue { queue: self.queue.clone(), items: std::mem::take(&mut self.items) };
+        members.restrict(visibility)?;
+        self.items = members.items;
+        if let Some((queue, item)) = self.merge.as_deref_mut() {
+            let mut merge = Enqueue { queue: queue.clone(), items: vec![item.clone()] };
+            merge.restrict(visibility)?;
+            *item = merge.items.remove(0);
+        }
+        Ok(())
     }
 }

@@ -155,6 +155,10 @@ pub const CHECKERS: &[Checker] = &[
     probed!(Quotas),
     probed!(Capacity),
     probed!(OverlappingAttempts),
+    probed!(Declarations),
+    probed!(Versions),
+    probed!(FailureHandlers),
+    probed!(Maps),
 ];
 
 /// Everything that is wrong with a history.

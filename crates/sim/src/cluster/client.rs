@@ -219,6 +219,7 @@ pub(super) fn create_queue() -> CreateQueue {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     };
     CreateQueue { name: QUEUE.into(), key_values: None, config }
 }

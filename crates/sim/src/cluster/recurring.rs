@@ -29,12 +29,17 @@ pub(super) async fn begin(world: &World) -> Option<u64> {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     };
     let create = CreateQueue { name: QUEUE.into(), key_values: None, config };
     // This makes it due immediately, whichever node leads.
     let first_ms = (now_ms() - SLOWEST_MS) / EVERY_MS * EVERY_MS;
-    let timetable =
-        Timetable { cron: vec!["* * * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::AddEach };
+    let timetable = Timetable {
+        cron: vec!["* * * * * *".into()],
+        time_zone: "UTC".into(),
+        if_missed: IfMissed::AddEach,
+        if_overlapping: Default::default(),
+    };
     let item = NewItem::new(key_values(), [].into(), "");
     let set = SetSchedule { queue: queue(), item, timetable, due_ms: Some(first_ms) };
     propose_all(world, vec![Command::from(create), Command::from(set)]).await.then_some(first_ms)

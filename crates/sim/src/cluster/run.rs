@@ -5,7 +5,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use futures_util::future::{join, join3, join4};
+use futures_util::future::{join, join4};
 use openraft_rt::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use willow_core::{Command, Feature, Refusal};
@@ -250,10 +250,12 @@ async fn work_under_faults(
         isolate,
         revocations::run([world.clone(), other.clone()], seed ^ GUESTS, healed_us, &recorders[0]),
     );
-    let clients = join3(
+    let calm_us = healed_us + BOUND_US;
+    let clients = join4(
         workload::run(loads[0], &recorders[0], &endpoints[0], seed),
         workload::run(loads[1], &recorders[1], &endpoints[1], !seed),
-        time::task(features::run(other.clone(), recorders[1].clone(), seed, healed_us, healed_us + BOUND_US)),
+        time::task(features::run(other.clone(), recorders[1].clone(), seed, healed_us, calm_us)),
+        time::task(features::beside_isolation(world.clone(), recorders[0].clone(), seed, [healed_us, calm_us])),
     );
     let trouble = async {
         lifecycle::grow(world, seed).await;

@@ -74,6 +74,14 @@ pub enum Property {
     OverlappingAttempts,
     /// Each item has exactly one record, and a dead letter in the records comes back exactly once.
     Records,
+    /// The limits and schedules of an app are those of its newest versions with workers, and a shared limit holds across queues.
+    Declarations,
+    /// A job that a worker declines loses no attempt, and runs in the end.
+    Versions,
+    /// Each dead letter gets exactly one failure handler, and no other job gets any.
+    FailureHandlers,
+    /// A map has one merge, which runs after all members, and is cancelled and retried with them.
+    Maps,
 }
 
 impl Property {
@@ -92,6 +100,10 @@ impl Property {
             Self::Capacity => "capacity is available",
             Self::OverlappingAttempts => "overlapping attempts",
             Self::Records => "one record for each item",
+            Self::Declarations => "declarations are in force",
+            Self::Versions => "versions meet without harm",
+            Self::FailureHandlers => "one handler for each dead letter",
+            Self::Maps => "one merge for each map",
         }
     }
 }

@@ -117,7 +117,18 @@ pub fn global_rule() -> Command {
 pub fn rule<const N: usize>(name: &str, pattern: [(&str, Value); N], limit: Limit) -> CreateRule {
     let key_values = KeyValues::pattern(pattern).expect("short names are valid patterns");
     let mode = RuleMode::Enforce;
-    CreateRule { name: name.into(), key_values, limit, mode, beside: false, zone: None, unit: None, anchor: None }
+    CreateRule {
+        name: name.into(),
+        key_values,
+        limit,
+        mode,
+        beside: false,
+        zone: None,
+        unit: None,
+        anchor: None,
+        owner: None,
+        spans_queues: false,
+    }
 }
 
 fn is_pooled(name: &str) -> bool {
@@ -173,6 +184,7 @@ pub fn prepare() -> Vec<Command> {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         Command::from(CreateQueue { name: name.into(), key_values: None, config })
     };
@@ -208,6 +220,8 @@ pub fn defaults() -> ItemOptions {
         priority: 0,
         weight: 1,
         in_order: false,
+        inherited: Default::default(),
+        job: None,
     }
 }
 

@@ -134,6 +134,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
             consumer: Some(format!("c{client}").into()),
             is_prefetch: false,
             batch: None,
+            version: None,
         }),
         Action::Ack { queue, item, token } => {
             queue::Command::Ack(Ack { queue: selector(queue), items: vec![delivered(item, token)?] })
@@ -206,6 +207,7 @@ pub(super) fn answer(action: &Action, outcome: Outcome) -> Result<Answer, Refuse
         | Outcome::SpaceRemoved { .. }
         | Outcome::Group(_)
         | Outcome::Identity(_)
+        | Outcome::App(_)
         | Outcome::Partition(_) => Answer::Ended,
     })
 }

@@ -3,6 +3,7 @@
 use willow_model::KeyValues;
 
 use super::fairness::NEWCOMER;
+use crate::limiter::state::bucket::Pattern;
 use crate::{
     Context,
     context::work::Work,
@@ -214,7 +215,7 @@ impl DetailBudget {
     }
 
     /// The values of a counter's bucket, with their keys. `None` if the answer has enough detail already.
-    pub(in crate::limiter) fn bucket(&mut self, pattern: &KeyValues, key_values: &KeyValues) -> Option<KeyValues> {
+    pub(in crate::limiter) fn bucket(&mut self, pattern: Pattern<'_>, key_values: &KeyValues) -> Option<KeyValues> {
         if self.bytes == 0 {
             return None;
         }

@@ -206,7 +206,7 @@ impl Limiter {
             let pattern = &self.rule_set.rule(rule).key_values;
             shares.filter_map(move |share| {
                 let limit = LimitRef::Override(share);
-                let values = values_within(pattern, &bucket.values, self.rule_set.pattern(limit));
+                let values = values_within(pattern, &bucket.values, self.rule_set.pattern(limit).key_values);
                 self.buckets.find(limit, &values).filter(|_| self.rule_set.is_in_force(limit))
             })
         })
@@ -219,7 +219,10 @@ impl Limiter {
         }
         let rule = self.rule_set.rule_of(bucket.limit);
         let pattern = &self.rule_set.rule(rule).key_values;
-        Some((LimitRef::Rule(rule), values_around(pattern, &bucket.values, self.rule_set.pattern(bucket.limit))))
+        Some((
+            LimitRef::Rule(rule),
+            values_around(pattern, &bucket.values, self.rule_set.pattern(bucket.limit).key_values),
+        ))
     }
 
     /// The most that a request of this share which comes now can get at once.

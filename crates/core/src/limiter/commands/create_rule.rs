@@ -1,7 +1,7 @@
 //! Adds a rule. It takes effect after existing counters were counted.
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, KeyValues, Revision};
+use willow_model::{Id, Key, KeyValues, Revision};
 
 use super::increment::out_of_bounds;
 use crate::{
@@ -10,7 +10,7 @@ use crate::{
         AnchorDate, CalendarPeriod, Error, Limiter, Unit,
         admission::waiting_items::check_rule,
         rules::{
-            ids::{WITH_SAME_KEYS, id_of},
+            ids::{id_of, numbers},
             shapes::shape_of,
         },
         state::{
@@ -22,7 +22,7 @@ use crate::{
     table::Slot,
     types::{
         costs::check_unit,
-        limit::{Limit, Outcome},
+        limit::{Limit, Outcome, RuleOwner},
     },
 };
 
@@ -52,6 +52,12 @@ pub struct CreateRule {
     /// Where its calendar periods start.
     #[serde(rename = "+14 anchor")]
     pub anchor: Option<AnchorDate>,
+    /// The items of all queues share its buckets, although it has the key `_willow_queue_name` with the value `any`.
+    #[serde(rename = "+21 spans_queues")]
+    pub spans_queues: bool,
+    /// The app that declares it.
+    #[serde(rename = "+21 owner")]
+    pub owner: Option<Box<RuleOwner>>,
 }
 
 declare! {
@@ -77,6 +83,18 @@ impl CreateRule {
         id_of(&self.key_values, 0)
     }
 
+    /// Refuses what is wrong whichever other rules exist. `key` partitions the space.
+    pub(crate) fn check(&self, key: Option<&Key>) -> Result<(), String> {
+        self.check_unit_and_anchor()
+            .and_then(|()| check_name(&self.name))
+            .and_then(|()| check_window(self.limit, self.zone.as_deref(), LogVersion::NEWEST))
+            .and_then(|()| check_rule(&self.key_values, self.limit))
+            .map_err(|error| error.to_string())?;
+        let in_partitions =
+            |key| crate::limiter::transfer::check_rule(&self.name, &self.key_values, self.mode, false, key);
+        key.map_or(Ok(()), in_partitions).map_err(|error| error.to_string())
+    }
+
     pub(in crate::limiter) fn check_unit_and_anchor(&self) -> Result<(), Error> {
         if let Some(unit) = &self.unit {
             check_unit(unit).map_err(|bounds| out_of_bounds("unit", &bounds))?;
@@ -98,7 +116,7 @@ impl Rule {
 impl Limiter {
     pub(in crate::limiter) fn create_rule(&mut self, command: CreateRule, cx: &mut Context) -> Reply {
         command.check_unit_and_anchor()?;
-        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor } = command;
+        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor, spans_queues, owner } = command;
         check_name(&name)?;
         check_window(limit, zone.as_deref(), cx.version)?;
         check_rule(&key_values, limit)?;
@@ -106,7 +124,8 @@ impl Limiter {
             // A client that ensures a rule changes the one that the refusal names, and the name says best which one it means.
             self.check_rule_name(&name, None)?;
         }
-        let number = self.free_number(&key_values, unit.as_deref(), (limit, mode), beside, cx.version)?;
+        let number =
+            self.free_number((&key_values, spans_queues), unit.as_deref(), (limit, mode), beside, cx.version)?;
         let id = id_of(&key_values, number);
         self.check_rule_name(&name, None)?;
         if self.rule_set.rules.len() >= limits::RULES {
@@ -127,6 +146,8 @@ impl Limiter {
             recheck: None,
             unit,
             anchor,
+            spans_queues,
+            owner,
         };
         let slot = self.rule_set.insert_rule(rule, zone);
         self.start_item_scan(slot);
@@ -139,21 +160,21 @@ impl Limiter {
     /// The number of a new rule among those with its key values. Refuses it if one of them counts in the same way.
     fn free_number(
         &self,
-        key_values: &KeyValues,
+        (key_values, spans_queues): (&KeyValues, bool),
         unit: Option<&str>,
         terms: (Limit, RuleMode),
         beside: bool,
         version: LogVersion,
     ) -> Result<u8, Error> {
         let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number));
-        let others = || (0..WITH_SAME_KEYS).filter_map(rule_with).filter(|rule| rule.unit.as_deref() == unit);
+        let others = || numbers(spans_queues).filter_map(rule_with).filter(|rule| rule.unit.as_deref() == unit);
         // An enforced rule is not added beside a shadow rule: a client that renames that one must not start to enforce it.
         let is_its_shadow = |rule: &&Rule| terms.1 == RuleMode::Enforce && rule.limit.has_window_of(terms.0);
         let same = others().find(|rule| !beside || rule.is_of_kind(terms, version));
         if let Some(rule) = same.or_else(|| others().find(is_its_shadow)) {
             return Err(rule.already_exists());
         }
-        (0..WITH_SAME_KEYS).find(|number| rule_with(*number).is_none()).ok_or(Error::TooMany)
+        numbers(spans_queues).find(|number| rule_with(*number).is_none()).ok_or(Error::TooMany)
     }
 
     /// Refuses an update after which two rules with the same key values would count in the same way.
@@ -164,7 +185,7 @@ impl Limiter {
         version: LogVersion,
     ) -> Result<(), Error> {
         let rule = self.rule_set.rule(slot);
-        let with_same_keys = (0..WITH_SAME_KEYS).map(|number| id_of(&rule.key_values, number));
+        let with_same_keys = numbers(rule.spans_queues).map(|number| id_of(&rule.key_values, number));
         let mut others = with_same_keys.filter(|id| *id != rule.id).filter_map(|id| self.rule_set.rules.by_key(&id));
         let same = others.find(|other| other.unit == rule.unit && other.is_of_kind(terms, version));
         same.map_or(Ok(()), |other| Err(other.already_exists()))

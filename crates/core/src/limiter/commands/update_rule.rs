@@ -11,7 +11,7 @@ use crate::{
         admission::waiting_items::check_rule,
         state::{calendar::Zone, rows::LimitRef},
     },
-    types::limit::{Limit, Outcome},
+    types::limit::{Limit, Outcome, RuleOwner},
 };
 
 /// Changes a rule.
@@ -39,6 +39,9 @@ pub struct UpdateRule {
     /// If given, it must be the current one.
     #[serde(rename = "+14 anchor")]
     pub anchor: Option<AnchorDate>,
+    /// Set if an app makes the change. Otherwise, it is that of an operator.
+    #[serde(rename = "+21 owner")]
+    pub owner: Option<Box<RuleOwner>>,
 }
 
 declare! {
@@ -59,7 +62,7 @@ declare! {
 
 impl Limiter {
     pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {
-        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor } = command;
+        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor, owner } = command;
         check_window(limit.of_new_rule(), zone.as_deref(), cx.version)?;
         let slot = self.rule_set.find_live_rule(&rule)?;
         let stored = self.rule_set.rule(slot);
@@ -76,6 +79,12 @@ impl Limiter {
         self.check_beside(slot, (limit, mode), cx.version)?;
         self.check_shares_fit(slot, limit)?;
         let loses_window = stored.limit.per_ms().is_some() && !stored.limit.has_window_of(limit);
+        let by_operator = |old: &RuleOwner| {
+            let is_changed = (limit, mode) != (stored.limit, stored.mode);
+            let is_overridden = if is_changed { old.declared != Some((limit, mode)) } else { old.is_overridden };
+            Box::new(RuleOwner { is_overridden, ..old.clone() })
+        };
+        let owner = owner.or_else(|| stored.owner.as_deref().map(by_operator));
         self.rule_set.set_rule(slot, limit, mode, cx);
         if zone.is_some() {
             self.rule_set.set_zone(slot, zone);
@@ -83,6 +92,7 @@ impl Limiter {
         if let Some(name) = &name {
             self.rule_set.rename_rule(slot, name);
         }
+        self.rule_set.set_owner(slot, owner);
         self.start_recheck(slot, name.is_some(), cx);
         self.continue_change(LimitRef::Rule(slot), cx);
         if loses_window {

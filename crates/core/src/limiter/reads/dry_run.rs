@@ -138,7 +138,7 @@ impl<'a> Headroom<'a> {
 
 impl<'a> FullLimit<'a> {
     fn pattern(self) -> &'a KeyValues {
-        self.limiter.rule_set.pattern(self.limit)
+        self.limiter.rule_set.pattern(self.limit).key_values
     }
 
     fn key_names(self) -> impl Iterator<Item = &'a str> {

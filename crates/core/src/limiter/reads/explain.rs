@@ -297,7 +297,7 @@ impl Limiter {
 fn unsaved_bucket(facts: &Facts<'_>, rule: &CreateRule, used: u128, budget: &mut DetailBudget) -> Limits {
     let (limit, requested) = (rule.limit.of_new_rule(), facts.demand.of(rule.unit.as_deref()));
     let terms = Terms { limit, mode: rule.mode };
-    let bucket = budget.bucket(&rule.key_values, &facts.target.key_values);
+    let bucket = budget.bucket((&rule.key_values).into(), &facts.target.key_values);
     let shown = LimitExplanation {
         override_: None,
         override_name: None,

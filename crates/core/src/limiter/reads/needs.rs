@@ -3,6 +3,7 @@
 use willow_model::{Id, KeyValues};
 
 use super::users::User;
+use crate::limiter::state::bucket::bucket_of;
 use crate::types::partition::TotalUsage;
 use crate::{
     WaiterId,
@@ -133,10 +134,7 @@ impl Limiter {
 
     /// The values of the bucket.
     fn values_of_need(&self, need: &LimitNeed) -> KeyValues {
-        let pattern = self.rule_set.pattern(need.limit);
-        let pairs = need.key_values.iter().filter(|(key, _)| pattern.get_encoded(key).is_some());
-        let pairs = pairs.map(|(key, value)| (key, value.to_value()));
-        KeyValues::collect(willow_model::Origin::Willow, pairs).unwrap_or_else(|_| KeyValues::none())
+        bucket_of(self.rule_set.pattern(need.limit), &need.key_values)
     }
 
     pub(crate) fn awaited_limit(&self, need: &LimitNeed) -> Awaited {

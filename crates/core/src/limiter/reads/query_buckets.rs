@@ -304,7 +304,7 @@ impl Limiter {
 impl BucketRow<'_> {
     /// The values of the limit's keys. A long one that is not known is shown as an ellipsis.
     fn pairs(&self) -> impl Iterator<Item = (&[u8], ValueRef<'_>)> {
-        let keys = self.limiter.rule_set.pattern(self.limit).byte_pairs().map(|(key, _)| key);
+        let keys = self.limiter.rule_set.pattern(self.limit).key_values.byte_pairs().map(|(key, _)| key);
         keys.zip(split_values(&self.values)).map(|(key, value)| {
             let long = || self.long_values?.byte_pairs().find(|(other, _)| *other == key).map(|(_, value)| value);
             let value = value.or_else(long).and_then(|value| ValueRef::decode(value).ok());

@@ -37,6 +37,8 @@ impl Limiter {
             time_zone: self.rule_set.time_zone(slot),
             unit: rule.unit.clone(),
             anchor: rule.anchor,
+            spans_queues: rule.spans_queues,
+            owner: rule.owner.clone(),
         }
     }
 

@@ -65,7 +65,7 @@ impl Limiter {
 
     /// Moves the counters that match a limit into the buckets where they belong now; true when all are done.
     fn scan_counters(&mut self, limit: LimitRef, cx: &mut Context) -> bool {
-        let pattern = self.rule_set.pattern(limit).clone();
+        let pattern = self.rule_set.pattern(limit).key_values.clone();
         let index = &self.counters.index;
         let Some(CounterScan { next, .. }) = self.rule_set.scan(limit) else { return true };
         let few = index.rows_to_match(&pattern);

@@ -19,6 +19,7 @@ use crate::{
     limiter::{
         AnchorDate, Error, RuleMode, Selector, Unit,
         state::{
+            bucket::Pattern,
             calendar::{Zone, period_at},
             rows::{Counter, CounterScan, LimitRef, Override, Rule, RuleWindow, Stage, is_for_waiting},
             stage::CounterVersion,
@@ -26,7 +27,7 @@ use crate::{
         },
     },
     table::{Slot, Table},
-    types::limit::{Limit, State},
+    types::limit::{Limit, RuleOwner, State},
 };
 
 /// Stored rules and overrides, with all that finds them.
@@ -57,6 +58,8 @@ pub(in crate::limiter) struct RuleSet {
     overrides_by_rule: BTreeMap<Slot<Rule>, RoaringBitmap>,
     /// Those of them that are shares.
     shares_by_rule: BTreeMap<Slot<Rule>, BTreeSet<Slot<Override>>>,
+    /// See [`Rule::is_declared`].
+    pub(in crate::limiter) declared: BTreeSet<Slot<Rule>>,
     /// Set while a partition applies a definition: the revision at which the home did. So windows have the same ids in all partitions.
     pub(in crate::limiter) defined_at: Option<Revision>,
 }
@@ -83,6 +86,7 @@ impl Default for RuleSet {
             defined_at: None,
             overrides_by_rule: BTreeMap::new(),
             shares_by_rule: BTreeMap::new(),
+            declared: BTreeSet::new(),
         }
     }
 }
@@ -250,11 +254,13 @@ impl RuleSet {
         }
     }
 
-    pub(in crate::limiter) fn pattern(&self, limit: LimitRef) -> &KeyValues {
-        match limit {
-            LimitRef::Rule(slot) => &self.rule(slot).key_values,
+    pub(in crate::limiter) fn pattern(&self, limit: LimitRef) -> Pattern<'_> {
+        let rule = self.rule(self.rule_of(limit));
+        let key_values = match limit {
+            LimitRef::Rule(_) => &rule.key_values,
             LimitRef::Override(slot) => &self.override_(slot).key_values,
-        }
+        };
+        Pattern { key_values, spans_queues: rule.spans_queues }
     }
 
     /// The limits under which a counter is counted, in order: rules without a matching override, then all matching
@@ -405,6 +411,7 @@ impl RuleSet {
         let extra = [(reserved::RULE_NAME, ValueRef::String(&rule.name))];
         self.rule_index.insert(slot.doc(), rule.id, &rule.key_values, &extra);
         self.rule_names.insert(rule.name.clone(), slot);
+        self.declared.extend(rule.is_declared().then_some(slot));
     }
 
     /// Removes a rule, whose overrides are gone.
@@ -421,6 +428,15 @@ impl RuleSet {
         self.rule_shapes.remove(&shape_of(number_of(rule.id, &rule.key_values), &[&rule.key_values]));
         self.rule_index.remove(slot.doc());
         self.rule_names.remove(&rule.name);
+        self.declared.remove(&slot);
+    }
+
+    /// Also needed after a new name.
+    pub(in crate::limiter) fn set_owner(&mut self, slot: Slot<Rule>, owner: Option<Box<RuleOwner>>) {
+        let Some(rule) = self.rules.get_mut(slot) else { return };
+        rule.owner = owner;
+        self.declared.remove(&slot);
+        self.declared.extend(rule.is_declared().then_some(slot));
     }
 
     pub(in crate::limiter) fn set_rule(&mut self, slot: Slot<Rule>, limit: Limit, mode: RuleMode, cx: &mut Context) {

@@ -3,10 +3,14 @@
 //! Buckets are derived from the counters and the waiters; only [`super::rows::LineRow`] is stored. A bucket exists
 //! while it counts something, while its wait queue has waiters, or while the queue watches it.
 
-use std::{borrow::Cow, collections::BTreeMap, ops::Bound};
+use std::{
+    borrow::Cow,
+    collections::BTreeMap,
+    ops::{Bound, Deref},
+};
 
 use foldhash::quality::FixedState;
-use willow_model::{KeyValues, Origin};
+use willow_model::{KeyValues, Origin, encoding::ENCODED_ANY, reserved::QUEUE_NAME};
 use willow_query::NumbersByHash;
 
 use super::rows::{BucketKey, LimitRef, LineRow, Rule, Waiter};
@@ -268,13 +272,44 @@ pub(in crate::limiter) fn pairs(key_values: &KeyValues) -> Pairs<'_> {
     key_values.byte_pairs().map(pair).collect()
 }
 
+/// The key values of a limit. Their keys divide its counters into buckets.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::limiter) struct Pattern<'a> {
+    pub(in crate::limiter) key_values: &'a KeyValues,
+    /// Then the name of the queue does not, and its buckets have `any` instead.
+    pub(in crate::limiter) spans_queues: bool,
+}
+
+impl Deref for Pattern<'_> {
+    type Target = KeyValues;
+    fn deref(&self) -> &KeyValues {
+        self.key_values
+    }
+}
+
+impl<'a> From<&'a KeyValues> for Pattern<'a> {
+    fn from(key_values: &'a KeyValues) -> Self {
+        Self { key_values, spans_queues: false }
+    }
+}
+
+impl Pattern<'_> {
+    fn is_spanned(self, key: &[u8]) -> bool {
+        self.spans_queues && key == QUEUE_NAME.as_bytes() && self.get_encoded(QUEUE_NAME) == Some(ENCODED_ANY)
+    }
+}
+
 /// Appends the values that `pairs` have for the keys of `pattern` to `out`, each after its length. Together with the
 /// limit, they identify a bucket. The pattern must match.
-pub(in crate::limiter) fn values_of(pattern: &KeyValues, pairs: &Pairs<'_>, out: &mut Vec<u8>) {
-    let mut rest = pairs.iter();
+pub(in crate::limiter) fn values_of<'a>(pattern: impl Into<Pattern<'a>>, pairs: &Pairs<'_>, out: &mut Vec<u8>) {
+    let (pattern, mut rest) = (pattern.into(), pairs.iter());
     for (key, _) in pattern.byte_pairs() {
+        if pattern.is_spanned(key) {
+            push_value(ENCODED_ANY, false, out);
+            continue;
+        }
         let Some((_, value)) = rest.find(|(other, _)| *other == key) else {
-            debug_assert!(false, "{pattern} does not match");
+            debug_assert!(false, "{} does not match", pattern.key_values);
             return;
         };
         push_value(value, matches!(value, Cow::Owned(_)), out);
@@ -337,7 +372,9 @@ pub(in crate::limiter) fn are_short(key_values: &KeyValues) -> bool {
 }
 
 /// `key_values` reduced to the keys of a pattern that matches them.
-pub(in crate::limiter) fn bucket_of(pattern: &KeyValues, key_values: &KeyValues) -> KeyValues {
-    let pairs = pattern.iter().filter_map(|(key, _)| Some((key, key_values.get(key)?.to_value())));
-    KeyValues::collect(Origin::Willow, pairs).unwrap_or_else(|_| pattern.clone())
+pub(in crate::limiter) fn bucket_of<'a>(pattern: impl Into<Pattern<'a>>, key_values: &KeyValues) -> KeyValues {
+    let pattern = pattern.into();
+    let value_of = |key: &str, own| if pattern.is_spanned(key.as_bytes()) { Some(own) } else { key_values.get(key) };
+    let pairs = pattern.iter().filter_map(|(key, own)| Some((key, value_of(key, own)?.to_value())));
+    KeyValues::collect(Origin::Willow, pairs).unwrap_or_else(|_| pattern.key_values.clone())
 }

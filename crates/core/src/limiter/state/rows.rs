@@ -11,7 +11,7 @@ use crate::{
         Row, Slot,
         tag::{self, tagged},
     },
-    types::limit::Limit,
+    types::limit::{Limit, RuleOwner, split_declared_limit},
 };
 
 /// A rule's own limit, or an override's. Limits are checked in this order.
@@ -45,9 +45,19 @@ pub(crate) struct Rule {
     /// Where its calendar periods start.
     #[serde(rename = "+14 anchor")]
     pub(in crate::limiter) anchor: Option<AnchorDate>,
+    /// See [`crate::limiter::CreateRule::spans_queues`].
+    #[serde(rename = "+21 spans_queues")]
+    pub(in crate::limiter) spans_queues: bool,
+    #[serde(rename = "+21 owner")]
+    pub(in crate::limiter) owner: Option<Box<RuleOwner>>,
 }
 
 impl Rule {
+    /// Whether an app or a released task layer has made it.
+    pub(in crate::limiter) fn is_declared(&self) -> bool {
+        self.owner.is_some() || split_declared_limit(&self.name).is_some()
+    }
+
     /// Refuses another rule that has its name or its key values.
     pub(in crate::limiter) fn already_exists(&self) -> Error {
         Error::AlreadyExists { existing: self.id, what: format!("the rule {:?}", self.name).into() }

@@ -18,6 +18,8 @@ fn with_rule(limit: Limit) -> World {
             zone,
             anchor,
             unit,
+            owner: None,
+            spans_queues: false,
         }))
         .unwrap();
     world

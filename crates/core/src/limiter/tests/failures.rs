@@ -103,6 +103,8 @@ fn failure_10_a_denial_names_everything_in_the_way_and_when_leases_free_capacity
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     world.run(Command::CreateRule(shadow)).unwrap();
     let ann = counter(&[("site", "s"), ("user", "ann")]);
@@ -181,6 +183,8 @@ fn explain_covers_every_rule_and_unsaved_ones() {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     let what_if = [unsaved("matched", pattern(&[("a", "x")]), 9), unsaved("new", pattern(&[("a", "*")]), 1)];
     let explained = world.explain(&key, 1, &what_if).unwrap();
@@ -205,6 +209,7 @@ fn edits_are_guarded() {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         })
     };
     let current = rule.revision;

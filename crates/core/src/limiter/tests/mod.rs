@@ -104,6 +104,8 @@ impl World {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         };
         match self.run(Command::CreateRule(command)) {
             Ok(Answer::Limit(Outcome::Rule(view))) => view,
@@ -137,6 +139,7 @@ impl World {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         };
         self.run(Command::UpdateRule(command)).unwrap();
     }

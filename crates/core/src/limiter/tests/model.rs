@@ -121,6 +121,8 @@ impl Run {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         };
         let reply = self.both(&Command::CreateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -161,6 +163,7 @@ impl Run {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         };
         let reply = self.both(&Command::UpdateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -479,7 +482,7 @@ impl Run {
                 state::rows::LimitRef::Rule(_) => None,
                 state::rows::LimitRef::Override(slot) => Some(limiter.rule_set.override_(slot).name.to_string()),
             };
-            let keys = limiter.rule_set.pattern(bucket.limit).iter().map(|(key, _)| key);
+            let keys = limiter.rule_set.pattern(bucket.limit).key_values.iter().map(|(key, _)| key);
             let values =
                 state::bucket::split_values(&bucket.values).map(|value| Value::try_from(value.unwrap()).unwrap());
             let pairs = KeyValues::collect(willow_model::Origin::Willow, keys.zip(values)).unwrap();

@@ -147,6 +147,8 @@ impl Run {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         };
         let reply = self.run(Command::CreateRule(create));
         if self.changed(&reply) {
@@ -176,6 +178,7 @@ impl Run {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         };
         // Another rule may count in the same way, or its shares may guarantee more.
         if self.run(Command::UpdateRule(command)).is_ok() {
@@ -364,7 +367,7 @@ impl Run {
                 state::rows::LimitRef::Rule(_) => None,
                 state::rows::LimitRef::Override(slot) => Some(limiter.rule_set.override_(slot).name.to_string()),
             };
-            let keys = limiter.rule_set.pattern(limit).iter().map(|(key, _)| key);
+            let keys = limiter.rule_set.pattern(limit).key_values.iter().map(|(key, _)| key);
             let values = state::bucket::split_values(&values).map(|value| Value::try_from(value.unwrap()).unwrap());
             let pairs = KeyValues::collect(willow_model::Origin::Willow, keys.zip(values)).unwrap();
             found.insert((rule, override_, pairs), used);

@@ -22,8 +22,12 @@ fn each_space_is_looked_at_once() {
         }
         let create = CreateQueue { name: "q".into(), key_values: None, config: config.clone() };
         let item = NewItem::new(kv("job=a"), queue::Data::default(), "");
-        let timetable =
-            Timetable { cron: vec!["* * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::Skip };
+        let timetable = Timetable {
+            cron: vec!["* * * * *".into()],
+            time_zone: "UTC".into(),
+            if_missed: IfMissed::Skip,
+            if_overlapping: Default::default(),
+        };
         let set = SetSchedule { queue: named("q"), item, timetable, due_ms: Some(10) };
         for command in [Command::from(create), set.into()] {
             let envelope = Envelope { space, request_id: None, entropy: 1, command };

@@ -20,6 +20,7 @@ pub(crate) struct RowCopy {
     reader: Option<Reader>,
     version: LogVersion,
     space: Box<Space>,
+    name: Box<str>,
     queue: QueueCopy,
     rules: RuleCopy,
 }
@@ -31,6 +32,7 @@ impl RowCopy {
             reader: machine.space(*from).is_some().then(|| machine.begin_reading(*from)),
             version: machine.version(),
             space: Box::default(),
+            name: queue.clone(),
             queue: QueueCopy::new(queue),
             rules: RuleCopy::new(queue),
         }
@@ -51,7 +53,7 @@ impl RowCopy {
 
     /// Copies the rows that belong to the queue.
     pub(super) fn add(&mut self, SomeRows(layout, chunk): SomeRows) -> Result<(), Error> {
-        let Space { dedup, cursors, cx, journal, limiter, queues, .. } = &mut *self.space;
+        let Space { dedup, cursors, cx, journal, limiter, queues, apps, .. } = &mut *self.space;
         match chunk {
             Chunk::Machine(..) | Chunk::Payload(_) | Chunk::Cleared(..) | Chunk::Headers(..) => {
                 return Err(Error::Header);
@@ -78,6 +80,7 @@ impl RowCopy {
                         }
                         20..30 => self.rules.add(limiter, table, row),
                         30..50 | 60..70 | 90..100 => self.queue.add(queues, table, row),
+                        100..110 => apps.add_copy(table, row),
                         _ => Ok(()),
                     };
                     added.map_err(|source| Error::Row { table, source })?;
@@ -96,6 +99,7 @@ impl RowCopy {
         self.space.work_with(shared, |space| {
             space.rebuild();
             space.queues.cut_ties(&mut space.cx);
+            space.apps.keep_only_apps_of(&self.name, &mut space.cx);
         });
         self.space
     }

@@ -6,7 +6,7 @@ use crate::{
     Context, Reply,
     declaration::Declaration,
     limits,
-    queue::{CreateQueue, PatchQueue, Queues, UpdateQueue, validate},
+    queue::{Command, CreateQueue, PatchQueue, QueueSettings, Queues, UpdateQueue, validate},
 };
 
 /// Creates or changes a queue, and sets the most bytes of its history.
@@ -75,5 +75,18 @@ impl ConfigureQueue {
             queues.set_history_bytes(slot, history_bytes, cx);
         }
         Ok(reply)
+    }
+}
+
+impl QueueSettings {
+    /// The command that gives these settings to the queue with this name.
+    pub(crate) fn to_command(&self, queue: Box<str>) -> Command {
+        let patch = self.to_patch(queue);
+        match self.history_bytes {
+            Some(history_bytes) => {
+                Command::ConfigureQueue(ConfigureQueue { change: QueueChange::Patch(patch), history_bytes })
+            }
+            None => Command::PatchQueue(patch),
+        }
     }
 }

@@ -45,11 +45,13 @@ impl CreateQueue {
         let Self { name, key_values, mut config } = self;
         config.defaults.max_runtime_ms.take_if(|ms| *ms == 0);
         config.max_record_bytes.take_if(|bytes| *bytes == 0);
+        config.on_failure.take_if(|handler| handler.is_none());
         if cx.has(Feature::KeptResults) {
             config.keep_results_ms.get_or_insert(limits::KEEP_RESULTS_DEFAULT_MS);
         }
         willow_model::check_name(&name).map_err(|error| validate::out_of_bounds("name", error.to_string()))?;
         validate::config(&config, cx.version)?;
+        queues.check_handler(&name, config.on_failure.as_ref())?;
         let id = queue_id(&name);
         if let Some(slot) = queues.queues.slot(&id) {
             let deleting = queues.queue_row(slot).deleting;
@@ -82,6 +84,7 @@ impl CreateQueue {
             evicted_results: 0,
             operations: Vec::new(),
             imported_operations: Vec::new(),
+            declared: None,
         });
         queues.link_queue(slot, cx);
         Ok(Outcome::Queue(Box::new(queue_view(queues, slot))).into())

@@ -17,6 +17,8 @@ impl ItemOptions {
             in_order: some.in_order.unwrap_or(self.in_order),
             costs: self.costs.clone(),
             max_runtime_ms: some.max_runtime_ms.or(self.max_runtime_ms),
+            inherited: self.inherited,
+            job: self.job.clone(),
         }
     }
 }

@@ -8,7 +8,11 @@ use crate::{
     Context, Reply,
     ids::Selector,
     queue::Queues,
-    types::{item::SomeItemOptions, queue::QueueConfig},
+    types::{
+        item::{FailureHandler, SomeItemOptions},
+        queue::QueueConfig,
+        task::QueueSettings,
+    },
 };
 
 /// Changes some settings of a queue. Settings that are `None` keep the value that they have when the command is
@@ -40,6 +44,9 @@ pub struct PatchQueue {
     /// See [`QueueConfig`].
     #[serde(rename = "+20 metric_keys")]
     pub metric_keys: Option<Vec<Key>>,
+    /// See [`QueueConfig`].
+    #[serde(rename = "+21 on_failure")]
+    pub on_failure: Option<FailureHandler>,
 }
 
 declare! {
@@ -61,8 +68,11 @@ declare! {
 impl PatchQueue {
     pub(in crate::queue) fn apply(&self, queues: &mut Queues, cx: &mut Context) -> Reply {
         let slot = queues.active_queue(&self.queue)?;
-        let config = &queues.queue_row(slot).config;
-        let config = QueueConfig {
+        configure(queues, slot, self.applied_to(&queues.queue_row(slot).config), self.if_match, cx)
+    }
+
+    pub(in crate::queue) fn applied_to(&self, config: &QueueConfig) -> QueueConfig {
+        QueueConfig {
             max_items: self.max_items.unwrap_or(config.max_items),
             max_dead_letters: self.max_dead_letters.unwrap_or(config.max_dead_letters),
             defaults: config.defaults.with(&self.defaults),
@@ -71,7 +81,25 @@ impl PatchQueue {
             keep_records_ms: self.keep_records_ms,
             max_record_bytes: self.max_record_bytes,
             metric_keys: self.metric_keys.clone(),
-        };
-        configure(queues, slot, config, self.if_match, cx)
+            on_failure: self.on_failure.clone(),
+        }
+    }
+}
+
+impl QueueSettings {
+    pub(in crate::queue) fn to_patch(&self, queue: Box<str>) -> PatchQueue {
+        PatchQueue {
+            queue: Selector::Name(queue),
+            max_items: self.max_items,
+            max_dead_letters: self.max_dead_letters,
+            defaults: self.defaults,
+            if_match: None,
+            max_bytes: self.max_bytes,
+            keep_results_ms: self.keep_results_ms,
+            keep_records_ms: self.keep_records_ms,
+            max_record_bytes: self.max_record_bytes,
+            metric_keys: self.metric_keys.clone(),
+            on_failure: self.on_failure.clone(),
+        }
     }
 }

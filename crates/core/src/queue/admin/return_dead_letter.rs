@@ -44,6 +44,7 @@ pub(in crate::queue) fn return_dead_letter(
     let DeadLetter { queue, mut item, .. } = letter;
     if let Some(finished) = queues.finished.take(item.id) {
         queues.item_groups.return_member(item.membership(), finished.ending.result);
+        queues.item_groups.resume_map(item.membership(), cx);
     }
     let older = queues.channel_row(channel).state.updatable.filter(|_| item.options.updatable);
     let older = older.map(|older| displace(queues, older, cx));

@@ -8,7 +8,11 @@ use crate::{
     ids::Selector,
     limits,
     queue::{Error, Queues, state::schedules::Schedule, validate},
-    types::{item::NewItem, queue::Timetable, queue_outcome::Outcome},
+    types::{
+        item::NewItem,
+        queue::{ScheduleOwner, Timetable},
+        queue_outcome::Outcome,
+    },
 };
 
 /// Adds an item again and again. Replaces the schedule for the same key values, if there is one.
@@ -46,35 +50,25 @@ impl SetSchedule {
         let queue = queues.active_queue(&self.queue)?;
         let Self { item, timetable, due_ms, .. } = self;
         validate::item(&item, cx)?;
-        validate::key_values(&item.key_values)?;
-        validate::options(&queues.queue_row(queue).config.defaults.with(&item.options), cx.version)?;
-        validate::timetable(&timetable)?;
-        if item.idempotency_key.is_some() {
-            let bounds = "a recurring item has none, because only the first one would be added".to_owned();
-            return Err(validate::out_of_bounds("idempotency_key", bounds).into());
-        }
-        if item.source.is_some() {
-            return Err(
-                validate::out_of_bounds("source", "a recurring item has none, because it has no position").into()
-            );
-        }
-        if item.member.is_some() {
-            return Err(validate::out_of_bounds("group", "a recurring item has none, because a group ends").into());
-        }
-        let revision = cx.next_revision();
-        let set_by = cx.identity;
-        if let Some(slot) = queues.schedules.slot_of(queues.queue_row(queue), &item.key_values) {
-            let due_ms = if queues.schedules.get(slot).timetable == timetable {
-                queues.schedules.get(slot).due_ms
-            } else {
-                due_ms
-            };
+        let row = queues.queue_row(queue);
+        validate::check_schedule(&item, &timetable, &row.config.defaults, cx.version)?;
+        queues.check_handler(&row.name, item.on_failure.as_deref())?;
+        let mut declared = row.declared.iter().flat_map(|declared| &declared.schedules);
+        let owner = declared.find(|it| it.item.key_values == item.key_values).map(|it| {
+            let is_overridden = (&it.item, &it.timetable) != (&item, &timetable);
+            Box::new(ScheduleOwner { app: it.app.clone(), timetable: it.timetable.clone(), is_overridden })
+        });
+        let is_unplanned = owner.is_some() && due_ms.is_none();
+        let due_ms = if is_unplanned { Some(cx.clock_ms) } else { due_ms };
+        let (revision, set_by) = (cx.next_revision(), cx.identity);
+        if let Some(slot) = queues.schedules.slot_of(row, &item.key_values) {
             let schedule = queues.schedules.get_mut(slot).expect("its slot was just found");
-            schedule.item = item;
-            schedule.timetable = timetable;
-            schedule.revision = revision;
-            schedule.set_by = set_by;
-            queues.schedules.set_due(slot, due_ms);
+            let old = std::mem::replace(&mut schedule.timetable, timetable);
+            (schedule.item, schedule.revision, schedule.set_by, schedule.owner) = (item, revision, set_by, owner);
+            if (Timetable { if_overlapping: schedule.timetable.if_overlapping, ..old }) != schedule.timetable {
+                schedule.is_unplanned = is_unplanned;
+                queues.schedules.set_due(slot, due_ms);
+            }
             return Ok(Outcome::Scheduled.into());
         }
         if queues.schedules.count_of(queue) >= limits::SCHEDULES_PER_QUEUE as u64 {
@@ -92,6 +86,8 @@ impl SetSchedule {
             last,
             set_by,
             is_paused: false,
+            owner,
+            is_unplanned,
         });
         Ok(Outcome::Scheduled.into())
     }

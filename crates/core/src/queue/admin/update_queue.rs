@@ -57,6 +57,7 @@ pub(super) fn configure(
     cx: &mut Context,
 ) -> Reply {
     validate::config(&config, cx.version)?;
+    queues.check_handler(&queues.queue_row(slot).name, config.on_failure.as_ref())?;
     check_revision(queues.queue_row(slot), if_match)?;
     if config.metric_keys.is_some() && !config.metric_keys().eq(queues.queue_row(slot).config.metric_keys()) {
         queues.meters.forget_all(slot);
@@ -69,7 +70,16 @@ pub(super) fn configure(
     let keep_records_ms = config.keep_records_ms.or(row.config.keep_records_ms);
     let max_record_bytes = config.max_record_bytes.or(row.config.max_record_bytes).filter(|bytes| *bytes > 0);
     let metric_keys = config.metric_keys.or_else(|| row.config.metric_keys.take());
-    row.config = QueueConfig { max_bytes, keep_results_ms, keep_records_ms, max_record_bytes, metric_keys, ..config };
+    let on_failure = config.on_failure.or_else(|| row.config.on_failure.take()).filter(|handler| !handler.is_none());
+    row.config = QueueConfig {
+        max_bytes,
+        keep_results_ms,
+        keep_records_ms,
+        max_record_bytes,
+        metric_keys,
+        on_failure,
+        ..config
+    };
     row.config.defaults.max_runtime_ms = max_runtime_ms;
     row.revision = revision;
     queues.trim_dead_letters(slot, cx);

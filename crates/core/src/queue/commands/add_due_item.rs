@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use willow_model::{
     Id, Revision,
     bugs::{self, Bug},
+    words::IfOverlapping,
 };
 
 use super::enqueue::enqueue_one;
@@ -11,8 +12,8 @@ use crate::{
     Context, Reply,
     ids::Selector,
     limiter::Limiter,
-    queue::Queues,
-    types::{queue::LastDue, queue_outcome::Outcome},
+    queue::{Error, Queues, state::schedules::Schedule},
+    types::{queue::LastDue, queue_outcome::Outcome, task::task_of},
 };
 
 /// Adds the item of a schedule. Does nothing if the schedule has changed, or is due at another time by now. So it does no
@@ -59,16 +60,40 @@ impl AddDueItem {
             return Ok(Outcome::Scheduled.into());
         }
         let (item, set_by) = (schedule.item.clone(), schedule.set_by);
-        let added = (!self.is_skipped && !schedule.is_paused).then(|| {
-            let sender = std::mem::replace(&mut cx.identity, set_by);
-            let added = enqueue_one(queues, queue, item, limiter, cx);
-            cx.identity = sender;
-            added.map(|added| added.item)
+        let is_run = !schedule.is_paused && !schedule.is_unplanned;
+        let added = check_due(queues, schedule).err().map(Err).or_else(|| {
+            (is_run && !self.is_skipped).then(|| {
+                let sender = std::mem::replace(&mut cx.identity, set_by);
+                let added = enqueue_one(queues, queue, item, limiter, cx);
+                cx.identity = sender;
+                added.map(|added| added.item)
+            })
         });
         queues.schedules.set_due(slot, self.next_ms);
-        if let Some(schedule) = queues.schedules.get_mut(slot).filter(|schedule| !schedule.is_paused) {
+        let schedule = queues.schedules.get_mut(slot).expect("its slot was just found");
+        schedule.is_unplanned = false;
+        if is_run {
             schedule.last = Some(LastDue { due_ms: self.due_ms, added });
         }
         Ok(Outcome::Scheduled.into())
     }
+}
+
+/// Refuses a run that would overlap with the previous one, or that a declared schedule has replaced.
+fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
+    if let Some(LastDue { added: Some(Ok(item) | Err(Error::PreviousRunUnfinished { item })), .. }) = schedule.last
+        && schedule.timetable.if_overlapping == IfOverlapping::Skip
+        && queues.items.slot(&item).is_some()
+    {
+        return Err(Error::PreviousRunUnfinished { item });
+    }
+    // A worker of a released task layer creates its schedule again whenever it starts.
+    let row = queues.queue_row(schedule.queue);
+    let task = schedule.declared_by_key().filter(|_| schedule.owner.is_none()).and(row.task(&schedule.item.key_values));
+    let Some(task) = task else { return Ok(()) };
+    let mut declared = row.declared.iter().flat_map(|declared| &declared.schedules);
+    if !task.live_schemas.is_empty() || declared.any(|it| task_of(&it.item.key_values) == Some(&task.name)) {
+        return Err(Error::ScheduleSuperseded { app: task.app.clone() });
+    }
+    Ok(())
 }

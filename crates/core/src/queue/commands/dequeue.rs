@@ -191,6 +191,7 @@ pub(in crate::queue) fn check(dequeue: &Dequeue, version: LogVersion) -> Result<
     }
     validate::range("wait_ms", dequeue.wait_ms, 0, limits::wait_max_ms(version))?;
     validate::label("consumer", dequeue.consumer.as_deref())?;
+    validate::length("version", dequeue.version.as_deref().map_or(0, str::len), limits::VERSION_BYTES)?;
     validate::length("tolerations", dequeue.tolerations.len(), limits::TOLERATIONS)?;
     validate::query(&dequeue.query)?;
     if let Some(batch) = &dequeue.batch {

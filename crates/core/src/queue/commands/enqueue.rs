@@ -106,6 +106,8 @@ impl NewItem {
             source: None,
             costs: Costs::NONE,
             member: None,
+            declared: None,
+            on_failure: None,
         }
     }
 
@@ -157,6 +159,7 @@ pub(super) fn enqueue_one(
     if cx.has(Feature::ReservedKeys) {
         validate::key_values(&new.key_values)?;
     }
+    queues.check_handler(&queues.queue_row(queue).name, new.on_failure.as_deref())?;
     let options = options_of(&queues.queues[queue], &mut queues.queue_states[queue], &new, cx.version)?;
     if new.postpone_max_ms().is_some() && !options.updatable {
         return Err(validate::out_of_bounds("updatable", "true, because `postpone_max_ms` is given"));
@@ -392,6 +395,10 @@ fn options_of(
     options.max_runtime_ms.take_if(|ms| *ms == 0);
     // Each member of a group must run, whatever the default of the queue is.
     options.updatable &= new.member.is_none();
+    if version.has(Feature::Declarations) {
+        new.declared.iter().try_for_each(|declared| validate::check_job_declaration(declared, &row.config.defaults))?;
+        options.make_job(new, row);
+    }
     validate::options(&options, version)?;
     if *state.last_options != options {
         state.last_options = Arc::new(options);

@@ -21,6 +21,7 @@ use crate::{
         Error, Position, Queues, WorkResult,
         admin::pause::pause_like,
         dispatch::owners::needed_back,
+        item_groups::merges::lost_result,
         state::{
             history::EndedDelivery,
             items::{Wishes, is_superseded},
@@ -52,7 +53,7 @@ pub struct Settle {
 
 declare! {
     Settle as it;
-    since: Feature::WorkerCommands.since().max(Feature::Snoozing.since_if(it.has_snooze())),
+    since: Feature::WorkerCommands.since().max(Feature::Snoozing.since_if(it.has_snooze())).max(Feature::Declarations.since_if(it.has_decline())),
     cost: {
         let next = it.next.as_ref().map(|next| next.apply_cost()).unwrap_or_default();
         ApplyCost { units: it.settlements.len() + next.units, ..next }
@@ -151,6 +152,13 @@ pub enum How {
         /// What to pause meanwhile.
         pause: Option<Box<SnoozePause>>,
     },
+    /// This version of the worker cannot run the job. It waits for another one, without an attempt.
+    Decline {
+        /// The cause, for people.
+        reason: Box<str>,
+        /// Set if the input is invalid for a task with this schema. Unless another version may accept it, the job is given up.
+        schema: Option<Box<str>>,
+    },
 }
 
 impl Settlement {
@@ -159,7 +167,9 @@ impl Settlement {
     pub fn has_payload(&self) -> bool {
         let output = match &self.how {
             How::Ack { output, .. } | How::Nack { output, .. } => output.as_ref(),
-            How::Release | How::ReleaseUnstarted | How::Extend { .. } | How::Snooze { .. } => None,
+            How::Release | How::ReleaseUnstarted | How::Extend { .. } | How::Snooze { .. } | How::Decline { .. } => {
+                None
+            }
         };
         let reported =
             self.report.iter().flat_map(|report| [&report.checkpoint, &report.traceback, &report.logs]).flatten();
@@ -196,6 +206,10 @@ impl Settle {
     /// Whether it snoozes an item.
     pub(crate) fn has_snooze(&self) -> bool {
         self.settlements.iter().any(|settlement| matches!(settlement.how, How::Snooze { .. }))
+    }
+
+    fn has_decline(&self) -> bool {
+        self.settlements.iter().any(|settlement| matches!(settlement.how, How::Decline { .. }))
     }
 
     /// Whether it has a traceback. Workers send these by themselves, so an older log leaves them out.
@@ -253,6 +267,7 @@ fn settle_one(
         let logs = report.as_ref().and_then(|report| report.logs.clone());
         logs.into_iter().for_each(|logs| queues.add_late_logs(queue, &delivered, logs, cx));
     })?;
+    let how = as_failure(queues, slot, how, cx);
     let is_paused = match &how {
         How::Snooze { delay_ms, pause: Some(pause) } => {
             pause_like(queues, slot, (&pause.key, &pause.within), *delay_ms, cx)?
@@ -264,8 +279,8 @@ fn settle_one(
     if let Some(checkpoint) = checkpoint {
         queues.item_mut(slot).notes_mut().past.checkpoint = Some(cx.store_blob(checkpoint));
     }
-    if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted) {
-        queues.correct_usage(slot, &used, limiter, cx);
+    if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted | How::Decline { .. }) && !used.is_empty() {
+        queues.correct_usage(slot, &queues.with_derived_usage(slot, &used), limiter, cx);
     }
     Ok(match how {
         How::Ack { again_in_ms: None, output } => {
@@ -296,6 +311,7 @@ fn settle_one(
             }
         }
         How::ReleaseUnstarted => release_unstarted(queues, slot, limiter, cx),
+        How::Decline { reason, .. } => decline(queues, slot, &reason, limiter, cx),
         How::Extend { lease_ms, progress } => match renew(queues, slot, lease_ms, limiter, cx) {
             Ok(Renewal { expires_in_ms, is_wanted_back }) => {
                 note_progress(queues, slot, progress);
@@ -309,6 +325,34 @@ fn settle_one(
             Err(error) => return Err(error),
         },
     })
+}
+
+/// A job fails for good if its input is invalid for every version, or if its map needs a result that was lost.
+fn as_failure(queues: &Queues, slot: Slot<Item>, how: How, cx: &Context) -> How {
+    let reason = match &how {
+        How::Decline { reason, schema: Some(schema) } if !queues.may_suit_other_version(slot, schema) => {
+            Some(reason.clone())
+        }
+        How::Ack { again_in_ms: None, output: Some(output) } => lost_result(queues, slot, output, cx),
+        _ => None,
+    };
+    if reason.is_some() {
+        How::Nack { delay_ms: None, position: None, reason, gives_up: true, output: None }
+    } else {
+        how
+    }
+}
+
+fn decline(queues: &mut Queues, slot: Slot<Item>, reason: &str, limiter: &mut Limiter, cx: &mut Context) -> Settled {
+    if let Some(charge) = queues.charge_of(slot) {
+        limiter.refund_start(&charge, cx);
+    }
+    let delay_ms = queues.note_incompatible(slot, reason, cx);
+    let delivery = queues.end_delivery(slot, false, limiter, cx);
+    match queues.return_item_after(slot, delivery, delay_ms, cx, limiter) {
+        Settled::Released => Settled::Snoozed { is_paused: false },
+        ended => ended,
+    }
 }
 
 /// Ends the delivery of an item that is done, and removes the item.
@@ -382,6 +426,7 @@ fn check(how: &How, version: LogVersion) -> Result<(), Error> {
             lease_ms.map_or(Ok(()), |lease_ms| validate::lease(lease_ms, version))
         }
         How::Snooze { delay_ms, .. } => validate::delay("delay_ms", *delay_ms),
+        How::Decline { reason, .. } => validate::label("reason", Some(reason)),
         How::Release | How::ReleaseUnstarted => Ok(()),
     }
 }

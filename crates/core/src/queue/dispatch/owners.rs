@@ -72,6 +72,7 @@ fn anything(queue: Selector) -> Dequeue {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     }
 }
 

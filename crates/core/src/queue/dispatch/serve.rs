@@ -41,6 +41,8 @@ use crate::{
 
 /// The oldest consumers among which a partition draws.
 const DRAWN_FROM: usize = 16;
+/// The oldest consumers with the same query among which one with a version is looked for.
+const ASKED_FOR_VERSION: usize = 1024;
 
 /// What a search brought a waiting consumer.
 #[derive(Debug)]
@@ -195,7 +197,7 @@ pub(super) fn offer_channel(
             Taker::AskFrom(next) => return offer_later(queues, slot, next, cx),
             Taker::Consumer(oldest) => {
                 let drawn = draw_like(&queues.consumers, &queues.queue_states, oldest, limiter, cx);
-                let consumer = consumer_for(queues, slot, drawn, cx);
+                let consumer = consumer_for(queues, slot, registered_if_needed(queues, slot, drawn, cx), cx);
                 match serve_consumer(queues, consumer, Some(slot), None, limiter, cx) {
                     Served::Items => from = oldest,
                     Served::Nothing => return,
@@ -204,6 +206,28 @@ pub(super) fn offer_channel(
             }
         }
     }
+}
+
+/// `oldest`, or a consumer with a version if the next item is withheld from those without one. Otherwise, `oldest` would stay first
+/// in line, and delay that item each time it is due.
+fn registered_if_needed(queues: &Queues, slot: Slot<Channel>, oldest: WaiterId, cx: &mut Context) -> WaiterId {
+    let has_version =
+        |waiter: &WaiterId| queues.consumers.by_key(waiter).is_some_and(|it| it.dequeue.version.is_some());
+    if queues.newer_field(slot).is_none() || has_version(&oldest) {
+        return oldest;
+    }
+    let mut from = WaiterId(0);
+    while !cx.work.is_spent()
+        && let Taker::Consumer(first) = find_taker(queues, slot, false, from, cx)
+    {
+        let alike = queues.consumers.by_key(&first).map(|it| queues.state(it.queue).groups.all_like(&it.dequeue));
+        let mut alike = alike.into_iter().flatten().take(ASKED_FOR_VERSION).inspect(|_| cx.work.spend(1));
+        if let Some(found) = alike.find(has_version) {
+            return found;
+        }
+        from = WaiterId(first.0 + 1);
+    }
+    oldest
 }
 
 /// Finds the consumer that waits longest for a channel, starting at `from`. If the channel is blocked, there is

@@ -199,7 +199,11 @@ fn try_channel(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Claim {
-    if restore_oversized_item(queues, channel, limiter, cx) || delay_suspect(queues, channel, dequeue, limiter, cx) {
+    if queues.update_next_item(channel, limiter, cx)
+        || dequeue.version.is_none() && queues.withhold_newer_job(channel, limiter, cx)
+        || restore_oversized_item(queues, channel, limiter, cx)
+        || delay_suspect(queues, channel, dequeue, limiter, cx)
+    {
         picker.forget_found();
         return Claim::PickAgain;
     }
@@ -302,8 +306,10 @@ pub(in crate::queue) fn delivery_view(queues: &Queues, slot: Slot<Item>, cx: &Co
         age_ms: cx.now_ms.saturating_sub(item.enqueued_ms),
         trace,
         payload: item.payload.as_deref().copied(),
-        costs: item.options.costs.clone(),
+        costs: item.options.stated_costs(),
         timeout_in_ms: lease.timeout_ms.map(|at_ms| at_ms.saturating_sub(cx.clock_ms)),
         details,
+        is_last_attempt: item.is_last_attempt(item.attempts),
+        job: item.options.job.clone(),
     })
 }

@@ -8,6 +8,7 @@ use willow_model::{
 
 use super::{
     members::end_group_if_complete,
+    merges::{cancel_merge, return_merge},
     reads::group_view,
     rows::{ItemGroup, Stop, Task},
     tasks::{begin_group_deletion, continue_group_task, redrive_dependents},
@@ -81,7 +82,7 @@ pub enum GroupChange {
         /// If given, it must have exactly so many.
         total: Option<u32>,
     },
-    /// Cancels its unfinished members, and those that are still added. Does nothing to a group that has ended.
+    /// Cancels its unfinished members, and those that are still added, and the merge of a map. A group that has ended keeps its state.
     Cancel,
     /// Runs its failed and cancelled members again, and redrives the items that have failed because of the group.
     Retry,
@@ -124,6 +125,9 @@ impl CreateItemGroup {
             used_ms: cx.now_ms,
             check_ms: None,
             dead_dependents: Vec::new(),
+            is_map: false,
+            merge_digest: None,
+            merge: None,
         });
         queues.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
         group_reply(queues, slot, cx)
@@ -139,14 +143,16 @@ impl ChangeItemGroup {
         group.used_ms = cx.now_ms;
         match self.change {
             GroupChange::Seal { .. } => group.is_sealed = true,
-            GroupChange::Cancel if group.state().has_ended() => {}
+            GroupChange::Cancel if group.state().has_ended() => cancel_merge(queues, slot, limiter, cx),
             GroupChange::Cancel => {
                 group.stop = Some(Stop::Requested);
                 queues.item_groups.set_task(slot, Some(Task::Cancel(0)), cx);
+                cancel_merge(queues, slot, limiter, cx);
             }
             GroupChange::Retry => {
                 (group.stop, group.ended_ms) = (None, None);
                 queues.item_groups.set_task(slot, Some(Task::RETRY), cx);
+                return_merge(queues, slot, limiter, cx);
                 redrive_dependents(queues, slot, limiter, cx);
             }
             GroupChange::Delete => {

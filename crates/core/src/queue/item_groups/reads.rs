@@ -124,6 +124,7 @@ impl ItemGroup {
             age_ms: now_ms.saturating_sub(self.created_ms),
             ended_ago_ms: self.ended_ms.map(|ended_ms| now_ms.saturating_sub(ended_ms)),
             dependents,
+            merge: self.merge.clone(),
         }
     }
 }

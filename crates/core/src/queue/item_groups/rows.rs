@@ -48,6 +48,15 @@ pub(crate) struct ItemGroup {
     /// The dead letters that a retry has yet to look at, the next one last.
     #[serde(rename = "+15 dead_dependents")]
     pub(super) dead_dependents: Vec<Id>,
+    /// It was created as a map.
+    #[serde(rename = "+21 is_map")]
+    pub(super) is_map: bool,
+    /// The merge of a map, and the name of its queue.
+    #[serde(rename = "+21 merge")]
+    pub(super) merge: Option<(Box<str>, Id)>,
+    /// A hash of the queue, the key values and the data of the merge, which may be gone when the map is repeated.
+    #[serde(rename = "+21 merge_digest")]
+    pub(super) merge_digest: Option<u64>,
 }
 
 /// Why the members of a group are cancelled.
@@ -80,7 +89,8 @@ timeless!(Stop, Task);
 shift_fields! {
     ItemGroup {
         id, key_values, on_failure, keep_ms: duration, is_sealed, counts, lost, next_index, stop, task, created_ms: log_time,
-        ended_ms: log_time, used_ms: log_time, check_ms: log_time, dead_dependents,
+        ended_ms: log_time, used_ms: log_time, check_ms: log_time, dead_dependents, is_map, merge: not_moved,
+        merge_digest: not_moved,
     }
 }
 
@@ -110,7 +120,24 @@ impl ItemGroup {
         }
     }
 
-    pub(super) fn refuse(&self, conflict: GroupConflict) -> Error {
+    /// A released task layer makes its maps of ordinary groups.
+    pub(super) fn is_map(&self) -> bool {
+        self.is_map || ["task", "map"].iter().all(|key| self.key_values.get(key).is_some())
+    }
+
+    /// Refuses a repeated map with another number of members, or with another merge.
+    pub(in crate::queue) fn check_same_map(&self, total: u32, merge_digest: Option<u64>) -> Result<(), Error> {
+        let known = self.counts.total;
+        if known > total || known < total && self.is_sealed {
+            return Err(self.refuse(GroupConflict::OtherTotal(known)));
+        }
+        if self.merge_digest.zip(merge_digest).is_some_and(|(first, again)| first != again) {
+            return Err(self.refuse(GroupConflict::OtherMerge));
+        }
+        Ok(())
+    }
+
+    pub(in crate::queue) fn refuse(&self, conflict: GroupConflict) -> Error {
         Error::ItemGroupConflict { name: short_name(&self.key_values).into(), conflict }
     }
 }
@@ -121,9 +148,16 @@ pub(in crate::queue) struct ItemGroups {
     pub(super) rows: Table<ItemGroup>,
     /// Derived: the item with each index of each group.
     pub(super) members: BTreeMap<(Slot<ItemGroup>, u32), Id>,
+    /// Maps that have got a task from their merge or from a member. Empty between applies.
+    pub(super) started: Vec<Slot<ItemGroup>>,
 }
 
 impl ItemGroups {
+    pub(in crate::queue) fn mark_as_map(&mut self, slot: Slot<ItemGroup>, merge_digest: Option<u64>) {
+        let group = self.get_mut(slot);
+        (group.is_map, group.merge_digest) = (true, group.merge_digest.or(merge_digest));
+    }
+
     pub(in crate::queue) fn by_id(&self, id: Id) -> Option<&ItemGroup> {
         self.rows.by_key(&id)
     }

@@ -73,6 +73,7 @@ pub(in crate::queue) fn continue_group_task(
             (Task::Delete, None) => {
                 let readers: Vec<Id> = queues.ties.readers_of(queues.item_groups.get(slot).id).collect();
                 readers.into_iter().for_each(|reader| queues.unpin_dead_letter(reader, cx));
+                release_merge(queues, slot, cx);
                 queues.item_groups.set_task(slot, None, cx);
                 queues.item_groups.rows.remove(slot);
                 return;
@@ -139,7 +140,7 @@ pub(super) fn redrive_dependents(queues: &mut Queues, group: Slot<ItemGroup>, li
     }
 }
 
-fn plan_redrives(queues: &mut Queues, group: Slot<ItemGroup>, running: Id, cx: &mut Context) {
+pub(super) fn plan_redrives(queues: &mut Queues, group: Slot<ItemGroup>, running: Id, cx: &mut Context) {
     let letters: Vec<Id> =
         dead_dependents(queues, running).into_iter().rev().map(|slot| queues.dead_letter(slot).item.id).collect();
     cx.work.spend(letters.len());
@@ -170,6 +171,14 @@ fn dead_dependents(queues: &Queues, id: Id) -> BTreeSet<Slot<DeadLetter>> {
         queues.ties.readers_of(id).take(limits::WAITING_FOR_ONE).filter_map(|it| queues.dead_letters.slot(&it));
     let cause = |slot| queues.dead_letter(slot).item.after.as_ref().and_then(|held| held.failed);
     readers.filter(|slot| cause(*slot) == Some(id)).chain(queues.dependents.dead_letters_of(id)).collect()
+}
+
+/// A cancelled merge stays among the finished items only as long as its group.
+fn release_merge(queues: &mut Queues, group: Slot<ItemGroup>, cx: &mut Context) {
+    let merge = queues.item_groups.get(group).merge.as_ref().and_then(|(_, id)| queues.finished.rows().by_key(id));
+    if let Some(id) = merge.filter(|row| row.ending.result == WorkResult::Cancelled).map(|row| row.item.id) {
+        queues.unpin_finished(id, cx);
+    }
 }
 
 /// The item goes on without its group, in whichever state it is.

@@ -179,6 +179,9 @@ pub struct AttemptLog {
     pub logs: Option<Blob>,
     /// Whether it had logs that are no longer kept.
     pub has_lost_logs: bool,
+    /// The version of its worker.
+    #[serde(rename = "+21 version")]
+    pub version: Option<std::sync::Arc<str>>,
 }
 
 impl Answer for GetJobLogs {
@@ -200,6 +203,7 @@ impl Answer for GetJobLogs {
             traceback: viewer.body(record).and_then(|body| body.traceback.clone()),
             logs: viewer.body(record).and_then(|body| body.logs.clone()),
             has_lost_logs: viewer.body(record).is_none() && record.details.as_ref().is_some_and(|it| it.has_logs),
+            version: record.details.as_ref().and_then(|it| it.version.clone()),
         };
         let step = progress.step(queues, (queue, Subject::Attempts), (&[self.item], &self.within), lookup)?;
         Ok(step.map(|records| records.iter().filter(|it| it.tag.has_run).map(|it| attempt(it)).collect()))

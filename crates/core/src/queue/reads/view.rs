@@ -93,6 +93,9 @@ pub struct ItemView {
     /// Its groups and its earlier attempts. Checkpoint and traceback count as data.
     #[serde(rename = "+14 details")]
     pub details: Option<Box<ItemDetails>>,
+    /// The version of the worker that has it.
+    #[serde(rename = "+21 version")]
+    pub version: Option<Arc<str>>,
 }
 
 impl HasPayload for ItemView {
@@ -194,7 +197,20 @@ pub(super) fn item_view(queues: &Queues, slot: Slot<Item>, now_ms: u64) -> ItemV
     let waited_ms = is_due.then(|| started_ms.unwrap_or(now_ms).saturating_sub(queues.due_since_ms(slot)));
     let worked_ms = started_ms.map(|started_ms| now_ms.saturating_sub(started_ms));
     let is_in_front = item.is_in_front() && !matches!(item.state, State::InFlight(_));
-    ItemView { channel: *id, key_values: key_values.clone(), state, waited_ms, worked_ms, is_in_front, ..view }
+    let newer_options = started_ms.is_none().then(|| queues.newer_options(item)).flatten();
+    let (options, progress) =
+        (newer_options.unwrap_or(view.options), view.progress.or_else(|| queues.item_groups.progress_of_map(item)));
+    ItemView {
+        channel: *id,
+        key_values: key_values.clone(),
+        state,
+        waited_ms,
+        worked_ms,
+        is_in_front,
+        options,
+        progress,
+        ..view
+    }
 }
 
 pub(super) fn dead_letter_view(queues: &Queues, slot: Slot<DeadLetter>, now_ms: u64) -> ItemView {
@@ -262,6 +278,7 @@ pub(super) fn show(queues: &Queues, item: &Item, now_ms: u64) -> ItemView {
         turn: item.turn(None),
         is_in_front: false,
         details: queues.details_of(item),
+        version: lease.and_then(|lease| lease.version.clone()),
     }
 }
 

@@ -11,6 +11,7 @@ use super::{
 use crate::{
     Context, Feature,
     access::identity::IdentityNumber,
+    limiter::Limiter,
     queue::{Death, Queues, ROW_CHANGED},
     table::Slot,
 };
@@ -40,8 +41,10 @@ impl Queues {
         mut item: Item,
         added_by: Option<IdentityNumber>,
         (death, waited_ms): (Death, u64),
+        limiter: &mut Limiter,
         cx: &mut Context,
     ) {
+        self.enqueue_handler(&mut item, (death, added_by), limiter, cx);
         let Channel { id, queue, key_values, .. } = self.channel_row(item.channel);
         let (channel, queue, key_values) = (*id, *queue, key_values.clone());
         item.state = State::Waiting;

@@ -212,7 +212,7 @@ pub(super) fn dead_letter_after_failure(
     let waited_ms = queues.remember_unworked(slot, WorkResult::Dead, None, cx);
     queues.unlink_fired_item(slot, cx, true);
     if let Some(item) = queues.remove_ended_item(slot, cx) {
-        queues.add_dead_letter(item, added_by, (Death::GivenUp, waited_ms), cx);
+        queues.add_dead_letter(item, added_by, (Death::GivenUp, waited_ms), limiter, cx);
     }
     queues.update_channel(channel, limiter, cx);
 }

@@ -19,6 +19,8 @@ pub(in crate::queue) struct Directory {
     index: Index,
     here: RoaringBitmap,
     moved: BTreeSet<Slot<QueueRow>>,
+    /// The names of those of which apps declare anything.
+    declared: BTreeSet<Box<str>>,
 }
 
 impl Default for Directory {
@@ -29,6 +31,7 @@ impl Default for Directory {
             index: Index::new(Options::default()),
             here: RoaringBitmap::new(),
             moved: BTreeSet::new(),
+            declared: BTreeSet::new(),
         }
     }
 }
@@ -40,12 +43,23 @@ impl Directory {
         let labels = row.key_values.clone().unwrap_or_else(KeyValues::none);
         self.index.insert(slot.doc(), row.id, &labels, &[(reserved::QUEUE_NAME, ValueRef::String(&row.name))]);
         self.set_moved(slot, row.moved_to.is_some());
+        self.note_declaration(row);
+    }
+
+    pub(in crate::queue) fn note_declaration(&mut self, row: &QueueRow) {
+        self.declared.remove(&row.name);
+        self.declared.extend(row.declared.is_some().then(|| row.name.clone()));
+    }
+
+    pub(in crate::queue) const fn declared(&self) -> &BTreeSet<Box<str>> {
+        &self.declared
     }
 
     pub(in crate::queue) fn remove(&mut self, slot: Slot<QueueRow>, row: &QueueRow) {
         self.by_name.remove(&row.name);
         self.by_creation.remove(&row.created);
         self.index.remove(slot.doc());
+        self.declared.remove(&row.name);
         self.moved.remove(&slot);
         self.here.remove(slot.doc());
     }

@@ -83,6 +83,7 @@ impl FinishedItem {
     fn class(&self) -> Class {
         match (self.item.membership(), &self.ending.output) {
             (Some(_), _) => Class::Member,
+            _ if self.ending.result == WorkResult::Cancelled && self.item.merged_group().is_some() => Class::Member,
             (None, Some(_)) => Class::WithResult,
             (None, None) => Class::Recent,
         }
@@ -228,7 +229,7 @@ impl Queues {
         } else {
             has_output || result == WorkResult::Done
         };
-        item.membership().is_some()
+        self.item_groups.keeps(item, result)
             || (is_of_interest && self.queue_of(item).config.keep_results_ms.is_some_and(|ms| ms > 0))
     }
 
@@ -240,8 +241,10 @@ impl Queues {
         if let Some(notes) = item.notes.as_mut().filter(|_| result == WorkResult::Done) {
             notes.past.checkpoint = None;
         }
-        // Only a member can come back.
-        let added_by = membership.and_then(|_| self.extra(slot).added_by);
+        let cancelled_map = item.merged_group().filter(|_| result == WorkResult::Cancelled);
+        cancelled_map.into_iter().for_each(|group| self.item_groups.cancel_map(group, cx));
+        // Only these can come back.
+        let added_by = self.extra(slot).added_by.filter(|_| membership.is_some() || cancelled_map.is_some());
         let row = FinishedItem { queue, channel, key_values, item, ending, added_by };
         if row.class() == Class::WithResult && !self.could_keep(queue, row.bytes()) {
             self.queue_mut(queue).evicted_results += 1;

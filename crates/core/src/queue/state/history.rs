@@ -159,6 +159,8 @@ pub(in crate::queue) fn add(count: &mut u32) {
 #[derive(Debug, Default)]
 pub(in crate::queue) struct EndedDelivery {
     pub(in crate::queue) consumer: Option<Box<str>>,
+    /// The version of that worker.
+    pub(in crate::queue) version: Option<std::sync::Arc<str>>,
     /// Since when the item had waited.
     pub(in crate::queue) due_ms: u64,
     /// When it was delivered.

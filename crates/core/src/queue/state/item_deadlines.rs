@@ -68,7 +68,7 @@ pub(in crate::queue) fn item_expired(queues: &mut Queues, slot: Slot<Item>, limi
         0
     };
     if let Some(item) = queues.remove_item(slot, cx) {
-        queues.add_dead_letter(item, added_by, (Death::Expired, waited_ms), cx);
+        queues.add_dead_letter(item, added_by, (Death::Expired, waited_ms), limiter, cx);
     }
     queues.update_channel(channel, limiter, cx);
 }

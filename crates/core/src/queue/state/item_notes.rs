@@ -23,6 +23,11 @@ impl Item {
         self.notes.as_ref()?.membership
     }
 
+    /// The group whose merge it is.
+    pub(in crate::queue) fn merged_group(&self) -> Option<Id> {
+        Some(self.notes.as_ref().filter(|notes| notes.is_merge)?.awaited_groups.first()?.0)
+    }
+
     pub(in crate::queue) fn group_ties(&self) -> Option<Box<GroupTies>> {
         let after = self.notes.as_ref()?.awaited_groups.iter().map(|(group, _)| *group).collect();
         let ties = GroupTies { member_of: self.membership().map(|of| of.group), after };
@@ -89,7 +94,7 @@ impl Queues {
             Some(Member { group: self.item_groups.by_id(group)?.key_values.clone(), index: Some(index) })
         });
         let after_groups = notes.awaited_groups.iter().map(|(_, key_values)| key_values.clone()).collect();
-        Some(Box::new(ItemDetails { member, after_groups, past: notes.past.clone() }))
+        Some(Box::new(ItemDetails { member, after_groups, past: notes.past.clone(), failure: notes.failure.clone() }))
     }
 
     pub(super) fn member_ended(&mut self, membership: Membership, result: WorkResult, cx: &mut Context) {

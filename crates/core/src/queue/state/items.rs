@@ -42,6 +42,7 @@ use crate::{
         dequeue::Dequeue,
         item::ItemOptions,
         queue_outcome::{Delivered, LeaseToken, Nacked, Settled},
+        task::NO_COMPATIBLE_WORKER,
     },
 };
 use backoff::backoff_ms;
@@ -229,6 +230,7 @@ impl Queues {
             due_ms,
             started_ms,
             consumer: lease.consumer,
+            version: lease.version,
             progress: lease.progress,
             expired_lease: fired.then_some(lease.token),
             ..EndedDelivery::default()
@@ -311,7 +313,7 @@ impl Queues {
                 () => Death::AttemptsExhausted,
             };
             if let Some(item) = self.remove_ended_item(slot, cx) {
-                self.add_dead_letter(item, extra.added_by, (death, waited_ms), cx);
+                self.add_dead_letter(item, extra.added_by, (death, waited_ms), limiter, cx);
             }
             Nacked::DeadLetter
         } else {
@@ -370,7 +372,7 @@ impl Queues {
             Settled::Superseded
         } else if expired {
             if let Some(item) = self.remove_ended_item(slot, cx) {
-                self.add_dead_letter(item, extra.added_by, (Death::Expired, waited_ms), cx);
+                self.add_dead_letter(item, extra.added_by, (Death::Expired, waited_ms), limiter, cx);
             }
             Settled::DeadLetter
         } else {
@@ -506,6 +508,7 @@ impl Queues {
         let lease_ms = dequeue.lease_ms.unwrap_or(item.options.lease_ms);
         item.attempts = item.attempts.saturating_add(1);
         item.is_oversized = false;
+        item.reason.take_if(|reason| reason.starts_with(NO_COMPATIBLE_WORKER) && cx.has(Feature::Declarations));
         item.state = State::InFlight(Box::new(Lease {
             token: LeaseToken { revision, nonce: mix(u128::from(nonce), revision.0) as u32 },
             expires_ms: cx.after(lease_ms),
@@ -515,6 +518,7 @@ impl Queues {
             request,
             windows,
             timeout_ms: None,
+            version: dequeue.version.clone(),
         }));
         let has_timeout = item.options.max_runtime_ms.is_some();
         self.link_item(slot, cx);

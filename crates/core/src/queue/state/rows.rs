@@ -28,6 +28,7 @@ use crate::{
         payload::PayloadRef,
         queue::{BulkProgress, QueueConfig, Taint},
         queue_outcome::{Delivered, LeaseToken},
+        task::QueueDeclaration,
     },
 };
 
@@ -77,6 +78,9 @@ pub(crate) struct QueueRow {
     /// During a transfer to this partition: those of the sender.
     #[serde(rename = "+21 imported_operations")]
     pub(in crate::queue) imported_operations: Vec<(Id, BulkProgress)>,
+    /// What apps declare of it.
+    #[serde(rename = "+21 declared")]
+    pub(in crate::queue) declared: Option<Arc<QueueDeclaration>>,
 }
 
 /// A search for all waiting consumers, by age. See [`crate::queue::dispatch::background_search`].
@@ -359,6 +363,9 @@ pub(in crate::queue) struct Lease {
     /// When the attempt reaches its maximum runtime. The lease never lasts longer.
     #[serde(rename = "+14 timeout_ms")]
     pub(in crate::queue) timeout_ms: Option<u64>,
+    /// The version of its worker.
+    #[serde(rename = "+21 version")]
+    pub(in crate::queue) version: Option<Arc<str>>,
 }
 
 impl Lease {

@@ -25,7 +25,8 @@ use crate::{
     table::{Row, Slot, Table},
     types::{
         item::NewItem,
-        queue::{LastDue, ScheduleView, Timetable},
+        queue::{LastDue, ScheduleOwner, ScheduleView, Timetable},
+        task::task_of,
     },
 };
 
@@ -49,6 +50,30 @@ pub(crate) struct Schedule {
     /// Whether its due times are skipped.
     #[serde(rename = "+14 is_paused")]
     pub(in crate::queue) is_paused: bool,
+    #[serde(rename = "+21 owner")]
+    pub(in crate::queue) owner: Option<Box<ScheduleOwner>>,
+    /// The machine has set it, and does not know the calendar. So it is due at once, only to get its first due time.
+    #[serde(rename = "+21 is_unplanned")]
+    pub(in crate::queue) is_unplanned: bool,
+}
+
+impl Schedule {
+    /// A released task layer records what it has declared in the key `schedule`: the cron expression, and the time zone if it has one.
+    pub(in crate::queue) fn declared_by_key(&self) -> Option<&str> {
+        task_of(&self.item.key_values).and(self.item.key_values.get("schedule")?.as_str())
+    }
+
+    /// Whether an operator has changed it since it was declared.
+    pub(in crate::queue) fn is_overridden(&self) -> bool {
+        let Timetable { cron, time_zone, .. } = &self.timetable;
+        let differs = |declared: &str| {
+            let zone = cron.first().filter(|_| cron.len() == 1).and_then(|cron| declared.strip_prefix(&**cron));
+            zone.is_none_or(|zone| {
+                zone.strip_prefix(' ').unwrap_or(if zone.is_empty() { "UTC" } else { "" }) != &**time_zone
+            })
+        };
+        self.owner.as_ref().map_or_else(|| self.declared_by_key().is_some_and(differs), |owner| owner.is_overridden)
+    }
 }
 
 impl Row for Schedule {
@@ -194,8 +219,12 @@ impl Schedules {
         self.of_queue.get(&queue).map_or(0, RoaringBitmap::len)
     }
 
+    pub(in crate::queue) fn all_of(&self, queue: Slot<QueueRow>) -> impl Iterator<Item = &Schedule> {
+        self.of_queue.get(&queue).into_iter().flatten().map(|doc| self.get(Slot::of_doc(doc)))
+    }
+
     fn view(&self, slot: Slot<Schedule>) -> ScheduleView {
-        let Schedule { channel, item, timetable, revision, due_ms, last, is_paused, .. } = self.get(slot);
+        let Schedule { channel, item, timetable, revision, due_ms, last, is_paused, owner, .. } = self.get(slot);
         ScheduleView {
             channel: *channel,
             item: item.clone(),
@@ -204,6 +233,7 @@ impl Schedules {
             due_ms: *due_ms,
             last: last.clone(),
             is_paused: *is_paused,
+            owner: owner.clone(),
         }
     }
 

@@ -20,7 +20,7 @@ shift_fields! {
         id, name, key_values, config, revision, created, deleting, moved_to, pauses, purges: not_moved,
         buckets_with_capacity: not_moved, sweep: not_moved, has_job, sources: not_moved, receipts: not_moved,
         finished_check_ms: not_moved, evicted_results: count, oversized_recheck: not_moved, operations: not_moved,
-        imported_operations: not_moved,
+        imported_operations: not_moved, declared,
     }
     PauseRow { id, kind, query, until_ms: log_time, since_ms: log_time }
     QueryTaints { filter, taints }
@@ -33,9 +33,11 @@ shift_fields! {
         id, channel, attempts, sequence, position, revision, enqueued_ms: log_time, expires_ms: log_time, expired, state, data,
         content_type, options, reason, trace, after, is_oversized, expired_leases, payload, notes,
     }
-    Lease { token, expires_ms: log_time, lease_ms: duration, consumer, progress, request, windows, timeout_ms: log_time }
+    Lease {
+        token, expires_ms: log_time, lease_ms: duration, consumer, progress, request, windows, timeout_ms: log_time, version,
+    }
     Held { others, ignores_failures, failed, due_ms: log_time }
-    ItemNotes { membership, awaited_groups, awaited_queues, past }
+    ItemNotes { membership, awaited_groups, awaited_queues, past, failure, is_merge }
     Membership { group, index }
     DeadLetter { queue, channel, key_values, item, death, died, died_ms: log_time, waited_ms: duration, is_pinned }
     FinishedItem { queue, channel, key_values, item, ending, added_by }
@@ -48,7 +50,7 @@ shift_fields! {
     Minute {
         number: log_minute, enqueued, started, done, failed, dead, cancelled, waited_ms: duration, worked_ms: duration,
     }
-    Schedule { channel, queue, item, timetable, revision, due_ms: wall_time, last, set_by, is_paused }
+    Schedule { channel, queue, item, timetable, revision, due_ms: wall_time, last, set_by, is_paused, owner, is_unplanned }
     IdempotencyKey { queue, name, enqueued, expires_ms: log_time, fingerprint: count, value_hash }
 }
 

@@ -35,6 +35,8 @@ fn items_get_what_a_hold_has_not_used_and_more_on_the_billing_day_of_their_tenan
         beside: false,
         unit: Some("tokens".into()),
         anchor: AnchorDate::parse("2023-01-16"),
+        owner: None,
+        spans_queues: false,
     });
     bench.logged.call(CreateOverride {
         rule: Selector::Name("plan".into()),
@@ -79,7 +81,18 @@ fn an_item_starts_when_its_own_limit_is_raised_whatever_else_is_oversized() {
     for (unit, limit) in [("gpu", 0), ("tokens", 100)] {
         let (name, key_values, limit) = (unit.into(), pattern("tenant=*"), Limit::At(limit));
         let (mode, unit) = (RuleMode::Enforce, Some(unit.into()));
-        bench.logged.call(CreateRule { name, key_values, limit, mode, zone: None, beside: false, unit, anchor: None });
+        bench.logged.call(CreateRule {
+            name,
+            key_values,
+            limit,
+            mode,
+            zone: None,
+            beside: false,
+            unit,
+            anchor: None,
+            owner: None,
+            spans_queues: false,
+        });
     }
     // More than one step can check.
     bench.try_enqueue(vec![NewItem { costs: Costs::from_iter([("gpu", 1)]), ..item("tenant=a", "gpu") }; 1000]);

@@ -40,6 +40,7 @@ fn remember(bench: &mut Bench, history_bytes: u64) {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     });
     bench.logged.call(ConfigureQueue { change, history_bytes });
     bench.logged.finish_jobs();
@@ -234,6 +235,7 @@ fn a_long_history_is_forgotten_in_steps() {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     });
     bench.logged.apply(Command::from(ConfigureQueue { change, history_bytes: 0 })).unwrap();
     assert!(bench.logged.machine.has_jobs(), "one entry has no time for all");

@@ -190,6 +190,8 @@ impl Run {
             in_order: false,
             costs: Default::default(),
             max_runtime_ms: None,
+            inherited: Default::default(),
+            job: None,
         };
         let config = QueueConfig {
             max_bytes: None,
@@ -201,6 +203,7 @@ impl Run {
             keep_records_ms: (version >= Feature::Records.since().0).then_some(0),
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         let create = CreateQueue { name: "q".into(), key_values: None, config };
         logged.apply(create).expect("a new queue");
@@ -214,6 +217,8 @@ impl Run {
                 zone: None,
                 anchor: None,
                 unit: None,
+                owner: None,
+                spans_queues: false,
             };
             logged.apply(rule).expect("a new rule");
         }
@@ -412,6 +417,7 @@ impl Run {
                     zone: None,
                     anchor: None,
                     unit: None,
+                    owner: None,
                 };
                 self.logged.apply(update).expect("a rule");
                 self.limits[rule] = limit;

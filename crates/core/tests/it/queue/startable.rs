@@ -125,6 +125,8 @@ impl World {
             beside: true,
             zone: None,
             anchor: None,
+            owner: None,
+            spans_queues: false,
         };
         self.rules.extend(self.bench.apply(rule).is_ok().then_some((name, keys)));
     }
@@ -143,6 +145,7 @@ impl World {
                 zone: None,
                 anchor: None,
                 unit: None,
+                owner: None,
             };
             return drop(self.bench.apply(update));
         }

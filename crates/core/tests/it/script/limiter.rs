@@ -198,6 +198,8 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         }),
         ("override", Some(child)) => limiter::Command::CreateOverride(CreateOverride {
             rule: named,
@@ -217,6 +219,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         }),
         ("edit", Some(child)) => limiter::Command::UpdateOverride(UpdateOverride {
             rule: named,
@@ -248,6 +251,8 @@ pub(crate) fn explain(words: &Words, logged: &Logged) -> Result<Vec<String>, Str
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     });
     let amount = words.number("amount")?.unwrap_or(1);
     let key_values = probe(words.text());

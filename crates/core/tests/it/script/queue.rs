@@ -200,7 +200,12 @@ impl Vocabulary {
             }
             "repeat" => {
                 let cron = vec![words.option("cron").unwrap_or("0 * * * *").into()];
-                let timetable = Timetable { cron, time_zone: "UTC".into(), if_missed: IfMissed::AddOne };
+                let timetable = Timetable {
+                    cron,
+                    time_zone: "UTC".into(),
+                    if_missed: IfMissed::AddOne,
+                    if_overlapping: Default::default(),
+                };
                 let (item, due_ms) = (NewItem { timing: None, ..new_item(&words.groups[0])? }, words.number("at")?);
                 queue::Command::SetSchedule(SetSchedule { queue, item, timetable, due_ms })
             }
@@ -312,6 +317,8 @@ impl Vocabulary {
                     zone: None,
                     anchor: None,
                     unit: None,
+                    owner: None,
+                    spans_queues: false,
                 };
                 Some(limiter::Command::CreateRule(rule))
             }
@@ -325,6 +332,7 @@ impl Vocabulary {
                 zone: None,
                 anchor: None,
                 unit: None,
+                owner: None,
             })),
             "begun" => {
                 let (key_values, amount) = (kv(words.text()), words.number("amount")?.unwrap_or(0));

@@ -53,6 +53,7 @@ pub(super) fn settings(words: &Words) -> Result<UpdateQueue, String> {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     };
     Ok(UpdateQueue { queue: q(), config, if_match: None })
 }
@@ -83,6 +84,7 @@ pub(super) fn change(words: &Words) -> Result<PatchQueue, String> {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     })
 }
 
@@ -147,6 +149,7 @@ pub(super) fn dequeue(words: &Words) -> Result<Dequeue, String> {
         consumer: words.option("consumer").map(Into::into),
         is_prefetch: words.option("prefetch").is_some(),
         batch: None,
+        version: None,
     })
 }
 

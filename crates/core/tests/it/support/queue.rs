@@ -38,6 +38,8 @@ pub(crate) fn options() -> ItemOptions {
         in_order: false,
         costs: Default::default(),
         max_runtime_ms: None,
+        inherited: Default::default(),
+        job: None,
     }
 }
 
@@ -51,6 +53,7 @@ pub(crate) fn config() -> QueueConfig {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     }
 }
 
@@ -80,6 +83,7 @@ pub(crate) fn dequeue(query: &str, max_items: u32, wait_ms: u64) -> Dequeue {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     }
 }
 
@@ -173,6 +177,8 @@ impl Bench {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         };
         self.logged.apply(rule).expect("a new rule");
     }
@@ -188,6 +194,7 @@ impl Bench {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         };
         self.logged.apply(update).expect("the rule is there");
     }

@@ -131,7 +131,19 @@ fn failure_16_many_different_costs_and_timed_pauses_take_short_steps() {
     let mut world = world();
     let (name, key_values, unit) = ("tokens".into(), pattern("model=*"), Some("tokens".into()));
     let (limit, mode) = (Limit::At(20_000), RuleMode::Enforce);
-    world.fill([CreateRule { name, key_values, limit, mode, zone: None, beside: false, unit, anchor: None }.into()]);
+    world.fill([CreateRule {
+        name,
+        key_values,
+        limit,
+        mode,
+        zone: None,
+        beside: false,
+        unit,
+        anchor: None,
+        owner: None,
+        spans_queues: false,
+    }
+    .into()]);
     add(&mut world, 3000, |at| NewItem {
         costs: std::iter::once(("tokens", 5000 + at as u64)).collect(),
         ..item(&format!("model=m tenant={at}"), "x")

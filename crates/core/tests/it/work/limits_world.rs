@@ -36,6 +36,8 @@ fn rule(name: &str, key_values: &str, most: u64) -> Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     }))
 }
 
@@ -51,6 +53,7 @@ fn set_limit(name: &str, most: u64) -> Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
     };
     limit(limiter::Command::UpdateRule(update))
 }

@@ -116,6 +116,11 @@ impl Router {
             Command::Queue(Q::Settle(settle)) => return self.settle(map, call, settle, &mut progress.by_value).await,
             Command::Queue(Q::Dequeue(dequeue)) => return self.dequeue(map, call, dequeue).await,
             Command::Queue(Q::SetSchedule(set)) => Some(self.value_of_item(map, &set.queue, &set.item).await?),
+            Command::Queue(Q::EnqueueMap(enqueue)) => {
+                let enqueue = enqueue.with_partition_key(&map.key)?;
+                let hash = hash_of(map, "item group", &enqueue.group.key_values)?;
+                return self.send(owner(map, hash), call, enqueue.into()).await;
+            }
             Command::Queue(Q::ResolveSources(_)) => return Err(super::batches::no_sources().into()),
             Command::CancelRequest(cancel) => return self.cancel(map, call, *cancel, progress).await,
             _ => return Err(unexpected()),

@@ -18,6 +18,7 @@ use crate::{
     reply::{self, Failure, HandlerResult},
     routes::ReadParams,
     space::InSpace,
+    views::unserved,
 };
 
 /// Limits of which a response names the holders.
@@ -63,6 +64,10 @@ async fn explain(
         }
     }
     let mut explanation = convert::explain::channel_explanation(explanation);
+    let counts = explanation.channel.counts;
+    if counts.waiting + counts.delayed > 0 && explanation.matching_consumers == 0 && !app.is_restricted() {
+        explanation.unserved = unserved::explain(app, &queue, &explanation.channel.key_values).await;
+    }
     for reason in &mut explanation.reasons {
         if let Reason::Limited { denied_by } = reason {
             add_holders(app, denied_by, consistency).await?;

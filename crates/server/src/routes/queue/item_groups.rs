@@ -33,25 +33,25 @@ use crate::{
 };
 
 /// Operators, producers and the workers that merge results all read groups.
-const READERS: [Permission; 3] = [Permission::QueuesRead, Permission::ItemsAdd, Permission::ItemsTake];
+pub(super) const READERS: [Permission; 3] = [Permission::QueuesRead, Permission::ItemsAdd, Permission::ItemsTake];
 const PAGE_DEFAULT: u32 = 100;
 
 fn key_values(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
     convert::key_values(input, Origin::User, "key_values")
 }
 
-fn shown(app: &InSpace, mut view: ItemGroupView) -> ItemGroup {
+pub(super) fn shown(app: &InSpace, mut view: ItemGroupView) -> ItemGroup {
     if !app.scope_of(Permission::QueuesRead).is_all() {
         view.dependents.clear();
     }
     to::group(view)
 }
 
-fn forbidden(what: &str) -> Failure {
+pub(super) fn forbidden(what: &str) -> Failure {
     Problem::new(ErrorCode::Forbidden, format!("you need queues.read, items.add or items.take for {what}")).into()
 }
 
-fn as_reader(app: &InSpace, group: &KeyValues) -> Result<InSpace, Failure> {
+pub(super) fn as_reader(app: &InSpace, group: &KeyValues) -> Result<InSpace, Failure> {
     let permission = READERS.into_iter().find(|permission| app.scope_of(*permission).contains(group));
     Ok(app.seen_with(permission.ok_or_else(|| forbidden("the key values of this group"))?))
 }

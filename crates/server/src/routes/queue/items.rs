@@ -162,7 +162,7 @@ const PART_BYTES: usize = 1024 * 1024;
 
 /// Divides a batch. The same items always give the same parts, so that a retried request gets the recorded response for
 /// each.
-fn parts(items: Vec<NewItem>) -> Vec<Vec<NewItem>> {
+pub(super) fn parts(items: Vec<NewItem>) -> Vec<Vec<NewItem>> {
     let (mut parts, mut part, mut bytes) = (Vec::new(), Vec::new(), 0);
     for item in items {
         let size = item.data.len() + item.key_values.as_bytes().len();
@@ -211,7 +211,7 @@ pub(crate) async fn dequeue_items(
     Args(Named(queue)): Args<Named>,
     body: Body<DequeueRequest>,
 ) -> HandlerResult {
-    let dequeue = to::dequeue(body.value, queue)?;
+    let dequeue = convert::dequeue::dequeue(body.value, queue)?;
     let search = search_unknown_keys(&dequeue);
     let deliveries = app.propose(dequeue, body.caller.clone()).await?;
     let deliveries = payloads::deliveries(&app, &search.queue, deliveries, &body.caller).await;
@@ -313,7 +313,7 @@ pub(crate) async fn settle_items(
     }
     let settlements = items.into_iter().enumerate().map(|(at, item)| convert::settlement::settlement(item, at));
     let settlements = settlements.collect::<Result<Vec<_>, _>>()?;
-    let mut next = next.map(|next| to::next(next, queue.clone())).transpose()?;
+    let mut next = next.map(|next| convert::dequeue::next(next, queue.clone())).transpose()?;
     let parts = settlement_parts(&settlements).into_iter();
     let (last, mut answers, mut taken) = (parts.len() - 1, Vec::new(), Vec::new());
     for (number, part) in parts.enumerate() {

@@ -112,8 +112,9 @@ pub(crate) async fn update_queue(
     body: Body<UpdateQueueRequest>,
 ) -> HandlerResult {
     let UpdateQueueRequest { max_items, max_bytes, max_dead_letters, history_bytes, defaults, .. } = body.value;
-    let UpdateQueueRequest { keep_results_ms, keep_records_ms, max_record_bytes, metric_keys, .. } = body.value;
-    let keeping = to::Keeping::new((keep_results_ms, keep_records_ms, max_record_bytes), metric_keys)?;
+    let UpdateQueueRequest { keep_results_ms, keep_records_ms, max_record_bytes, metric_keys, on_failure, .. } =
+        body.value;
+    let keeping = to::Keeping::new((keep_results_ms, keep_records_ms, max_record_bytes), metric_keys, on_failure)?;
     let config = to::config(max_items, max_bytes.map(to::changed_max_bytes), max_dead_letters, keeping, defaults)?;
     let update = QueueChange::Update(UpdateQueue { queue, config, if_match });
     configure(&app, update, history_bytes, body.caller).await

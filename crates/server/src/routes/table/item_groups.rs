@@ -4,8 +4,8 @@
 use willow_api::{
     Page,
     item_group::{
-        CreateItemGroupRequest, GetItemGroupRequest, ItemGroup, ItemGroupRequest, ItemGroupResults,
-        ItemGroupResultsRequest, SealItemGroupRequest,
+        CreateItemGroupRequest, EnqueueMapReply, EnqueueMapRequest, GetItemGroupRequest, ItemGroup, ItemGroupRequest,
+        ItemGroupResults, ItemGroupResultsRequest, SealItemGroupRequest,
     },
     page::QuerySchema,
 };
@@ -14,7 +14,7 @@ use willow_api::{
 use crate::routes::ReadParams;
 use crate::{
     access::{ItemsAdd, Nothing, QueuesManage, QueuesRead},
-    routes::queue::item_groups,
+    routes::queue::{item_groups, maps},
 };
 
 endpoints! { "queue"
@@ -27,6 +27,31 @@ endpoints! { "queue"
         parameters: [], body: [CreateItemGroupRequest],
         answers: [200 "The group" ItemGroup],
         errors: [InvalidKeyValues, ReservedKey, OutOfBounds, ItemGroupConflict],
+    }
+
+    /// Enqueue a map
+    ///
+    /// Creates an item group and adds its members. With the last of them, it seals the group and adds the merge. A repeated
+    /// request adds only what is missing. Cancelling the group or the merge cancels both, and retrying the members brings the
+    /// merge back.
+    post "/v1/queues/{queue}/maps" maps::enqueue_map {
+        allowed: ItemsAdd, effect: Changes, time: Long, reply: Small, batched: false,
+        parameters: [], body: [EnqueueMapRequest],
+        answers: [200 "The group, and a result for each member" EnqueueMapReply],
+        errors: [
+            InvalidKeyValues, ReservedKey, OutOfBounds, QueueNotFound, QueueDeleting, QueueFull, QueueDraining, BacklogFull,
+            ItemGroupNotFound, ItemGroupConflict,
+        ],
+    }
+
+    /// Get a map
+    ///
+    /// Returns the item group of a merge or of a member. You need `queues.read`, `items.add` or `items.take`.
+    get "/v1/queues/{queue}/maps/{item}" maps::get_map {
+        allowed: Nothing, effect: Reads, time: Long, reply: Small, batched: false,
+        parameters: [], body: [],
+        answers: [200 "The group" ItemGroup],
+        errors: [QueueNotFound, ItemNotFound, ItemGroupNotFound, Forbidden],
     }
 
     /// Seal an item group
@@ -75,7 +100,7 @@ endpoints! { "queue"
     /// Cancel an item group
     ///
     /// Cancels its unfinished members, and those that are added later. A large group is cancelled in the background. A
-    /// group that has ended stays as it is.
+    /// group that has ended stays as it is. The merge of a map is cancelled, too.
     post "/v1/item-groups/cancel" item_groups::cancel_item_group {
         allowed: QueuesManage, effect: Changes, time: Short, reply: Small, batched: false,
         parameters: [], body: [ItemGroupRequest],

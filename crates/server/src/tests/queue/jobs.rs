@@ -1,9 +1,13 @@
 //! The jobs of an application: costs, attempts, results and groups. Each test has a server with the queues `q` and `other`.
 
+mod apps;
 mod attempts;
 mod costs;
 mod groups;
+mod handlers;
+mod maps;
 mod records;
+mod versions;
 
 use serde_json::{Value, json};
 
@@ -75,11 +79,35 @@ impl Jobs {
         }
     }
 
+    /// Registers the worker with this number. It runs all tasks of the declaration.
+    async fn register(&self, worker: u8, declaration: &Value) -> Value {
+        let tasks =
+            declaration["tasks"].as_array().unwrap().iter().map(|it| json!({"queue": it["queue"], "task": it["name"]}));
+        let request = json!({
+            "name": format!("w{worker}"), "slots": 4, "tasks": tasks.collect::<Vec<_>>(), "declaration": declaration,
+        });
+        self.server.put(&worker_path(worker), &request).await.ok(200)
+    }
+
+    async fn unregister(&self, worker: u8) {
+        self.server.delete(&worker_path(worker)).await.ok(200);
+    }
+
+    /// Adds a job of a task to `q`, and returns its id.
+    async fn add_job(&self, task: &str, mut item: Value) -> String {
+        item["key_values"] = json!({"task": task, "tenant": "a"});
+        self.post("queues/q/items", item).await["item"].as_str().unwrap().to_owned()
+    }
+
     /// Settles a delivery of `q`.
     async fn settle(&self, delivery: &Value, mut how: Value) -> Value {
         (how["item"], how["lease_token"]) = (delivery["item"].clone(), delivery["lease_token"].clone());
         self.post("queues/q/settle", json!({"items": [how]})).await["results"][0].clone()
     }
+}
+
+fn worker_path(worker: u8) -> String {
+    format!("/v1/workers/0190163d-8694-739b-aea5-966c26f8ad{worker:02x}")
 }
 
 /// Checks the fields that `expected` has.

@@ -220,6 +220,7 @@ pub(super) fn dequeue(wait_ms: u64) -> Dequeue {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     }
 }
 

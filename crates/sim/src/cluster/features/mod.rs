@@ -1,16 +1,20 @@
-//! Probes of item groups, results, costs, checks and dead letters. They run beside the other clients of a space, while it moves or
-//! gets partitions.
+//! Probes of item groups, results, costs, checks, dead letters, apps, failure handlers and maps. They run beside the other clients of
+//! a space, while it moves or gets partitions.
 
+mod apps;
 pub(super) mod dead_letters;
+mod failure_handlers;
 mod fan_out;
+mod maps;
 pub(super) mod quotas;
+mod worker;
 
-use futures_util::future::join4;
+use futures_util::future::{join, join3, join4};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
 use willow_core::Feature;
 
-use super::client::{self, Client};
+use super::client::{self, Client, Verdict};
 use super::endpoint::World;
 use super::lifecycle;
 use crate::history::{Micros, Property};
@@ -23,7 +27,7 @@ pub(super) async fn run(world: World, recorder: Recorder, seed: u64, healed_us: 
     if !lifecycle::has_version(&world, Feature::Checks.since(), calm_us).await {
         return;
     }
-    let rng = |stream: u64| StdRng::seed_from_u64(seed ^ (stream << 56));
+    let rng = |stream| rng(seed, stream);
     let quotas = Client::new(&world, Property::Quotas);
     let verdicts = join4(
         Box::pin(fan_out::run(Client::new(&world, Property::ItemGroups), rng(1), healed_us, calm_us)),
@@ -31,7 +35,35 @@ pub(super) async fn run(world: World, recorder: Recorder, seed: u64, healed_us: 
         Box::pin(quotas::costs(&quotas, rng(3), healed_us, calm_us)),
         Box::pin(dead_letters::run(Client::new(&world, Property::Records), rng(4), records_us, healed_us)),
     );
-    for verdict in <[_; 4]>::from(verdicts.await) {
+    let (verdicts, of_tasks) = join(verdicts, of_tasks(&world, seed, healed_us, calm_us)).await;
+    for verdict in <[_; 4]>::from(verdicts).into_iter().chain(of_tasks) {
         client::record(&recorder, verdict);
     }
+}
+
+/// During an upgrade, these start as soon as the first group has the version.
+async fn of_tasks(world: &World, seed: u64, healed_us: Micros, calm_us: Micros) -> Vec<Verdict> {
+    if !lifecycle::has_version(world, Feature::Declarations.since(), calm_us).await {
+        return Vec::new();
+    }
+    let client = |property| Client::new(world, property);
+    let verdicts = join3(
+        Box::pin(apps::with_jobs(client(Property::Declarations), rng(seed, 5), healed_us, calm_us)),
+        Box::pin(failure_handlers::run(client(Property::FailureHandlers), rng(seed, 6), healed_us)),
+        Box::pin(maps::run(client(Property::Maps), rng(seed, 7), healed_us)),
+    );
+    <[_; 3]>::from(verdicts.await).into()
+}
+
+/// The probe for the space in which a queue gets isolated. `ends_us` are `healed_us` and `calm_us` of [`run`].
+pub(super) async fn beside_isolation(world: World, recorder: Recorder, seed: u64, ends_us: [Micros; 2]) {
+    let Some(queue) = recorder.isolated_queue() else { return };
+    if lifecycle::has_version(&world, Feature::Declarations.since(), ends_us[1]).await {
+        let client = Client::new(&world, Property::Declarations);
+        client::record(&recorder, Box::pin(apps::with_isolation(client, queue, rng(seed, 8), ends_us)).await);
+    }
+}
+
+fn rng(seed: u64, stream: u64) -> StdRng {
+    StdRng::seed_from_u64(seed ^ (stream << 56))
 }

@@ -39,6 +39,8 @@ fn config() -> QueueConfig {
         in_order: false,
         costs: Default::default(),
         max_runtime_ms: None,
+        inherited: Default::default(),
+        job: None,
     };
     QueueConfig {
         max_bytes: None,
@@ -49,6 +51,7 @@ fn config() -> QueueConfig {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     }
 }
 

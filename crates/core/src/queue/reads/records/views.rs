@@ -65,12 +65,13 @@ impl Viewer<'_> {
 
     /// The item as it was at `at_ms`.
     pub(in crate::queue) fn item(&self, record: &Record, at_ms: u64, with_data: bool) -> ItemView {
-        let Details { progress, trace, member, after_groups, .. } =
+        let Details { progress, trace, member, after_groups, version, failure, .. } =
             record.details.as_deref().cloned().unwrap_or_default();
         let Body { data, mut past, .. } = self.body(record).cloned().unwrap_or_default();
         past.progress.clone_from(&progress);
-        let details = ItemDetails { member, after_groups, past };
+        let details = ItemDetails { member, after_groups, past, failure };
         let view = ItemView {
+            version,
             id: record.item,
             channel: record.channel(self.queues.queue_row(self.queue)),
             key_values: record.key_values.clone(),

@@ -79,6 +79,7 @@ impl Queues {
         self.end_dependency(self.item_row(slot).id, result, cx);
         let queue = self.channel_row(self.item_row(slot).channel).queue;
         let (logs, has_run, expired_lease) = (delivery.logs.take(), !delivery.is_unworked, delivery.expired_lease);
+        let version = delivery.version.take();
         let is_finished = !delivery.runs_again && result != WorkResult::Failed;
         let end = delivery.end.or(match result {
             WorkResult::Done if is_finished => Some(JobState::Done),
@@ -94,7 +95,8 @@ impl Queues {
             let whole = entry.output.clone().filter(|it| !keeps_results && it.len() > limits::HISTORY_OUTPUT_BYTES);
             let ending = entry.ending(cx);
             let kept = is_kept.then(|| ending.clone());
-            let attempt = Attempt { ending, progress: entry.progress.clone(), logs, has_run, end, expired_lease };
+            let attempt =
+                Attempt { ending, progress: entry.progress.clone(), logs, has_run, end, expired_lease, version };
             (entry.number, entry.is_recorded) = self.record_attempt(slot, attempt, cx);
             entry.output = whole.filter(|_| !is_kept).or(entry.output);
             kept.into_iter().for_each(|ending| self.keep_finished(slot, ending, cx));
@@ -167,10 +169,11 @@ impl Queues {
                 has_run: false,
                 end: Some(end),
                 expired_lease: None,
+                version: None,
             };
             self.record_attempt(slot, attempt, cx);
         }
-        if self.item_row(slot).membership().is_some() {
+        if self.item_groups.keeps(self.item_row(slot), result) {
             self.keep_finished(slot, ending, cx);
         }
     }

@@ -19,6 +19,7 @@ use crate::{
         item::ItemOptions,
         item_group::{GroupTies, Member},
         queue_outcome::LeaseToken,
+        task::JobFailure,
     },
 };
 
@@ -82,6 +83,12 @@ pub(in crate::queue) struct Details {
     pub(in crate::queue) has_logs: bool,
     /// The lease whose end has ended the attempt. Its worker can still add logs.
     pub(in crate::queue) expired_lease: Option<LeaseToken>,
+    /// The version of the worker.
+    #[serde(rename = "+21 version")]
+    pub(in crate::queue) version: Option<Arc<str>>,
+    /// Set for a failure handler.
+    #[serde(rename = "+21 failure")]
+    pub(in crate::queue) failure: Option<Box<JobFailure>>,
 }
 
 /// What a redrive needs of a dead letter. Its data and its past attempts are in the body.
@@ -233,7 +240,9 @@ shift_fields! {
         // Options have no points in time, and records share them.
         options: not_moved, content_type, details, body,
     }
-    Details { progress, used, trace, groups, member, after_groups, is_before_priorities, letter, has_logs, expired_lease }
+    Details {
+        progress, used, trace, groups, member, after_groups, is_before_priorities, letter, has_logs, expired_lease, version, failure,
+    }
     ArchivedLetter { item, died, added_by }
     Body { data, output, traceback, logs, past }
 }

@@ -45,6 +45,8 @@ pub(in crate::queue) struct Attempt {
     /// Set if the item ends with it for good.
     pub(in crate::queue) end: Option<JobState>,
     pub(in crate::queue) expired_lease: Option<LeaseToken>,
+    /// That of its worker.
+    pub(in crate::queue) version: Option<Arc<str>>,
 }
 
 impl Tag {
@@ -86,7 +88,8 @@ impl Record {
 impl Queues {
     /// An item with its data, as a job that has not ended.
     fn record_of(&self, item: &Item, key_values: &KeyValues, tag: Tag) -> Record {
-        let ItemDetails { member, after_groups, past } = self.details_of(item).map(|it| *it).unwrap_or_default();
+        let ItemDetails { member, after_groups, past, failure } =
+            self.details_of(item).map(|it| *it).unwrap_or_default();
         let (content_type, trace) = if item.content_type.contains('\0') {
             let (content_type, trace) = item.content_type_and_trace();
             (content_type.into(), trace)
@@ -99,6 +102,7 @@ impl Queues {
             groups: item.group_ties(),
             member,
             after_groups,
+            failure,
             is_before_priorities: is_before_priorities(item.position),
             ..Details::default()
         };
@@ -140,6 +144,7 @@ impl Queues {
         }
         if let State::InFlight(lease) = &item.state {
             (record.consumer, record.worked_ms) = (lease.consumer.clone(), now_ms.saturating_sub(started_ms));
+            lease.version.iter().for_each(|version| record.details_mut().version = Some(Arc::clone(version)));
             lease.progress.iter().for_each(|progress| record.details_mut().progress = Some(progress.clone()));
         }
         record
@@ -184,9 +189,10 @@ impl Queues {
         attempt: Attempt,
         cx: &mut Context,
     ) -> (u64, bool) {
-        let Attempt { ending, progress, logs, has_run, end, expired_lease } = attempt;
+        let Attempt { ending, progress, logs, has_run, end, expired_lease, version } = attempt;
         let item = self.item_row(slot);
-        let (channel, end) = (self.channel_row(item.channel), end.filter(|_| item.membership().is_none()));
+        let (channel, end) =
+            (self.channel_row(item.channel), end.filter(|_| !self.item_groups.keeps(item, ending.result)));
         let (queue, state) = (channel.queue, end.unwrap_or(JobState::Waiting));
         let tag = Tag { is_attempt: true, is_job: end.is_some(), ..Tag::of_job(state, has_run) };
         let mut record = self.record_of(item, &channel.key_values, tag);
@@ -195,6 +201,9 @@ impl Queues {
         record.number = self.histories.next_number(queue);
         if progress.is_some() {
             record.details_mut().progress = progress;
+        }
+        if version.is_some() {
+            record.details_mut().version = version;
         }
         if logs.is_some() || expired_lease.is_some() {
             let details = record.details_mut();

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, KeyValues};
 
-use crate::types::attempt::PastAttempts;
+use crate::types::{attempt::PastAttempts, task::JobFailure};
 
 /// See the module. It stays with the item as a dead letter and as a finished item.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -14,6 +14,12 @@ pub(in crate::queue) struct ItemNotes {
     /// The other queues in which it had dependencies when it was enqueued.
     pub(in crate::queue) awaited_queues: Box<[Id]>,
     pub(in crate::queue) past: PastAttempts,
+    /// Set for a failure handler.
+    #[serde(rename = "+21 failure")]
+    pub(in crate::queue) failure: Option<Box<JobFailure>>,
+    /// It is the merge of its one awaited group: see [`crate::queue::item_groups::merges`].
+    #[serde(rename = "+21 is_merge")]
+    pub(in crate::queue) is_merge: bool,
 }
 
 /// The place of an item in a group.

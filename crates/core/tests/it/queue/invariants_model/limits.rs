@@ -113,6 +113,7 @@ impl Model {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
         };
         if self.bench.apply(update).is_ok() {
             (self.limits.concurrency, self.limits.is_shadow) = (most, is_shadow);

@@ -183,6 +183,7 @@ impl Model {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         self.bench.logged.call(ConfigureQueue { change: QueueChange::Patch(patch), history_bytes });
         self.queues[queue].max_items = max_items;

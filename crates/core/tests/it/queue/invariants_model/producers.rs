@@ -294,8 +294,12 @@ impl Model {
         let schedules = &mut self.queues[new.channel.queue].schedules;
         let due_ms = schedules.get(&new.channel.number).map_or(now_ms, |(.., due_ms)| *due_ms);
         schedules.insert(new.channel.number, (new.clone(), item.clone(), due_ms));
-        let timetable =
-            Timetable { cron: vec!["* * * * *".into()], time_zone: "UTC".into(), if_missed: IfMissed::AddOne };
+        let timetable = Timetable {
+            cron: vec!["* * * * *".into()],
+            time_zone: "UTC".into(),
+            if_missed: IfMissed::AddOne,
+            if_overlapping: Default::default(),
+        };
         self.bench.logged.call(SetSchedule {
             queue: selector(new.channel.queue),
             item,

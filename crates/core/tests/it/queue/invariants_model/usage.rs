@@ -68,6 +68,8 @@ impl Limits {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         };
         if bench.logged.machine.version().has(Feature::NamedCosts) {
             for (name, keys, per_ms) in [("tokens", "c=*", Some(WINDOW_MS)), ("memory", "pool=p", None)] {

@@ -45,6 +45,7 @@ impl Take {
                 }
                 _ => None,
             },
+            version: None,
         }
     }
 

@@ -218,5 +218,6 @@ pub(crate) fn request_of(by: &Waiting, wait_ms: u64) -> Dequeue {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     }
 }

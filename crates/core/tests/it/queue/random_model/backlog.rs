@@ -44,6 +44,8 @@ impl Run {
                 zone: None,
                 anchor: None,
                 unit: None,
+                owner: None,
+                spans_queues: false,
             }),
             (Some(_), Some(limit)) => self.change_rules(UpdateRule {
                 rule: rule(),
@@ -55,6 +57,7 @@ impl Run {
                 zone: None,
                 anchor: None,
                 unit: None,
+                owner: None,
             }),
             (Some(_), None) => {
                 self.change_rules(DeleteRule { rule: rule(), if_match: None });

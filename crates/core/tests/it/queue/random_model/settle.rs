@@ -139,7 +139,7 @@ impl Run {
     fn settled(&mut self, at: usize, how: &Settling, before: Revision) -> Settled {
         let is_cancelled = self.items[at].cancelled;
         match how {
-            Settling::Snooze { .. } => unreachable!("only the model of invariants snoozes"),
+            Settling::Snooze { .. } | Settling::Decline { .. } => unreachable!("this model never delays an item so"),
             Settling::Ack { again_in_ms: None, .. } => {
                 self.items.remove(at);
                 if is_cancelled { Settled::Cancelled } else { Settled::Done }

@@ -210,6 +210,8 @@ pub(super) fn global(limit: Limit) -> CreateRule {
         beside: false,
         unit: None,
         anchor: None,
+        owner: None,
+        spans_queues: false,
     }
 }
 

@@ -74,6 +74,7 @@ impl World {
             wait_ms: 0,
             consumer: self.one(&[None, Some("ann"), Some("bob")]).map(Into::into),
             batch: None,
+            version: None,
         };
         let Outcome::Queue(queue::Outcome::Dequeued(deliveries)) = self.apply(queue::Command::Dequeue(dequeue)) else {
             panic!("a dequeue that does not wait");

@@ -1,0 +1,31 @@
+//! Apps declare queues, tasks, limits and schedules, and their workers register under a lease.
+//!
+//! ```text
+//!  apply, register, a lease ends ──► which versions are in force ──► desired ──► plan ──► ordinary commands
+//!                                    (`state`)                       state       the difference to what exists
+//! ```
+//! The space executes a plan like the commands of clients, in the same entry. So the journal and partitions need nothing new. What an
+//! entry has no time for, or what a transfer holds up, is planned again by a timer. A plan depends only on the state, so it can
+//! always be repeated. See docs/adr/0037-the-machine-reconciles-declarations.md.
+
+mod apply;
+mod command;
+mod declaration;
+mod desired;
+mod lineage;
+mod plan;
+mod reads;
+mod state;
+mod workers;
+
+pub use crate::types::app::{DeclarationChange, DeclarationProblem, Declared, Error, Outcome};
+pub use apply::{ApplyDeclaration, DeleteApp, ResetApp};
+pub use command::Command;
+pub use declaration::{AppDeclaration, DeclaredLimit, DeclaredQueue, DeclaredSchedule, DeclaredTask, Rights, TaskName};
+pub(crate) use plan::{Step, World};
+pub use reads::{
+    AppView, AppsView, GetAppSource, GetApps, GetWorkerAdvice, GetWorkers, IsReconciled, PlanDeclaration, TaskAdvice,
+    VersionView, WorkerView, WorkersView,
+};
+pub(crate) use state::Apps;
+pub use workers::{RegisterWorker, UnregisterWorker};

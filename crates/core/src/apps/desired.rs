@@ -1,0 +1,312 @@
+//! What all versions in force want together. For each task, the newest one that declares it decides.
+
+use std::collections::{BTreeMap, BTreeSet, btree_map::Entry};
+
+use willow_model::{
+    KeyValues, Origin, Value, limits::NAME_BYTES, reserved::QUEUE_NAME, words::DeclarationProblemKind as Problem,
+};
+
+use super::{
+    declaration::{AppDeclaration, DeclaredLimit, DeclaredQueue, DeclaredTask, TaskName},
+    lineage::{self, Lineage},
+    state::{App, Version},
+};
+use crate::{
+    limiter::{CreateRule, Limit, RuleMode, Unit},
+    queue::{DerivedCost, QueueConfig, ScheduleInForce, TASK_KEY, TaskInForce, task_of},
+    types::{app::DeclarationProblem, costs::check_unit},
+};
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(super) struct Desired<'a> {
+    pub(super) queues: BTreeMap<&'a str, WantedQueue<'a>>,
+    pub(super) rules: BTreeMap<Box<str>, WantedRule<'a>>,
+    pub(super) problems: Vec<DeclarationProblem>,
+}
+
+/// What apps want of a queue.
+#[derive(Debug, Default)]
+pub(super) struct WantedQueue<'a> {
+    /// The first app that needs it, and the settings with which it is created. `None` if it only has jobs of earlier versions.
+    pub(super) needed_by: Option<(&'a App, &'a QueueConfig)>,
+    pub(super) settings: Option<(&'a App, &'a Version, &'a DeclaredQueue)>,
+    pub(super) tasks: BTreeMap<Box<str>, TaskInForce>,
+    pub(super) schedules: Vec<ScheduleInForce>,
+}
+
+/// A rule that an app wants.
+#[derive(Debug)]
+pub(super) struct WantedRule<'a> {
+    pub(super) app: &'a App,
+    pub(super) rule: CreateRule,
+    /// The queues of the tasks that declare it.
+    pub(super) queues: BTreeSet<&'a str>,
+    /// Set for a shared limit.
+    pub(super) shared: Option<&'a DeclaredLimit>,
+}
+
+pub(super) fn problem(apps: &[&str], kind: Problem, detail: String) -> DeclarationProblem {
+    let apps: BTreeSet<Box<str>> = apps.iter().map(|app| (*app).into()).collect();
+    DeclarationProblem { apps: apps.into_iter().collect(), kind, detail: detail.into() }
+}
+
+/// The tasks of an app that are in force, by the positions of their lineages.
+pub(super) fn tasks_in_force(app: &App) -> BTreeMap<usize, (&Version, &DeclaredTask)> {
+    let (index, mut tasks) = (lineage::index(&app.lineages), BTreeMap::new());
+    for (version, declaration) in app.in_force() {
+        for task in &declaration.tasks {
+            index.get(&task.name).into_iter().for_each(|at| _ = tasks.entry(*at).or_insert((version, task)));
+        }
+    }
+    tasks
+}
+
+impl<'a> Desired<'a> {
+    pub(super) fn of(apps: &[&'a App]) -> Self {
+        let mut apps = apps.to_vec();
+        // In a conflict, the first app wins.
+        apps.sort_by_key(|app| std::cmp::Reverse((app.in_force().next().map(|(it, _)| it.introduced_ms), app.number)));
+        let mut desired = Self::default();
+        apps.into_iter().for_each(|app| desired.add_app(app));
+        desired.check_shared_limits();
+        desired
+    }
+
+    fn add_app(&mut self, app: &'a App) {
+        let Some((newest, declaration)) = app.in_force().next() else { return };
+        for name in app.in_force().flat_map(|(_, declaration)| declaration.queue_names()) {
+            self.queues.entry(name).or_default().needed_by.get_or_insert((app, &declaration.new_queue));
+        }
+        declaration.queues.iter().for_each(|queue| self.add_settings(app, newest, queue));
+        for rule in &declaration.rules {
+            self.add_rule(WantedRule { app, rule: rule.clone(), queues: BTreeSet::new(), shared: None });
+        }
+        let (index, tasks) = (lineage::index(&app.lineages), tasks_in_force(app));
+        let mut schemas = BTreeMap::<usize, BTreeSet<Box<str>>>::new();
+        for task in app.live().flat_map(|declaration| &declaration.tasks) {
+            let schema = task.schema.clone().unwrap_or_default();
+            index.get(&task.name).into_iter().for_each(|at| _ = schemas.entry(*at).or_default().insert(schema.clone()));
+        }
+        for (at, (_, task)) in &tasks {
+            self.add_task(app, task, &app.lineages[*at], schemas.remove(at).unwrap_or_default());
+        }
+        for (version, declaration) in app.in_force() {
+            let decides = |name: TaskName| {
+                index.get(&name).and_then(|at| tasks.get(at)).is_some_and(|(of, _)| std::ptr::eq(*of, version))
+            };
+            self.add_schedules(app, declaration, |name| std::ptr::eq(version, newest) || name.is_some_and(decides));
+        }
+    }
+
+    fn add_settings(&mut self, app: &'a App, version: &'a Version, queue: &'a DeclaredQueue) {
+        if queue.settings == Default::default() && queue.key_values.is_none() {
+            return;
+        }
+        let wanted = &mut self.queues.entry(&queue.name).or_default().settings;
+        let (first, _, other) = *wanted.get_or_insert((app, version, queue));
+        if other.settings != queue.settings {
+            self.conflict(first, app, &format!("different settings for the queue {}", queue.name));
+        }
+    }
+
+    fn conflict(&mut self, first: &App, second: &App, what: &str) {
+        let (first, second) = (&*first.name, &*second.name);
+        let detail =
+            format!("the apps {first} and {second} declare {what}; that of {first} is in force; declare it in one app");
+        self.problems.push(problem(&[first, second], Problem::Conflict, detail));
+    }
+
+    fn add_schedules(
+        &mut self,
+        app: &'a App,
+        declaration: &'a AppDeclaration,
+        counts: impl Fn(Option<TaskName>) -> bool,
+    ) {
+        for schedule in &declaration.schedules {
+            let keys = &schedule.item.key_values;
+            if !counts(task_of(keys).map(|task| TaskName { queue: schedule.queue.clone(), task: task.into() })) {
+                continue;
+            }
+            let (item, timetable) = (schedule.item.clone(), schedule.timetable.clone());
+            let all = &mut self.queues.entry(&schedule.queue).or_default().schedules;
+            match all.iter().find(|other| other.item.key_values == *keys) {
+                None => all.push(ScheduleInForce { app: app.name.clone(), item, timetable }),
+                Some(other) if other.app != app.name && (&other.item, &other.timetable) != (&item, &timetable) => {
+                    let detail = format!(
+                        "the apps {0} and {1} declare different schedules for {keys} in the queue {2}; that of {0} is \
+                         in force; declare it in one app",
+                        other.app, app.name, schedule.queue
+                    );
+                    self.problems.push(problem(&[&other.app, &app.name], Problem::Conflict, detail));
+                }
+                Some(_) => {}
+            }
+        }
+    }
+
+    fn add_task(
+        &mut self,
+        app: &'a App,
+        task: &'a DeclaredTask,
+        lineage: &'a Lineage,
+        live_schemas: BTreeSet<Box<str>>,
+    ) {
+        let mut costs = BTreeSet::new();
+        for limit in &task.limits {
+            let Some(rule) = rule_of(task, lineage, limit) else { continue };
+            costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone() }));
+            let queues = lineage.names.iter().map(|name| &*name.queue).collect();
+            self.add_rule(WantedRule { app, rule, queues, shared: limit.name.is_some().then_some(limit) });
+        }
+        let mut costs: Vec<_> = costs.into_iter().collect();
+        costs.dedup_by(|later, first| later.unit == first.unit);
+        let mut settings = task.settings.clone();
+        // A job in an earlier queue has the same handler.
+        settings.on_failure.iter_mut().for_each(|it| _ = it.queue.get_or_insert_with(|| task.name.queue.clone()));
+        let common_fields = lineage.common_fields.clone();
+        let new = TaskInForce {
+            app: app.name.clone(),
+            name: task.name.task.clone(),
+            settings,
+            costs,
+            common_fields,
+            live_schemas,
+        };
+        for name in &lineage.names {
+            match self.queues.entry(&name.queue).or_default().tasks.entry(name.task.clone()) {
+                Entry::Vacant(entry) => _ = entry.insert(new.clone()),
+                Entry::Occupied(first)
+                    if (&first.get().settings, &first.get().costs) != (&new.settings, &new.costs) =>
+                {
+                    let first = &first.get().app;
+                    let detail = format!(
+                        "the apps {first} and {} declare the task {} in the queue {} differently; the settings of \
+                         {first} are in force; delete the app that is no longer deployed, or declare the task in one",
+                        app.name, name.task, name.queue
+                    );
+                    self.problems.push(problem(&[first, &app.name], Problem::Conflict, detail));
+                }
+                Entry::Occupied(mut first) => first.get_mut().live_schemas.extend(new.live_schemas.iter().cloned()),
+            }
+        }
+    }
+
+    /// Of two limits with one name, the lower wins, because the other may be exceeded without harm.
+    fn add_rule(&mut self, new: WantedRule<'a>) {
+        let Some(old) = self.rules.get_mut(&new.rule.name) else {
+            self.rules.insert(new.rule.name.clone(), new);
+            return;
+        };
+        old.queues.extend(&new.queues);
+        if old.rule == new.rule {
+            return;
+        }
+        let (first, second) = (&*old.app.name, &*new.app.name);
+        let most = |rule: &CreateRule| rule.limit.most().unwrap_or(u64::MAX);
+        let (name, one, other) = (&new.rule.name, show_limit(old.rule.limit), show_limit(new.rule.limit));
+        let detail = format!(
+            "the limit {name} is declared as {one} by the app {first}, and as {other} by the app {second}; the lower \
+             one is in force; declare the same everywhere"
+        );
+        self.problems.push(problem(&[first, second], Problem::Conflict, detail));
+        if most(&new.rule) < most(&old.rule) {
+            (old.app, old.rule) = (new.app, new.rule);
+        }
+    }
+
+    /// A rule counts all jobs with its unit. So a task is also under the rules that only other apps declare for its shared limit.
+    fn check_shared_limits(&mut self) {
+        let mut by_unit = BTreeMap::<_, &WantedRule<'_>>::new();
+        for wanted in self.rules.values().filter(|wanted| wanted.shared.is_some()) {
+            let first = *by_unit.entry(&wanted.rule.unit).or_insert(wanted);
+            if first.app.number != wanted.app.number {
+                let (one, other) = (&*first.app.name, &*wanted.app.name);
+                let detail = format!(
+                    "the app {one} declares the shared limit {}, and the app {other} declares {}; both apply to the \
+                     jobs of both; declare the same everywhere",
+                    first.rule.name, wanted.rule.name
+                );
+                self.problems.push(problem(&[one, other], Problem::Conflict, detail));
+            }
+        }
+    }
+}
+
+/// A limit, for people.
+pub(super) fn show_limit(limit: Limit) -> String {
+    let most = limit.most().map_or_else(|| "unlimited".to_owned(), |most| most.to_string());
+    match (limit.calendar(), limit.per_ms()) {
+        (Some(period), _) => format!("{most} per {}", period.as_str()),
+        (None, Some(ms)) => format!("{most} per {}", show_ms(ms)),
+        (None, None) => most,
+    }
+}
+
+/// A duration, for people.
+pub(super) fn show_ms(ms: u64) -> String {
+    let units = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s")];
+    let whole = units.into_iter().find(|(length, _)| ms > 0 && ms.is_multiple_of(*length));
+    whole.map_or_else(|| format!("{ms}ms"), |(length, unit)| format!("{}{unit}", ms / length))
+}
+
+/// The key values of a limit's rule.
+pub(super) fn pattern(queue: Value, task: Option<&str>, limit: &DeclaredLimit) -> Option<KeyValues> {
+    let per = limit.per.iter().filter(|key| task.is_none() || key.as_str() != TASK_KEY);
+    let pairs = per.map(|key| (key.as_str(), Value::Any)).chain(task.map(|task| (TASK_KEY, task.into())));
+    KeyValues::collect(Origin::Pattern, pairs.chain([(QUEUE_NAME, queue)])).ok()
+}
+
+/// A rule matches one value of `task` in one queue. So a limit of several tasks, or of a task with several names, counts a unit that
+/// only their jobs have. `None` if it has too many keys, which the server refuses.
+fn rule_of(task: &DeclaredTask, lineage: &Lineage, limit: &DeclaredLimit) -> Option<CreateRule> {
+    let TaskName { queue, task: name } = &task.name;
+    let stated = limit.unit.as_deref().filter(|unit| Some(*unit) != limit.name.as_deref());
+    let (owner, unit) = match (&limit.name, &lineage.names[..]) {
+        (Some(shared), _) => {
+            (shared.to_string(), Some(stated.map_or_else(|| shared.to_string(), |it| format!("{shared}/{it}"))))
+        }
+        (None, [first, _, ..]) => {
+            let unit = format!("{}.{}/{}", first.queue, first.task, stated.unwrap_or("jobs"));
+            (format!("{queue}.{name}.all-names"), Some(unit))
+        }
+        (None, _) => (format!("{queue}.{name}"), None),
+    };
+    let kind = limit.per_ms.map_or_else(|| "concurrency".to_owned(), |ms| format!("rate-{ms}ms"));
+    let keys: Vec<&str> = limit.per.iter().map(|key| key.as_str()).collect();
+    let per = (!keys.is_empty()).then(|| format!("per-{}", keys.join("-")));
+    let parts: Vec<&str> = [Some(&*owner), Some(&*kind), stated, per.as_deref()].into_iter().flatten().collect();
+    let spans_queues = unit.is_some();
+    Some(CreateRule {
+        name: valid_name(parts.join(".")),
+        key_values: if spans_queues {
+            pattern(Value::Any, None, limit)
+        } else {
+            pattern((&**queue).into(), Some(name), limit)
+        }?,
+        limit: Limit::new(Some(limit.limit), limit.per_ms),
+        mode: RuleMode::Enforce,
+        zone: None,
+        beside: true,
+        unit: unit.map_or_else(|| limit.unit.clone(), |unit| Some(valid_unit(unit))),
+        anchor: None,
+        spans_queues,
+        owner: None,
+    })
+}
+
+fn short_hash(text: &str) -> String {
+    blake3::hash(text.as_bytes()).to_hex()[..12].to_owned()
+}
+
+fn valid_name(name: String) -> Box<str> {
+    if willow_model::check_name(&name).is_ok() {
+        return name.into();
+    }
+    let start: String = name[..name.floor_char_boundary(NAME_BYTES - 13)].chars().filter(|c| !c.is_control()).collect();
+    format!("{}-{}", start.trim(), short_hash(&name)).into()
+}
+
+fn valid_unit(unit: String) -> Unit {
+    if check_unit(&unit).is_ok() { unit.into() } else { format!("limit-{}", short_hash(&unit)).into() }
+}

@@ -1,0 +1,80 @@
+//! Follows each task of an app through its versions. Jobs outlive the version that has enqueued them, so this outlives it, too.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+
+use super::declaration::{DeclaredTask, TaskName};
+use crate::limits;
+
+/// What all versions of one task have declared.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Lineage {
+    /// Its names and queues, in the order in which they were first declared.
+    pub(super) names: Vec<TaskName>,
+    /// The fields that any version has known.
+    pub(super) fields: BTreeSet<Box<str>>,
+    /// Those that all typed versions have known.
+    pub(super) common_fields: Option<BTreeSet<Box<str>>>,
+}
+
+impl Lineage {
+    fn of(task: &DeclaredTask) -> Self {
+        let common_fields = task.fields.as_ref().map(|fields| fields.iter().cloned().collect::<BTreeSet<_>>());
+        let mut names: Vec<_> = task.names().collect();
+        // Aliases are earlier names.
+        names.reverse();
+        Self { names, fields: common_fields.clone().unwrap_or_default(), common_fields }
+    }
+
+    fn add(&mut self, newer: Self) {
+        for name in newer.names {
+            if !self.names.contains(&name) {
+                self.names.push(name);
+            }
+        }
+        // The first name stays, because the unit of its limits is named after it.
+        while self.names.len() > 2 * limits::TASK_NAMES {
+            self.names.remove(1);
+        }
+        let capacity = (4 * limits::TASK_FIELDS).saturating_sub(self.fields.len());
+        let new: Vec<_> = newer.fields.difference(&self.fields).take(capacity).cloned().collect();
+        self.fields.extend(new);
+        self.common_fields = match (self.common_fields.take(), newer.common_fields) {
+            (Some(old), Some(new)) => Some(&old & &new),
+            (old, new) => old.or(new),
+        };
+    }
+}
+
+/// The lineages after a version with these tasks. Those of removed tasks come last, and the oldest of them are forgotten.
+///
+/// Without `follows_queues`, a task in another queue is another task. Two deployments of one code base may differ only in their
+/// queues, and must not take each other's jobs.
+pub(super) fn with_version(old: &[Lineage], tasks: &[DeclaredTask], follows_queues: bool) -> Vec<Lineage> {
+    let claimed: BTreeMap<TaskName, usize> =
+        tasks.iter().enumerate().flat_map(|(at, task)| task.names().map(move |name| (name, at))).collect();
+    let in_any_queue: BTreeMap<&str, usize> =
+        claimed.iter().filter(|_| follows_queues).map(|(name, at)| (&*name.task, *at)).collect();
+    let (mut current, mut removed) = (vec![Lineage::default(); tasks.len()], Vec::new());
+    for mut lineage in old.iter().cloned() {
+        let newest_first = || lineage.names.iter().rev();
+        let heir = newest_first().find_map(|name| claimed.get(name));
+        match heir.or_else(|| newest_first().find_map(|name| in_any_queue.get(&*name.task))).copied() {
+            Some(heir) => {
+                // An earlier name may be that of a new task now.
+                lineage.names.retain(|name| claimed.get(name).is_none_or(|at| *at == heir));
+                current[heir].add(lineage);
+            }
+            None => removed.push(lineage),
+        }
+    }
+    current.iter_mut().zip(tasks).for_each(|(lineage, task)| lineage.add(Lineage::of(task)));
+    current.extend(removed.into_iter().take(limits::DECLARED_TASKS));
+    current
+}
+
+/// The position of the lineage with each name.
+pub(super) fn index(lineages: &[Lineage]) -> BTreeMap<&TaskName, usize> {
+    lineages.iter().enumerate().flat_map(|(at, it)| it.names.iter().map(move |name| (name, at))).collect()
+}

@@ -1,0 +1,113 @@
+//! The difference between what is desired and what exists: as commands, and for people.
+
+mod queues;
+mod rules;
+mod settings;
+
+use willow_model::{
+    Key,
+    words::{DeclarationAction, DeclaredKind},
+};
+
+use super::{
+    desired::Desired,
+    state::{App, Apps, Upkeep},
+};
+use crate::{
+    limiter::{self, Limiter},
+    queue::{self, Queues},
+    types::app::{DeclarationChange, DeclarationProblem, Declared},
+};
+
+/// What exists.
+#[derive(Clone, Copy, Debug)]
+pub struct World<'a> {
+    pub(super) queues: &'a Queues,
+    pub(super) limiter: &'a Limiter,
+    /// The key that partitions the space.
+    pub(super) key: Option<&'a Key>,
+}
+
+impl<'a> World<'a> {
+    pub(crate) const fn new(queues: &'a Queues, limiter: &'a Limiter, key: Option<&'a Key>) -> Self {
+        Self { queues, limiter, key }
+    }
+}
+
+/// A command of a plan.
+#[derive(Debug)]
+pub(crate) enum Step {
+    Queue(queue::Command),
+    Limit(limiter::Command),
+}
+
+/// See the module.
+#[derive(Debug, Default)]
+pub(crate) struct Plan {
+    /// In their order, each with the app for which it is done, and what it is about.
+    pub(crate) steps: Vec<(Box<str>, Box<str>, Step)>,
+    pub(super) changes: Vec<DeclarationChange>,
+    pub(super) problems: Vec<DeclarationProblem>,
+    /// What it has cost to make, in rows.
+    pub(crate) rows: usize,
+}
+
+/// Makes a plan.
+struct Planner<'a> {
+    apps: &'a [&'a App],
+    upkeep: &'a Upkeep,
+    world: World<'a>,
+    plan: Plan,
+}
+
+impl Planner<'_> {
+    /// Whether this space has the items of the queue.
+    fn is_here(&self, queue: &str) -> bool {
+        self.upkeep.only_queue.as_deref().map_or_else(|| !self.world.queues.is_isolated(queue), |only| only == queue)
+    }
+
+    /// The space of an isolated queue has resources of apps that have not registered there yet. These stay as they are.
+    fn app(&self, name: &str) -> Option<&App> {
+        self.apps.iter().copied().find(|app| *app.name == *name || app.former_name.as_deref() == Some(name))
+    }
+
+    fn note(&mut self, kind: DeclaredKind, name: &str, action: DeclarationAction, texts: [Option<String>; 2]) {
+        let [before, after] = texts.map(|text| text.filter(|text| !text.is_empty()).map(Into::into));
+        self.plan.changes.push(DeclarationChange { kind, name: name.into(), action, before, after });
+    }
+}
+
+impl Plan {
+    fn of(apps: &[&App], upkeep: &Upkeep, world: World<'_>) -> Self {
+        let Desired { queues, rules, problems } = Desired::of(apps);
+        let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
+        let mut planner = Planner { apps, upkeep, world, plan: Self { problems, rows, ..Self::default() } };
+        // Limits come before the schedules whose jobs they count, and old rules go last, so that no job escapes both.
+        planner.create_queues(&queues);
+        let kept = planner.set_rules(&rules);
+        planner.declare_queues(&queues);
+        planner.remove_rules(&kept, &queues);
+        planner.plan.problems.sort_unstable();
+        planner.plan.problems.dedup();
+        planner.plan
+    }
+
+    /// The reply for a command on this app.
+    pub(super) fn declared(self, app: &App, version: &str, isolated: Vec<Box<str>>) -> Declared {
+        let problems = self.problems.into_iter().filter(|problem| problem.apps.contains(&app.name)).collect();
+        Declared { app: app.name.clone(), version: version.into(), changes: self.changes, problems, isolated }
+    }
+}
+
+impl Apps {
+    /// The plan for the stored state.
+    pub(crate) fn plan(&self, world: World<'_>) -> Plan {
+        Plan::of(&self.all().collect::<Vec<_>>(), &self.upkeep(), world)
+    }
+
+    /// The plan if this app and this upkeep were stored.
+    pub(super) fn plan_with(&self, app: &App, upkeep: &Upkeep, world: World<'_>) -> Plan {
+        let others = self.all().filter(|other| other.number != app.number);
+        Plan::of(&others.chain([app]).collect::<Vec<_>>(), upkeep, world)
+    }
+}

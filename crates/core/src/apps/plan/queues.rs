@@ -1,0 +1,189 @@
+//! Plans queues with their settings, tasks and schedules.
+
+use std::{collections::BTreeMap, sync::Arc};
+
+use willow_model::words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind};
+
+use super::{
+    Planner, Step,
+    settings::{Known, merge, show_task},
+};
+use crate::{
+    apps::desired::{WantedQueue, problem},
+    ids::Selector,
+    queue::{
+        Command, CreateQueue, DeclareQueue, QueueDeclaration, QueueSettings, ScheduleInForce, TaskInForce, Timetable,
+        task_of,
+    },
+};
+
+pub(super) type WantedQueues<'a> = BTreeMap<&'a str, WantedQueue<'a>>;
+
+impl Planner<'_> {
+    fn queue_step(&mut self, app: &str, queue: &str, command: Command) {
+        self.plan.steps.push((app.into(), format!("the queue {queue}").into(), Step::Queue(command)));
+    }
+
+    /// They get their settings later, because these may name each other.
+    pub(super) fn create_queues(&mut self, queues: &WantedQueues<'_>) {
+        for (name, wanted) in queues {
+            let Some((app, config)) = wanted.needed_by else { continue };
+            if self.is_here(name) && self.world.queues.declared_state(name).is_none() {
+                let key_values = wanted.settings.and_then(|(.., queue)| queue.key_values.clone());
+                let create = CreateQueue { name: (*name).into(), key_values, config: config.clone() };
+                self.queue_step(&app.name, name, Command::CreateQueue(create));
+                self.note(Kind::Queue, name, Action::Create, [None, None]);
+            }
+        }
+    }
+
+    pub(super) fn declare_queues(&mut self, queues: &WantedQueues<'_>) {
+        let (nothing, stored) = (WantedQueue::default(), self.world.queues);
+        let others = stored.declared_queues().filter(|name| !queues.contains_key(name)).map(|name| (name, &nothing));
+        for (name, wanted) in queues.iter().map(|(name, wanted)| (*name, wanted)).chain(others) {
+            let new_queue = || Some((QueueSettings::of_new(wanted.needed_by?.1), Arc::default()));
+            if let Some((current, old)) = stored.declared_state(name).or_else(new_queue).filter(|_| self.is_here(name))
+            {
+                self.declare_queue(name, wanted, &current, &old);
+            }
+        }
+    }
+
+    fn declare_queue(&mut self, name: &str, wanted: &WantedQueue<'_>, current: &QueueSettings, old: &QueueDeclaration) {
+        let mut new = QueueDeclaration {
+            settings: self.change_settings(name, wanted, current, &old.settings),
+            tasks: wanted.tasks.clone(),
+            schedules: wanted.schedules.clone(),
+        };
+        for (name, task) in old.tasks.iter().filter(|(_, task)| self.app(&task.app).is_none()) {
+            new.tasks.entry(name.clone()).or_insert_with(|| task.clone());
+        }
+        let is_kept = |it: &&ScheduleInForce| self.app(&it.app).is_none() && find(&wanted.schedules, it).is_none();
+        new.schedules.extend(old.schedules.iter().filter(is_kept).cloned());
+        self.note_tasks(name, &old.tasks, &new.tasks);
+        self.note_schedules(name, &old.schedules, &new.schedules);
+        let mut resets: Vec<_> = new.schedules.iter().map(|it| it.app.clone()).collect();
+        resets.retain(|app| self.upkeep.resets_queue(app, name));
+        resets.dedup();
+        if new != *old || self.upkeep.unchecked_queues.contains(name) {
+            let app = wanted.needed_by.map(|(app, _)| &app.name);
+            let app = new.schedules.iter().chain(&old.schedules).next().map(|it| &it.app).or(app).cloned();
+            let declare = DeclareQueue { queue: Selector::Name(name.into()), declaration: Arc::new(new), resets };
+            self.queue_step(&app.unwrap_or_default(), name, Command::DeclareQueue(declare));
+        }
+    }
+
+    /// Returns what is declared now. A setting that is no longer declared keeps its value.
+    fn change_settings(
+        &mut self,
+        name: &str,
+        wanted: &WantedQueue<'_>,
+        current: &QueueSettings,
+        declared_before: &QueueSettings,
+    ) -> QueueSettings {
+        let (Some((app, version, queue)), Some((_, new_queue))) = (wanted.settings, wanted.needed_by) else {
+            return declared_before.clone();
+        };
+        let (defaults, resets) = (&QueueSettings::of_new(new_queue), self.upkeep.resets_queue(&app.name, name));
+        let known = Known { current, declared_before, defaults, resets, takes_over: version.is_applied };
+        let merged = merge(&queue.settings, &known);
+        for (current, declared) in &merged.overridden {
+            let (app, cure) = (&app.name, format!("willow app reset {} --queue {name}", app.name));
+            let detail = format!(
+                "an operator has set {current} on the queue {name}, and the app {app} declares {declared}; to apply \
+                 that, run `{cure}`"
+            );
+            self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
+        }
+        if !merged.after.is_empty() {
+            self.queue_step(&app.name, name, merged.patch.to_command(name.into()));
+            let (before, after) = (merged.before.join(", "), merged.after.join(", "));
+            match self.plan.changes.iter_mut().find(|change| change.kind == Kind::Queue && *change.name == *name) {
+                Some(creation) => creation.after = Some(after.into()),
+                None => self.note(Kind::Queue, name, Action::Update, [Some(before), Some(after)]),
+            }
+        }
+        merged.declared
+    }
+
+    fn note_tasks(
+        &mut self,
+        queue: &str,
+        old: &BTreeMap<Box<str>, TaskInForce>,
+        new: &BTreeMap<Box<str>, TaskInForce>,
+    ) {
+        for name in new.keys().chain(old.keys().filter(|name| !new.contains_key(*name))) {
+            let show = |task: &TaskInForce| {
+                if task.name == *name { show_task(&task.settings) } else { format!("runs as {}", task.name) }
+            };
+            let texts = [old.get(name).map(show), new.get(name).map(show)];
+            if let Some(action) = action_of(&texts) {
+                self.note(Kind::Task, &format!("{queue}/{name}"), action, texts);
+            }
+        }
+        for (name, task) in new {
+            let other = task.settings.on_failure.as_ref().and_then(|handler| handler.queue.as_deref());
+            if let Some(other) = other.filter(|other| !self.is_here(other)) {
+                let detail = format!(
+                    "the failure handler of the task {name} cannot be enqueued, because {queue} or {other} is an \
+                     isolated queue; put both tasks into one queue"
+                );
+                self.plan.problems.push(problem(&[&task.app], Problem::Failed, detail));
+            }
+        }
+    }
+
+    fn note_schedules(&mut self, queue: &str, old: &[ScheduleInForce], new: &[ScheduleInForce]) {
+        for schedule in new.iter().chain(old.iter().filter(|it| find(new, it).is_none())) {
+            let (app, keys) = (&schedule.app, &schedule.item.key_values);
+            let (before, after) = (find(old, schedule), find(new, schedule));
+            let stored = self.world.queues.stored_schedule(queue, keys);
+            // A partition has the schedule, which is then assumed to be as it was declared.
+            let current = if self.world.key.is_some() { before.map(|it| &it.timetable) } else { stored.map(|it| it.0) };
+            let mut texts = [current.map(show_timetable), after.map(|it| show_timetable(&it.timetable))];
+            let is_overridden = stored.is_some_and(|(_, is_overridden)| is_overridden);
+            if let (true, [Some(current), Some(declared)]) =
+                (is_overridden && !self.upkeep.resets_queue(app, queue), &texts)
+            {
+                let detail = format!(
+                    "an operator has set the schedule {keys} in the queue {queue} to {current}, and the app {app} \
+                     declares {declared}; to apply that, run `willow app reset {app} --queue {queue}`"
+                );
+                self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
+                continue;
+            }
+            if before.zip(after).is_some_and(|(before, after)| before.item != after.item) {
+                texts[1].iter_mut().for_each(|text| text.push_str(", with another item"));
+            }
+            let adopts = (before.is_none() && stored.is_some()).then_some(Action::Adopt);
+            if let Some(action) = action_of(&texts).or(adopts) {
+                let name = task_of(keys).filter(|_| keys.user_len() == 1).map_or_else(|| keys.to_string(), Into::into);
+                self.note(Kind::Schedule, &format!("{queue}/{name}"), action, texts);
+            }
+        }
+    }
+}
+
+fn find<'a>(all: &'a [ScheduleInForce], like: &ScheduleInForce) -> Option<&'a ScheduleInForce> {
+    all.iter().find(|other| other.item.key_values == like.item.key_values)
+}
+
+fn action_of(texts: &[Option<String>; 2]) -> Option<Action> {
+    match texts {
+        [before, after] if before == after => None,
+        [None, _] => Some(Action::Create),
+        [_, None] => Some(Action::Delete),
+        _ => Some(Action::Update),
+    }
+}
+
+fn show_timetable(Timetable { cron, time_zone, if_missed, if_overlapping }: &Timetable) -> String {
+    let mut text = format!("{} {time_zone}", cron.join(", "));
+    if *if_missed != Default::default() {
+        text += &format!(", if missed: {}", if_missed.as_str());
+    }
+    if *if_overlapping != Default::default() {
+        text += &format!(", if overlapping: {}", if_overlapping.as_str());
+    }
+    text
+}

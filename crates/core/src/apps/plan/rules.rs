@@ -1,0 +1,248 @@
+//! Plans rules. One that exists is changed and not replaced, because it has overrides, and the usage of its window.
+//!
+//! A released task layer records its declared limit in the name of the rule, as in `….default-3`. Adoption removes this suffix, so
+//! such a worker then takes the rule for an operator's, and leaves it alone.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use willow_model::{
+    Id, ValueRef,
+    reserved::QUEUE_NAME,
+    words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind},
+};
+
+use super::{Planner, Step, queues::WantedQueues};
+use crate::{
+    apps::desired::{WantedRule, pattern, problem, show_limit},
+    ids::Selector,
+    limiter::{
+        Command, CreateRule, DeleteRule, Limit, RuleMode, RuleOwner, RuleView, UpdateRule, split_declared_limit,
+    },
+    queue::task_of,
+};
+
+type WantedRules<'a> = BTreeMap<Box<str>, WantedRule<'a>>;
+
+/// A released task layer cuts a long name after so many bytes.
+const UNCUT_BYTES: usize = 90;
+
+impl Planner<'_> {
+    fn rule_step(&mut self, app: &str, rule: &str, command: Command) {
+        self.plan.steps.push((app.into(), format!("the rule {rule}").into(), Step::Limit(command)));
+    }
+
+    /// Returns the ids of the existing rules that stay.
+    pub(super) fn set_rules(&mut self, all: &WantedRules<'_>) -> BTreeSet<Id> {
+        let mut kept = BTreeSet::new();
+        // A shadow rule can be created beside an enforced one, but not the other way round.
+        let in_mode = |mode| all.values().filter(move |wanted| wanted.rule.mode == mode);
+        for wanted in in_mode(RuleMode::Enforce).chain(in_mode(RuleMode::Shadow)) {
+            let named = wanted.rule.key_values.get(QUEUE_NAME).and_then(|queue| queue.as_str());
+            let is_here = match named {
+                Some(queue) => self.is_here(queue),
+                None => wanted.queues.is_empty() || wanted.queues.iter().any(|queue| self.is_here(queue)),
+            };
+            if !is_here {
+                continue;
+            }
+            let per_queue = self.rules_for_one_queue(wanted);
+            let existing = self.find_rule(&wanted.rule, all);
+            for (rule, stored) in &per_queue {
+                kept.insert(stored.id);
+                self.update_rule(&wanted.app.name, rule, stored);
+            }
+            match existing {
+                Some(stored) if kept.insert(stored.id) && is_alike(&wanted.rule, &stored) => {
+                    self.update_rule(&wanted.app.name, &wanted.rule, &stored);
+                }
+                Some(stored) if stored.name == wanted.rule.name => self.replace_rule(wanted, &stored),
+                // It has the overrides and the usage.
+                None if per_queue.len() == 1 && wanted.queues.len() == 1 => {}
+                _ => {
+                    self.create_rule(wanted);
+                    let after = show(wanted.rule.limit, wanted.rule.mode);
+                    self.note(Kind::Rule, &wanted.rule.name, Action::Create, [None, Some(after)]);
+                }
+            }
+        }
+        kept
+    }
+
+    /// The rule with this name, or else one that counts the same, and that is not declared under its own name.
+    fn find_rule(&self, rule: &CreateRule, all: &WantedRules<'_>) -> Option<RuleView> {
+        let limiter = self.world.limiter;
+        limiter.rule_named(&rule.name).or_else(|| {
+            let mut alike = limiter.rules_counting_like(rule);
+            alike.find(|other| {
+                !all.contains_key(&other.name) && (other.mode == rule.mode || rule.mode == RuleMode::Enforce)
+            })
+        })
+    }
+
+    /// A released task layer makes a rule in each queue for a shared limit. Its workers may still rely on it, so it follows the limit.
+    fn rules_for_one_queue(&self, wanted: &WantedRule<'_>) -> Vec<(CreateRule, RuleView)> {
+        let Some(limit) = wanted.shared else { return Vec::new() };
+        let in_queue = |queue: &&str| {
+            let (key_values, unit) = (pattern((*queue).into(), None, limit)?, limit.unit.clone());
+            let rule = CreateRule { key_values, unit, spans_queues: false, ..wanted.rule.clone() };
+            let prefix = format!("{queue}.{}.", limit.name.as_deref()?);
+            let prefix = &prefix[..prefix.floor_char_boundary(UNCUT_BYTES)];
+            let stored = self.world.limiter.rules_counting_like(&rule).find(|it| it.name.starts_with(prefix))?;
+            let name = split_declared_limit(&stored.name).map_or(&*stored.name, |(stem, _)| stem).into();
+            Some((CreateRule { name, ..rule }, stored))
+        };
+        wanted.queues.iter().filter(|queue| self.is_here(queue)).filter_map(in_queue).collect()
+    }
+
+    fn create_rule(&mut self, WantedRule { app, rule, .. }: &WantedRule<'_>) {
+        let owner = Some(Box::new(RuleOwner::of(&app.name, rule.limit, rule.mode)));
+        self.rule_step(&app.name, &rule.name, Command::CreateRule(CreateRule { owner, ..rule.clone() }));
+    }
+
+    /// The key values, the unit and the anchor of a rule cannot change.
+    fn replace_rule(&mut self, wanted: &WantedRule<'_>, stored: &RuleView) {
+        let (app, name) = (&*wanted.app.name, &*stored.name);
+        if (stored.overrides > 0 || is_overridden(stored)) && !self.upkeep.resets_rule(app, name) {
+            let detail = format!(
+                "the app {app} declares other key values, another unit or another anchor for the rule {name}, which \
+                 has overrides or an operator's limit; to replace it and lose these, run `{}`",
+                reset_command(app, name)
+            );
+            return self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
+        }
+        self.rule_step(app, name, delete(stored));
+        self.create_rule(wanted);
+        let before = format!("{} for {}", show(stored.limit, stored.mode), stored.key_values);
+        let after = format!("{} for {}", show(wanted.rule.limit, wanted.rule.mode), wanted.rule.key_values);
+        self.note(Kind::Rule, name, Action::Update, [Some(before), Some(after)]);
+    }
+
+    fn update_rule(&mut self, app: &str, rule: &CreateRule, stored: &RuleView) {
+        let resets = [&rule.name, &stored.name].iter().any(|name| self.upkeep.resets_rule(app, name));
+        let (declared, current) = ((rule.limit, rule.mode), (stored.limit, stored.mode));
+        let texts = [current, declared].map(|(limit, mode)| show(limit, mode));
+        let is_operators =
+            stored.owner.is_none() && stored.name != rule.name && split_declared_limit(&stored.name).is_none();
+        // An owned rule stays the operator's even while a version declares the same value, because a rollback may follow.
+        let is_kept =
+            !resets && (is_operators || is_overridden(stored) && (stored.owner.is_some() || current != declared));
+        if is_kept && current != declared {
+            let name = if is_operators { &stored.name } else { &rule.name };
+            let ([current, declared], cure) = (&texts, reset_command(app, name));
+            let detail = format!(
+                "an operator has set the rule {name} to {current}, and the app {app} declares {declared}; to apply \
+                 that, run `{cure}`"
+            );
+            self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
+        }
+        let owner = RuleOwner { is_overridden: is_kept, ..RuleOwner::of(app, rule.limit, rule.mode) };
+        let (limit, mode) = if is_kept { current } else { declared };
+        let zone = rule.zone.clone().filter(|zone| !is_kept && Some(&zone.name) != stored.time_zone.as_ref());
+        let has_other_terms = (limit, mode) != current || zone.is_some();
+        if is_operators && is_kept
+            || !has_other_terms && stored.name == rule.name && stored.owner.as_deref() == Some(&owner)
+        {
+            return;
+        }
+        let name = (stored.name != rule.name).then(|| rule.name.clone());
+        self.rule_step(
+            app,
+            &rule.name,
+            Command::UpdateRule(UpdateRule { name, zone, ..update(stored, limit, mode, owner) }),
+        );
+        if has_other_terms {
+            self.note(Kind::Rule, &rule.name, Action::Update, texts.map(Some));
+        } else if stored.owner.is_none() || stored.name != rule.name {
+            let names = [&stored.name, &rule.name].map(|name| (stored.name != rule.name).then(|| name.to_string()));
+            self.note(Kind::Rule, &rule.name, Action::Adopt, names);
+        }
+    }
+
+    /// Removes the rules of apps and of their tasks that are not `kept`.
+    pub(super) fn remove_rules(&mut self, kept: &BTreeSet<Id>, queues: &WantedQueues<'_>) {
+        for stored in self.world.limiter.declared_rules().filter(|rule| !kept.contains(&rule.id)) {
+            self.plan.rows += 8;
+            let of_task = || {
+                let ValueRef::String(queue) = stored.key_values.get(QUEUE_NAME)? else { return None };
+                let task = queues.get(queue)?.tasks.get(task_of(&stored.key_values)?)?;
+                // After a rollback to a released task layer, its rules are the current ones.
+                self.app(&task.app).filter(|app| app.in_force().any(|(it, _)| it.workers > 0 || it.is_applied))
+            };
+            let app = stored.owner.as_ref().map_or_else(of_task, |owner| self.app(&owner.app));
+            if let Some((app, is_deleted)) = app.map(|app| (app.name.clone(), app.versions.is_empty())) {
+                self.remove_rule(&app, &stored, is_deleted || self.upkeep.resets_rule(&app, &stored.name));
+            }
+        }
+    }
+
+    /// What an operator has set stays, because a rollback may need it.
+    fn remove_rule(&mut self, app: &str, stored: &RuleView, resets: bool) {
+        let (name, before, is_overridden) = (&*stored.name, show(stored.limit, stored.mode), is_overridden(stored));
+        if resets || !is_overridden && stored.overrides == 0 {
+            self.rule_step(app, name, delete(stored));
+            return self.note(Kind::Rule, name, Action::Delete, [Some(before), None]);
+        }
+        let why = if is_overridden { format!("an operator has set it to {before}") } else { "it has overrides".into() };
+        let cure = reset_command(app, name);
+        let detail = format!(
+            "the app {app} no longer declares the rule {name}, which stays because {why}; to delete it, run `{cure}`"
+        );
+        self.plan.problems.push(problem(&[app], Problem::Undeclared, detail));
+        let limit = if is_overridden { stored.limit } else { stored.limit.with_most(None) };
+        let owner = RuleOwner { app: app.into(), declared: None, is_overridden };
+        if stored.owner.as_deref() != Some(&owner) {
+            let name = split_declared_limit(name).map(|(stem, _)| stem.into());
+            self.rule_step(
+                app,
+                &stored.name,
+                Command::UpdateRule(UpdateRule { name, ..update(stored, limit, stored.mode, owner) }),
+            );
+        }
+        if limit != stored.limit {
+            self.note(Kind::Rule, name, Action::Update, [Some(before), Some(show(limit, stored.mode))]);
+        }
+    }
+}
+
+fn is_alike(rule: &CreateRule, stored: &RuleView) -> bool {
+    (&rule.key_values, &rule.unit, rule.anchor, rule.spans_queues)
+        == (&stored.key_values, &stored.unit, stored.anchor, stored.spans_queues)
+}
+
+fn is_overridden(rule: &RuleView) -> bool {
+    match (&rule.owner, split_declared_limit(&rule.name)) {
+        (Some(owner), _) => owner.is_overridden,
+        (None, Some((_, declared))) => rule.limit.most() != Some(declared) || rule.mode != RuleMode::Enforce,
+        (None, None) => false,
+    }
+}
+
+fn update(stored: &RuleView, limit: Limit, mode: RuleMode, owner: RuleOwner) -> UpdateRule {
+    // In an update, a window of 0 ms removes the window.
+    let limit = if limit.per_ms().is_none() { Limit::new(limit.most(), Some(0)) } else { limit };
+    let (rule, owner) = (Selector::Id(stored.id), Some(Box::new(owner)));
+    UpdateRule {
+        rule,
+        name: None,
+        key_values: None,
+        limit,
+        mode,
+        if_match: None,
+        zone: None,
+        unit: None,
+        anchor: None,
+        owner,
+    }
+}
+
+fn delete(stored: &RuleView) -> Command {
+    Command::DeleteRule(DeleteRule { rule: Selector::Id(stored.id), if_match: None })
+}
+
+fn reset_command(app: &str, rule: &str) -> String {
+    format!("willow app reset {app} --rule {rule}")
+}
+
+fn show(limit: Limit, mode: RuleMode) -> String {
+    if mode == RuleMode::Shadow { format!("{} (shadow)", show_limit(limit)) } else { show_limit(limit) }
+}

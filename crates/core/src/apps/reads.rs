@@ -1,0 +1,313 @@
+//! Reads apps and workers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+
+use super::{
+    apply::{ApplyDeclaration, unauthorized},
+    declaration::TaskName,
+    desired::tasks_in_force,
+    lineage,
+    plan::World,
+    state::{App, Apps, Worker},
+};
+use crate::{
+    answer::{Answer, Answered, Lookup, Step},
+    queue::Data,
+    types::app::{DeclarationChange, DeclarationProblem, Declared, Error},
+};
+
+macro_rules! at_home {
+    ($($read:ty),+) => {$(
+        declare_read! {
+            $read as it;
+            since: Feature::Declarations.since(),
+            queue: None,
+            with_isolated: false,
+            route: ReadRoute::Home,
+        }
+    )+};
+}
+
+at_home!(GetAppSource, GetWorkers, GetWorkerAdvice, IsReconciled);
+
+/// Finds out what a declaration would change.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct PlanDeclaration(pub ApplyDeclaration);
+
+declare_read! {
+    PlanDeclaration as it;
+    since: Feature::Declarations.since(),
+    queue: it.0.only_queue.as_deref().map(queue_id),
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
+
+impl Answer for PlanDeclaration {
+    type Input<'a> = (&'a Apps, World<'a>);
+    type Reply = Declared;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), (apps, world): Self::Input<'_>, lookup: Lookup<'_>) -> Answered<Declared> {
+        self.0.only_queue.iter().try_for_each(|queue| world.queues.check_not_moved(queue))?;
+        Ok(Step::Done(self.0.prepare(apps, false, world, (lookup.revision.0, lookup.now_ms))?.declared))
+    }
+}
+
+/// Reads all apps of a space, or those of one of its isolated queues.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetApps {
+    /// The name of that queue.
+    pub only_queue: Option<Box<str>>,
+}
+
+declare_read! {
+    GetApps as it;
+    since: Feature::Declarations.since(),
+    queue: it.only_queue.as_deref().map(queue_id),
+    with_isolated: false,
+    route: ReadRoute::Home,
+}
+
+/// The answer to [`GetApps`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppsView {
+    /// By name.
+    pub apps: Vec<AppView>,
+    /// What is not as they declare, and stays so.
+    pub problems: Vec<DeclarationProblem>,
+    /// What the next plan changes.
+    pub pending: Vec<DeclarationChange>,
+    /// Those of their queues that are isolated.
+    pub isolated: BTreeSet<Box<str>>,
+}
+
+/// An app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AppView {
+    /// Its name.
+    pub name: Box<str>,
+    /// The newest first.
+    pub versions: Vec<VersionView>,
+    /// Its tasks, each with the version whose declaration of it is in force.
+    pub tasks: Vec<(TaskName, Box<str>)>,
+}
+
+/// A version of an app.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct VersionView {
+    /// Its name.
+    pub name: Box<str>,
+    /// The number of its live workers.
+    pub workers: u32,
+    /// Whether it is the one that decides.
+    pub is_in_force: bool,
+    /// The time since its introduction, in ms.
+    pub age_ms: u64,
+}
+
+fn decides(app: &App, version: &(Box<str>, u128)) -> bool {
+    app.in_force().next().is_some_and(|(newest, _)| newest.is(version))
+}
+
+fn app_view(app: &App, now_ms: u64) -> AppView {
+    let versions = app.versions.iter().rev().map(|it| VersionView {
+        name: it.name.clone(),
+        workers: it.workers,
+        is_in_force: decides(app, &(it.name.clone(), it.digest)),
+        age_ms: now_ms.saturating_sub(it.introduced_ms),
+    });
+    let tasks = tasks_in_force(app).into_values().map(|(version, task)| (task.name.clone(), version.name.clone()));
+    AppView { name: app.name.clone(), versions: versions.collect(), tasks: tasks.collect() }
+}
+
+impl Answer for GetApps {
+    type Input<'a> = (&'a Apps, World<'a>);
+    type Reply = AppsView;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), (apps, world): Self::Input<'_>, lookup: Lookup<'_>) -> Answered<AppsView> {
+        self.only_queue.iter().try_for_each(|queue| world.queues.check_not_moved(queue))?;
+        let plan = apps.plan(world);
+        let mut view = AppsView { problems: plan.problems, pending: plan.changes, ..AppsView::default() };
+        view.problems.extend(apps.upkeep().failures);
+        for app in apps.all().filter(|app| !app.versions.is_empty()) {
+            let versions = app.versions.iter().filter(|version| !version.is_authorized);
+            view.problems.extend(versions.map(|version| unauthorized(app, &version.name)));
+            view.isolated.extend(Apps::isolated_queues(app, world));
+            view.apps.push(app_view(app, lookup.now_ms));
+        }
+        view.apps.sort_unstable_by(|one, other| one.name.cmp(&other.name));
+        Ok(Step::Done(view))
+    }
+}
+
+/// Reads the newest declaration of an app that is in force, as it was sent.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetAppSource {
+    /// The name of the app.
+    pub app: Box<str>,
+}
+
+impl Answer for GetAppSource {
+    type Input<'a> = (&'a Apps, World<'a>);
+    type Reply = Data;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), (apps, _): Self::Input<'_>, _: Lookup<'_>) -> Answered<Data> {
+        let app = apps.named(&self.app)?;
+        let declaration = app.in_force().map(|(_, declaration)| declaration).chain(app.live()).next();
+        Ok(Step::Done(declaration.ok_or_else(|| Error::NoSuchApp(self.app.clone()))?.source.clone()))
+    }
+}
+
+/// Asks whether the last plan is in force everywhere. If it is, the answer has the commands that were refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IsReconciled;
+
+impl Answer for IsReconciled {
+    /// With whether a partition may still lack a definition.
+    type Input<'a> = (&'a Apps, World<'a>, bool);
+    type Reply = Option<Vec<DeclarationProblem>>;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), (apps, world, is_pushing): Self::Input<'_>, _: Lookup<'_>) -> Answered<Self::Reply> {
+        let is_done = apps.due_ms().is_none() && !world.limiter.is_changing() && !is_pushing;
+        Ok(Step::Done(is_done.then(|| apps.upkeep().failures)))
+    }
+}
+
+/// Reads what a worker must know of the other versions of its tasks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetWorkerAdvice {
+    /// The worker.
+    pub worker: Id,
+}
+
+/// What other versions have declared of a task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TaskAdvice {
+    /// The task.
+    pub task: TaskName,
+    /// The fields that only others know.
+    pub other_fields: Vec<Box<str>>,
+    /// Its other names and queues, unless a live version has one as its own.
+    pub other_names: Vec<TaskName>,
+}
+
+fn advice(app: &App, worker: &Worker) -> Vec<TaskAdvice> {
+    let own = app.versions.iter().find(|it| it.is(&worker.version)).and_then(|it| it.declaration.as_deref());
+    let (index, runs) = (lineage::index(&app.lineages), BTreeSet::from_iter(worker.tasks.iter().map(|it| &it.0)));
+    let live: BTreeSet<_> = app.live().flat_map(|it| &it.tasks).map(|task| &task.name).collect();
+    let tasks = own.iter().flat_map(|own| &own.tasks).filter(|task| runs.contains(&task.name));
+    let of_task = |task: &super::DeclaredTask| {
+        let lineage = &app.lineages[*index.get(&task.name)?];
+        let is_unknown = |field: &&Box<str>| task.fields.as_ref().is_some_and(|own| !own.contains(field));
+        let is_other = |name: &&TaskName| !live.contains(name) && !task.names().any(|own| own == **name);
+        Some(TaskAdvice {
+            task: task.name.clone(),
+            other_fields: lineage.fields.iter().filter(is_unknown).cloned().collect(),
+            other_names: lineage.names.iter().filter(is_other).cloned().collect(),
+        })
+    };
+    tasks.filter_map(of_task).filter(|it| !it.other_fields.is_empty() || !it.other_names.is_empty()).collect()
+}
+
+impl Answer for GetWorkerAdvice {
+    type Input<'a> = (&'a Apps, World<'a>);
+    /// Only for the tasks that have any.
+    type Reply = Vec<TaskAdvice>;
+    type Progress = ();
+
+    fn answer(&self, (): &mut (), (apps, _): Self::Input<'_>, _: Lookup<'_>) -> Answered<Self::Reply> {
+        let worker = apps.workers.by_key(&self.worker);
+        Ok(Step::Done(worker.and_then(|it| Some(advice(apps.apps.by_key(&it.app)?, it))).unwrap_or_default()))
+    }
+}
+
+/// Reads the registered workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GetWorkers;
+
+/// The answer to [`GetWorkers`].
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkersView {
+    /// In no particular order.
+    pub workers: Vec<WorkerView>,
+    /// Each queue in which a task was declared, with the names of the tasks that live workers run there.
+    pub served: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
+}
+
+/// A registered worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WorkerView {
+    /// Its id.
+    pub id: Id,
+    /// Its name.
+    pub name: Box<str>,
+    /// The name of its app.
+    pub app: Box<str>,
+    /// The name of its version.
+    pub version: Box<str>,
+    /// Whether that is the one that decides.
+    pub is_in_force: bool,
+    /// How many jobs it can run at once.
+    pub slots: u32,
+    /// Its tasks, each with the number of its running jobs.
+    pub tasks: Vec<(TaskName, u32)>,
+    /// The time since its registration, in ms.
+    pub age_ms: u64,
+    /// The time since its last heartbeat, in ms.
+    pub seen_ago_ms: u64,
+}
+
+impl Answer for GetWorkers {
+    type Input<'a> = (&'a Apps, World<'a>);
+    type Reply = WorkersView;
+    /// The next slot, and the workers so far with the numbers of their apps.
+    type Progress = (u64, Vec<(u64, WorkerView)>);
+
+    fn answer(
+        &self,
+        (next, found): &mut Self::Progress,
+        (apps, _): Self::Input<'_>,
+        lookup: Lookup<'_>,
+    ) -> Answered<WorkersView> {
+        let mut rows = 0;
+        while let Some(row) = apps.workers.next_used(*next) {
+            if rows > lookup.rows {
+                return Ok(Step::Continue);
+            }
+            let worker = apps.workers.at(row);
+            (*next, rows) = (row + 1, rows + 4 + worker.tasks.len());
+            let Some(app) = apps.apps.by_key(&worker.app) else { continue };
+            let view = WorkerView {
+                id: worker.id,
+                name: worker.name.clone(),
+                app: app.name.clone(),
+                version: worker.version.0.clone(),
+                is_in_force: decides(app, &worker.version),
+                slots: worker.slots,
+                tasks: worker.tasks.clone(),
+                age_ms: lookup.now_ms.saturating_sub(worker.registered_ms),
+                seen_ago_ms: lookup.now_ms.saturating_sub(worker.seen_ms),
+            };
+            found.push((app.number, view));
+        }
+        let mut running = BTreeMap::<u64, BTreeSet<&TaskName>>::new();
+        found.iter().for_each(|(app, it)| running.entry(*app).or_default().extend(it.tasks.iter().map(|it| &it.0)));
+        let mut served = BTreeMap::<Box<str>, BTreeSet<Box<str>>>::new();
+        for name in running.values().flatten() {
+            served.entry(name.queue.clone()).or_default().insert(name.task.clone());
+        }
+        for (app, lineage) in apps.all().flat_map(|app| app.lineages.iter().map(move |it| (app.number, it))) {
+            let runs = running.get(&app).is_some_and(|all| lineage.names.iter().any(|name| all.contains(name)));
+            for name in &lineage.names {
+                served.entry(name.queue.clone()).or_default().extend(runs.then(|| name.task.clone()));
+            }
+        }
+        Ok(Step::Done(WorkersView { workers: std::mem::take(found).into_iter().map(|(_, it)| it).collect(), served }))
+    }
+}

@@ -1,0 +1,365 @@
+//! The stored apps and workers, and which versions are in force.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+    check_name,
+};
+
+use super::{
+    declaration::{AppDeclaration, TaskName},
+    lineage::{self, Lineage},
+};
+use crate::{
+    Context,
+    access::identity::IdentityNumber,
+    context::timer::Timer,
+    limits,
+    table::{self, EncodedRow, Row, Slot, Snapshot, Table, tag::tagged},
+    types::app::{DeclarationProblem, Error},
+};
+
+/// The name of an app that has neither a name nor tasks.
+const WITHOUT_TASKS: &str = "config";
+/// The snapshot tags of the tables.
+const APPS: u8 = 100;
+const WORKERS: u8 = 101;
+const UPKEEP: u8 = 102;
+
+/// An app.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct App {
+    /// The revision of its creation.
+    pub(super) number: u64,
+    pub(super) name: Box<str>,
+    /// Whether a declaration has given this name.
+    pub(super) is_named: bool,
+    /// The name that it had before that. Its resources may still show it.
+    pub(super) former_name: Option<Box<str>>,
+    /// In the order of their introduction. Empty while it is being deleted.
+    pub(super) versions: Vec<Version>,
+    pub(super) lineages: Arc<Vec<Lineage>>,
+}
+
+/// A version of an app. It is remembered after its last worker, so that one which restarts does not introduce it again.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(super) struct Version {
+    pub(super) name: Box<str>,
+    pub(super) digest: u128,
+    pub(super) introduced_ms: u64,
+    pub(super) workers: u32,
+    /// It was applied, and stands for workers that have yet to come.
+    pub(super) is_applied: bool,
+    /// Whether a caller who may manage what it declares has sent it.
+    pub(super) is_authorized: bool,
+    pub(super) is_in_force: bool,
+    /// Kept while it is in force or has workers.
+    pub(super) declaration: Option<Arc<AppDeclaration>>,
+}
+
+/// A registered worker.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct Worker {
+    pub(super) id: Id,
+    pub(super) name: Box<str>,
+    pub(super) app: u64,
+    /// The name and the digest of its version.
+    pub(super) version: (Box<str>, u128),
+    /// With the number of its running jobs.
+    pub(super) tasks: Vec<(TaskName, u32)>,
+    pub(super) slots: u32,
+    pub(super) registered_ms: u64,
+    pub(super) seen_ms: u64,
+    pub(super) expires_ms: u64,
+    pub(super) identity: Option<IdentityNumber>,
+}
+
+/// What the next plan must know besides the apps.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(super) struct Upkeep {
+    /// When to plan. `None` if the last plan was completed.
+    pub(super) due_ms: Option<u64>,
+    pub(super) resets: Vec<Reset>,
+    /// Queues whose declared schedules an operator may have deleted. In a partitioned space, the plan cannot see them.
+    pub(super) unchecked_queues: BTreeSet<Box<str>>,
+    /// Set in the space of an isolated queue: its name.
+    pub(super) only_queue: Option<Box<str>>,
+    /// The commands of the last plan that were refused.
+    pub(super) failures: Vec<DeclarationProblem>,
+}
+
+/// The changes of operators that an app drops. Without a rule and a queue, these are all.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Reset {
+    pub(super) app: Box<str>,
+    pub(super) rule: Option<Box<str>>,
+    pub(super) queue: Option<Box<str>>,
+}
+
+impl Row for App {
+    type Key = u64;
+    fn key(&self) -> u64 {
+        self.number
+    }
+}
+
+impl Row for Worker {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+impl Row for Upkeep {
+    type Key = ();
+    fn key(&self) {}
+}
+
+tagged!(Worker: Worker);
+
+impl Upkeep {
+    pub(super) fn resets_rule(&self, app: &str, rule: &str) -> bool {
+        self.resets.iter().any(|it| *it.app == *app && it.rule.as_deref().map_or(it.queue.is_none(), |it| it == rule))
+    }
+
+    pub(super) fn resets_queue(&self, app: &str, queue: &str) -> bool {
+        self.resets.iter().any(|it| *it.app == *app && it.queue.as_deref().map_or(it.rule.is_none(), |it| it == queue))
+    }
+}
+
+impl Version {
+    pub(super) fn is(&self, (name, digest): &(Box<str>, u128)) -> bool {
+        self.name == *name && self.digest == *digest
+    }
+}
+
+impl App {
+    /// The versions in force, the newest first.
+    pub(super) fn in_force(&self) -> impl Iterator<Item = (&Version, &AppDeclaration)> {
+        let versions = self.versions.iter().rev().filter(|version| version.is_in_force);
+        versions.filter_map(|version| Some((version, version.declaration.as_deref()?)))
+    }
+
+    /// The queues that its versions name, and those in which its tasks were before.
+    pub(super) fn queues(&self) -> impl Iterator<Item = &Box<str>> {
+        let declared = self.versions.iter().flat_map(|it| &it.declaration).flat_map(|it| it.queue_names());
+        declared.chain(self.lineages.iter().flat_map(|it| &it.names).map(|name| &name.queue))
+    }
+
+    pub(super) fn workers(&self) -> u32 {
+        self.versions.iter().map(|version| version.workers).sum()
+    }
+
+    /// The declarations of the versions that have workers.
+    pub(super) fn live(&self) -> impl Iterator<Item = &AppDeclaration> {
+        self.versions.iter().filter(|version| version.workers > 0).filter_map(|version| version.declaration.as_deref())
+    }
+
+    /// Adds a version, or one more worker to it. An applied version becomes the newest even if it is known.
+    pub(super) fn add(&mut self, declaration: &Arc<AppDeclaration>, is_authorized: bool, by_worker: bool, now_ms: u64) {
+        let key = (declaration.version.clone(), declaration.digest);
+        let new = Version {
+            name: key.0.clone(),
+            digest: key.1,
+            introduced_ms: now_ms,
+            workers: 0,
+            is_applied: false,
+            is_authorized: false,
+            is_in_force: false,
+            declaration: None,
+        };
+        let known = self.versions.iter().position(|version| version.is(&key));
+        let mut version = known.map_or(new, |at| self.versions.remove(at));
+        let keeps_place = by_worker && !bugs::is_on(Bug::LastStartDecides);
+        let at = known.filter(|_| keeps_place && (version.is_authorized || !is_authorized));
+        if is_authorized {
+            // Workers that could not declare it themselves may run it under another name.
+            self.versions.iter_mut().filter(|it| it.digest == key.1).for_each(|it| it.is_authorized = true);
+            if at.is_none() {
+                self.versions.iter_mut().for_each(|version| version.is_applied = false);
+                version.introduced_ms = now_ms;
+            }
+            if at.is_none() || version.declaration.is_none() {
+                self.lineages = Arc::new(lineage::with_version(&self.lineages, &declaration.tasks, self.is_named));
+            }
+        }
+        version.workers += u32::from(by_worker);
+        version.is_applied = version.workers == 0;
+        version.is_authorized |= is_authorized;
+        version.declaration.get_or_insert_with(|| Arc::clone(declaration));
+        self.versions.insert(at.unwrap_or(self.versions.len()), version);
+        self.update_versions();
+    }
+
+    /// Without a live version, those in force stay. So limits and schedules outlast an outage of all workers.
+    pub(super) fn update_versions(&mut self) {
+        let is_live = |version: &Version| version.is_authorized && (version.workers > 0 || version.is_applied);
+        if self.versions.iter().any(is_live) {
+            self.versions.iter_mut().for_each(|version| version.is_in_force = is_live(version));
+        }
+        let mut surplus = self.versions.len().saturating_sub(limits::APP_VERSIONS);
+        self.versions.retain_mut(|version| {
+            if version.is_in_force || version.workers > 0 {
+                return true;
+            }
+            version.declaration = None;
+            let is_kept = version.is_authorized && surplus == 0;
+            surplus = surplus.saturating_sub(1);
+            is_kept
+        });
+    }
+}
+
+/// The apps and workers of a space. In a partitioned space, only the home has any.
+#[derive(Debug, Default)]
+pub struct Apps {
+    pub(super) apps: Table<App>,
+    pub(super) workers: Table<Worker>,
+    upkeep: Table<Upkeep>,
+}
+
+impl Apps {
+    /// Tables with their snapshot tags.
+    pub(crate) fn tables(&mut self) -> [(u8, &mut dyn Snapshot); 3] {
+        [(APPS, &mut self.apps), (WORKERS, &mut self.workers), (UPKEEP, &mut self.upkeep)]
+    }
+
+    pub(crate) fn rebuild(&self, cx: &mut Context) {
+        self.workers.iter().for_each(|(slot, worker)| cx.timers.set(worker.expires_ms, Timer::Worker(slot.tag())));
+        cx.timers.reset(Timer::Apps, None, self.due_ms());
+    }
+
+    /// Stores a row of another space, by the tag of its table.
+    pub(crate) fn add_copy(&mut self, table: u8, row: EncodedRow<'_>) -> Result<(), table::Error> {
+        match table {
+            APPS => self.apps.add_copy(row, Some).map(drop),
+            WORKERS => self.workers.add_copy(row, Some).map(drop),
+            UPKEEP => self.upkeep.add_copy(row, Some).map(drop),
+            _ => Ok(()),
+        }
+    }
+
+    /// In the copy of a space for one of its queues. The apps of that queue stay, because their workers would register again in any
+    /// order, and an old version could then count as the newest.
+    pub(crate) fn keep_only_apps_of(&mut self, queue: &str, cx: &mut Context) {
+        if self.upkeep.is_empty() {
+            return;
+        }
+        self.apps.retain(|app| app.queues().any(|name| **name == *queue));
+        let is_kept = |worker: &Worker| self.apps.by_key(&worker.app).is_some();
+        for (slot, worker) in self.workers.iter().filter(|(_, worker)| !is_kept(worker)) {
+            cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), None);
+        }
+        self.workers.retain(is_kept);
+        self.change_upkeep(|upkeep| upkeep.only_queue = Some(queue.into()));
+        self.plan_at(cx.now_ms, cx);
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.apps.is_empty()
+    }
+
+    pub(super) fn upkeep(&self) -> Upkeep {
+        self.upkeep.only().cloned().unwrap_or_default()
+    }
+
+    pub(super) fn change_upkeep(&mut self, change: impl FnOnce(&mut Upkeep)) {
+        let mut upkeep = self.upkeep();
+        change(&mut upkeep);
+        self.upkeep.replace(upkeep);
+    }
+
+    /// When the next plan is due.
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        self.upkeep.only()?.due_ms
+    }
+
+    /// Sets the time of the next plan.
+    pub(crate) fn plan_at(&mut self, due_ms: u64, cx: &mut Context) {
+        cx.timers.reset(Timer::Apps, self.due_ms(), Some(due_ms));
+        self.change_upkeep(|upkeep| upkeep.due_ms = Some(due_ms));
+    }
+
+    /// The declaration of a queue was stored again.
+    pub(crate) fn note_checked(&mut self, queue: &str) {
+        self.change_upkeep(|upkeep| _ = upkeep.unchecked_queues.remove(queue));
+    }
+
+    /// A plan was executed to its end.
+    pub(crate) fn complete_plan(&mut self, failures: Vec<DeclarationProblem>, cx: &mut Context) {
+        cx.timers.reset(Timer::Apps, self.due_ms(), None);
+        self.change_upkeep(|it| *it = Upkeep { only_queue: it.only_queue.take(), failures, ..Upkeep::default() });
+        self.apps.retain(|app| !app.versions.is_empty());
+    }
+
+    pub(super) fn worker(&self, slot: Slot<Worker>) -> &Worker {
+        self.workers.get(slot).expect("the caller's worker is stored")
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &App> {
+        self.apps.iter().map(|(_, app)| app)
+    }
+
+    pub(super) fn named(&self, name: &str) -> Result<&App, Error> {
+        self.all().find(|app| *app.name == *name).ok_or_else(|| Error::NoSuchApp(name.into()))
+    }
+
+    pub(super) fn store(&mut self, app: App) {
+        match self.apps.slot(&app.number) {
+            Some(slot) => *self.apps.get_mut(slot).expect("its slot was just found") = app,
+            None => _ = self.apps.insert(app),
+        }
+    }
+
+    /// A copy of the app to which a declaration belongs. A new one gets this number.
+    pub(super) fn app_for(&self, declaration: &AppDeclaration, number: u64) -> Result<App, Error> {
+        let names: BTreeSet<_> = declaration.tasks.iter().flat_map(|task| task.names()).collect();
+        let shares_task = |app: &&App| {
+            app.lineages.iter().flat_map(|it| &it.names).any(|name| names.contains(name))
+                || app.versions.iter().any(|version| version.digest == declaration.digest && !names.is_empty())
+        };
+        let found = match &declaration.app {
+            Some(name) => self.named(name).ok().or_else(|| self.all().filter(|app| !app.is_named).find(shares_task)),
+            None if names.is_empty() => self.named(WITHOUT_TASKS).ok(),
+            None => self.all().find(shares_task),
+        };
+        let mut app = match found {
+            Some(app) => app.clone(),
+            None if self.apps.len() >= limits::APPS => {
+                return Err(Error::invalid("app", format!("the space has {} apps; delete one", limits::APPS)));
+            }
+            None => {
+                let (name, versions, lineages) = (self.free_name(declaration), Vec::new(), Arc::default());
+                App { number, name, is_named: false, former_name: None, versions, lineages }
+            }
+        };
+        if let Some(name) = &declaration.app {
+            let old = std::mem::replace(&mut app.name, name.clone());
+            (app.is_named, app.former_name) =
+                (true, (old != *name && found.is_some()).then_some(old).or(app.former_name));
+        }
+        Ok(app)
+    }
+
+    fn free_name(&self, declaration: &AppDeclaration) -> Box<str> {
+        let first = declaration.tasks.first().map_or(WITHOUT_TASKS, |task| &task.name.task);
+        let stem = Some(first).filter(|name| name.len() <= 100 && check_name(name).is_ok()).unwrap_or("app");
+        let mut names = (1..).map(|number| if number == 1 { stem.into() } else { format!("{stem}-{number}") });
+        names.find(|name: &String| self.named(name).is_err()).expect("there are few apps").into()
+    }
+
+    /// Removes a worker. Its timer has fired, or was cleared.
+    pub(crate) fn remove_worker(&mut self, slot: Slot<Worker>, cx: &mut Context) {
+        let Some(worker) = self.workers.remove(slot) else { return };
+        let Some(app) = self.apps.slot(&worker.app).and_then(|slot| self.apps.get_mut(slot)) else { return };
+        let Some(version) = app.versions.iter_mut().find(|version| version.is(&worker.version)) else { return };
+        version.workers -= 1;
+        if version.workers == 0 {
+            app.update_versions();
+            self.plan_at(cx.now_ms, cx);
+        }
+    }
+}

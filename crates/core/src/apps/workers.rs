@@ -1,0 +1,157 @@
+//! Registers workers, renews their leases, and ends them.
+
+use serde::{Deserialize, Serialize};
+use willow_model::Id;
+
+use super::{
+    apply::ApplyDeclaration,
+    declaration::{AppDeclaration, Rights, TaskName},
+    plan::World,
+    state::{Apps, Worker},
+};
+use crate::{
+    Context, Reply,
+    context::timer::Timer,
+    limits,
+    table::Slot,
+    types::app::{Declared, Error, Outcome},
+};
+
+/// Registers a worker, or renews its lease.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct RegisterWorker {
+    /// Chosen by the worker.
+    pub worker: Id,
+    /// Its name as a consumer.
+    pub name: Box<str>,
+    /// How many jobs it can run at once.
+    pub slots: u32,
+    /// The tasks that it runs, each with the number of its running jobs.
+    pub tasks: Vec<(TaskName, u32)>,
+    /// The length of its lease, in ms.
+    pub lease_ms: u64,
+    /// Needed unless it is registered, and ignored if it is.
+    pub declaration: Option<(std::sync::Arc<AppDeclaration>, Rights)>,
+    /// See [`ApplyDeclaration::only_queue`].
+    pub only_queue: Option<Box<str>>,
+}
+
+declare! {
+    RegisterWorker as it;
+    since: Feature::Declarations.since(),
+    cost: it.declaration.as_ref().map_or(ApplyCost::units(1 + it.tasks.len() / 16), |(it, _)| it.apply_cost()),
+    new_keys: it.declaration.iter().flat_map(|(declaration, _)| declaration.new_keys()),
+    // A full disk needs workers most.
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::Always,
+    may_grant: false,
+    may_wait: false,
+    queue: it.only_queue.as_deref().map(queue_id),
+    route: RouteBy::Home,
+    if_match: None,
+    journal: None,
+}
+
+/// Ends the lease of a worker.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UnregisterWorker {
+    /// The worker.
+    pub worker: Id,
+    /// See [`ApplyDeclaration::only_queue`].
+    pub only_queue: Option<Box<str>>,
+}
+
+declare! {
+    UnregisterWorker as it;
+    since: Feature::Declarations.since(),
+    cost: ApplyCost { units: 1, reserved_rows: limits::COMMAND_ROWS },
+    new_keys: [],
+    growth: Growth::Frees,
+    payloads: Payloads::None,
+    retry: Retry::Always,
+    may_grant: false,
+    may_wait: false,
+    queue: it.only_queue.as_deref().map(queue_id),
+    route: RouteBy::Home,
+    if_match: None,
+    journal: None,
+}
+
+const NO_WORKER: Reply = Ok(crate::Outcome::App(Outcome::NoWorker));
+
+impl Apps {
+    /// The ids of workers are listed, so only its own identity finds one.
+    fn own_worker(&self, id: Id, cx: &Context) -> Result<Option<Slot<Worker>>, Error> {
+        match self.workers.slot(&id) {
+            Some(slot) if self.worker(slot).identity != cx.identity => {
+                Err(Error::invalid("worker", "another identity has registered this id; choose a random one"))
+            }
+            slot => Ok(slot),
+        }
+    }
+
+    fn reply_for(&self, worker: &Worker, world: World<'_>) -> Reply {
+        let Some(app) = self.apps.by_key(&worker.app) else { return NO_WORKER };
+        let (version, isolated) = (worker.version.0.clone(), Self::isolated_queues(app, world));
+        let declared = Declared { app: app.name.clone(), version, isolated, ..Declared::default() };
+        Ok(crate::Outcome::App(Outcome::Declared(Box::new(declared))))
+    }
+}
+
+impl RegisterWorker {
+    fn check(&self) -> Result<(), Error> {
+        let (least_ms, most_ms) = limits::WORKER_LEASE_MS;
+        if !(least_ms..=most_ms).contains(&self.lease_ms) {
+            return Err(Error::invalid("lease_ms", format!("give {least_ms} to {most_ms}")));
+        }
+        if self.tasks.len() > 2 * limits::DECLARED_TASKS {
+            return Err(Error::invalid("tasks", format!("give at most {}", 2 * limits::DECLARED_TASKS)));
+        }
+        let names = self.tasks.iter().flat_map(|(name, _)| [&name.queue, &name.task]);
+        if names.chain([&self.name]).any(|name| name.len() > limits::LABEL_BYTES) {
+            return Err(Error::invalid("name", format!("names have at most {} bytes", limits::LABEL_BYTES)));
+        }
+        Ok(())
+    }
+
+    pub(super) fn apply(self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
+        self.check()?;
+        let Self { worker: id, name, slots, tasks, lease_ms, declaration, only_queue } = self;
+        let (seen_ms, expires_ms) = (cx.now_ms, cx.after(lease_ms));
+        if let Some(slot) = apps.own_worker(id, cx)? {
+            let worker = apps.workers.get_mut(slot).expect("its slot was just found");
+            cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), Some(expires_ms));
+            (worker.name, worker.slots, worker.tasks) = (name, slots, tasks);
+            (worker.seen_ms, worker.expires_ms) = (seen_ms, expires_ms);
+            return apps.reply_for(apps.worker(slot), world);
+        }
+        let Some((declaration, rights)) = declaration else { return NO_WORKER };
+        if apps.workers.len() >= limits::WORKERS {
+            return Err(Error::invalid("worker", format!("the space has {} workers", limits::WORKERS)).into());
+        }
+        let version = (declaration.version.clone(), declaration.digest);
+        let prepared = ApplyDeclaration { declaration, rights, only_queue }.prepare(
+            apps,
+            true,
+            world,
+            (cx.revision, cx.now_ms),
+        )?;
+        let (app, identity) = (prepared.app.number, cx.identity);
+        let worker =
+            Worker { id, name, app, version, tasks, slots, registered_ms: seen_ms, seen_ms, expires_ms, identity };
+        let slot = apps.workers.insert(worker);
+        cx.timers.set(expires_ms, Timer::Worker(slot.tag()));
+        prepared.store(apps, cx)
+    }
+}
+
+impl UnregisterWorker {
+    pub(super) fn apply(&self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
+        let Some(slot) = apps.own_worker(self.worker, cx)? else { return NO_WORKER };
+        let reply = apps.reply_for(apps.worker(slot), world);
+        cx.timers.reset(Timer::Worker(slot.tag()), Some(apps.worker(slot).expires_ms), None);
+        apps.remove_worker(slot, cx);
+        reply
+    }
+}

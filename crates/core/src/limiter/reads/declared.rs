@@ -1,0 +1,34 @@
+//! What the plans of [`crate::apps`] must know of rules.
+
+use crate::{
+    limiter::{
+        CreateRule, Limiter, RuleView, Selector, State,
+        rules::ids::{id_of, numbers},
+    },
+    limits,
+};
+
+impl Limiter {
+    fn live_rule(&self, selector: &Selector) -> Option<RuleView> {
+        Some(self.rule_view(self.rule_set.find_live_rule(selector).ok()?))
+    }
+
+    pub(crate) fn rule_named(&self, name: &str) -> Option<RuleView> {
+        self.live_rule(&Selector::Name(name.into()))
+    }
+
+    /// The rules with the same key values, unit and window.
+    pub(crate) fn rules_counting_like<'a>(&'a self, like: &'a CreateRule) -> impl Iterator<Item = RuleView> + 'a {
+        let rules = numbers(like.spans_queues)
+            .filter_map(|number| self.live_rule(&Selector::Id(id_of(&like.key_values, number))));
+        rules.filter(|it| {
+            (&it.unit, it.spans_queues) == (&like.unit, like.spans_queues) && it.limit.has_window_of(like.limit)
+        })
+    }
+
+    /// The rules that an app owns, and those that a released task layer has made.
+    pub(crate) fn declared_rules(&self) -> impl Iterator<Item = RuleView> {
+        let rules = self.rule_set.declared.iter().take(2 * limits::DECLARED_IN_SPACE).map(|slot| self.rule_view(*slot));
+        rules.filter(|rule| rule.state != State::Deleting)
+    }
+}

@@ -1,0 +1,150 @@
+//! Stores what apps declare of a queue, and finds the commands that make its schedules follow. Only the machine itself sends it:
+//! see [`crate::apps`].
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Key, KeyValues};
+use willow_query::{Filter, Op, Query};
+
+use super::{
+    delete_schedule::DeleteSchedule, pause_schedule::PauseSchedule, purge::start_purge, set_schedule::SetSchedule,
+};
+use crate::{
+    Context, Reply,
+    ids::Selector,
+    limiter::Limiter,
+    queue::{
+        Command, Queues, RescheduleTo,
+        state::{
+            rows::{PurgePosition, PurgedList},
+            schedules::Schedule,
+        },
+    },
+    types::{
+        queue_outcome::Outcome,
+        task::{NO_COMPATIBLE_WORKER, QueueDeclaration, ScheduleInForce, task_of},
+    },
+};
+
+/// Replaces the declaration of a queue.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DeclareQueue {
+    /// The queue.
+    pub queue: Selector,
+    /// Its tasks and its schedules.
+    pub declaration: Arc<QueueDeclaration>,
+    /// The apps whose schedules lose what an operator has changed.
+    pub resets: Vec<Box<str>>,
+}
+
+declare! {
+    DeclareQueue as it;
+    since: Feature::Declarations.since(),
+    cost: ApplyCost::units(1 + it.declaration.schedules.len()),
+    new_keys: [],
+    growth: Growth::Neutral,
+    payloads: Payloads::None,
+    retry: Retry::WithRequestId,
+    may_grant: false,
+    may_wait: false,
+    queue: Some(id_of(&it.queue)),
+    route: RouteBy::Definition,
+    if_match: None,
+    journal: None,
+}
+
+/// Selects the jobs that wait for a worker of another version.
+#[must_use]
+pub fn incompatible_jobs() -> Filter {
+    Filter::term(Key::new("_willow_reason").expect("it is a field"), Op::Prefix(NO_COMPATIBLE_WORKER.into()))
+}
+
+impl DeclareQueue {
+    pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        let queue = queues.active_queue(&self.queue)?;
+        cx.next_revision();
+        let new = (*self.declaration != QueueDeclaration::default()).then(|| Arc::clone(&self.declaration));
+        let old = std::mem::replace(&mut queues.queue_mut(queue).declared, new).unwrap_or_default();
+        queues.directory.note_declaration(&queues.queues[queue]);
+        cx.work.spend(self.declaration.tasks.len() + queues.schedules.count_of(queue) as usize);
+        for declared in &self.declaration.schedules {
+            let slot = queues.schedules.slot_of(queues.queue_row(queue), &declared.item.key_values);
+            let owner = slot.and_then(|slot| queues.schedules.get_mut(slot)?.owner.as_mut());
+            owner
+                .into_iter()
+                .for_each(|it| (it.app, it.timetable) = (declared.app.clone(), declared.timetable.clone()));
+        }
+        let has_new_version =
+            self.declaration.tasks.iter().any(|(name, task)| {
+                old.tasks.get(name).is_none_or(|old| !task.live_schemas.is_subset(&old.live_schemas))
+            });
+        if has_new_version && queues.state(queue).counts.delayed > 0 {
+            let (after, within) = (None, (PurgedList::Delayed, None));
+            let at = PurgePosition::Rescheduled { after, within, to: RescheduleTo::Now, change: None };
+            // If the queue has too many operations, these jobs are due within a minute anyway.
+            let _full = start_purge(queues, queue, Query::of(incompatible_jobs()), (at, None), limiter, cx);
+        }
+        Ok(Outcome::Scheduled.into())
+    }
+
+    /// What is left to do after [`DeclareQueue::apply`]. A partition has only the schedules that it `owns`.
+    pub(crate) fn schedule_commands(&self, queues: &Queues, owns: impl Fn(&KeyValues) -> bool) -> Vec<Command> {
+        let Ok(queue) = queues.active_queue(&self.queue) else { return Vec::new() };
+        let QueueDeclaration { tasks, schedules, .. } = &*self.declaration;
+        let current_name = |item: &KeyValues| tasks.get(task_of(item)?).map(|task| &task.name);
+        let declared: BTreeSet<_> = schedules.iter().map(|it| it.item.key_values.as_bytes()).collect();
+        let is_outdated = |row: &&Schedule| {
+            let keys = &row.item.key_values;
+            !declared.contains(keys.as_bytes())
+                && (row.owner.is_some() || row.declared_by_key().is_some() && current_name(keys).is_some())
+        };
+        let mut outdated: Vec<&Schedule> = queues.schedules.all_of(queue).filter(is_outdated).collect();
+        let mut commands = Vec::new();
+        for schedule in schedules.iter().filter(|it| owns(&it.item.key_values)) {
+            let (keys, resets) = (&schedule.item.key_values, self.resets.contains(&schedule.app));
+            if let Some(slot) = queues.schedules.slot_of(queues.queue_row(queue), keys) {
+                let row = queues.schedules.get(slot);
+                let is_same = row.owner.is_some() && row.item == schedule.item && row.timetable == schedule.timetable;
+                if resets && row.is_overridden() || !is_same && !row.is_overridden() {
+                    commands.push(self.set(schedule, None));
+                }
+                continue;
+            }
+            // The task was renamed, has other keys, or had its schedule from a released task layer.
+            let is_same_task = |row: &&Schedule| {
+                current_name(keys).is_some_and(|name| current_name(&row.item.key_values) == Some(name))
+            };
+            let earlier = outdated.iter().position(is_same_task).map(|at| outdated.remove(at));
+            commands.push(self.set(schedule, earlier.filter(|row| !resets || !row.is_overridden())));
+            if earlier.is_some_and(|row| row.is_paused) {
+                let pause = PauseSchedule { queue: self.queue.clone(), key_values: keys.clone(), is_paused: true };
+                commands.push(Command::PauseSchedule(pause));
+            }
+            commands.extend(earlier.map(|row| self.delete(row)));
+        }
+        // A released task layer has no declaration that would bring an operator's schedule back.
+        let removed = outdated.into_iter().filter(|row| row.owner.is_some() || !row.is_overridden());
+        commands.extend(removed.map(|row| self.delete(row)));
+        commands
+    }
+
+    /// Keeps an operator's timetable of the `earlier` schedule, and its next due time.
+    fn set(&self, schedule: &ScheduleInForce, earlier: Option<&Schedule>) -> Command {
+        let timetable = earlier.filter(|row| row.is_overridden()).map_or(&schedule.timetable, |row| &row.timetable);
+        let is_as_before = |row: &&Schedule| {
+            (&row.timetable.cron, &row.timetable.time_zone) == (&timetable.cron, &timetable.time_zone)
+                && !row.is_unplanned
+        };
+        Command::SetSchedule(SetSchedule {
+            queue: self.queue.clone(),
+            item: schedule.item.clone(),
+            timetable: timetable.clone(),
+            due_ms: earlier.filter(is_as_before).and_then(|row| row.due_ms),
+        })
+    }
+
+    fn delete(&self, row: &Schedule) -> Command {
+        Command::DeleteSchedule(DeleteSchedule { queue: self.queue.clone(), key_values: row.item.key_values.clone() })
+    }
+}

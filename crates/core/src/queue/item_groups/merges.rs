@@ -1,0 +1,170 @@
+//! Makes a map and its merge one thing.
+//!
+//! ```text
+//!  the merge is cancelled ◄──► the group is cancelled         the group is retried ──► the merge comes back, with its id
+//! ```
+//! A cancelled merge therefore stays among the finished items as long as its group, like a member.
+
+use willow_model::{Id, reserved::RESULT_ERROR, words::ItemGroupState};
+
+use super::{
+    rows::{ItemGroup, ItemGroups, Stop, Task},
+    tasks::{continue_group_task, plan_redrives, redrive_dependents},
+};
+use crate::{
+    Context, Feature,
+    limiter::Limiter,
+    limits,
+    queue::{
+        Death, JobState, Queues, WorkResult,
+        admin::return_dead_letter::return_dead_letter,
+        state::{
+            cancellation::stop_work,
+            rows::{DeadLetter, Item, Membership, State},
+        },
+    },
+    table::Slot,
+};
+
+/// The queue and the id of a group's merge. That of a released task layer is the item that waits for the group.
+pub(in crate::queue) fn merge_of(queues: &Queues, slot: Slot<ItemGroup>) -> Option<(Box<str>, Id)> {
+    let group = queues.item_groups.get(slot);
+    group.merge.clone().or_else(|| {
+        let item = queues.ties.readers_of(group.id).next().filter(|_| group.is_sealed)?;
+        Some((queues.queue_row(queues.find_anywhere(item)?.0).name.clone(), item))
+    })
+}
+
+pub(in crate::queue) fn set_merge(
+    queues: &mut Queues,
+    slot: Slot<ItemGroup>,
+    queue: Box<str>,
+    item: Id,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) {
+    if queues.item_groups.get(slot).merge.is_some() {
+        return;
+    }
+    queues.item_groups.get_mut(slot).merge = Some((queue, item));
+    queues.items.slot(&item).into_iter().for_each(|item| queues.item_mut(item).notes_mut().is_merge = true);
+    // The map was cancelled before its last members came.
+    if queues.item_groups.get(slot).state() == ItemGroupState::Cancelled {
+        cancel_merge(queues, slot, limiter, cx);
+    }
+}
+
+pub(super) fn cancel_merge(queues: &mut Queues, group: Slot<ItemGroup>, limiter: &mut Limiter, cx: &mut Context) {
+    let Some(slot) = queues.item_groups.get(group).merge.as_ref().and_then(|(_, id)| queues.items.slot(id)) else {
+        return;
+    };
+    if matches!(queues.item_row(slot).state, State::InFlight(_)) {
+        return stop_work(queues, slot);
+    }
+    queues.remember_cancelled(slot, JobState::Cancelled, cx);
+    if let Some(item) = queues.remove_item(slot, cx) {
+        queues.update_channel(item.channel, limiter, cx);
+    }
+}
+
+/// Brings back the merge of a group that runs again, unless it has succeeded, or waits for the group anyway.
+pub(super) fn return_merge(queues: &mut Queues, group: Slot<ItemGroup>, limiter: &mut Limiter, cx: &mut Context) {
+    let Some((_, id)) = queues.item_groups.get(group).merge else { return };
+    let cancelled = queues.finished.rows().by_key(&id).filter(|row| row.ending.result == WorkResult::Cancelled);
+    let (mut letter, added_by) = if let Some(row) = cancelled {
+        let (queue, channel, key_values, item) = (row.queue, row.channel, row.key_values.clone(), row.item.clone());
+        let (death, died) = (Death::GivenUp, cx.revision());
+        let letter =
+            DeadLetter { queue, channel, key_values, item, death, died, died_ms: None, waited_ms: 0, is_pinned: false };
+        (letter, row.added_by)
+    } else {
+        let added_by = queues.extras.get(id).added_by;
+        let slot =
+            queues.dead_letters.slot(&id).filter(|slot| !queues.queue_row(queues.dead_letter(*slot).queue).deleting);
+        let Some(letter) = slot.and_then(|slot| queues.remove_dead_letter(slot)) else { return };
+        (letter, added_by)
+    };
+    if !queues.queue_row(letter.queue).deleting {
+        // It may have started before, when the group had ended.
+        letter.item.after.get_or_insert_default().others = vec![queues.item_groups.get(group).id];
+        return_dead_letter(queues, letter, added_by, false, limiter, cx);
+        plan_redrives(queues, group, id, cx);
+    }
+}
+
+impl ItemGroups {
+    /// What the merge of a map shows while it waits.
+    pub(in crate::queue) fn progress_of_map(&self, item: &Item) -> Option<Box<str>> {
+        let counts = self.by_id(item.merged_group().filter(|_| !item.waits_for().is_empty())?)?.counts;
+        let failed = if counts.failed > 0 { format!(", {} failed", counts.failed) } else { String::new() };
+        Some(format!("{} of {} done{failed}", counts.done, counts.total).into())
+    }
+
+    /// Whether an item that ends in this way stays in memory, because a retry of its group may bring it back.
+    pub(in crate::queue) fn keeps(&self, item: &Item, result: WorkResult) -> bool {
+        let group = item.merged_group().filter(|_| result == WorkResult::Cancelled).and_then(|id| self.by_id(id));
+        item.membership().is_some() || group.is_some_and(|group| group.state() != ItemGroupState::Deleting)
+    }
+
+    /// The merge of this group was cancelled.
+    pub(in crate::queue) fn cancel_map(&mut self, id: Id, cx: &mut Context) {
+        let Some(slot) = self.rows.slot(&id) else { return };
+        let group = self.get_mut(slot);
+        group.used_ms = cx.now_ms;
+        if !group.state().has_ended() && group.stop != Some(Stop::Requested) {
+            group.stop = Some(Stop::Requested);
+            self.set_task(slot, Some(Task::Cancel(0)), cx);
+            self.started.push(slot);
+        }
+    }
+
+    /// A member was redriven. If it was the last failed one of a map, the merge returns, with the members that were cancelled because of
+    /// the failure. This happens after the command, which may be going through the dead letters.
+    pub(in crate::queue) fn resume_map(&mut self, membership: Option<Membership>, cx: &mut Context) {
+        let Some(slot) = membership.filter(|_| cx.has(Feature::Declarations)).map(|it| self.slot_of(it)) else {
+            return;
+        };
+        let group = self.get_mut(slot);
+        if !group.is_map() || group.task.is_some() || group.counts.failed > 0 {
+            return;
+        }
+        let next = match group.stop {
+            Some(Stop::MemberFailed) => 0,
+            None if group.counts.cancelled == 0 => u32::MAX,
+            Some(Stop::Requested) | None => return,
+        };
+        group.stop = None;
+        self.set_task(slot, Some(Task::Retry { next, has_skipped: false, has_returned: false }), cx);
+        self.started.push(slot);
+    }
+}
+
+/// Begins the tasks that maps have just got. So the next request sees the whole map cancelled, or its merge waiting.
+pub(in crate::queue) fn continue_maps(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
+    while let Some(slot) = queues.item_groups.started.pop() {
+        let Some(task) = queues.item_groups.rows.get(slot).map(|group| group.task) else { continue };
+        if matches!(task, Some(Task::Retry { .. })) {
+            return_merge(queues, slot, limiter, cx);
+            redrive_dependents(queues, slot, limiter, cx);
+        }
+        continue_group_task(queues, slot, limiter, cx);
+    }
+}
+
+/// If a member of a map reports that its result could not be stored, returns the reason of its failure. The merge could not run
+/// without that result, and a retry would skip a member that counts as done.
+pub(in crate::queue) fn lost_result(
+    queues: &Queues,
+    slot: Slot<Item>,
+    output: &[u8],
+    cx: &Context,
+) -> Option<Box<str>> {
+    let member = queues.item_row(slot).membership().filter(|_| cx.has(Feature::Declarations))?;
+    queues.item_groups.by_id(member.group).filter(|group| group.is_map())?;
+    let fields = output.strip_prefix(b"{")?.trim_ascii_start().strip_prefix(b"\"")?;
+    let value = fields.strip_prefix(RESULT_ERROR.as_bytes())?.strip_prefix(b"\"")?;
+    let why = String::from_utf8_lossy(value);
+    let mut reason = format!("its result was lost: {}", why.trim_matches([':', ' ', '"', '}']));
+    reason.truncate(reason.floor_char_boundary(limits::LABEL_BYTES));
+    Some(reason.into())
+}

@@ -1,0 +1,126 @@
+//! Executes the plans of [`crate::apps`].
+
+use willow_model::{Key, words::DeclarationProblemKind};
+
+use crate::{
+    Command, Outcome, Refusal, Reply, Space,
+    apps::{self, DeclarationProblem, Step, World},
+    ids::Selector,
+    limiter::{self, split_declared_limit},
+    partition_map::ValueHash,
+    queue::{self, DeclareQueue},
+    types::partition::PartitionError,
+};
+
+/// The time until a plan that was held up is made again, in ms.
+const RETRY_MS: u64 = 100;
+/// The cost of a command of a plan, in rows, besides what it spends itself.
+const STEP: usize = 32;
+
+impl Space {
+    fn partition_key(&self) -> Option<&Key> {
+        self.partition.only().map(|partition| &partition.key)
+    }
+
+    pub(crate) fn world(&self) -> World<'_> {
+        World::new(&self.queues, &self.limiter, self.partition_key())
+    }
+
+    pub(super) fn apply_to_apps(&mut self, command: apps::Command) -> Reply {
+        let mut key = self.partition_key().cloned();
+        let reply = self.apps.apply(command, &mut self.queues, &mut self.limiter, &mut key, &mut self.cx);
+        self.reconcile_if_due();
+        reply
+    }
+
+    pub(super) fn reconcile_if_due(&mut self) {
+        if self.apps.due_ms().is_none_or(|due_ms| due_ms > self.cx.now_ms) {
+            return;
+        }
+        let plan = self.apps.plan(self.world());
+        let (caller, mut failures, mut is_complete) = (self.cx.identity_name.take(), Vec::new(), true);
+        // The plan is paid for last, so that a large one still gets to its commands.
+        for (number, (app, what, step)) in plan.steps.into_iter().enumerate() {
+            if number > 0 && self.cx.work.is_spent() {
+                is_complete = false;
+                break;
+            }
+            match self.execute_step(&app, step) {
+                Ok(()) => {}
+                Err(refusal) if self.is_temporary(&refusal) => {
+                    is_complete = false;
+                    break;
+                }
+                Err(refusal) => {
+                    let detail = format!("{what} cannot be changed as the app {app} declares: {refusal}").into();
+                    failures.push(DeclarationProblem { apps: vec![app], kind: DeclarationProblemKind::Failed, detail });
+                }
+            }
+        }
+        self.cx.work.spend(plan.rows);
+        self.cx.identity_name = caller;
+        if is_complete {
+            self.apps.complete_plan(failures, &mut self.cx);
+        } else {
+            self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
+        }
+    }
+
+    fn execute_step(&mut self, app: &str, step: Step) -> Result<(), Refusal> {
+        let checked = match &step {
+            Step::Queue(queue::Command::DeclareQueue(DeclareQueue { queue: Selector::Name(name), .. })) => {
+                Some(name.clone())
+            }
+            _ => None,
+        };
+        self.cx.work.spend(STEP);
+        self.cx.identity_name = Some(format!("app {app}").into());
+        let command = match step {
+            Step::Queue(command) => Command::Queue(command),
+            Step::Limit(command) => Command::Limit(command),
+        };
+        if let Outcome::Waiting(waiter) = self.dispatch(command)? {
+            // The change continues without a caller.
+            self.end_wait(waiter);
+        }
+        checked.iter().for_each(|queue| self.apps.note_checked(queue));
+        Ok(())
+    }
+
+    /// A rule that is still being deleted has the name and the key values of its successor.
+    fn is_temporary(&self, refusal: &Refusal) -> bool {
+        match refusal {
+            Refusal::Partition(PartitionError::Paused) | Refusal::Queue(queue::Error::QueueDeleting) => true,
+            Refusal::Limit(_) => self.limiter.is_changing(),
+            _ => false,
+        }
+    }
+
+    /// A worker of a released task layer that starts creates the rules that it misses.
+    pub(super) fn note_new_rule(&mut self, command: &limiter::Command) {
+        if matches!(command, limiter::Command::CreateRule(rule) if split_declared_limit(&rule.name).is_some())
+            && !self.apps.is_empty()
+            && self.apps.due_ms().is_none()
+        {
+            self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
+        }
+    }
+
+    /// Each partition has the schedules of its own values, so each finds the commands for them itself.
+    pub(super) fn declare_queue(&mut self, declare: &DeclareQueue) -> Reply {
+        let command = queue::Command::DeclareQueue(declare.clone());
+        let reply = self.queues.apply(command, &mut self.limiter, &mut self.cx)?;
+        let owns = |keys: &_| {
+            self.partition_key().is_none_or(|key| ValueHash::of_resource(key, keys).is_some_and(|hash| self.owns(hash)))
+        };
+        let commands = declare.schedule_commands(&self.queues, owns);
+        let by = self.cx.identity_name.take().or_else(|| Some("an app".into()));
+        for command in commands {
+            self.cx.work.spend(STEP);
+            self.cx.identity_name.clone_from(&by);
+            // The plan has checked everything but the number of schedules. A missing one shows as a pending change.
+            let _full = self.dispatch(Command::Queue(command));
+        }
+        Ok(reply)
+    }
+}

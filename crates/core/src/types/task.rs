@@ -1,0 +1,105 @@
+//! What the declaration of a task means for its jobs and its queue.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use willow_model::{Id, Key, KeyValues, words::Death};
+
+use super::{
+    costs::Unit,
+    item::{FailureHandler, NewItem, SomeItemOptions, TaskSettings},
+    queue::Timetable,
+};
+
+/// The key whose value is the task of a job.
+pub const TASK_KEY: &str = "task";
+
+/// The reason of a job that waits for a worker of another version begins with this.
+pub const NO_COMPATIBLE_WORKER: &str = "no compatible worker: ";
+
+/// The task of a job with these key values.
+#[must_use]
+pub fn task_of(key_values: &KeyValues) -> Option<&str> {
+    key_values.get(TASK_KEY)?.as_str()
+}
+
+/// The job for which a failure handler was enqueued.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobFailure {
+    /// Its id.
+    pub item: Id,
+    /// The name of its queue.
+    pub queue: Box<str>,
+    /// Its task.
+    pub task: Option<Box<str>>,
+    /// Why its last attempt has failed.
+    pub reason: Option<Box<str>>,
+    /// Why it was not retried.
+    pub death: Death,
+    /// How many attempts it had.
+    pub attempts: u32,
+}
+
+/// What all apps together declare of one queue.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub struct QueueDeclaration {
+    /// By each of their names.
+    pub tasks: BTreeMap<Box<str>, TaskInForce>,
+    /// Their key values differ.
+    pub schedules: Vec<ScheduleInForce>,
+    /// The last declared value of each setting. If the queue has another one, an operator has changed it.
+    pub settings: QueueSettings,
+}
+
+/// A task, under one of its names.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct TaskInForce {
+    /// The app that declares it.
+    pub app: Box<str>,
+    /// Its current name.
+    pub name: Box<str>,
+    /// For jobs that do not set their own.
+    pub settings: TaskSettings,
+    /// What its jobs must count under its limits.
+    pub costs: Vec<DerivedCost>,
+    /// The fields that every version of it has known. Only these are safe with a worker that has not registered.
+    pub common_fields: Option<BTreeSet<Box<str>>>,
+    /// The input schemas of its versions that have workers.
+    pub live_schemas: BTreeSet<Box<str>>,
+}
+
+/// A cost that the server adds to the jobs that lack it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct DerivedCost {
+    /// The unit of the rule.
+    pub unit: Unit,
+    /// The unit in which producers state it. A job without such a cost counts 1.
+    pub source: Option<Unit>,
+}
+
+/// A declared schedule.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct ScheduleInForce {
+    /// The app that declares it.
+    pub app: Box<str>,
+    /// The item.
+    pub item: NewItem,
+    /// When it is due.
+    pub timetable: Timetable,
+}
+
+/// Some settings of a queue: see [`super::queue::QueueConfig`]. `None` is not declared.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[expect(missing_docs, reason = "they are those of the queue")]
+pub struct QueueSettings {
+    pub max_items: Option<Option<u64>>,
+    pub max_bytes: Option<u64>,
+    pub max_dead_letters: Option<u64>,
+    pub history_bytes: Option<u64>,
+    pub keep_results_ms: Option<u64>,
+    pub keep_records_ms: Option<u64>,
+    pub max_record_bytes: Option<u64>,
+    pub metric_keys: Option<Vec<Key>>,
+    pub on_failure: Option<FailureHandler>,
+    pub defaults: SomeItemOptions,
+}

@@ -1,0 +1,46 @@
+//! The settings of tasks, and the failures that handlers are enqueued for.
+
+use willow_api::{
+    item::{JobDeclaration, JobFailure},
+    queue::ItemDefaults,
+};
+use willow_core::queue as core;
+
+use super::{owned, queue};
+use crate::reply::Failure;
+
+pub(super) fn declaration(declared: JobDeclaration) -> Result<core::JobDeclaration, Failure> {
+    let JobDeclaration { fields, schema, max_attempts, backoff, lease_ms, max_runtime_ms, on_failure } = declared;
+    let core::SomeItemOptions { max_attempts, backoff, .. } =
+        queue::options(ItemDefaults { max_attempts, backoff, ..ItemDefaults::default() })?;
+    Ok(core::JobDeclaration {
+        fields: fields.map(|fields| fields.into_iter().map(Into::into).collect()),
+        schema: schema.map(Into::into),
+        settings: core::TaskSettings {
+            max_attempts,
+            backoff,
+            lease_ms,
+            max_runtime_ms,
+            on_failure: on_failure.map(queue::handler),
+        },
+    })
+}
+
+pub(super) fn declaration_out(
+    core::JobDeclaration { fields, schema, settings }: core::JobDeclaration,
+) -> JobDeclaration {
+    let core::TaskSettings { max_attempts, backoff, lease_ms, max_runtime_ms, on_failure } = settings;
+    let ItemDefaults { max_attempts, backoff, .. } =
+        queue::some_options_out(core::SomeItemOptions { max_attempts, backoff, ..Default::default() });
+    let (fields, on_failure) = (fields.as_deref().map(texts), on_failure.map(queue::handler_out));
+    JobDeclaration { fields, schema: owned(schema), max_attempts, backoff, lease_ms, max_runtime_ms, on_failure }
+}
+
+pub(super) fn failure(failure: core::JobFailure) -> JobFailure {
+    let core::JobFailure { item, queue, task, reason, death, attempts } = failure;
+    JobFailure { item, queue: queue.into(), task: owned(task), reason: owned(reason), death, attempts }
+}
+
+pub(crate) fn texts(all: &[Box<str>]) -> Vec<String> {
+    all.iter().map(ToString::to_string).collect()
+}

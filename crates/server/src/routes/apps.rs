@@ -1,0 +1,170 @@
+//! Applies declarations, and lists, resets and deletes apps. An isolated queue has a space of its own, so it gets each command, too.
+
+use std::{sync::Arc, time::Duration};
+
+use willow_api::{
+    Consistency, ErrorCode,
+    app::{AppList, ApplyRequest, Declaration, DeclarationProblemKind, ResetRequest},
+};
+use willow_core::{
+    access::Permission,
+    apps::{
+        AppDeclaration, ApplyDeclaration, DeclarationProblem, Declared, DeleteApp, GetAppSource, GetApps, IsReconciled,
+        PlanDeclaration, ResetApp, Rights,
+    },
+};
+
+use super::ReadParams;
+use crate::{
+    access::{Allowed, QueuesManage, QueuesRead},
+    app::App,
+    caller::Caller,
+    convert::app as to,
+    extract::{Args, Body, Parameters},
+    reply::{self, Failure, HandlerResult},
+    space::InSpace,
+    visibility,
+};
+
+/// How long a response waits for its changes to be in force everywhere, and for an isolated queue.
+const WAIT: Duration = Duration::from_secs(5);
+const POLL: Duration = Duration::from_millis(20);
+
+/// A declaration, and what the caller may do with it.
+pub(super) fn declaration(app: &InSpace, declaration: Declaration) -> Result<(Arc<AppDeclaration>, Rights), Failure> {
+    let declaration =
+        to::declaration(declaration, app.backend.wall_clock_ms()).map_err(|it| it.inside("declaration."))?;
+    let [queues, limits] = [Permission::QueuesManage, Permission::LimitsManage].map(|may| app.scope_of(may));
+    let rights = visibility::rights(&declaration, &queues, &limits);
+    Ok((Arc::new(declaration), rights))
+}
+
+/// Repeats a request for each isolated queue of the app, and adds the responses. Returns whether all of them had one.
+pub(super) async fn in_isolated<F: Future<Output = Result<Option<Declared>, Failure>>>(
+    declared: &mut Declared,
+    request: impl Fn(Option<Box<str>>) -> F,
+) -> bool {
+    let queues = std::mem::take(&mut declared.isolated);
+    let requests = queues.iter().map(|queue| tokio::time::timeout(WAIT, request(Some(queue.clone()))));
+    let mut is_complete = true;
+    for (queue, response) in queues.iter().zip(futures_util::future::join_all(requests).await) {
+        let why = match response {
+            Ok(Ok(Some(part))) => {
+                declared
+                    .changes
+                    .extend(part.changes.into_iter().filter(|it| !declared.changes.contains(it)).collect::<Vec<_>>());
+                declared.problems.extend(part.problems);
+                continue;
+            }
+            Ok(Ok(None)) => {
+                is_complete = false;
+                continue;
+            }
+            // The app has not been declared there yet.
+            Ok(Err(failure)) if failure.0.code == ErrorCode::AppNotFound => continue,
+            Ok(Err(failure)) => failure.0.detail,
+            Err(_elapsed) => "it has not responded".to_owned(),
+        };
+        let detail = format!("the isolated queue {queue} is unchanged ({why}); repeat the request").into();
+        declared.problems.push(DeclarationProblem { apps: Vec::new(), kind: DeclarationProblemKind::Failed, detail });
+    }
+    declared.problems.sort_unstable();
+    declared.problems.dedup();
+    is_complete
+}
+
+/// Waits until the changes are in force in all partitions, and adds those that were refused.
+pub(super) async fn await_changes(app: &InSpace, declared: &mut Declared) {
+    if declared.changes.is_empty() {
+        return;
+    }
+    let reconciled = async {
+        loop {
+            match App::read(app, app.number(), IsReconciled, Consistency::Linearizable).await {
+                Ok(Some(failures)) => return failures,
+                // The change was made, so this must not fail the request.
+                Ok(None) | Err(_) => tokio::time::sleep(POLL).await,
+            }
+        }
+    };
+    let failures = tokio::time::timeout(WAIT, reconciled).await.unwrap_or_default();
+    declared.problems.extend(failures.into_iter().filter(|failure| failure.apps.contains(&declared.app)));
+}
+
+async fn change<O>(app: &InSpace, caller: Caller, command: impl Fn(Option<Box<str>>) -> O) -> HandlerResult
+where
+    O: willow_core::Operation<Reply = Declared> + visibility::Restrict,
+{
+    let mut declared = app.propose(command(None), caller.clone()).await?;
+    let propose = |command| async { app.propose(command, caller.on_the_side()).await.map(Some) };
+    in_isolated(&mut declared, |queue| propose(command(queue))).await;
+    await_changes(app, &mut declared).await;
+    Ok(reply::json(&to::applied(declared)))
+}
+
+pub(crate) async fn apply_declaration(app: Allowed<QueuesManage>, body: Body<ApplyRequest>) -> HandlerResult {
+    let (declaration, rights) = declaration(&app, body.value.declaration)?;
+    let apply = |only_queue| ApplyDeclaration { declaration: Arc::clone(&declaration), rights, only_queue };
+    if !body.value.dry_run {
+        return change(&app, body.caller, apply).await;
+    }
+    let plan = |queue| app.read(PlanDeclaration(apply(queue)), Consistency::Linearizable);
+    let mut declared = plan(None).await?;
+    in_isolated(&mut declared, |queue| async { plan(queue).await.map(Some) }).await;
+    Ok(reply::json(&to::applied(declared)))
+}
+
+/// The endpoint checks the permission for queues.
+fn check_all_rules(app: &InSpace, permission: Permission) -> Result<(), Failure> {
+    if app.scope_of(permission).is_all() {
+        return Ok(());
+    }
+    let detail =
+        format!("an app can have any rule, so you need the permission {} for the whole space", permission.as_str());
+    Err(willow_api::Problem::new(ErrorCode::Forbidden, detail).into())
+}
+
+pub(crate) async fn reset_app(
+    app: Allowed<QueuesManage>,
+    Args(name): Args<String>,
+    body: Body<ResetRequest>,
+) -> HandlerResult {
+    check_all_rules(&app, Permission::LimitsManage)?;
+    let (rule, queue) = (body.value.rule.map(Box::from), body.value.queue.map(Box::from));
+    let reset =
+        |only_queue| ResetApp { app: name.as_str().into(), rule: rule.clone(), queue: queue.clone(), only_queue };
+    change(&app, body.caller, reset).await
+}
+
+pub(crate) async fn delete_app(app: Allowed<QueuesManage>, Args(name): Args<String>, caller: Caller) -> HandlerResult {
+    check_all_rules(&app, Permission::LimitsManage)?;
+    change(&app, caller, |only_queue| DeleteApp { app: name.as_str().into(), only_queue }).await
+}
+
+pub(crate) async fn list_apps(app: Allowed<QueuesRead>, Parameters(params): Parameters<ReadParams>) -> HandlerResult {
+    let view = app.read(GetApps::default(), params.consistency).await?;
+    let (changes, problems, isolated) = (view.pending, view.problems, view.isolated.into_iter().collect());
+    let mut all = Declared { changes, problems, isolated, ..Declared::default() };
+    let part = |only_queue| async {
+        let view = app.read(GetApps { only_queue }, params.consistency).await?;
+        Ok(Some(Declared { changes: view.pending, problems: view.problems, ..Declared::default() }))
+    };
+    in_isolated(&mut all, part).await;
+    let all = to::applied(all);
+    Ok(reply::json(&AppList {
+        apps: view.apps.into_iter().map(to::app).collect(),
+        problems: all.problems,
+        pending: all.changes,
+    }))
+}
+
+pub(crate) async fn get_declaration(
+    app: Allowed<QueuesRead>,
+    Args(name): Args<String>,
+    Parameters(params): Parameters<ReadParams>,
+) -> HandlerResult {
+    check_all_rules(&app, Permission::LimitsRead)?;
+    let source = app.read(GetAppSource { app: name.into() }, params.consistency).await?;
+    let declaration: Declaration = willow_api::read_reply(&source).map_err(|error| Failure::unexpected(&error))?;
+    Ok(reply::json(&declaration))
+}

@@ -1,0 +1,95 @@
+//! Maps: the members of an item group and their merge, as one thing.
+
+use willow_api::{
+    Consistency, ErrorCode, Id, Problem,
+    item::{self as wire, EnqueueResult, ItemError},
+    item_group::{EnqueueMapReply, EnqueueMapRequest, MapMerge},
+};
+use willow_core::{
+    limits,
+    queue::{CreateItemGroup, EnqueueMap, GetItemGroup, GetJob, NewItem},
+};
+use willow_model::Origin;
+use willow_query::Filter;
+
+use super::{
+    item_groups::{READERS, as_reader, forbidden, shown},
+    items::parts,
+};
+use crate::{
+    access::{Allowed, ItemsAdd, Nothing},
+    convert::{self, item as to, refusal},
+    extract::{Args, Body, Named},
+    reply::{self, Failure, HandlerResult},
+};
+
+fn new_item(item: wire::NewItem, now_ms: u64) -> Result<NewItem, Failure> {
+    let others =
+        [("group", item.group.is_some()), ("after", !item.after.is_empty()), ("source", item.source.is_some())];
+    match others.into_iter().find(|(_, is_given)| *is_given) {
+        Some((field, _)) => {
+            Err(convert::misplaced(field, &format!("an item of a map cannot have `{field}`; use an item group")))
+        }
+        None => to::new_item(item, now_ms),
+    }
+}
+
+pub(crate) async fn enqueue_map(
+    app: Allowed<ItemsAdd>,
+    Args(Named(queue)): Args<Named>,
+    body: Body<EnqueueMapRequest>,
+) -> HandlerResult {
+    let EnqueueMapRequest { key_values, items, first_index, total, merge, on_failure, keep_ms, .. } = body.value;
+    let (now_ms, first_index) = (app.backend.wall_clock_ms(), first_index.unwrap_or(0));
+    if items.len() > limits::BATCH_ITEMS {
+        return Err(convert::out_of_bounds("items", &format!("at most {}", limits::BATCH_ITEMS)));
+    }
+    let least = u64::from(first_index) + items.len() as u64;
+    if u64::from(total) < least {
+        return Err(convert::out_of_bounds(
+            "total",
+            &format!("at least {least}, which is `first_index` plus the number of `items`"),
+        ));
+    }
+    let member = |(at, item)| new_item(item, now_ms).map_err(|failure| failure.inside(format_args!("items[{at}].")));
+    let items = items.into_iter().enumerate().map(member).collect::<Result<Vec<_>, _>>()?;
+    let merge =
+        merge.map(|MapMerge { queue, item }| new_item(item, now_ms).map(|item| (convert::selector(queue), item)));
+    let merge = merge.transpose().map_err(|failure| failure.inside("merge.item."))?.map(Box::new);
+    let group = CreateItemGroup {
+        key_values: convert::key_values(&key_values, Origin::User, "key_values")?,
+        on_failure: on_failure.unwrap_or_default(),
+        keep_ms: keep_ms.unwrap_or(limits::KEEP_RESULTS_DEFAULT_MS),
+    };
+    let (map, mut answers, mut view) =
+        (EnqueueMap { queue, group, items: Vec::new(), first_index, total, merge }, Vec::new(), None);
+    for items in parts(items) {
+        let part = EnqueueMap { items, first_index: first_index + answers.len() as u32, ..map.clone() };
+        // It can be repeated without a record.
+        let (group, results) = app.propose(part, body.caller.on_the_side()).await?;
+        answers.extend(results.into_iter().map(|result| result.map_err(|error| Box::new(refusal::queue_item(error)))));
+        view = Some(group);
+    }
+    app.hide_limits(answers.iter_mut().filter_map(|answer| answer.as_mut().err().map(|error| &mut **error))).await?;
+    let result = |answer| match answer {
+        Ok(done) => EnqueueResult::Added(to::enqueued(&done)),
+        Err(error) => EnqueueResult::Refused(ItemError { error }),
+    };
+    let group = shown(&app, view.ok_or_else(|| Failure::unexpected(&"a map without a part"))?);
+    Ok(reply::json(&EnqueueMapReply { group, results: answers.into_iter().map(result).collect() }))
+}
+
+pub(crate) async fn get_map(app: Allowed<Nothing>, Args((Named(queue), item)): Args<(Named, Id)>) -> HandlerResult {
+    let permission = READERS.into_iter().find(|permission| !app.scope_of(*permission).of_queue(&queue).is_nothing());
+    let reader = app.seen_with(permission.ok_or_else(|| forbidden("this queue"))?);
+    let job = reader.read(GetJob { queue, item, within: Filter::all() }, Consistency::Linearizable).await?;
+    let mut details = job.item.details.unwrap_or_default();
+    let Some(key_values) = details.member.take().map(|member| member.group).or_else(|| details.after_groups.pop())
+    else {
+        return Err(
+            Problem::new(ErrorCode::ItemGroupNotFound, "this job is neither a member of a map nor its merge").into()
+        );
+    };
+    let app = as_reader(&app, &key_values)?;
+    Ok(reply::json(&shown(&app, app.read(GetItemGroup { key_values, wait_ms: 0 }, Consistency::Linearizable).await?)))
+}

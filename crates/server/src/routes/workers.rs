@@ -1,0 +1,110 @@
+//! Registers workers, and lists them.
+
+use willow_api::{
+    Consistency, Id,
+    app::{RegisterWorkerRequest, TaskAdvice, TaskName, WorkerList, WorkerRegistration},
+    queue::DoneReply,
+};
+use willow_core::apps::{self, GetWorkerAdvice, GetWorkers, RegisterWorker, Rights, UnregisterWorker};
+
+use super::{
+    ReadParams,
+    apps::{await_changes, declaration, in_isolated},
+};
+use crate::{
+    access::{Allowed, ItemsTake, QueuesRead},
+    app::App,
+    caller::Caller,
+    convert::{app as to, task::texts},
+    extract::{Args, Body, Parameters},
+    reply::{self, HandlerResult},
+    space::InSpace,
+    views::unserved,
+    visibility,
+};
+
+/// After a rollback by force, the limits of the version that is left are back within 10 s.
+const LEASE_DEFAULT_MS: u64 = 8000;
+
+pub(crate) async fn register_worker(
+    app: Allowed<ItemsTake>,
+    Args(worker): Args<Id>,
+    body: Body<RegisterWorkerRequest>,
+) -> HandlerResult {
+    let RegisterWorkerRequest { name, slots, tasks, declaration: sent, apply, lease_ms } = body.value;
+    let declaration = sent.map(|sent| declaration(&app, sent)).transpose()?;
+    let register = RegisterWorker {
+        worker,
+        name: name.into(),
+        slots,
+        tasks: tasks.into_iter().map(to::worker_task).collect(),
+        lease_ms: lease_ms.unwrap_or(LEASE_DEFAULT_MS),
+        declaration: declaration.map(|(it, rights)| (it, if apply == Some(false) { Rights::Waived } else { rights })),
+        only_queue: None,
+    };
+    let propose =
+        |only_queue| app.propose(RegisterWorker { only_queue, ..register.clone() }, body.caller.on_the_side());
+    body.caller.turn.wait().await;
+    let Some(mut declared) = propose(None).await? else {
+        return Ok(reply::json(&WorkerRegistration {
+            expires_in_ms: register.lease_ms,
+            ..WorkerRegistration::default()
+        }));
+    };
+    let registered = in_isolated(&mut declared, propose).await;
+    await_changes(&app, &mut declared).await;
+    let mut tasks = Vec::new();
+    for advice in App::read(&app, app.number(), GetWorkerAdvice { worker }, Consistency::Linearizable).await? {
+        tasks.push(task_advice(&app, advice).await);
+    }
+    tasks.retain(|advice| !advice.other_fields.is_empty() || !advice.also_run.is_empty());
+    let willow_api::app::ApplyReply { app, version, changes, problems } = to::applied(declared);
+    Ok(reply::json(&WorkerRegistration {
+        registered,
+        app,
+        version,
+        expires_in_ms: register.lease_ms,
+        tasks,
+        changes,
+        problems,
+    }))
+}
+
+async fn task_advice(app: &InSpace, advice: apps::TaskAdvice) -> TaskAdvice {
+    let mut also_run = Vec::new();
+    for name in advice.other_names {
+        if unserved::has_jobs(app, &name).await {
+            also_run.push(TaskName { queue: name.queue.into(), task: name.task.into() });
+        }
+    }
+    let apps::TaskName { queue, task } = advice.task;
+    TaskAdvice { queue: queue.into(), task: task.into(), other_fields: texts(&advice.other_fields), also_run }
+}
+
+pub(crate) async fn unregister_worker(
+    app: Allowed<ItemsTake>,
+    Args(worker): Args<Id>,
+    caller: Caller,
+) -> HandlerResult {
+    let propose = |only_queue| app.propose(UnregisterWorker { worker, only_queue }, caller.on_the_side());
+    caller.turn.wait().await;
+    if let Some(mut declared) = propose(None).await? {
+        in_isolated(&mut declared, propose).await;
+    }
+    Ok(reply::json(&DoneReply {}))
+}
+
+pub(crate) async fn list_workers(
+    app: Allowed<QueuesRead>,
+    Parameters(params): Parameters<ReadParams>,
+) -> HandlerResult {
+    if app.is_restricted() {
+        return Err(visibility::whole_space());
+    }
+    app.check_stale(params.consistency)?;
+    let view = App::read(&app, app.number(), GetWorkers, params.consistency).await?;
+    let unserved = unserved::find(&app, app.number(), &view.served, params.consistency).await?;
+    let mut workers: Vec<_> = view.workers.into_iter().map(to::worker).collect();
+    workers.sort_by(|one, other| (&one.app, &one.name, one.id).cmp(&(&other.app, &other.name, other.id)));
+    Ok(reply::json(&WorkerList { workers, unserved }))
+}

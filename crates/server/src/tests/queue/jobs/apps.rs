@@ -1,0 +1,208 @@
+//! Declarations: what is in force, who owns it, and what operators and released task layers have made.
+
+use serde_json::{Value, json};
+use willow_api::ErrorCode;
+
+use super::{Jobs, assert_has, worker_path};
+use crate::tests::{placement::isolate, security::access::Guarded};
+
+const RULE: &str = "limiter/rules/q.send.concurrency";
+
+fn with_limit(limit: u64) -> Value {
+    json!({"version": format!("v{limit}"), "tasks": [{"name": "send", "queue": "q", "limits": [{"limit": limit}]}]})
+}
+
+fn with_schedule(cron: &str) -> Value {
+    let schedule = json!({"queue": "q", "item": {"key_values": {"task": "send", "tenant": "a"}}, "cron": [cron], "if_overlapping": "skip"});
+    json!({"app": "shop", "tasks": [{"name": "send", "queue": "q", "limits": [{"limit": 3, "per": ["tenant"]}]}], "schedules": [schedule]})
+}
+
+fn actions(reply: &Value) -> Vec<String> {
+    let text = |it: &Value, field: &str| it[field].as_str().unwrap().to_owned();
+    let changes = reply["changes"].as_array().unwrap().iter();
+    changes.map(|it| ["action", "kind", "name"].map(|field| text(it, field)).join(" ")).collect()
+}
+
+impl Jobs {
+    async fn apply(&self, declaration: &Value) -> Value {
+        self.post("apps/apply", json!({"declaration": declaration})).await
+    }
+
+    async fn limit_becomes(&self, limit: u64) {
+        self.until("limiter/rules/query", json!({}), |page| page["items"][0]["limit"] == limit).await;
+    }
+}
+
+#[tokio::test]
+async fn a_dry_run_shows_what_applying_does_and_an_invalid_part_changes_nothing() {
+    let jobs = Jobs::start(&[]).await;
+    let mut declaration = with_schedule("0 3 * * *");
+    declaration["queues"] = json!([{"name": "mail", "max_items": 9}]);
+    let planned = jobs.post("apps/apply", json!({"declaration": declaration, "dry_run": true})).await;
+    assert_eq!(
+        actions(&planned),
+        [
+            "create queue mail",
+            "create rule q.send.concurrency.per-tenant",
+            "create task q/send",
+            r#"create schedule q/task=send tenant=a"#
+        ]
+    );
+    let mut invalid = declaration.clone();
+    invalid["tasks"][0]["lease_ms"] = json!(1);
+    jobs.server.post("/v1/apps/apply", &json!({"declaration": invalid})).await.problem(ErrorCode::InvalidField);
+    let rule = |name| json!({"name": name, "key_values": {"host": "a"}, "limit": 1});
+    let mut twice = declaration.clone();
+    twice["rules"] = json!([rule("a"), rule("b")]);
+    jobs.server.post("/v1/apps/apply", &json!({"declaration": twice})).await.problem(ErrorCode::InvalidField);
+    jobs.server.get("/v1/queues/mail").await.problem(ErrorCode::QueueNotFound);
+
+    assert_eq!(jobs.apply(&declaration).await, planned);
+    assert_eq!(jobs.get("queues/mail").await["max_items"], 9);
+    assert_eq!(jobs.get("apps/shop/declaration").await, declaration);
+    assert_eq!(actions(&jobs.apply(&declaration).await), [""; 0]);
+    assert_eq!(actions(&jobs.server.delete("/v1/apps/shop").await.ok(200)).len(), 3);
+    assert_eq!(jobs.post("queues/q/schedules/query", json!({})).await["items"], json!([]));
+    assert_eq!(jobs.post("limiter/rules/query", json!({})).await["items"], json!([]));
+}
+
+#[tokio::test]
+async fn the_newest_version_with_live_workers_is_in_force() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &with_limit(2)).await;
+    jobs.register(2, &with_limit(8)).await;
+    // An old worker restarts during the rollout.
+    jobs.unregister(1).await;
+    jobs.register(3, &with_limit(2)).await;
+    assert_eq!(jobs.get(RULE).await["limit"], 8);
+    let versions =
+        |list: Value| list["workers"].as_array().unwrap().iter().map(|it| it["in_force"].clone()).collect::<Vec<_>>();
+    assert_eq!(versions(jobs.get("workers").await), [true, false]);
+
+    // The new one is killed.
+    let heartbeat = json!({"name": "w3", "slots": 1, "tasks": [], "lease_ms": 60_000});
+    assert_eq!(jobs.server.put(&worker_path(3), &heartbeat).await.ok(200)["registered"], true);
+    jobs.server.clock.advance(9000);
+    jobs.limit_becomes(2).await;
+    assert_eq!(jobs.server.put(&worker_path(2), &heartbeat).await.ok(200)["registered"], false);
+    jobs.unregister(3).await;
+    assert_eq!(jobs.get(RULE).await["limit"], 2, "limits outlast an outage of all workers");
+}
+
+#[tokio::test]
+async fn an_operators_change_wins_until_it_is_reset() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &with_limit(2)).await;
+    jobs.server.put(&format!("/v1/{RULE}"), &json!({"limit": 1, "mode": "enforce"})).await.ok(200);
+    assert_eq!(jobs.register(2, &with_limit(8)).await["problems"][0]["kind"], "overridden");
+    assert_has(
+        &jobs.get(RULE).await,
+        &json!({"limit": 1, "declared": {"app": "send", "limit": 8, "overridden": true}}),
+    );
+    jobs.post("apps/send/reset", json!({})).await;
+    assert_has(
+        &jobs.get(RULE).await,
+        &json!({"limit": 8, "declared": {"app": "send", "limit": 8, "overridden": false}}),
+    );
+}
+
+#[tokio::test]
+async fn rules_and_schedules_of_a_released_task_layer_are_adopted() {
+    let jobs = Jobs::start(&[]).await;
+    let key_values = json!({"_willow_queue_name": "q", "task": "send", "tenant": {"any": true}});
+    let rule = json!({"name": "q.send.concurrency.per-tenant.default-3", "key_values": key_values, "limit": 3});
+    let id = jobs.post("limiter/rules", rule).await["id"].clone();
+    let schedule = json!({"item": {"key_values": {"task": "send", "schedule": "0 3 * * *"}}, "cron": ["0 3 * * *"]});
+    jobs.server.put("/v1/queues/q/schedules", &schedule).await.ok(200);
+    jobs.register(1, &with_schedule("0 3 * * *")).await;
+    let rules = jobs.post("limiter/rules/query", json!({})).await["items"].clone();
+    assert_has(&rules[0], &json!({"id": id, "name": "q.send.concurrency.per-tenant"}));
+    let schedules = jobs.post("queues/q/schedules/query", json!({})).await["items"].clone();
+    assert_eq!(
+        (&schedules[0]["declared"]["app"], &schedules[1], &rules[1]),
+        (&json!("shop"), &Value::Null, &Value::Null)
+    );
+}
+
+#[tokio::test]
+async fn a_shared_limit_counts_across_queues_and_apps_and_the_lowest_wins() {
+    let jobs = Jobs::start(&[]).await;
+    let app = |queue, limit| json!({"app": queue, "tasks": [{"name": "ask", "queue": queue, "limits": [{"limit": limit, "name": "llm"}]}]});
+    // These jobs are older than the limit, and their producer knows nothing of it.
+    for queue in ["q", "q", "other", "other"] {
+        jobs.post(&format!("queues/{queue}/items"), json!({"key_values": {"task": "ask"}})).await;
+    }
+    jobs.apply(&app("q", 3)).await;
+    assert_eq!(jobs.apply(&app("other", 5)).await["problems"][0]["kind"], "conflict");
+    let taken = jobs.take("q").await;
+    assert_eq!((taken.len(), jobs.take("other").await.len()), (2, 1));
+    assert_has(&jobs.post("limiter/buckets/query", json!({})).await["items"][0], &json!({"used": 3, "limit": 3}));
+    jobs.settle(&taken[0], json!({"action": "ack"})).await;
+    jobs.next("other").await;
+}
+
+#[tokio::test]
+async fn a_declared_schedule_runs_skips_an_overlap_and_stops_with_its_task() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.apply(&with_schedule("* * * * *")).await;
+    let (schedules, all) = ("queues/q/schedules/query", json!({}));
+    jobs.server.clock.advance(1000);
+    let is_planned = |page: &Value| page["items"][0]["next_at"].as_str().is_some_and(|at| at.contains(":01:00"));
+    jobs.until(schedules, all.clone(), is_planned).await;
+    jobs.server.clock.advance(60_000);
+    jobs.until(schedules, all.clone(), |page| page["items"][0]["last"]["item"].is_string()).await;
+    jobs.server.clock.advance(60_000);
+    jobs.until(schedules, all.clone(), |page| page["items"][0]["last"]["not_added"].is_string()).await;
+    assert_eq!(jobs.get("queues/q").await["counts"]["waiting"], 1);
+
+    jobs.register(1, &json!({"app": "shop", "tasks": [{"name": "another", "queue": "q"}]})).await;
+    assert_eq!(jobs.post(schedules, all).await["items"], json!([]));
+    assert_has(&jobs.get("workers").await["unserved"][0], &json!({"queue": "q", "task": "send", "jobs": 1}));
+    jobs.server.metric_is(r#"willow_queue_unserved_jobs{space="default",queue="q"}"#, 1).await;
+    let item = jobs.post("queues/q/items/query", json!({})).await["items"][0]["id"].clone();
+    let why = jobs.get(&format!("queues/q/items/{}/explain", item.as_str().unwrap())).await;
+    assert!(why["channel"]["unserved"].as_str().unwrap().starts_with("no live worker runs the task send"), "{why}");
+}
+
+#[tokio::test]
+async fn partitions_and_isolated_queues_get_the_declaration() {
+    for is_partitioned in [true, false] {
+        let mut jobs = Jobs::start(&[]).await;
+        if is_partitioned {
+            jobs.server.enter_shop().await;
+            jobs.server.partition("tenant", 2).await;
+        } else {
+            isolate(&jobs.server.faults.node, "q").await;
+        }
+        let mut declaration = with_schedule("0 3 1 1 *");
+        declaration["tasks"][0]["max_attempts"] = json!(1);
+        assert_eq!(jobs.register(1, &declaration).await["problems"], json!([]));
+        for _ in 0..5 {
+            jobs.add_job("send", json!({})).await;
+        }
+        let taken = jobs.take("q").await;
+        assert_eq!((taken.len(), &taken[0]["last_attempt"]), (3, &json!(true)));
+        jobs.until("queues/q/schedules/query", json!({}), |page| page["items"][0]["declared"].is_object()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_worker_without_rights_can_only_run_what_was_applied() {
+    let guarded = Guarded::start().await;
+    let worker = guarded.add("worker", json!({"allow": ["items.take"]})).await;
+    let register = async |number, limit| {
+        let request = json!({"name": "w", "slots": 1, "tasks": [], "declaration": with_limit(limit)});
+        guarded.server.call_as(&worker, http::Method::PUT, &worker_path(number), &request).await
+    };
+    register(1, 2).await.problem(ErrorCode::Forbidden);
+    guarded.post(&guarded.admin, "/v1/apps/apply", json!({"declaration": with_limit(2)})).await.ok(200);
+    assert_eq!(register(1, 2).await.ok(200)["problems"], json!([]));
+    register(2, 99).await.problem(ErrorCode::Forbidden);
+    let manager = guarded.add("manager", json!({"allow": ["queues.manage"]})).await;
+    for declaration in [with_limit(99), json!({"tasks": [{"name": "send", "queue": "q"}]})] {
+        guarded
+            .post(&manager, "/v1/apps/apply", json!({"declaration": declaration}))
+            .await
+            .problem(ErrorCode::Forbidden);
+    }
+}

@@ -1,0 +1,120 @@
+//! A map and its merge are one thing.
+
+use serde_json::{Value, json};
+use willow_api::ErrorCode;
+
+use super::{Jobs, assert_has};
+
+fn group() -> Value {
+    json!({"key_values": {"task": "ocr", "map": "m"}})
+}
+
+/// Adds a map of two members in two parts, each twice. Returns the id of its merge.
+async fn map(jobs: &Jobs, on_failure: &str) -> String {
+    let (mut request, mut merges) = (group(), Vec::new());
+    (request["total"], request["on_failure"]) = (json!(2), json!(on_failure));
+    request["merge"] = json!({"queue": "other", "item": {"key_values": {"task": "index", "tenant": "a"}}});
+    for index in [0, 0, 1, 1] {
+        request["first_index"] = json!(index);
+        request["items"] = json!([{"key_values": {"task": "ocr", "tenant": "a"}, "data": index}]);
+        merges.push(jobs.post("queues/q/maps", request.clone()).await["group"]["merge"]["item"].clone());
+    }
+    assert_eq!((&merges[1], &merges[2]), (&Value::Null, &merges[3]));
+    merges[3].as_str().unwrap().to_owned()
+}
+
+async fn result(jobs: &Jobs, merge: &str) -> Value {
+    jobs.get(&format!("queues/other/items/{merge}/result")).await
+}
+
+async fn finish(jobs: &Jobs, members: usize, merge: &str) {
+    for _ in 0..members {
+        assert!(jobs.take("other").await.is_empty());
+        jobs.settle(&jobs.next("q").await, json!({"action": "ack", "output": 1})).await;
+    }
+    assert_eq!(jobs.next("other").await["item"], merge);
+}
+
+#[tokio::test]
+async fn a_map_is_found_by_its_merge_also_with_partitions() {
+    let mut jobs = Jobs::start(&[]).await;
+    jobs.server.enter_shop().await;
+    jobs.server.partition("tenant", 2).await;
+    for name in ["q", "other"] {
+        jobs.post("queues", json!({"name": name})).await;
+    }
+    let merge = map(&jobs, "fail").await;
+    assert_eq!(result(&jobs, &merge).await["progress"], "0 of 2 done");
+    finish(&jobs, 2, &merge).await;
+    let expected = json!({"key_values": {"task": "ocr", "map": "m", "tenant": "a"}, "state": "done", "done": 2});
+    assert_has(&jobs.get(&format!("queues/other/maps/{merge}")).await, &expected);
+}
+
+#[tokio::test]
+async fn cancelling_either_part_cancels_both_and_a_retry_brings_both_back() {
+    for cancels_merge in [true, false] {
+        let jobs = Jobs::start(&[]).await;
+        let merge = map(&jobs, "fail").await;
+        if cancels_merge {
+            jobs.server.delete(&format!("/v1/queues/other/items/{merge}")).await.ok(200);
+        } else {
+            jobs.post("item-groups/cancel", group()).await;
+        }
+        assert_has(
+            &jobs.get(&format!("queues/other/maps/{merge}")).await,
+            &json!({"state": "cancelled", "cancelled": 2}),
+        );
+        assert_eq!(result(&jobs, &merge).await["result"], "cancelled");
+        jobs.post("item-groups/retry", group()).await;
+        assert_eq!(result(&jobs, &merge).await["ended"], false);
+        finish(&jobs, 2, &merge).await;
+        assert_eq!(jobs.post("queues/other/jobs/query", json!({"count": true})).await["count"]["total"], 1);
+    }
+}
+
+#[tokio::test]
+async fn a_cancelled_merge_gets_its_record_when_its_group_is_deleted() {
+    let jobs = Jobs::start(&[]).await;
+    let merge = map(&jobs, "fail").await;
+    jobs.post("item-groups/cancel", group()).await;
+    jobs.post("item-groups/delete", group()).await;
+    let all = jobs.post("queues/other/jobs/query", json!({})).await["items"].clone();
+    assert_eq!((&all[0]["id"], &all[0]["state"], &all[1]), (&json!(merge), &json!("cancelled"), &Value::Null));
+    assert_eq!(jobs.get("queues/other").await["records"]["jobs"], 1);
+}
+
+#[tokio::test]
+async fn a_redrive_of_the_failed_member_revives_the_merge() {
+    let lost_result = json!({"action": "ack", "output": {"_willow_result_error": "too large"}});
+    for (on_failure, failure, left) in
+        [("fail", lost_result, 1), ("cancel", json!({"action": "nack", "give_up": true}), 2)]
+    {
+        let jobs = Jobs::start(&[]).await;
+        let merge = map(&jobs, on_failure).await;
+        assert_eq!(jobs.settle(&jobs.next("q").await, failure).await["status"], "dead_letter");
+        if left == 1 {
+            jobs.settle(&jobs.next("q").await, json!({"action": "ack"})).await;
+        }
+        // The other members are cancelled in the background.
+        jobs.server.clock.advance(1000);
+        jobs.until("queues/other/dead-letters/query", json!({}), |page| page["items"][0]["id"] == *merge).await;
+        jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+        assert_eq!(result(&jobs, &merge).await["ended"], false);
+        finish(&jobs, left, &merge).await;
+    }
+}
+
+#[tokio::test]
+async fn a_repeat_with_another_total_or_merge_is_refused() {
+    let jobs = Jobs::start(&[]).await;
+    let merge = map(&jobs, "fail").await;
+    finish(&jobs, 2, &merge).await;
+    for (total, data) in [(3, Value::Null), (2, json!("other arguments"))] {
+        let mut request = group();
+        (request["total"], request["first_index"], request["items"]) = (json!(total), json!(2), json!([]));
+        request["on_failure"] = json!("fail");
+        let item = json!({"key_values": {"task": "index", "tenant": "a"}, "data": data});
+        request["merge"] = json!({"queue": "other", "item": item});
+        jobs.server.post("/v1/queues/q/maps", &request).await.problem(ErrorCode::ItemGroupConflict);
+    }
+}
