@@ -18,6 +18,8 @@ Record = Callable[[str, float], None]
 OVERLAP_JOBS = 10
 """How many jobs are enqueued while two versions run."""
 
+RELEASED_SHARED_RULE = "tasks.provider.rate-1000ms.provider.default-1000"
+
 
 @dataclass(frozen=True)
 class Sent:
@@ -133,7 +135,7 @@ class Deployment:
             (worker.kill if is_killing else worker.terminate)()
         [(survivor, version)] = self._live.items()
         expected = ({survivor.name}, version.limits(), version.schedules())
-        wait_until_equal(self._in_force, expected, self._produce)
+        wait_until_equal(lambda: self._in_force(version), expected, self._produce)
         if leaving:
             self._record(f"convergence after {'SIGKILL' if is_killing else 'SIGTERM'}", time.monotonic() - began)
         assert is_killing or [worker.wait() for worker in leaving] == [0] * len(leaving)
@@ -141,9 +143,13 @@ class Deployment:
         runnable = {id for id, sent in earlier.items() if sent.fields <= version.knows}
         wait_until_equal(lambda: self._never_run(runnable), [], self._produce)
 
-    def _in_force(self) -> tuple[set[str], list[Limit], list[tuple[str, Json, list[str]]]]:
-        # A released worker has a rule of its own for a shared limit, which must follow the declared value.
-        distinct = {str(limit): limit for limit in map(limit_of, self._space.rules().values())}
+    def _in_force(self, version: Version) -> tuple[set[str], list[Limit], list[tuple[str, Json, list[str]]]]:
+        # A released worker has a rule of its own for a shared limit, which must follow the declared value. If no
+        # version declares that limit, no app can adopt the rule, so it stays.
+        rules = self._space.rules()
+        if not version.shared_rate:
+            rules.pop(RELEASED_SHARED_RULE, None)
+        distinct = {str(limit): limit for limit in map(limit_of, rules.values())}
         limits = sorted(distinct.values(), key=lambda limit: limit["limit"])
         return set(self._space.workers()), limits, self._space.schedules()
 
