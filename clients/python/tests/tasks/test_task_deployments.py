@@ -5,9 +5,11 @@ import threading
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
+from unittest.mock import Mock
 
 import httpx
 import pytest
+from pydantic import BaseModel
 from relay import Relay, unknown_route
 
 from willow_client import Client, WillowError
@@ -115,6 +117,71 @@ def test_a_job_waits_for_a_worker_that_knows_its_fields(willow: Client, caplog: 
     assert caplog.text.count("declined the job") == 1
     testing.drain(after.app)
     assert [handle.result("0s") for handle in dry_runs] == ["new b True", "new c True"]
+
+
+class Part(BaseModel):
+    n: int
+
+
+class Refundable(Part):
+    refund: bool = False
+
+
+class StrictPart(Part, extra="forbid"):
+    pass
+
+
+def merging(result: Any, kind: Any, **settings: Any) -> tuple[Task[..., Any], Task[..., Any]]:
+    """Returns a task with this result, and a merge that reads it as `kind`."""
+
+    def total(parts: list[kind]) -> str:
+        return repr(parts)
+
+    part = version(lambda _: result, name="part")
+    return part, part.app.task(**settings)(total)
+
+
+def test_a_merge_waits_for_a_worker_that_knows_its_results(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    # No heartbeat tells the old worker of the new version.
+    monkeypatch.setattr(_registration, "HEARTBEATS_PER_LEASE", 0.01)
+    result = {"n": 1, "refund": True}
+    (part, before), (_, after) = merging(result, Part), merging(result, Refundable)
+    with working(before.app):
+        # No version of the merge reads the field yet.
+        assert part.map([1]).then(before).enqueue().result("2m") == "[Part(n=1)]"
+        after.app.apply()
+        handle = part.map([1]).then(before).enqueue()
+        wait_until(lambda: handle.status().state == "done" or reason(willow) != "", "the merge")
+        assert "it does not know the field `parts.refund`" in reason(willow)
+    testing.drain(after.app)
+    assert handle.result("0s") == "[Refundable(n=1, refund=True)]"
+
+    part, ignoring = merging(result, StrictPart, ignore_fields="parts.refund")
+    handle = part.map([1]).then(ignoring).enqueue()
+    testing.drain(part.app)
+    assert handle.result("0s") == "[StrictPart(n=1)]"
+
+
+def reason(client: Client) -> str:
+    return "".join(job.get("reason", "") for job in client.queue("tasks").jobs.find())
+
+
+def test_a_merge_waits_if_its_results_cannot_be_checked(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(_registration.Registration, "renew", Mock(side_effect=WillowError("no answer")))
+    part, total = merging({"n": 1, "refund": True}, Part)
+    handle = part.map([1]).then(total).enqueue()
+    part.app.run(until_empty=True)
+    assert handle.status().state != "done" and willow.queue("tasks").get_item(handle.id)["attempts"] == 0
+
+
+@pytest.mark.usefixtures("willow")
+@pytest.mark.parametrize("result", [{"n": "one"}, {"n": 1, "refund": True}], ids=["type", "forbidden field"])
+def test_invalid_results_are_declined(result: object, caplog: pytest.LogCaptureFixture) -> None:
+    part, total = merging(result, StrictPart)
+    handle = part.map([1]).then(total).enqueue()
+    testing.drain(part.app, allow_dead=True)
+    assert handle.status().state == "dead"
+    assert "unless another version may accept it: invalid input of the task total: parts.0." in caplog.text
 
 
 @pytest.mark.usefixtures("willow")

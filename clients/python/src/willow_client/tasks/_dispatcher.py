@@ -12,6 +12,7 @@ from .._client import AsyncClient
 from .._leases.within import working_on
 from .._transport.runtime import run
 from .._workers.item import Item
+from .._workers.outcomes import Snooze
 from ._delivery import ItemJob, attempt_of
 from ._execution import execute
 from ._job import Attempt
@@ -25,6 +26,9 @@ Items: TypeAlias = Sequence[Item[Any]]
 
 MAX_THREADS = 1 << 16
 """The slots are the real bound, and their number can grow. An executor starts a thread only if none is idle."""
+
+UNCHECKED_MERGE_SNOOZE = 5.0
+"""How long a merge waits if its worker cannot find out whether it may drop a field of the results, in seconds."""
 
 
 class Dispatcher:
@@ -82,7 +86,15 @@ class Dispatcher:
         if task._limits and task.name not in self._escaping:
             self._warn_of_escape(task, items[0])
         other_fields = self._registration.other_fields.get(task.name, [])
-        return [await attempt_of(self._client, item, task.name, other_fields) for item in items]
+        attempts = [await attempt_of(self._client, item, task.name, other_fields) for item in items]
+        for attempt in attempts:
+            if attempt.outputs and not task._signature.knows_results(attempt.outputs):
+                current = await self._registration.current_other_fields(self._client._core, task.name)
+                if current is None:
+                    attempt.outcome = Snooze(UNCHECKED_MERGE_SNOOZE)
+                else:
+                    attempt.other_fields = current
+        return attempts
 
     def _warn_of_escape(self, task: Task[..., Any], item: Item[Any]) -> None:
         """A job of an older producer, or from the command line, may lack what a limit counts."""

@@ -33,6 +33,15 @@ class Fields:
             shape = fields[name].through_arrays()
         return True
 
+    def knows_all(self, data: object, prefix: str = "") -> bool:
+        """Whether the task knows each field of the data that another version could declare."""
+        if isinstance(data, list):
+            return all(self.knows_all(item, prefix) for item in data)
+        return not isinstance(data, dict) or all(
+            self.knows_all(part, f"{prefix}{name}.") if prefix + name in self.own else self.knows(prefix + name)
+            for name, part in data.items()
+        )
+
     def ignores(self, path: str) -> bool:
         return any(f"{path}.".startswith(f"{ignored}.") for ignored in self._ignored)
 

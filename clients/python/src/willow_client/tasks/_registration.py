@@ -58,7 +58,7 @@ class Registration:
         with needing_new_server():
             await self._send(core.untraced(), with_declaration=True)
         # A thread, because a job may block the event loop.
-        threading.Thread(target=lambda: run(self._renew()), name="willow registration", daemon=True).start()
+        threading.Thread(target=lambda: run(self._keep_renewing()), name="willow registration", daemon=True).start()
 
     def stop_renewing(self) -> None:
         self._ended.set()
@@ -72,22 +72,38 @@ class Registration:
         except WillowError as error:
             log.debug("could not unregister the worker; its lease will expire: %s", error)
 
-    async def _renew(self) -> None:
+    async def renew(self, core: Core, *, with_declaration: bool = False) -> WorkerRegistration:
+        # One server that hangs must leave time to ask the next.
+        core = core.untraced().changed(attempt_timeout=self._lease / 4)
+        reply = await self._send(core.changed(timeout=self._lease), with_declaration=with_declaration)
+        if reply["registered"] or self._ended.is_set():
+            return reply
+        return await self._send(core, with_declaration=True)
+
+    async def current_other_fields(self, core: Core, task: str) -> list[str] | None:
+        """Asks the server, because a version may have come since the last renewal. `None` means no answer."""
+        try:
+            reply = await self.renew(core)
+        except WillowError as error:
+            log.warning("cannot ask which fields other versions of the task %s know: %s", task, error)
+            return None
+        fields = [
+            path for advice in reply["tasks"] if advice["task"] == task for path in advice.get("other_fields", ())
+        ]
+        return fields if reply["registered"] else None
+
+    async def _keep_renewing(self) -> None:
         runtime, is_failing = self._app.client._core.runtime, False
         while not await runtime.wait(self._ended, self._lease / HEARTBEATS_PER_LEASE):
             try:
-                # One server that hangs must leave time to ask the next.
-                core = self._app.client._core.untraced().changed(attempt_timeout=self._lease / 4)
-                is_registered = await self._send(core.changed(timeout=self._lease), with_declaration=False)
-                if not is_registered and not self._ended.is_set():
-                    await self._send(core, with_declaration=True)
+                await self.renew(self._app.client._core)
                 is_failing = False
             except Exception as error:
                 if not (is_failing or self._ended.is_set()):
                     log.warning("the worker cannot renew its registration; it keeps working, and retries: %s", error)
                 is_failing = True
 
-    async def _send(self, core: Core, *, with_declaration: bool) -> bool:
+    async def _send(self, core: Core, *, with_declaration: bool) -> WorkerRegistration:
         tasks = [
             {"queue": task.queue, "task": name, "running": self._running[name]} for name, task in self._tasks.items()
         ]
@@ -96,8 +112,9 @@ class Registration:
             body["declaration"] = self._declaration
         reply: WorkerRegistration = await core.repeatable("PUT /v1/workers/{worker}", self._id, body=body)
         if reply["registered"] or with_declaration:
-            self._note(reply)
-        return reply["registered"]
+            with self._lock:
+                self._note(reply)
+        return reply
 
     def _note(self, reply: WorkerRegistration) -> None:
         self.version = reply["version"]

@@ -128,18 +128,34 @@ class Signature:
             if not self.fields.knows(prefix + path):
                 raise UnknownFieldError(f"it does not know the field `{path}`")
         if is_merge:
-            data = self._merge_input(attempt.outputs, data)
-        elif prefix:
+            return self._receive_merge(attempt, None if listed is None else passed)
+        if prefix:
             data = {self.names[0]: data}
         return self._decode(data, None if listed is None else [prefix + path for path in passed])
+
+    def knows_results(self, outputs: list[object]) -> bool:
+        """Whether this task, as a merge, drops no field of these results."""
+        return not self.names or self.fields.knows_all(self._merge_input(outputs, None))
+
+    def _receive_merge(self, attempt: Attempt, listed: list[str] | None) -> Arguments:
+        """The list describes only the further arguments. The results are like a job without one."""
+        results = self._merge_input(attempt.outputs, None)
+        for path in attempt.other_fields:
+            if not self.fields.knows(path) and has_path(results, path):
+                raise UnknownFieldError(f"it does not know the field `{path}`")
+        data = self._merge_input(attempt.outputs, attempt.data)
+        return self._decode(data, None if self._is_whole else listed, f"{self.names[0]}.")
 
     def _merge_input(self, outputs: object, further: object) -> object:
         if not self.names:
             raise self._invalid("a merge gets the list of results as its first argument; add that parameter")
         return outputs if self._is_whole else {**(further if isinstance(further, dict) else {}), self.names[0]: outputs}
 
-    def _decode(self, data: object, listed: list[str] | None) -> Arguments:
-        """With the list of the fields that were passed, whatever else the data has is only a default of its sender."""
+    def _decode(self, data: object, listed: list[str] | None, unlisted: str | None = None) -> Arguments:
+        """With the list of the fields that were passed, whatever else the data has is only a default of its sender.
+
+        The list does not cover the paths that start with `unlisted`.
+        """
         fields = self.fields
         if listed is None and not self._is_whole and isinstance(data, dict):
             if unknown := sorted(name for name in data.keys() - self.names if not fields.ignores(name)):
@@ -148,7 +164,7 @@ class Signature:
                 )
 
         def is_dropped(path: str, value: object) -> bool:
-            if listed is None or fields.ignores(path):
+            if listed is None or fields.ignores(path) or (unlisted and path.startswith(unlisted)):
                 return fields.ignores(path)
             return not fields.knows(path) or (value is None and path in fields.own and path not in listed)
 
