@@ -13,7 +13,7 @@ from pydantic import BaseModel
 from relay import Relay, unknown_route
 
 from willow_client import Client, WillowError
-from willow_client.tasks import App, Concurrency, Job, Rate, Task, _registration, testing
+from willow_client.tasks import App, Concurrency, Job, Rate, Task, _registration, _runner, testing
 from willow_client.testing import wait_until
 
 YEARLY = "0 3 1 1 *"
@@ -105,6 +105,21 @@ def test_a_worker_is_registered_while_it_runs(willow: Client, caplog: pytest.Log
     assert not workers(willow)
     assert [(attempt["consumer"], attempt["version"]) for attempt in handle.logs()] == [("first", "7")]
     assert len([message for message in caplog.messages if "tasks.wait.concurrency" in message]) == 1
+
+
+def test_a_worker_outlasts_the_deletion_of_a_queue(
+    willow: Client, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(_runner, "MISSING_QUEUE_PAUSE", 0.1)
+    send = version(old)
+    other = send.app.task(queue="other")(new)
+    with working(send.app):
+        assert other.enqueue("a").result("2m") == "new a False"
+        wait_until(lambda: willow.queue("other").get()["consumers_waiting"] == 1, "the dequeue")
+        willow.queue("other").delete()
+        wait_until(lambda: "the queue other was deleted" in caplog.text, "the warning")
+        assert send.enqueue("b").result("2m") == "old b"
+        assert other.enqueue("c").result("2m") == "new c False"
 
 
 def test_a_job_waits_for_a_worker_that_knows_its_fields(willow: Client, caplog: pytest.LogCaptureFixture) -> None:

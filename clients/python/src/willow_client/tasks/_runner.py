@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
+import itertools
 from collections.abc import AsyncIterator, Callable, Coroutine
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
@@ -41,6 +42,9 @@ CONCURRENCY = 8
 
 ROUTE_PAUSE = 0.5
 """How often a worker looks whether its registration has brought other names and queues, in seconds."""
+
+MISSING_QUEUE_PAUSE = 2.0
+"""How long a worker waits before it asks again for a queue that was deleted, in seconds."""
 
 
 class Group(NamedTuple):
@@ -170,13 +174,33 @@ class Runner:
 
     async def _run_group(self, client: AsyncClient, group: Group, worker: JobWorker) -> None:
         try:
-            await self._run(client, [worker], self.stop if group in self._own_groups else worker.stop)
+            if group in self._own_groups:
+                await self._run_own(client, worker)
+            else:
+                await self._run(client, [worker], worker.stop)
         except Exception as error:
             if group in self._own_groups or not isinstance(error, RefusedError):
                 self._fail(error)
             else:
                 # An operator may delete the queue of another version once it is empty.
                 log.warning("the worker no longer takes the jobs of other versions from %s: %s", group.queue, error)
+
+    async def _run_own(self, client: AsyncClient, worker: JobWorker) -> None:
+        """Outlasts the deletion of the queue, which the server creates again because it is declared."""
+        for tries in itertools.count():
+            try:
+                return await self._run(client, [worker], worker.stop)
+            except RefusedError as error:
+                if error.code != "QUEUE_NOT_FOUND":
+                    raise
+            if not tries or (worker.current and worker.current._is_connected):
+                log.warning("the queue %s was deleted; the worker goes on, and waits until it is back", worker._queue)
+            if await client._core.runtime.wait(self.stopping, MISSING_QUEUE_PAUSE):
+                return
+            try:
+                await self._registration.renew(client._core, with_declaration=True)
+            except WillowError as error:
+                log.warning("the worker cannot register again; retrying: %s", error)
 
     async def _run(self, client: AsyncClient, workers: list[JobWorker], stop: Callable[[], None]) -> None:
         with self.stopping.waking(client.workers(*workers).stop):
