@@ -1,6 +1,7 @@
 """Jobs on a real server, with the worker in the process of the test."""
 
 import asyncio
+import contextlib
 import threading
 import time
 from collections.abc import AsyncIterator, Iterator
@@ -10,7 +11,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from willow_client import Client, NotDoneError, RefusedError
+from willow_client import Client, NotDoneError, RefusedError, WillowError
 from willow_client._calls import item_group
 from willow_client.tasks import (
     App,
@@ -24,6 +25,7 @@ from willow_client.tasks import (
     current_job,
     testing,
 )
+from willow_client.testing import wait_until
 
 pytestmark = pytest.mark.usefixtures("willow")
 
@@ -185,6 +187,34 @@ def test_one_handle_controls_a_map_and_its_merge(willow: Client) -> None:
     testing.drain(app)
     assert (retried.result("0s"), plain.result("0s"), plain.progress().done) == (("d", 16), [2], 1)
     assert willow.item_group(plain.key_values).get()["keep_ms"] == 3_600_000
+
+
+@pytest.mark.parametrize("running", ["part", "total"])
+def test_a_cancelled_map_is_retried_once_its_jobs_have_stopped(willow: Client, running: str) -> None:
+    app, queue = App(), willow.queue("tasks")
+
+    @app.task
+    def part(number: int) -> int:
+        return number
+
+    @app.task
+    def total(parts: list[int]) -> int:
+        return sum(parts)
+
+    handle = part.map([1, 2]).then(total).enqueue()
+    if running == "total":
+        app.run(tasks=["part"], until_empty=True)
+    [delivery] = queue.dequeue()["items"]
+    assert delivery["key_values"]["task"] == running
+    handle.cancel()
+    with pytest.raises(WillowError):
+        handle.retry()
+    with contextlib.suppress(WillowError):
+        queue.release(delivery["item"], lease_token=delivery["lease_token"])
+    wait_until(lambda: not handle.progress().unfinished and handle.status().state == "cancelled", "the cancellation")
+    handle.retry()
+    testing.drain(app)
+    assert handle.result("0s") == 3
 
 
 def test_maps_that_would_go_astray_are_refused() -> None:

@@ -108,7 +108,10 @@ class Handle(Reference, Generic[R]):
         return await self._progress(self._client(blocking=False))
 
     def retry(self) -> None:
-        """Runs a dead letter again, with the same id. For a merge, this first runs the failed jobs of its map."""
+        """Runs a dead letter again, with the same id. It also revives a cancelled merge.
+
+        For a merge, this first runs the failed and cancelled jobs of its map.
+        """
         run(self._retry(self._client(blocking=True)))
 
     async def aretry(self) -> None:
@@ -129,7 +132,9 @@ class Handle(Reference, Generic[R]):
 
     async def _retry(self, client: AsyncClient) -> None:
         await self._check(client)
-        if (group := await self._merged_group(client)) and group["state"] != "done":
+        group = await self._merged_group(client)
+        # The map of a merge that was cancelled while it ran is done.
+        if group and (group["state"] != "done" or (await self._status(client)).state == "cancelled"):
             await either(client.item_group(group["key_values"]).retry())
             return
         query: Query = {"ids": [self.id]}
