@@ -22,7 +22,8 @@ func (a *App) Declaration() willow.Declaration {
 	for _, task := range tasks {
 		settings := task.template.Declared
 		declaration.Tasks = append(declaration.Tasks, willow.DeclaredTask{
-			Name: task.name, Queue: task.queue, Aliases: task.aliases, Fields: task.shape.Paths, Schema: task.shape.Schema,
+			Name: task.name, Queue: task.queue, Aliases: task.aliases,
+			Fields: task.shape.PathsWith(task.resultsShape), Schema: task.shape.Schema,
 			MaxAttempts: settings.MaxAttempts, Backoff: settings.Backoff, Lease: settings.Lease, MaxRuntime: settings.MaxRuntime,
 			OnFailure: settings.OnFailure, Limits: task.declaredLimits,
 		})

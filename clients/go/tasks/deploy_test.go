@@ -145,6 +145,55 @@ func TestAJobWithAnUnknownFieldWaitsForAnotherVersion(t *testing.T) {
 	equal(t, []string{must(listed.Result(ctx)), must(unlisted.Result(ctx))}, []string{"true", "true"})
 }
 
+func echo[T any](_ context.Context, _ *tasks.Job, input T) (T, error) { return input, nil }
+
+func TestAMergeWithAnUnknownFieldInItsResultsWaitsForAnotherVersion(t *testing.T) {
+	_, server, _ := start(t)
+	ctx := t.Context()
+	old, oldLog := versionOf(t, server)
+	tasks.Define(old, "part", echo[json.RawMessage], nil)
+	tasks.Define(old, "list", echo[[]Page], nil)
+	tasks.Define(old, "with", echo[tasks.Merge[Page, Page]], nil)
+	current, _ := versionOf(t, server)
+	part := tasks.Define(current, "part", echo[newPage], nil)
+	list, with := tasks.Define(current, "list", echo[[]newPage], nil), tasks.Define(current, "with", echo[tasks.Merge[newPage, Page]], nil)
+	declared := current.Declaration().Tasks[2]
+	equal(t, declared.Fields, []string{"results", "results.dry_run", "results.tenant", "results.text", "tenant", "text"})
+	equal(t, declared.Schema == old.Declaration().Tasks[2].Schema, false)
+
+	stop, pages := serve(t, old, oldLog), []newPage{{Page{"a", "x"}, true}}
+	// No version declares the field yet.
+	equal(t, only(t, must(must(tasks.MapThen(ctx, part, pages, list, nil)).Result(ctx))).DryRun, false)
+	equal(t, current.Apply(ctx), nil)
+	first, second := must(tasks.MapThen(ctx, part, pages, list, nil)), must(tasks.MapThenWith(ctx, part, pages, with, Page{"a", "y"}, nil))
+	live.Eventually(t, "both declines", func() bool {
+		return strings.Contains(oldLog.String(), "field `dry_run`") && strings.Contains(oldLog.String(), "field `results.dry_run`")
+	})
+	stop()
+	equal(t, current.RunUntilEmpty(ctx, nil), nil)
+	must(server.Client(t).Queue("tasks").ChangeItems(ctx, willow.ChangeItemsRequest{
+		Query: willow.Query(`task in ["list", "with"]`), Delay: new(willow.Millis(0)),
+	}))
+	equal(t, current.RunUntilEmpty(ctx, nil), nil)
+	equal(t, must(first.Result(ctx)), pages)
+	equal(t, must(second.Result(ctx)).Results, pages)
+}
+
+func TestAWorkerOutlastsTheDeletionOfAQueue(t *testing.T) {
+	app, server, log := start(t)
+	ctx, queue := t.Context(), server.Client(t).Queue("other")
+	task, other := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "other", shout, &options{Queue: "other"})
+	serve(t, app, log)
+	must(queue.Delete(ctx))
+	live.Eventually(t, "the queue", func() bool {
+		return strings.Contains(log.String(), "a queue is missing") && errorOf(queue.Get(ctx)) == nil
+	})
+	first, second := must(task.Enqueue(ctx, Page{"a", "x"}, nil)), must(other.Enqueue(ctx, Page{"a", "y"}, nil))
+	equal(t, must(first.Result(ctx))+must(second.Result(ctx)), "XY")
+	workers := server.Client(t).Workers()
+	live.Eventually(t, "a single registration", func() bool { return len(must(workers.List(ctx)).Workers) == 1 })
+}
+
 func TestAnIgnoredFieldIsDropped(t *testing.T) {
 	app, server, _ := start(t)
 	tasks.Define(app, "shout", shout, &options{IgnoreFields: []string{"dry_run"}})

@@ -161,7 +161,8 @@ func (h *Handle[Out]) Progress(ctx context.Context) (*willow.ItemGroup, error) {
 	return group, h.task.wrap(explainOldServer(err))
 }
 
-// Retry runs a dead letter again, with the same id. For a merge, it also runs the failed and cancelled members of its map again.
+// Retry runs a dead letter or a cancelled merge again, with the same id. For a merge, it also runs the failed and cancelled
+// members of its map again.
 func (h *Handle[Out]) Retry(ctx context.Context) error {
 	group, err := h.Progress(ctx)
 	if err != nil && !errors.Is(err, willow.ErrItemGroupNotFound) {
@@ -174,6 +175,8 @@ func (h *Handle[Out]) Retry(ctx context.Context) error {
 	job, err := h.queue.Jobs().Get(ctx, h.ID)
 	switch {
 	case err != nil:
+	case job.State == willow.JobStateCancelled && group != nil && h.isMergeOf(group):
+		_, err = h.client.ItemGroup(group.KeyValues).Retry(ctx)
 	case job.State != willow.JobStateDead:
 		err = fmt.Errorf("the job %s is %s, and only a dead letter can be retried; enqueue a new job instead", h.ID, job.State)
 	default:

@@ -13,6 +13,7 @@ import (
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/internal/workers"
 	"github.com/willow-project/willow/clients/go/tasks/internal/local"
+	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
 )
 
 // A Job is one attempt to run a task.
@@ -27,15 +28,15 @@ type Job struct {
 	Item *willow.Item
 
 	task *definition
-	// A job has a client in a worker, and a local attempt in Task.Call.
-	client *willow.Client
+	// A job has a worker, or a local attempt in Task.Call.
+	worker *worker
 	local  *local.Attempt
 	// The error of the latest call of Snooze or GiveUp.
 	decision atomic.Pointer[error]
 }
 
-func (d *definition) jobOf(client *willow.Client, queue string, item *willow.Item) *Job {
-	return &Job{Task: d.name, Queue: queue, ID: item.Item, Attempt: int(item.Attempt), Item: item, task: d, client: client}
+func (d *definition) jobOf(w *worker, queue string, item *willow.Item) *Job {
+	return &Job{Task: d.name, Queue: queue, ID: item.Item, Attempt: int(item.Attempt), Item: item, task: d, worker: w}
 }
 
 // Logger returns a logger whose lines name the queue, the job, its key values and the attempt. The server keeps the end of
@@ -91,7 +92,7 @@ func (j *Job) outcome(err error) error {
 // decline leaves the job to another version of its task. It logs each reason once, because such a job comes back.
 func (j *Job) decline(cause error) error {
 	isInvalid := errors.Is(cause, ErrInvalidInput)
-	if j.client != nil && j.task.declined.add(cause.Error()) {
+	if j.worker != nil && j.task.declined.add(cause.Error()) {
 		message := "willow: a job waits for a worker of another version"
 		if isInvalid {
 			message = "willow: a job has invalid input; unless another version may accept it, it is not retried"
@@ -162,7 +163,7 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 		if err := j.checkEnded(ctx, group); err != nil {
 			return nil, err
 		}
-		more, err := outputsOf(ctx, j.client.ItemGroup(group))
+		more, err := outputsOf(ctx, j.worker.client.ItemGroup(group))
 		_, hasFailed := errors.AsType[*willow.NotDoneError](err)
 		if _, isLost := errors.AsType[*willow.OutputError](err); isLost || hasFailed {
 			return nil, j.giveUp(err)
@@ -170,6 +171,9 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 			return nil, err
 		}
 		outputs = append(outputs, more...)
+	}
+	if err := j.admitResults(ctx, outputs); err != nil {
+		return nil, err
 	}
 	if !j.task.hasArguments {
 		return json.Marshal(outputs)
@@ -181,12 +185,37 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 	return json.Marshal(Merge[json.RawMessage, json.RawMessage]{outputs, arguments})
 }
 
-// earlyMergeSnooze is the time between two checks of a merge whose group has not ended.
+// admitResults declines a merge whose results have a field that only another version of the task declares.
+func (j *Job) admitResults(ctx context.Context, outputs []json.RawMessage) error {
+	var results any = outputs
+	if j.task.hasArguments {
+		results = mergeResults[json.RawMessage]{outputs}
+	}
+	shape := j.task.resultsShape
+	data, err := json.Marshal(results)
+	if err != nil || shape.KnowsAll(data) {
+		return err
+	}
+	// The version that has run the members may have registered after this worker's last heartbeat.
+	otherFields, err := j.worker.currentOtherFields(ctx, j.task)
+	if err != nil {
+		j.workerLogger().Warn("willow: a merge waits, because its worker cannot renew its registration", "error", err)
+		return willow.Snooze(earlyMergeSnooze)
+	}
+	for _, path := range otherFields {
+		if !shape.Knows(path) && wire.Has(data, path) {
+			return j.decline(fmt.Errorf("it does not know the field `%s`", path))
+		}
+	}
+	return nil
+}
+
+// earlyMergeSnooze is the time between two checks of a merge that cannot run yet.
 const earlyMergeSnooze = 5 * time.Second
 
 // checkEnded holds back a merge that an operator has rescheduled before its group has ended, or even has all its members.
 func (j *Job) checkEnded(ctx context.Context, keyValues willow.KV) error {
-	group, err := j.client.ItemGroup(keyValues).Get(ctx)
+	group, err := j.worker.client.ItemGroup(keyValues).Get(ctx)
 	switch {
 	case err != nil:
 		return err

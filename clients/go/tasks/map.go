@@ -44,9 +44,18 @@ type Merge[Part, Args any] struct {
 	Args Args `json:"args"`
 }
 
-type mergeInput interface{ argumentsType() reflect.Type }
+// mergeResults is a Merge without its arguments.
+type mergeResults[Part any] struct {
+	Results []Part `json:"results"`
+}
 
-func (Merge[Part, Args]) argumentsType() reflect.Type { return reflect.TypeFor[Args]() }
+type mergeInput interface {
+	partTypes() (results, arguments reflect.Type)
+}
+
+func (Merge[Part, Args]) partTypes() (results, arguments reflect.Type) {
+	return reflect.TypeFor[mergeResults[Part]](), reflect.TypeFor[Args]()
+}
 
 // Map adds a job for each input, as one item group. It sends nothing if an input is invalid. options can be nil.
 func (t *Task[In, Out]) Map(ctx context.Context, inputs []In, options *MapOptions) (*Group[Out], error) {

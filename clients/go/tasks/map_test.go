@@ -152,3 +152,20 @@ func TestARescheduledMergeWaitsForItsGroup(t *testing.T) {
 	equal(t, server.Drain(t), nil)
 	contains(t, must(handle.Result(ctx)), ":X,Y")
 }
+
+func TestAMergeThatWasCancelledWhileItRanCanBeRetried(t *testing.T) {
+	app, server, _ := start(t)
+	ctx, task, merge := t.Context(), tasks.Define(app, "shout", shout, nil), tasks.Declare[[]string, string](app, "join", nil)
+	merge.Implement(func(_ context.Context, job *tasks.Job, _ []string) (string, error) {
+		return "", merge.Handle(job.ID).Cancel(ctx)
+	})
+	handle := must(tasks.MapThen(ctx, task, []Page{{"a", "x"}}, merge, nil))
+	server.Drain(t)
+	equal(t, must(handle.Status(ctx)).Result, willow.WorkResultCancelled)
+	merge.Implement(join)
+	if err := handle.Retry(ctx); err != nil {
+		t.Fatal(err)
+	}
+	server.Drain(t)
+	contains(t, must(handle.Result(ctx)), ":X")
+}

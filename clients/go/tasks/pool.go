@@ -91,7 +91,7 @@ func (w *worker) newSlots(p *pool) *willow.Worker {
 	}
 	return w.client.Worker(p.queue, func(ctx context.Context, item *willow.Item) (err error) {
 		task := (*p.tasks.Load())[taskOf(item.KeyValues)]
-		job := task.jobOf(w.client, p.queue, item)
+		job := task.jobOf(w, p.queue, item)
 		if err := task.admit(job); err != nil {
 			return err
 		}
@@ -105,7 +105,7 @@ func (w *worker) newSlots(p *pool) *willow.Worker {
 func (w *worker) runBatch(ctx context.Context, task *servedTask, queue string, items []*willow.Item) error {
 	failures, jobs := willow.BatchErrors{}, []*Job(nil)
 	for _, item := range items {
-		job := task.jobOf(w.client, queue, item)
+		job := task.jobOf(w, queue, item)
 		if failures[item] = task.admit(job); failures[item] == nil {
 			jobs = append(jobs, job)
 		}

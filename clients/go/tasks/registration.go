@@ -6,6 +6,7 @@ import (
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/transport"
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
@@ -16,8 +17,24 @@ const (
 	unregisterTimeout = 2 * time.Second
 )
 
+func newWorkerID() *willow.ID { return new(willow.ID(transport.NewUUID())) }
+
 // register makes one call: the registration, which has the declaration, or a heartbeat.
 func (w *worker) register(ctx context.Context, declaration *willow.Declaration) (*willow.WorkerRegistration, error) {
+	return w.registerAs(ctx, *w.id.Load(), declaration)
+}
+
+// replaceRegistration makes the server create what is missing. That needs a new id, because it ignores the declaration of a
+// registered worker. The old registration ends last, so that the version stays in force.
+func (w *worker) replaceRegistration(ctx context.Context) error {
+	id := newWorkerID()
+	if _, err := w.registerAs(ctx, *id, w.declaration); err != nil {
+		return err
+	}
+	return w.client.Workers().Unregister(ctx, *w.id.Swap(id))
+}
+
+func (w *worker) registerAs(ctx context.Context, id willow.ID, declaration *willow.Declaration) (*willow.WorkerRegistration, error) {
 	request := willow.RegisterWorkerRequest{Name: w.options.Name, Declaration: declaration, Slots: uint32(w.slots())}
 	if w.options.NoApply {
 		request.Apply = new(false)
@@ -25,12 +42,35 @@ func (w *worker) register(ctx context.Context, declaration *willow.Declaration) 
 	for _, task := range w.tasks {
 		request.Tasks = append(request.Tasks, willow.WorkerTask{Queue: task.queue, Task: task.name, Running: new(uint32(task.running.Load()))})
 	}
-	reply, err := w.client.Workers().Register(ctx, w.id, request)
+	reply, err := w.client.Workers().Register(ctx, id, request)
 	if err != nil {
 		return nil, fmt.Errorf("registering the worker: %w", explainOldServer(err))
 	}
 	w.app.logOutcome(reply.Changes, reply.Problems, &w.problems)
 	return reply, nil
+}
+
+// renew sends a heartbeat, or registers again if the lease has expired, and follows the advice of the reply.
+func (w *worker) renew(ctx context.Context) (*willow.WorkerRegistration, error) {
+	reply, err := w.register(ctx, nil)
+	if err == nil && !reply.Registered {
+		reply, err = w.register(ctx, w.declaration)
+	}
+	if err == nil {
+		w.follow(reply.Tasks)
+	}
+	return reply, err
+}
+
+// currentOtherFields asks the server for the fields that only other versions of a task declare.
+func (w *worker) currentOtherFields(ctx context.Context, task *definition) ([]string, error) {
+	reply, err := w.renew(ctx)
+	for _, advice := range orZero(reply).Tasks {
+		if advice.Queue == task.queue && advice.Task == task.name {
+			return advice.OtherFields, err
+		}
+	}
+	return nil, err
 }
 
 // follow applies what the server knows of the other versions of the tasks.
@@ -55,14 +95,10 @@ func (w *worker) follow(advice []willow.TaskAdvice) {
 func (w *worker) stayRegistered(ctx context.Context, lease time.Duration) {
 	for isFailing := false; !wait.For(ctx.Done(), max(lease/4, minHeartbeatInterval)); {
 		limited, cancel := context.WithTimeout(ctx, max(lease/2, time.Second))
-		reply, err := w.register(limited, nil)
-		if err == nil && !reply.Registered {
-			reply, err = w.register(limited, w.declaration)
-		}
+		reply, err := w.renew(limited)
 		cancel()
 		if err == nil {
 			lease = max(reply.ExpiresIn.Duration(), lease)
-			w.follow(reply.Tasks)
 		} else if !isFailing && ctx.Err() == nil {
 			w.app.Logger().Warn("willow: a worker cannot renew its registration; it keeps working", "error", err)
 		}
@@ -70,7 +106,7 @@ func (w *worker) stayRegistered(ctx context.Context, lease time.Duration) {
 	}
 	limited, cancel := context.WithTimeout(context.WithoutCancel(ctx), unregisterTimeout)
 	defer cancel()
-	if err := w.client.Workers().Unregister(limited, w.id); err != nil {
+	if err := w.client.Workers().Unregister(limited, *w.id.Load()); err != nil {
 		w.app.Logger().Debug("willow: could not unregister a worker; its lease will expire", "error", err)
 	}
 }

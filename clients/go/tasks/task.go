@@ -69,7 +69,8 @@ type definition struct {
 	app               *App
 	name, queue, fair string
 	aliases, keys     []string
-	shape             *wire.Shape
+	// That of a job's data, and that of the results if the job is a merge. They differ only for a Merge.
+	shape, resultsShape *wire.Shape
 	// Whether the input is a Failure, and whether it is a Merge.
 	isHandler, hasArguments bool
 	// The settings of every job.
@@ -165,9 +166,11 @@ func (t *Task[In, Out]) configure(options Options[In]) error {
 }
 
 func (t *Task[In, Out]) describeInput(options Options[In]) error {
+	var results reflect.Type
 	data := reflect.TypeFor[In]()
 	if merge, isMerge := any(*new(In)).(mergeInput); isMerge && data.Kind() == reflect.Struct {
-		data, t.hasArguments = merge.argumentsType(), true
+		results, data = merge.partTypes()
+		t.hasArguments = true
 	} else if t.isHandler = data == reflect.TypeFor[Failure](); t.isHandler {
 		// Its data is that of the failed job.
 		data = reflect.TypeFor[any]()
@@ -176,6 +179,11 @@ func (t *Task[In, Out]) describeInput(options Options[In]) error {
 		return errors.New("the failure of a failure handler calls no other; remove OnFailure")
 	}
 	t.shape = wire.ShapeOf(data, options.IgnoreFields)
+	if t.resultsShape = t.shape; t.hasArguments {
+		t.resultsShape = wire.ShapeOf(results, options.IgnoreFields)
+		// The results, too, decide whether another version may accept the input.
+		t.shape.Schema = wire.ShapeOf(reflect.TypeFor[In](), nil).Schema
+	}
 	return nil
 }
 

@@ -13,7 +13,6 @@ import (
 
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/internal/calls"
-	"github.com/willow-project/willow/clients/go/internal/transport"
 	"github.com/willow-project/willow/clients/go/internal/wait"
 	"github.com/willow-project/willow/clients/go/tasks/internal/local"
 )
@@ -23,6 +22,8 @@ const (
 	defaultGrace       = 20 * time.Second
 	// startPause is the pause between two tries to reach a server at the start.
 	startPause = 2 * time.Second
+	// missingQueuePause is the pause between two tries to take jobs from a queue that is missing.
+	missingQueuePause = time.Second
 )
 
 // WorkerOptions are the settings of a worker. All are optional.
@@ -93,7 +94,7 @@ type worker struct {
 	app         *App
 	client      *willow.Client
 	options     WorkerOptions
-	id          willow.ID
+	id          atomic.Pointer[willow.ID]
 	tasks       []*servedTask
 	declaration *willow.Declaration
 	// That of the registration.
@@ -122,7 +123,8 @@ func (a *App) newWorker(options WorkerOptions) (*worker, error) {
 	}
 	options.Concurrency, options.Grace = cmp.Or(options.Concurrency, defaultConcurrency), cmp.Or(options.Grace, defaultGrace)
 	options.Name = cmp.Or(options.Name, calls.ProcessName())
-	w := &worker{app: a, client: client, options: options, id: willow.ID(transport.NewUUID()), declaration: new(a.Declaration())}
+	w := &worker{app: a, client: client, options: options, declaration: new(a.Declaration())}
+	w.id.Store(newWorkerID())
 	// Tasks without a fair key share the slots of the first one in their queue that has one.
 	firstFair := map[string]string{}
 	for _, task := range selected {
@@ -169,7 +171,7 @@ func (w *worker) runUntilStopped(ctx context.Context) error {
 	w.startPool = func(p *pool) {
 		w.app.Logger().Info("willow: a worker is starting",
 			"queue", p.queue, "tasks", p.names(), "concurrency", w.options.Concurrency, "version", w.version)
-		group.start(ctx, w, p, (*willow.Worker).Run)
+		group.start(ctx, w, p, func(slots *willow.Worker, ctx context.Context) error { return w.keepRunning(ctx, slots, p.queue) })
 	}
 	for _, p := range w.pools {
 		w.startPool(p)
@@ -180,6 +182,29 @@ func (w *worker) runUntilStopped(ctx context.Context) error {
 	w.startPool = nil
 	w.mutex.Unlock()
 	return group.wait()
+}
+
+// keepRunning runs slots, and outlasts the deletion of a declared queue.
+func (w *worker) keepRunning(ctx context.Context, slots *willow.Worker, queue string) error {
+	for isMissing := false; ; isMissing = true {
+		began := time.Now()
+		err := slots.Run(ctx)
+		if isGone := errors.Is(err, willow.ErrQueueNotFound) || errors.Is(err, willow.ErrQueueDeleting); !isGone || !w.declares(queue) {
+			return err
+		}
+		if !isMissing || time.Since(began) > missingQueuePause {
+			w.app.Logger().Warn("willow: a queue is missing; the worker registers again, and waits for it", "queue", queue)
+		}
+		if wait.For(ctx.Done(), missingQueuePause) {
+			return nil
+		}
+		// The heartbeats report a server that cannot be reached.
+		_ = w.replaceRegistration(ctx)
+	}
+}
+
+func (w *worker) declares(queue string) bool {
+	return slices.ContainsFunc(w.tasks, func(task *servedTask) bool { return task.queue == queue })
 }
 
 func (w *worker) runUntilEmpty(ctx context.Context) error {
@@ -214,7 +239,7 @@ func (g *poolGroup) start(ctx context.Context, w *worker, p *pool, run func(*wil
 		if err == nil {
 			return
 		}
-		if !slices.ContainsFunc(w.tasks, func(task *servedTask) bool { return task.queue == p.queue }) {
+		if !w.declares(p.queue) {
 			// An operator may delete a queue that only earlier versions have used.
 			w.app.Logger().Warn("willow: a worker no longer takes jobs from an earlier queue of its tasks", "queue", p.queue, "error", err)
 			return

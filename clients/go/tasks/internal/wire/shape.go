@@ -136,6 +136,40 @@ func (s *Shape) Knows(path string) bool {
 	return false
 }
 
+// KnowsAll reports whether the task knows every field that JSON has.
+func (s *Shape) KnowsAll(data []byte) bool {
+	var value any
+	// What is not JSON has no fields.
+	return !s.IsTyped() || !json.Valid(data) || json.Unmarshal(data, &value) == nil && s.knowsAllBelow("", value)
+}
+
+func (s *Shape) knowsAllBelow(prefix string, value any) bool {
+	switch value := value.(type) {
+	case []any:
+		return !slices.ContainsFunc(value, func(element any) bool { return !s.knowsAllBelow(prefix, element) })
+	case map[string]any:
+		for name, member := range value {
+			path := prefix + strings.ToLower(name)
+			if !s.Knows(path) || !s.isWhole[path] && !s.knowsAllBelow(path+".", member) {
+				return false
+			}
+		}
+	}
+	return true
+}
+
+// PathsWith returns the paths of the shape, and as many of another's as the bound allows, the outer ones first.
+func (s *Shape) PathsWith(other *Shape) []string {
+	more := slices.DeleteFunc(slices.Clone(other.Paths), func(path string) bool { return slices.Contains(s.Paths, path) })
+	if len(more) == 0 {
+		return s.Paths
+	}
+	slices.SortStableFunc(more, func(a, b string) int { return strings.Count(a, ".") - strings.Count(b, ".") })
+	paths := slices.Concat(s.Paths, more[:min(len(more), maxPaths-len(s.Paths))])
+	slices.Sort(paths)
+	return paths
+}
+
 // paths returns the fields to list for a job.
 func (n *inspection) paths() []string {
 	paths := []string{}
