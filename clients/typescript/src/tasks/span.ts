@@ -32,7 +32,9 @@ export class TimeSpan {
   }
 
   get milliseconds(): number {
-    return Number(this.nanoseconds) / 1e6;
+    // Above 104 days, a number cannot hold the nanoseconds exactly.
+    const { nanoseconds } = this;
+    return nanoseconds % 1_000_000n ? Number(nanoseconds) / 1e6 : Number(nanoseconds / 1_000_000n);
   }
 
   toJSON(): string {

@@ -142,6 +142,8 @@ test("durations and sets have the form of the other languages", async () => {
     [`${TimeSpan.from("36h")}`, `${new TimeSpan("PT10.000000001S")}`],
     ["P1DT43200S", "PT10.000000001S"],
   );
+  for (let ms = 1; ms < 100; ms++)
+    assert.equal(new TimeSpan(`P36500DT${ms / 1000}S`).milliseconds, 36_500 * 86_400_000 + ms);
   for (const { members, json } of vectors.sets) {
     const { item, input } = await received(z.set(z.union([z.number(), z.string()])), new Set(members));
     assert.deepEqual([item.data, input], [json, new Set(members)]);
