@@ -7,13 +7,14 @@ import { Decline, GiveUp, Retry, Snooze } from "../workers/outcomes.js";
 import type { SlotHooks } from "../workers/worker.js";
 import type { Definition } from "./definition.js";
 import { type Call, executeAll } from "./execute.js";
+import { pathsOfResults } from "./fields.js";
 import { logLine } from "./job.js";
 import { missingFor } from "./limits.js";
 import { outputsOf } from "./map.js";
 import type { Failure } from "./options.js";
 import type { Registry } from "./registry.js";
 
-/** The time between two checks of a merge whose group has not ended, in ms. */
+/** The time between two checks of a merge that cannot run yet, in ms. */
 const earlyMergeSnooze = 5000;
 
 /** Runs attempts in other processes. */
@@ -26,7 +27,9 @@ export interface Executor {
 
 interface AttemptOptions {
   queue: string;
-  otherFields: string[];
+  otherFields(): string[];
+  /** Brings `otherFields` up to date. */
+  renew(signal: AbortSignal): Promise<void>;
   logJobs: boolean;
   executor?: Executor;
 }
@@ -38,12 +41,15 @@ export async function runAttempts(
   items: Item[],
   options: AttemptOptions,
 ): Promise<Promise<unknown>[]> {
-  const { queue, otherFields, logJobs, executor } = options;
+  const { queue, logJobs, executor } = options;
   const began = performance.now();
-  const inputs = await Promise.allSettled(items.map((item) => inputOf(registry, task, item)));
-  const calls = inputs.flatMap((input, at) =>
-    input.status === "fulfilled" ? [{ attempt: items[at]!, data: input.value, otherFields }] : [],
-  );
+  const inputs = await Promise.allSettled(items.map((item) => inputOf(registry, task, item, options)));
+  const otherFields = options.otherFields();
+  const calls = inputs.flatMap((input, at) => {
+    const attempt = items[at]!;
+    const isMerge = !attempt.failure && attempt.afterGroups.length > 0;
+    return input.status === "fulfilled" ? [{ attempt, data: input.value, otherFields, isMerge }] : [];
+  });
   const results = executor && calls.length ? await executor.execute(task, calls) : executeAll(registry, task, calls);
   let next = 0;
   const outcomes = items.map(async (item, at) => {
@@ -86,7 +92,7 @@ function warnOfEscape(registry: Registry, task: Definition, queue: string, item:
 }
 
 /** Returns the JSON that the task gets. */
-async function inputOf(registry: Registry, task: Definition, item: Item): Promise<unknown> {
+async function inputOf(registry: Registry, task: Definition, item: Item, options: AttemptOptions): Promise<unknown> {
   if (item.failure) {
     const { item: id, task = "", queue, reason = "", death, attempts } = item.failure;
     const { task: _, ...others } = item.keyValues;
@@ -95,7 +101,14 @@ async function inputOf(registry: Registry, task: Definition, item: Item): Promis
   }
   if (item.delivery.data_base64) throw new GiveUp(task.input.invalid("it is not JSON").message);
   if (!item.afterGroups.length) return item.data;
-  return task.mergeInput(await untraced(() => resultsFor(registry, item)), item.data);
+  const input = task.mergeInput(await untraced(() => resultsFor(registry, item)), item.data);
+  // The version that has run the members may have registered after this worker's last heartbeat.
+  if (task.fields.declared && task.fields.undeclared([...pathsOfResults(input)]).length)
+    await options.renew(item.signal).catch((error: Error) => {
+      registry.warnOnce(`a merge waits, because the worker cannot renew its registration: ${error.message}`);
+      throw new Snooze(earlyMergeSnooze);
+    });
+  return input;
 }
 
 async function resultsFor({ client }: Registry, item: Item): Promise<unknown[]> {

@@ -5,7 +5,7 @@ import { Decline, GiveUp, isRequest, unwrap } from "../workers/outcomes.js";
 import { Batch } from "./batch.js";
 import { InvalidDataError } from "./codec.js";
 import type { Definition } from "./definition.js";
-import { firstStripped, pathsOf } from "./fields.js";
+import { firstStripped, pathsOf, pathsOfResults } from "./fields.js";
 import { type Attempt, Job, requestOf } from "./job.js";
 import type { Registry } from "./registry.js";
 import { isObject } from "./restore.js";
@@ -17,6 +17,8 @@ export interface Call<Kind extends Attempt = Attempt> {
   data: unknown;
   /** The fields that only other versions of the task declare. */
   otherFields: string[];
+  /** Whether the data has the results of a map. */
+  isMerge?: boolean;
 }
 
 /** Takes one call, or those of a batch. Returns the result of each as JSON, or nothing. */
@@ -67,13 +69,14 @@ function execute(
 async function inputOf(
   registry: Registry,
   task: Definition,
-  { attempt: { delivery }, data, otherFields }: Call,
+  { attempt: { delivery }, data, otherFields, isMerge }: Call,
 ): Promise<unknown> {
   const { fields } = task;
-  const present = !delivery.fields && otherFields.length ? pathsOf(data) : undefined;
-  const undeclared = delivery.failure
-    ? []
-    : fields.undeclared(delivery.fields ?? otherFields.filter((path) => present!.has(path)));
+  // The list of a merge has only its further arguments.
+  const unlisted = !delivery.fields ? pathsOf : isMerge ? pathsOfResults : undefined;
+  const present = otherFields.length ? unlisted?.(data) : undefined;
+  const passed = [...(delivery.fields ?? []), ...otherFields.filter((path) => present?.has(path))];
+  const undeclared = delivery.failure ? [] : fields.undeclared(passed);
   declineIf(undeclared.find((path) => !fields.isInOpenValue(path)));
   const json = fields.pruned(data, !!delivery.fields);
   if (!task.input.schema) return json ?? undefined;
@@ -81,8 +84,14 @@ async function inputOf(
     throw error instanceof InvalidDataError ? new Decline(error.message, fields.schema) : error;
   });
   if (undeclared.length) declineIf(await firstStripped(task.input, json, input, undeclared));
-  if (!fields.declared && !delivery.fields && isObject(json) && !Array.isArray(json))
-    await warnOfStripped(registry, task, json, input);
+  if (!fields.declared && isMerge) {
+    const kept = pathsOf(input);
+    const missing = [...pathsOfResults(json)].filter((path) => !kept.has(path));
+    await warnOfStripped(registry, task, json, input, missing);
+  } else if (!fields.declared && !delivery.fields && isObject(json) && !Array.isArray(json)) {
+    const missing = Object.keys(json).filter((key) => !(isObject(input) && key in input));
+    await warnOfStripped(registry, task, json, input, missing);
+  }
   return input;
 }
 
@@ -91,9 +100,14 @@ function declineIf(unknownField?: string): void {
 }
 
 /** The producer of an untyped task lists no fields, so the worker cannot tell whether another version has declared one. */
-async function warnOfStripped(registry: Registry, task: Definition, json: object, input: unknown): Promise<void> {
+async function warnOfStripped(
+  registry: Registry,
+  task: Definition,
+  json: unknown,
+  input: unknown,
+  missing: string[],
+): Promise<void> {
   const topic = `${task.name} strips`;
-  const missing = Object.keys(json).filter((key) => !(isObject(input) && key in input));
   if (!missing.length || !registry.isNews(`${topic} ${missing}`)) return;
   const field = await firstStripped(task.input, json, input, missing);
   const cure = "give the task `fields`, so that a job of another version waits for a worker that knows it";

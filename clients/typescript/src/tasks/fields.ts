@@ -150,6 +150,11 @@ export function pathsOf(value: unknown, path = "", depth = 0, found = new Set<st
   return found;
 }
 
+/** Returns the paths that the input of a merge has, apart from its further arguments. */
+export function pathsOfResults(input: any): Set<string> {
+  return Array.isArray(input) ? pathsOf(input) : pathsOf(input.results, "results", 1);
+}
+
 /**
  * Returns the first of some fields that a schema strips, given what it has made of the data. A transform may also remove or rename
  * a field, but then the schema has read it.

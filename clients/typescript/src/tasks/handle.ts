@@ -29,7 +29,7 @@ export interface JobHandleWithLogs<Result> extends JobHandle<Result> {
   logs(): Promise<AttemptLog[]>;
   /** Returns the state and the counts of the map that it merges or belongs to. Without one, it throws `ITEM_GROUP_NOT_FOUND`. */
   progress(): Promise<ItemGroup>;
-  /** Runs a dead letter again. For a merge, it first runs the failed and cancelled jobs of its map again. */
+  /** Runs a dead letter or a cancelled merge again. For a merge, it first runs the failed and cancelled jobs of its map again. */
   retry(): Promise<void>;
 }
 
@@ -67,6 +67,7 @@ export function handleOf<Result>(
       if (map && map.state !== "done") return void (await client.itemGroup(map.key_values).retry());
       const { jobs, deadLetters } = client.queue(task.queue);
       const { state, data, data_base64, data_error } = await jobs.get(id);
+      if (map && state === "cancelled") return void (await client.itemGroup(map.key_values).retry());
       if (state !== "dead")
         throw new WillowError(`the job ${id} is ${state}, and only a dead letter can be retried; enqueue a new job`);
       if (data_error) throw new WillowError(`cannot read the input of the job ${id}: ${data_error}`);

@@ -26,7 +26,7 @@ export interface RegistrationOptions {
 export class Registration {
   /** What the worker's dequeues say. */
   version = "";
-  private readonly id = crypto.randomUUID();
+  private id = crypto.randomUUID();
   private readonly closing = new AbortController();
   private heartbeats?: Promise<void>;
   /** The time between two heartbeats, in ms. */
@@ -61,14 +61,31 @@ export class Registration {
     await this.options.client.registeredWorkers.unregister(this.id, { signal }).catch(() => {});
   }
 
+  /** Sends a heartbeat, which also brings the latest advice. */
+  async renew(signal: AbortSignal): Promise<void> {
+    const { registered } = await this.send(signal);
+    if (!registered) await this.send(signal, this.options.declaration);
+  }
+
+  /**
+   * Makes the server create what is missing. That needs a new id, because it ignores the declaration of a registered worker. The
+   * old registration ends last, so that the version stays in force.
+   */
+  async replace(signal: AbortSignal): Promise<void> {
+    const id = crypto.randomUUID();
+    await this.send(signal, this.options.declaration, id);
+    const old = this.id;
+    this.id = id;
+    await this.options.client.registeredWorkers.unregister(old, { signal });
+  }
+
   private async keepAlive(): Promise<void> {
-    const [{ signal }, { declaration }] = [this.closing, this.options];
+    const { signal } = this.closing;
     for (let isFailing = false; ;) {
       await sleep(this.interval, signal);
       if (signal.aborted) return;
       try {
-        const { registered } = await this.send(signal);
-        if (!registered) await this.send(signal, declaration);
+        await this.renew(signal);
         isFailing = false;
       } catch (error) {
         if (!isFailing && !signal.aborted)
@@ -80,10 +97,10 @@ export class Registration {
     }
   }
 
-  private async send(signal: AbortSignal, declaration?: Declaration): Promise<WorkerRegistration> {
+  private async send(signal: AbortSignal, declaration?: Declaration, id = this.id): Promise<WorkerRegistration> {
     const { client, status, apply, onAdvice } = this.options;
     const reply = await client.registeredWorkers.register(
-      this.id,
+      id,
       { ...status(), ...(declaration && { declaration, apply }) },
       { signal },
     );

@@ -1,8 +1,9 @@
 // Runs the tasks of an app with workers of the client.
 
 import type { Willow } from "../client.js";
+import { hasCode } from "../common/codes.js";
 import { processName } from "../common/names.js";
-import { LinkedController } from "../common/time.js";
+import { LinkedController, sleep } from "../common/time.js";
 import type { Declaration, TaskAdvice, WorkerTask } from "../common/types.js";
 import type { Item } from "../workers/item.js";
 import { checkKeepLogs } from "../workers/logs.js";
@@ -14,6 +15,9 @@ import { ofNames } from "./find.js";
 import { checkInteger, optionalMs, refuseUnknown, type WorkOptions } from "./options.js";
 import { Registration } from "./registration.js";
 import type { Registry } from "./registry.js";
+
+/** The pause between two tries to take jobs from a queue that is missing, in ms. */
+const missingQueuePause = 1000;
 
 /** The jobs that one dequeue can ask for: it has one queue and one order, and takes either single jobs or one task's batches. */
 interface Subscription {
@@ -71,7 +75,7 @@ class TaskWorker {
   private readonly otherFields = new Map<Definition, string[]>();
   private readonly failures: unknown[] = [];
   private stop!: LinkedController;
-  private version = "";
+  private registration!: Registration;
   /** The runs of the subscriptions' workers, while there are any. */
   private runs?: Promise<void>[];
   private hasStartedJob = false;
@@ -96,12 +100,12 @@ class TaskWorker {
     const { registry, client, options } = this;
     const [status, onAdvice] = [() => this.status(), (advice: TaskAdvice[]) => this.follow(advice)];
     const registration = new Registration(registry, { client, declaration, apply, status, onAdvice });
+    this.registration = registration;
     this.stop = new LinkedController(signal);
     try {
       // A version whose processes cannot start must not come into force.
       await options.executor?.reserve(status().slots);
       await registration.open(!options.untilEmpty, this.stop.signal);
-      this.version = registration.version;
       while (!this.stop.signal.aborted) {
         this.hasStartedJob = false;
         // More runs can be added meanwhile.
@@ -166,13 +170,37 @@ class TaskWorker {
         this.registry.logger.info(
           `running ${names.join(", ")} from the queue ${queue} with concurrency ${settings.concurrency}`,
         );
-      const request = { query: ofNames(names), order: fair ? { fair } : undefined, version: this.version };
+      const request = { query: ofNames(names), order: fair ? { fair } : undefined, version: this.registration.version };
       const options = { ...settings, ...request, prefetch: batch ? 0 : settings.prefetch };
       subscription.worker = new Worker(this.client["core"], queue, this.handlerOf(subscription), options);
-      await subscription.worker[untilEmpty ? "runUntilEmpty" : "run"](this.stop.signal);
+      await this.keepRunning(subscription, subscription.worker);
     } catch (error) {
       this.failures.push(error);
       this.stop.abort();
+    }
+  }
+
+  /** Outlasts the deletion of the queue. */
+  private async keepRunning(subscription: Subscription, worker: Worker<unknown>): Promise<void> {
+    const [{ queue }, { signal }, { untilEmpty }] = [subscription, this.stop, this.options];
+    const { logger } = this.registry;
+    for (let isMissing = false; !signal.aborted; isMissing = true) {
+      const began = performance.now();
+      try {
+        return await worker[untilEmpty ? "runUntilEmpty" : "run"](signal);
+      } catch (error) {
+        if (!hasCode(error, "QUEUE_NOT_FOUND", "QUEUE_DELETING")) throw error;
+        if (!this.tasks.some((task) => task.queue === queue)) {
+          this.subscriptions.splice(this.subscriptions.indexOf(subscription), 1);
+          return logger.warn(`no longer taking jobs from the queue ${queue} of another version: it was deleted`);
+        }
+        if (untilEmpty) throw error;
+      }
+      if (!isMissing || performance.now() - began > missingQueuePause)
+        logger.warn(`the queue ${queue} is missing; the worker registers again, and waits for it`);
+      await sleep(missingQueuePause, signal);
+      // The heartbeats report a server that cannot be reached.
+      await this.registration.replace(signal).catch(() => {});
     }
   }
 
@@ -186,7 +214,8 @@ class TaskWorker {
         return await runAttempts(registry, task, items, {
           ...options,
           queue,
-          otherFields: this.otherFields.get(task) ?? [],
+          otherFields: () => this.otherFields.get(task) ?? [],
+          renew: (signal) => this.registration.renew(signal),
         });
       } finally {
         running.set(task, running.get(task)! - 1);

@@ -235,6 +235,24 @@ test("the handle of a merge watches, cancels and retries its whole map", async (
   assert.deepEqual([await job.result(), await echo.mapping("whole").result()], ["a,b 7 t", ["a", "b"]]);
 });
 
+test("a merge that was cancelled while it ran can be retried", async () => {
+  const { app, echo } = withTasks();
+  let runs = 0;
+  const merge = app.task({
+    name: "interrupted",
+    async run(parts: string[]): Promise<string> {
+      if (!runs++) await job.cancel();
+      return `${parts}`;
+    },
+  });
+  const job = await echo.map(["a", "b"]).merge(merge).enqueue();
+  await drain(app);
+  await assert.rejects(job.result(), { result: "cancelled" });
+  await job.retry();
+  await drain(app);
+  assert.equal(await job.result(), "a,b");
+});
+
 test("a failure handler gets the job after its last attempt", async () => {
   const { app, name } = newApp();
   const [failures, lasts]: [Failure[], boolean[]] = [[], []];

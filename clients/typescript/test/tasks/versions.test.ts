@@ -106,6 +106,53 @@ test("a job without a list is checked against the fields of other versions", asy
   assert.match((await old.queue.getItem(dry.item)).reason!, /dryRun/);
 });
 
+for (const further of [undefined, { note: "n" }]) {
+  test(`an old merge ${further ? "with" : "without"} arguments leaves a new field of the results`, async (t) => {
+    const declare = (queue: string | undefined, part: z.ZodType) => {
+      const results = z.array(part);
+      const made = version(queue, { input: further ? z.object({ results, note: z.string() }) : results });
+      return { ...made, member: made.app.task({ name: "member", run: (input: any) => input }) };
+    };
+    const old = declare(undefined, z.object({ n: z.number() }));
+    const next = declare(old.name, z.object({ n: z.number(), refund: z.number().optional() }));
+    const submit = (part: object) => (old.member.map([part]) as any).merge(old.task, further).enqueue();
+    const inputOf = (part: object) => (further ? { results: [part], ...further } : [part]);
+    const stop = run(t, old.app);
+    assert.deepEqual(await (await submit({ n: 1, extra: 1 })).result(), inputOf({ n: 1 }));
+    // The old worker has had no heartbeat since.
+    await next.app.apply();
+    const job = await submit({ n: 1, refund: 2 });
+    const isDeclined = () => old.warnings.some((line) => /does not know the field `(results\.)?refund`/.test(line));
+    await waitUntil(async () => isDeclined() || !!(await job.status()).result, "the old worker");
+    await stop();
+    assert.deepEqual(await drain(next.app), []);
+    assert.deepEqual(await job.result(), inputOf({ n: 1, refund: 2 }));
+  });
+}
+
+test("an untyped merge says what it strips", async () => {
+  const { app, task, warnings } = version(undefined, { input: v.array(v.object({ n: v.number() })) });
+  const member = app.task({ name: "member", run: (n: number) => ({ n, refund: 1 }) });
+  await member.map([1]).merge(task).enqueue();
+  await drain(app);
+  assert.match(warnings.join(), /the task t has dropped the field `refund`/);
+});
+
+test("a worker outlasts the deletion of a queue", async (t) => {
+  const { app, name, task, warnings } = version(undefined, {});
+  const other = app.task({ name: "u", queue: `${name}-other`, run: () => 2 });
+  run(t, app);
+  await (await other.enqueue()).result();
+  const queue = app.client.queue(other.queue);
+  await queue.delete();
+  await waitUntil(async () => warnings.some((line) => line.includes("-other is missing")), "the warning");
+  await waitUntil(() => queue.get().then(Boolean, () => false), "the queue");
+  const jobs = [await task.enqueue(1), await other.enqueue()];
+  assert.deepEqual(await Promise.all(jobs.map((job) => job.result({ timeout: "2m" }))), [1, 2]);
+  const listed = async () => (await app.client.registeredWorkers.list()).workers.filter(({ app }) => app === name);
+  await waitUntil(async () => (await listed()).length === 1, "a single registration");
+});
+
 test("a removed field is dropped only with ignoreFields, and an untyped task says what it strips", async () => {
   const old = version(undefined, { input: newer });
   const job = await old.task.enqueue({ tenant: "a", dryRun: true, extra: 1 });
@@ -168,6 +215,9 @@ test("a worker is listed while it runs, and takes over the jobs of other names a
   const jobs = [await renamed.task.enqueue(2), await moved.task.enqueue(3)];
   assert.deepEqual(await Promise.all(jobs.map((job) => job.result({ timeout: "2m" }))), [2, 3]);
   assert.equal((await jobs[0]!.logs())[0]?.version, worker?.version);
+  await old.app.client.queue(moved.task.queue).delete();
+  await waitUntil(async () => old.warnings.some((line) => line.includes("no longer taking jobs")), "the warning");
+  assert.equal(await (await old.task.enqueue(4)).result({ timeout: "2m" }), 4);
   await stop();
   assert.deepEqual(await listed(), []);
 });
