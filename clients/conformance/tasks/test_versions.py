@@ -66,6 +66,27 @@ def test_a_removed_field_is_dropped_only_if_the_task_says_so(
     assert "`page.lang`" in wait_until_declined(space, kept)
 
 
+def test_a_merge_waits_for_a_worker_that_knows_its_results(fleet: Fleet, space: Space, language: Language) -> None:
+    new_app, page = shop({"kind": "page_merge", "knows": ["page.lang"]}), {"text": "eins", "lang": "de"}
+    old = fleet.worker(language, shop({"kind": "page_merge"}))
+    fleet.producer(language, new_app).call("apply", dry_run=False)
+    space.call("POST", "queues", {"name": "pages"})
+    merge = {"key_values": {"task": "send"}, "data": {}, "declared": {"fields": []}}
+    request = {
+        "key_values": {"task": "read", "map": "book"},
+        "items": [{"key_values": {"task": "read"}}],
+        "total": 1,
+        "merge": {"queue": "tasks", "item": merge},
+    }
+    id = space.call("POST", "queues/pages/maps", request)["group"]["merge"]["item"]
+    [member] = space.call("POST", "queues/pages/dequeue", {})["items"]
+    ack = {"action": "ack", "item": member["item"], "lease_token": member["lease_token"], "output": page}
+    space.call("POST", "queues/pages/settle", {"items": [ack]})
+    assert "lang`" in wait_until_declined(space, id)
+    run = fleet.worker(language, new_app).wait_for_run(id)
+    assert (run["attempt"], run["input"], old.runs) == (1, [page], [])
+
+
 def test_a_released_worker_gets_no_job_with_a_newer_field(
     fleet: Fleet, space: Space, released: Programs, language: Language
 ) -> None:

@@ -18,10 +18,10 @@ class Limit(TypedDict):
 
 class Task(TypedDict, total=False):
     name: str
-    kind: Literal["job", "batch", "merge", "handler", "cron", "values"]
+    kind: Literal["job", "batch", "merge", "page_merge", "handler", "cron", "values"]
     """The function and its types: see README.md. The default is `job`."""
     knows: list[OptionalField]
-    """The optional fields of a `job` in this version."""
+    """The optional fields of a `job` or `page_merge` in this version."""
     n_is_text: bool
     """In this version, the field `n` is a string."""
     parameters: bool

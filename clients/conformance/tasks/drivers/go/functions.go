@@ -102,6 +102,11 @@ func merge(_ context.Context, job *tasks.Job, in mergeInput) (string, error) {
 	return strings.Join(in.Results, in.Args.Separator), nil
 }
 
+func mergePages[Page any](_ context.Context, job *tasks.Job, in tasks.Merge[Page, mergeArguments]) (tasks.None, error) {
+	report(job, in.Results)
+	return tasks.None{}, nil
+}
+
 func handleFailure(_ context.Context, job *tasks.Job, failure tasks.Failure) (tasks.None, error) {
 	report(job, map[string]any{
 		"id": failure.ID, "task": failure.Task, "queue": failure.Queue, "keys": failure.Keys,

@@ -38,6 +38,10 @@ func declare(spec protocol.Task) {
 		executors[spec.Name] = executorOf(tasks.DefineBatch(app, spec.Name, batch, options))
 	case spec.Kind == "merge":
 		merges[spec.Name] = define(spec, merge)
+	case spec.Kind == "page_merge" && hasLang:
+		define(spec, mergePages[pageWithLang])
+	case spec.Kind == "page_merge":
+		define(spec, mergePages[page])
 	case spec.Kind == "handler":
 		handlers[spec.Name] = define(spec, handleFailure)
 	case spec.Kind == "cron":

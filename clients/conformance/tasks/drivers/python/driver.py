@@ -122,6 +122,15 @@ def merge_function(spec: Json) -> Callable[..., str]:
     return run
 
 
+def page_merge_function(spec: Json) -> Callable[..., None]:
+    def run(job: Job, results: list[BaseModel]) -> None:
+        report(job, [page.model_dump() for page in results])
+
+    page = input_model(spec).model_fields["page"].annotation
+    run.__annotations__["results"] = list[page]  # type: ignore[valid-type]
+    return run
+
+
 def handler_function(spec: Json) -> Callable[..., None]:
     def run(job: Job, failure: tasks.Failure) -> None:
         names = ("id", "task", "queue", "keys", "reason", "death", "attempts", "input")
@@ -150,6 +159,7 @@ FUNCTIONS: dict[str, Callable[[Json], Callable[..., object]]] = {
     "job": job_function,
     "batch": batch_function,
     "merge": merge_function,
+    "page_merge": page_merge_function,
     "handler": handler_function,
     "cron": cron_function,
     "values": values_function,

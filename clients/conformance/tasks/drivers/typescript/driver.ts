@@ -51,8 +51,12 @@ async function act(input: Json, job: Job): Promise<string> {
   return `${input.n}`;
 }
 
+function pageSchema({ knows = [] }: Json): z.ZodType<Json> {
+  return z.object({ text: z.string(), ...(knows.includes("page.lang") && { lang: z.string().default("") }) });
+}
+
 function inputSchema({ knows = [], n_is_text }: Json): z.ZodType<Json> {
-  const page = z.object({ text: z.string(), ...(knows.includes("page.lang") && { lang: z.string().default("") }) });
+  const page = pageSchema({ knows });
   const dryRun = knows.includes("dry_run") && { dry_run: z.boolean().default(false) };
   return z.object({ tenant: z.string(), n: n_is_text ? z.string() : z.int(), does: z.string(), page, ...dryRun });
 }
@@ -95,6 +99,10 @@ function declare(spec: Json): DeclaredTask<any, any> {
       const input = z.object({ results: z.array(z.string()), separator: z.string() });
       const run = (merge: z.infer<typeof input>, job: Job) => (report(job, merge), merge.results.join(merge.separator));
       return app.task({ ...settings, input, run: local(run) });
+    }
+    case "page_merge": {
+      const input = z.object({ results: z.array(pageSchema(spec)) });
+      return app.task({ ...settings, input, run: (merge, job) => report(job, merge.results) });
     }
     case "handler":
       return app.task({ ...settings, run: local((failure: Failure, job: Job) => report(job, failure)) });
