@@ -86,6 +86,8 @@ fn create_rule() -> Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     };
     Command::from(rule)
 }
@@ -115,6 +117,8 @@ fn create_queue() -> Command {
         in_order: false,
         costs: Default::default(),
         max_runtime_ms: None,
+        inherited: Default::default(),
+        job: None,
     };
     let config = QueueConfig {
         max_bytes: None,
@@ -125,6 +129,7 @@ fn create_queue() -> Command {
         keep_records_ms: None,
         max_record_bytes: None,
         metric_keys: None,
+        on_failure: None,
     };
     Command::from(CreateQueue { name: "q".into(), key_values: None, config })
 }

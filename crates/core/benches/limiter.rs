@@ -98,6 +98,8 @@ fn rule(name: String, key_values: KeyValues) -> limiter::Command {
         zone: None,
         anchor: None,
         unit: None,
+        owner: None,
+        spans_queues: false,
     })
 }
 

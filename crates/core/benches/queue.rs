@@ -66,6 +66,8 @@ impl Bench {
             in_order: false,
             costs: Default::default(),
             max_runtime_ms: None,
+            inherited: Default::default(),
+            job: None,
         };
         let config = QueueConfig {
             max_bytes: None,
@@ -76,6 +78,7 @@ impl Bench {
             keep_records_ms: None,
             max_record_bytes: None,
             metric_keys: None,
+            on_failure: None,
         };
         bench.queue(queue::Command::CreateQueue(CreateQueue { name: "q".into(), key_values: None, config }));
         bench
@@ -109,6 +112,8 @@ impl Bench {
             zone: None,
             anchor: None,
             unit: None,
+            owner: None,
+            spans_queues: false,
         };
         self.apply(Command::from(rule));
     }
@@ -192,6 +197,7 @@ fn dequeue(query: &str, order: Order) -> Dequeue {
         consumer: None,
         is_prefetch: false,
         batch: None,
+        version: None,
     }
 }
 

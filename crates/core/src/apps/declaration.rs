@@ -115,8 +115,8 @@ pub enum Rights {
 impl DeclaredTask {
     /// Its name, and then its aliases.
     pub(super) fn names(&self) -> impl Iterator<Item = TaskName> {
-        let in_queue = |task: &Box<str>| TaskName { queue: self.name.queue.clone(), task: task.clone() };
-        std::iter::once(&self.name.task).chain(&self.aliases).map(in_queue)
+        let in_queue = |task| TaskName { queue: self.name.queue.clone(), task };
+        std::iter::once(&self.name.task).chain(&self.aliases).cloned().map(in_queue)
     }
 
     fn check(&self, new_queue: &QueueConfig) -> Result<(), String> {
@@ -178,7 +178,8 @@ impl AppDeclaration {
             once(queues.insert(&queue.name), "queue")?;
             let settings = &queue.settings;
             queue::check_settings(settings, &self.new_queue).map_err(|error| error.to_string())?;
-            let limit = settings.max_items.flatten().or(settings.max_bytes.filter(|it| *it != queue::NO_MAX_BYTES));
+            let limit =
+                settings.max_items.flatten().or_else(|| settings.max_bytes.filter(|it| *it != queue::NO_MAX_BYTES));
             key.map_or(Ok(()), |key| queue::check_size_limits("a queue", limit, key)).map_err(|error| error.to_string())
         })?;
         let mut tasks = BTreeSet::new();

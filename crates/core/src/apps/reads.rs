@@ -204,11 +204,11 @@ fn advice(app: &App, worker: &Worker) -> Vec<TaskAdvice> {
     let tasks = own.iter().flat_map(|own| &own.tasks).filter(|task| runs.contains(&task.name));
     let of_task = |task: &super::DeclaredTask| {
         let lineage = &app.lineages[*index.get(&task.name)?];
-        let is_unknown = |field: &&Box<str>| task.fields.as_ref().is_some_and(|own| !own.contains(field));
+        let is_unknown = |field: &str| task.fields.as_ref().is_some_and(|own| own.iter().all(|it| **it != *field));
         let is_other = |name: &&TaskName| !live.contains(name) && !task.names().any(|own| own == **name);
         Some(TaskAdvice {
             task: task.name.clone(),
-            other_fields: lineage.fields.iter().filter(is_unknown).cloned().collect(),
+            other_fields: lineage.fields.iter().filter(|field| is_unknown(field)).cloned().collect(),
             other_names: lineage.names.iter().filter(is_other).cloned().collect(),
         })
     };

@@ -39,7 +39,7 @@ pub struct RegisterWorker {
 declare! {
     RegisterWorker as it;
     since: Feature::Declarations.since(),
-    cost: it.declaration.as_ref().map_or(ApplyCost::units(1 + it.tasks.len() / 16), |(it, _)| it.apply_cost()),
+    cost: it.declaration.as_ref().map_or_else(|| ApplyCost::units(1 + it.tasks.len() / 16), |(it, _)| it.apply_cost()),
     new_keys: it.declaration.iter().flat_map(|(declaration, _)| declaration.new_keys()),
     // A full disk needs workers most.
     growth: Growth::Frees,

@@ -42,7 +42,7 @@ async fn without_worker(
         asked.extend((!asked.contains(&request.dequeue.query.filter)).then(|| request.dequeue.query.filter.clone()));
     }
     let names: Vec<Value> = tasks.iter().map(|task| (&**task).into()).collect();
-    asked.extend((!names.is_empty()).then(|| term(TASK_KEY, Op::In(names.into()))));
+    asked.extend((!names.is_empty()).then(|| term(TASK_KEY, Op::In(names))));
     Ok(Filter::and(asked.into_iter().map(Filter::not).chain([term(TASK_KEY, Op::Exists(true))])))
 }
 
