@@ -196,8 +196,8 @@ pub enum Error {
         /// That item.
         item: Id,
     },
-    /// A released task layer has made this schedule.
-    #[error("skipped, because the app {app} declares the schedules of this task")]
+    /// A released task layer or an earlier version has made this schedule.
+    #[error("skipped, because the app {app} now declares other schedules")]
     ScheduleSuperseded {
         /// The name of that app.
         app: Box<str>,
@@ -238,6 +238,9 @@ pub enum GroupConflict {
     /// It is a map with another merge.
     #[error("is a map whose merge has another task, queue or input; give each map an id of its own")]
     OtherMerge,
+    /// It is a map whose merge cannot come back.
+    #[error("has lost its merge, which was purged or whose queue is gone; delete the group, and enqueue the map again")]
+    MergeLost,
 }
 
 /// Why a dependency cannot be met.

@@ -94,7 +94,10 @@ impl EnqueueMap {
     fn check(&self, queues: &Queues, merge_digest: Option<u64>, cx: &Context) -> Result<(), Error> {
         let own = queues.find_queue(&self.queue).and_then(|queue| queues.queue_row(queue).moved_to);
         if own.is_some() {
-            return Err(validate::out_of_bounds("queue", "one that is not isolated; use the queue's own space"));
+            return Err(validate::out_of_bounds(
+                "queue",
+                "for a map, one that is not isolated; or use the queue's own space",
+            ));
         }
         queues.active_queue(&self.queue)?;
         validate::length("items", self.items.len(), crate::limits::BATCH_ITEMS)?;

@@ -8,7 +8,7 @@ use willow_model::{
 
 use super::{
     members::end_group_if_complete,
-    merges::{cancel_merge, return_merge},
+    merges::{cancel_merge, has_lost_merge, return_merge},
     reads::group_view,
     rows::{ItemGroup, Stop, Task},
     tasks::{begin_group_deletion, continue_group_task, redrive_dependents},
@@ -127,6 +127,7 @@ impl CreateItemGroup {
             dead_dependents: Vec::new(),
             is_map: false,
             merge_digest: None,
+            returning: Default::default(),
             merge: None,
         });
         queues.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
@@ -137,7 +138,7 @@ impl CreateItemGroup {
 impl ChangeItemGroup {
     pub(in crate::queue) fn apply(&self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let (slot, group) = queues.item_groups.find(&self.key_values)?;
-        check(group, self.change)?;
+        check(queues, group, self.change)?;
         cx.next_revision();
         let group = queues.item_groups.get_mut(slot);
         group.used_ms = cx.now_ms;
@@ -172,7 +173,7 @@ fn group_reply(queues: &Queues, slot: Slot<ItemGroup>, cx: &Context) -> Reply {
     Ok(Outcome::ItemGroup(group_view(queues, queues.item_groups.get(slot), cx.now_ms)).into())
 }
 
-fn check(group: &ItemGroup, change: GroupChange) -> Result<(), Error> {
+fn check(queues: &Queues, group: &ItemGroup, change: GroupChange) -> Result<(), Error> {
     let counts = group.counts;
     match change {
         GroupChange::Seal { total: Some(total) } if total != counts.total => Err(validate::out_of_bounds(
@@ -186,6 +187,7 @@ fn check(group: &ItemGroup, change: GroupChange) -> Result<(), Error> {
             Err(group.refuse(GroupConflict::Cancelling))
         }
         GroupChange::Retry if group.lost > 0 => Err(group.refuse(GroupConflict::MembersLost(group.lost))),
+        GroupChange::Retry if has_lost_merge(queues, group) => Err(group.refuse(GroupConflict::MergeLost)),
         GroupChange::Delete if counts.pending() > 0 => Err(group.refuse(GroupConflict::Unfinished(counts.pending()))),
         _ => Ok(()),
     }

@@ -121,7 +121,17 @@ impl ItemGroups {
         let group = self.get_mut(slot);
         *group.counts.of(result) += 1;
         group.used_ms = cx.now_ms;
-        if result != WorkResult::Done
+        let returns = group.returning.remove(&membership.index) && result == WorkResult::Cancelled;
+        if returns && group.stop.is_none() {
+            match &mut group.task {
+                Some(Task::Retry { next, .. }) => *next = membership.index.min(*next),
+                Some(Task::Cancel(_) | Task::Delete) => {}
+                None => {
+                    let retry = Task::Retry { next: membership.index, has_skipped: false, has_returned: false };
+                    self.set_task(slot, Some(retry), cx);
+                }
+            }
+        } else if result != WorkResult::Done
             && group.on_failure == OnFailure::Cancel
             && group.stop.is_none()
             && !group.state().has_ended()

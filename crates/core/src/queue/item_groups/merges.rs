@@ -67,6 +67,16 @@ pub(super) fn cancel_merge(queues: &mut Queues, group: Slot<ItemGroup>, limiter:
     }
 }
 
+/// Whether a retry would run the members of a map for a merge that no longer exists.
+pub(super) fn has_lost_merge(queues: &Queues, group: &ItemGroup) -> bool {
+    let has_not_run = matches!(group.state(), ItemGroupState::Failed | ItemGroupState::Cancelled);
+    group.merge.as_ref().filter(|_| has_not_run).is_some_and(|(_, id)| {
+        let is_cancelled =
+            queues.finished.rows().by_key(id).is_some_and(|it| it.ending.result == WorkResult::Cancelled);
+        !is_cancelled && queues.items.slot(id).is_none() && queues.dead_letters.slot(id).is_none()
+    })
+}
+
 /// Brings back the merge of a group that runs again, unless it has succeeded, or waits for the group anyway.
 pub(super) fn return_merge(queues: &mut Queues, group: Slot<ItemGroup>, limiter: &mut Limiter, cx: &mut Context) {
     let Some((_, id)) = queues.item_groups.get(group).merge else { return };
@@ -125,7 +135,7 @@ impl ItemGroups {
             return;
         };
         let group = self.get_mut(slot);
-        if !group.is_map() || group.task.is_some() || group.counts.failed > 0 {
+        if !group.is_map() || !matches!(group.task, None | Some(Task::Cancel(_))) || group.counts.failed > 0 {
             return;
         }
         let next = match group.stop {

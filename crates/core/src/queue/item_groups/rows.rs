@@ -1,6 +1,6 @@
 //! The stored groups, and the index of their members.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use willow_model::{
@@ -57,6 +57,9 @@ pub(crate) struct ItemGroup {
     /// A hash of the queue, the key values and the data of the merge, which may be gone when the map is repeated.
     #[serde(rename = "+21 merge_digest")]
     pub(super) merge_digest: Option<u64>,
+    /// The indexes of the members whose workers were still stopping when the map was resumed. They are retried when they have ended.
+    #[serde(rename = "+21 returning")]
+    pub(super) returning: BTreeSet<u32>,
 }
 
 /// Why the members of a group are cancelled.
@@ -90,7 +93,7 @@ shift_fields! {
     ItemGroup {
         id, key_values, on_failure, keep_ms: duration, is_sealed, counts, lost, next_index, stop, task, created_ms: log_time,
         ended_ms: log_time, used_ms: log_time, check_ms: log_time, dead_dependents, is_map, merge: not_moved,
-        merge_digest: not_moved,
+        merge_digest: not_moved, returning: not_moved,
     }
 }
 

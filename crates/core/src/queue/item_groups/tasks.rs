@@ -53,6 +53,10 @@ pub(in crate::queue) fn continue_group_task(
                 cancel_member(queues, item, limiter, cx);
             }
             (Task::Retry { has_skipped, has_returned, .. }, Some((index, item))) => {
+                let is_stopping = queues.items.slot(&item).is_some_and(|item| queues.extra(item).is_cancelled);
+                if is_stopping && cx.has(Feature::Declarations) {
+                    queues.item_groups.get_mut(slot).returning.insert(index);
+                }
                 let is_back = retry_member(queues, item, limiter, cx);
                 let (has_skipped, has_returned) =
                     (has_skipped || is_back == Some(false), has_returned || is_back == Some(true));

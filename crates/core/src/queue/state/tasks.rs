@@ -99,7 +99,7 @@ impl ItemOptions {
             max_runtime: own.max_runtime_ms.is_none(),
         };
         let task = queue.task(&new.key_values);
-        if let Some(settings) = task.map(|task| &task.settings).or(declared.map(|it| &it.settings)) {
+        if let Some(settings) = task.map(|task| &task.settings).or_else(|| declared.map(|it| &it.settings)) {
             self.backoff = defaults.backoff.with(&settings.backoff).with(&own.backoff);
             self.inherit(settings, defaults);
         }
@@ -163,7 +163,9 @@ impl Queues {
         let item = self.item_row(slot);
         let is_same_language = |other: &str| other.split(':').next() == schema.split(':').next();
         match item.options.job.as_ref().and_then(|job| job.schema.as_deref()) {
-            Some(own) if is_same_language(own) => own != schema,
+            Some(own) if is_same_language(own) && own != schema => true,
+            // The results that a merge gets may be of other versions than its producer.
+            Some(own) if is_same_language(own) && item.merged_group().is_none() => false,
             _ => {
                 let mut live = self.task_of_item(item).into_iter().flat_map(|task| &task.live_schemas);
                 live.any(|other| is_same_language(other) && **other != *schema)

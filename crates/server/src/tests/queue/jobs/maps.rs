@@ -118,3 +118,43 @@ async fn a_repeat_with_another_total_or_merge_is_refused() {
         jobs.server.post("/v1/queues/q/maps", &request).await.problem(ErrorCode::ItemGroupConflict);
     }
 }
+
+#[tokio::test]
+async fn a_redrive_while_other_members_are_stopping_retries_them_too() {
+    let jobs = Jobs::start(&[]).await;
+    let merge = map(&jobs, "cancel").await;
+    let (failing, stopping) = (jobs.next("q").await, jobs.next("q").await);
+    jobs.settle(&failing, json!({"action": "nack", "give_up": true})).await;
+    let path = format!("queues/q/items/{}", stopping["item"].as_str().unwrap());
+    jobs.post("queues/q/dequeue", json!({})).await;
+    assert_eq!(jobs.get(&path).await["state"], "cancelled");
+    jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+    jobs.settle(&stopping, json!({"action": "nack"})).await;
+    finish(&jobs, 2, &merge).await;
+}
+
+#[tokio::test]
+async fn a_retry_is_refused_if_the_merge_was_purged() {
+    let jobs = Jobs::start(&[]).await;
+    let merge = map(&jobs, "fail").await;
+    for member in jobs.take("q").await {
+        jobs.settle(&member, json!({"action": "nack", "give_up": true})).await;
+    }
+    jobs.until("queues/other/dead-letters/query", json!({}), |page| page["items"][0]["id"] == *merge).await;
+    jobs.post("queues/other/dead-letters/purge", json!({})).await;
+    jobs.server.post("/v1/item-groups/retry", &group()).await.problem(ErrorCode::ItemGroupConflict);
+}
+
+#[tokio::test]
+async fn a_merge_whose_results_are_invalid_waits_while_another_version_runs() {
+    let jobs = Jobs::start(&[]).await;
+    for (worker, schema) in [(1, "py:old"), (2, "py:new")] {
+        jobs.register(worker, &json!({"tasks": [{"name": "index", "queue": "q", "schema": schema}]})).await;
+    }
+    let mut request = group();
+    let item = json!({"key_values": {"task": "index"}, "declared": {"schema": "py:new"}});
+    (request["total"], request["items"], request["merge"]) = (json!(0), json!([]), json!({"queue": "q", "item": item}));
+    jobs.post("queues/q/maps", request).await;
+    let decline = json!({"action": "decline", "reason": "invalid input", "input_schema": "py:new"});
+    assert_eq!(jobs.settle(&jobs.next("q").await, decline).await["status"], "snoozed");
+}
