@@ -250,6 +250,10 @@ impl ResetApp {
                 Error::invalid("rule", format!("there is no rule {rule:?}; `willow rule list` has the names")).into()
             );
         }
+        let owner = self.rule.as_ref().and_then(|rule| world.limiter.rule_named(rule)?.owner);
+        if let Some(other) = owner.filter(|it| it.app != app.name && Some(&it.app) != app.former_name.as_ref()) {
+            return Err(Error::invalid("rule", format!("it belongs to the app {}; reset that one", other.app)).into());
+        }
         upkeep.unchecked_queues.extend(queues().cloned());
         let reset = Reset { app: self.app, rule: self.rule, queue: self.queue };
         upkeep.resets.retain(|other| *other != reset);

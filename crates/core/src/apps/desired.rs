@@ -44,6 +44,8 @@ pub(super) struct WantedRule<'a> {
     pub(super) queues: BTreeSet<&'a str>,
     /// Set for a shared limit.
     pub(super) shared: Option<&'a DeclaredLimit>,
+    /// For a limit of a task with several names: that limit, and these names. Each may have had a rule of its own.
+    pub(super) renamed: Option<(&'a DeclaredLimit, &'a [TaskName])>,
 }
 
 pub(super) fn problem(apps: &[&str], kind: Problem, detail: String) -> DeclarationProblem {
@@ -80,7 +82,7 @@ impl<'a> Desired<'a> {
         }
         declaration.queues.iter().for_each(|queue| self.add_settings(app, newest, queue));
         for rule in &declaration.rules {
-            self.add_rule(WantedRule { app, rule: rule.clone(), queues: BTreeSet::new(), shared: None });
+            self.add_rule(WantedRule { app, rule: rule.clone(), queues: BTreeSet::new(), shared: None, renamed: None });
         }
         let (index, tasks) = (lineage::index(&app.lineages), tasks_in_force(app));
         let mut schemas = BTreeMap::<usize, BTreeSet<Box<str>>>::new();
@@ -157,7 +159,8 @@ impl<'a> Desired<'a> {
             let Some(rule) = rule_of(task, lineage, limit) else { continue };
             costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone() }));
             let queues = lineage.names.iter().map(|name| &*name.queue).collect();
-            self.add_rule(WantedRule { app, rule, queues, shared: limit.name.is_some().then_some(limit) });
+            let renamed = (limit.name.is_none() && rule.spans_queues).then_some((limit, &lineage.names[..]));
+            self.add_rule(WantedRule { app, rule, queues, shared: limit.name.is_some().then_some(limit), renamed });
         }
         let mut costs: Vec<_> = costs.into_iter().collect();
         costs.dedup_by(|later, first| later.unit == first.unit);

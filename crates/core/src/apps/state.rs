@@ -122,11 +122,15 @@ tagged!(Worker: Worker);
 
 impl Upkeep {
     pub(super) fn resets_rule(&self, app: &str, rule: &str) -> bool {
-        self.resets.iter().any(|it| *it.app == *app && it.rule.as_deref().map_or(it.queue.is_none(), |it| it == rule))
+        self.resets
+            .iter()
+            .any(|it| *it.app == *app && it.rule.as_deref().map_or_else(|| it.queue.is_none(), |it| it == rule))
     }
 
     pub(super) fn resets_queue(&self, app: &str, queue: &str) -> bool {
-        self.resets.iter().any(|it| *it.app == *app && it.queue.as_deref().map_or(it.rule.is_none(), |it| it == queue))
+        self.resets
+            .iter()
+            .any(|it| *it.app == *app && it.queue.as_deref().map_or_else(|| it.rule.is_none(), |it| it == queue))
     }
 }
 
@@ -283,6 +287,15 @@ impl Apps {
         self.change_upkeep(|upkeep| upkeep.due_ms = Some(due_ms));
     }
 
+    /// Lets the next plan look at the schedules of a queue, if an app with live workers has that queue. Returns whether it will.
+    pub(crate) fn check_schedules_of(&mut self, queue: &str) -> bool {
+        let is_declared = self.all().any(|app| app.workers() > 0 && app.queues().any(|name| **name == *queue));
+        if is_declared {
+            self.change_upkeep(|upkeep| _ = upkeep.unchecked_queues.insert(queue.into()));
+        }
+        is_declared
+    }
+
     /// The declaration of a queue was stored again.
     pub(crate) fn note_checked(&mut self, queue: &str) {
         self.change_upkeep(|upkeep| _ = upkeep.unchecked_queues.remove(queue));
@@ -317,8 +330,10 @@ impl Apps {
     /// A copy of the app to which a declaration belongs. A new one gets this number.
     pub(super) fn app_for(&self, declaration: &AppDeclaration, number: u64) -> Result<App, Error> {
         let names: BTreeSet<_> = declaration.tasks.iter().flat_map(|task| task.names()).collect();
+        // An app that has always had a name is not replaced by another program with a task of the same name.
         let shares_task = |app: &&App| {
-            app.lineages.iter().flat_map(|it| &it.names).any(|name| names.contains(name))
+            (!app.is_named || app.former_name.is_some())
+                && app.lineages.iter().flat_map(|it| &it.names).any(|name| names.contains(name))
                 || app.versions.iter().any(|version| version.digest == declaration.digest && !names.is_empty())
         };
         let found = match &declaration.app {

@@ -53,7 +53,7 @@ pub use crate::types::{
     },
     task::{
         DerivedCost, JobFailure, NO_COMPATIBLE_WORKER, QueueDeclaration, QueueSettings, ScheduleInForce, TASK_KEY,
-        TaskInForce, task_of,
+        TaskInForce, schedule_in_keys, task_of,
     },
 };
 pub use crate::types::{item_group::GroupTies, past_pause::PastPause};

@@ -106,6 +106,17 @@ impl Space {
         }
     }
 
+    /// Such a worker also creates its schedules again.
+    pub(super) fn note_new_schedule(&mut self, command: &queue::Command) {
+        if let queue::Command::SetSchedule(queue::SetSchedule { queue: Selector::Name(name), item, .. }) = command
+            && queue::schedule_in_keys(&item.key_values).is_some()
+            && self.apps.check_schedules_of(name)
+            && self.apps.due_ms().is_none()
+        {
+            self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
+        }
+    }
+
     /// Each partition has the schedules of its own values, so each finds the commands for them itself.
     pub(super) fn declare_queue(&mut self, declare: &DeclareQueue) -> Reply {
         let command = queue::Command::DeclareQueue(declare.clone());

@@ -103,3 +103,9 @@ pub struct QueueSettings {
     pub on_failure: Option<FailureHandler>,
     pub defaults: SomeItemOptions,
 }
+
+/// The timetable that a released task layer has put into the key values of its schedule.
+#[must_use]
+pub fn schedule_in_keys(key_values: &KeyValues) -> Option<&str> {
+    task_of(key_values).and(key_values.get("schedule")?.as_str())
+}

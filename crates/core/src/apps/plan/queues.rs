@@ -9,7 +9,10 @@ use super::{
     settings::{Known, merge, show_task},
 };
 use crate::{
-    apps::desired::{WantedQueue, problem},
+    apps::{
+        desired::{WantedQueue, problem},
+        state::App,
+    },
     ids::Selector,
     queue::{
         Command, CreateQueue, DeclareQueue, QueueDeclaration, QueueSettings, ScheduleInForce, TaskInForce, Timetable,
@@ -62,15 +65,17 @@ impl Planner<'_> {
         new.schedules.extend(old.schedules.iter().filter(is_kept).cloned());
         self.note_tasks(name, &old.tasks, &new.tasks);
         self.note_schedules(name, &old.schedules, &new.schedules);
-        let mut resets: Vec<_> = new.schedules.iter().map(|it| it.app.clone()).collect();
-        resets.retain(|app| self.upkeep.resets_queue(app, name));
-        resets.dedup();
+        let resets = self.apps.iter().filter(|app| self.is_reset(app, name)).map(|app| app.name.clone()).collect();
         if new != *old || self.upkeep.unchecked_queues.contains(name) {
             let app = wanted.needed_by.map(|(app, _)| &app.name);
             let app = new.schedules.iter().chain(&old.schedules).next().map(|it| &it.app).or(app).cloned();
             let declare = DeclareQueue { queue: Selector::Name(name.into()), declaration: Arc::new(new), resets };
             self.queue_step(&app.unwrap_or_default(), name, Command::DeclareQueue(declare));
         }
+    }
+
+    fn is_reset(&self, app: &App, queue: &str) -> bool {
+        app.versions.is_empty() || self.upkeep.resets_queue(&app.name, queue)
     }
 
     /// Returns what is declared now. A setting that is no longer declared keeps its value.
@@ -141,7 +146,7 @@ impl Planner<'_> {
             // A partition has the schedule, which is then assumed to be as it was declared.
             let current = if self.world.key.is_some() { before.map(|it| &it.timetable) } else { stored.map(|it| it.0) };
             let mut texts = [current.map(show_timetable), after.map(|it| show_timetable(&it.timetable))];
-            let is_overridden = stored.is_some_and(|(_, is_overridden)| is_overridden);
+            let is_overridden = stored.is_some_and(|(_, is_overridden, _)| is_overridden);
             if let (true, [Some(current), Some(declared)]) =
                 (is_overridden && !self.upkeep.resets_queue(app, queue), &texts)
             {
@@ -151,6 +156,10 @@ impl Planner<'_> {
                 );
                 self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
                 continue;
+            }
+            let stays = is_overridden || stored.is_some_and(|(.., is_paused)| is_paused);
+            if after.is_none() && stays && !self.app(app).is_some_and(|app| self.is_reset(app, queue)) {
+                texts[1] = Some("stopped; an operator's changes stay for a rollback".into());
             }
             if before.zip(after).is_some_and(|(before, after)| before.item != after.item) {
                 texts[1].iter_mut().for_each(|text| text.push_str(", with another item"));

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{
-    Id, ValueRef,
+    Id, KeyValues, Origin, ValueRef,
     reserved::QUEUE_NAME,
     words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind},
 };
@@ -16,15 +16,18 @@ use crate::{
     apps::desired::{WantedRule, pattern, problem, show_limit},
     ids::Selector,
     limiter::{
-        Command, CreateRule, DeleteRule, Limit, RuleMode, RuleOwner, RuleView, UpdateRule, split_declared_limit,
+        Command, CreateOverride, CreateRule, DeleteRule, Limit, RuleMode, RuleOwner, RuleView, UpdateRule,
+        split_declared_limit,
     },
-    queue::task_of,
+    queue::{TASK_KEY, task_of},
 };
 
 type WantedRules<'a> = BTreeMap<Box<str>, WantedRule<'a>>;
 
 /// A released task layer cuts a long name after so many bytes.
 const UNCUT_BYTES: usize = 90;
+/// The most overrides that follow a renamed task. A plan is made in one entry.
+const MOVED_OVERRIDES: u32 = 1000;
 
 impl Planner<'_> {
     fn rule_step(&mut self, app: &str, rule: &str, command: Command) {
@@ -51,6 +54,7 @@ impl Planner<'_> {
                 kept.insert(stored.id);
                 self.update_rule(&wanted.app.name, rule, stored);
             }
+            let earlier = self.changed_before_rename(wanted);
             match existing {
                 Some(stored) if kept.insert(stored.id) && is_alike(&wanted.rule, &stored) => {
                     self.update_rule(&wanted.app.name, &wanted.rule, &stored);
@@ -59,10 +63,13 @@ impl Planner<'_> {
                 // It has the overrides and the usage.
                 None if per_queue.len() == 1 && wanted.queues.len() == 1 => {}
                 _ => {
-                    self.create_rule(wanted);
-                    let after = show(wanted.rule.limit, wanted.rule.mode);
-                    self.note(Kind::Rule, &wanted.rule.name, Action::Create, [None, Some(after)]);
+                    let operators = earlier.as_ref().filter(|rule| is_overridden(rule));
+                    let (limit, mode) = self.create_rule(wanted, operators);
+                    self.note(Kind::Rule, &wanted.rule.name, Action::Create, [None, Some(show(limit, mode))]);
                 }
+            }
+            if let Some(earlier) = earlier.filter(|rule| kept.insert(rule.id)) {
+                self.move_overrides(&earlier, wanted);
             }
         }
         kept
@@ -94,9 +101,51 @@ impl Planner<'_> {
         wanted.queues.iter().filter(|queue| self.is_here(queue)).filter_map(in_queue).collect()
     }
 
-    fn create_rule(&mut self, WantedRule { app, rule, .. }: &WantedRule<'_>) {
-        let owner = Some(Box::new(RuleOwner::of(&app.name, rule.limit, rule.mode)));
-        self.rule_step(&app.name, &rule.name, Command::CreateRule(CreateRule { owner, ..rule.clone() }));
+    /// Returns its limit and its mode: those of the `operators` rule, if it takes the place of one.
+    fn create_rule(&mut self, wanted: &WantedRule<'_>, operators: Option<&RuleView>) -> (Limit, RuleMode) {
+        let WantedRule { app, rule, .. } = wanted;
+        let owner = RuleOwner { is_overridden: operators.is_some(), ..RuleOwner::of(&app.name, rule.limit, rule.mode) };
+        let (limit, mode) = operators.map_or((rule.limit, rule.mode), |it| (it.limit, it.mode));
+        let create = CreateRule { owner: Some(Box::new(owner)), limit, mode, ..rule.clone() };
+        self.rule_step(&app.name, &rule.name, Command::CreateRule(create));
+        (limit, mode)
+    }
+
+    /// The rule that a limit had under one name of its task, if an operator has changed it in a way that can be moved.
+    fn changed_before_rename(&self, wanted: &WantedRule<'_>) -> Option<RuleView> {
+        let (limiter, (limit, names)) = (self.world.limiter, wanted.renamed?);
+        names.iter().rev().filter(|name| self.is_here(&name.queue)).find_map(|name| {
+            let key_values = pattern((&*name.queue).into(), Some(&name.task), limit)?;
+            let like = CreateRule { key_values, unit: limit.unit.clone(), spans_queues: false, ..wanted.rule.clone() };
+            limiter.rules_counting_like(&like).find(|rule| {
+                (rule.owner.is_some() || split_declared_limit(&rule.name).is_some())
+                    && (is_overridden(rule) || rule.overrides > 0)
+                    && rule.overrides <= MOVED_OVERRIDES
+                    && limiter.copies_of_overrides(&rule.name).all(|it| it.guarantee.is_none())
+            })
+        })
+    }
+
+    /// Gives the overrides of an `earlier` rule to the one for all names of its task, and deletes the former.
+    fn move_overrides(&mut self, earlier: &RuleView, WantedRule { app, rule, .. }: &WantedRule<'_>) {
+        let limiter = self.world.limiter;
+        let moved: BTreeSet<_> =
+            limiter.copies_of_overrides(&rule.name).take(2 * MOVED_OVERRIDES as usize).map(|it| it.name).collect();
+        let is_of_task = |key: &str| key == QUEUE_NAME || key == TASK_KEY;
+        for copy in limiter.copies_of_overrides(&earlier.name).filter(|it| !moved.contains(&it.name)) {
+            self.plan.rows += 8;
+            let own = copy.key_values.iter().filter(|(key, _)| !is_of_task(key));
+            let pairs = own.chain(rule.key_values.iter().filter(|(key, _)| is_of_task(key)));
+            let Ok(key_values) = KeyValues::collect(Origin::Pattern, pairs.map(|(key, it)| (key, it.to_value())))
+            else {
+                return;
+            };
+            let create = CreateOverride { rule: Selector::Name(rule.name.clone()), key_values, ..copy };
+            self.rule_step(&app.name, &rule.name, Command::CreateOverride(create));
+        }
+        self.rule_step(&app.name, &earlier.name, delete(earlier));
+        let before = format!("{}; an operator's changes move to {}", show(earlier.limit, earlier.mode), rule.name);
+        self.note(Kind::Rule, &earlier.name, Action::Delete, [Some(before), None]);
     }
 
     /// The key values, the unit and the anchor of a rule cannot change.
@@ -111,7 +160,7 @@ impl Planner<'_> {
             return self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
         }
         self.rule_step(app, name, delete(stored));
-        self.create_rule(wanted);
+        self.create_rule(wanted, None);
         let before = format!("{} for {}", show(stored.limit, stored.mode), stored.key_values);
         let after = format!("{} for {}", show(wanted.rule.limit, wanted.rule.mode), wanted.rule.key_values);
         self.note(Kind::Rule, name, Action::Update, [Some(before), Some(after)]);

@@ -2,10 +2,11 @@
 
 use crate::{
     limiter::{
-        CreateRule, Limiter, RuleView, Selector, State,
+        CreateOverride, CreateRule, Limiter, RuleView, Selector, State,
         rules::ids::{id_of, numbers},
     },
     limits,
+    table::Slot,
 };
 
 impl Limiter {
@@ -23,6 +24,21 @@ impl Limiter {
             .filter_map(|number| self.live_rule(&Selector::Id(id_of(&like.key_values, number))));
         rules.filter(|it| {
             (&it.unit, it.spans_queues) == (&like.unit, like.spans_queues) && it.limit.has_window_of(like.limit)
+        })
+    }
+
+    /// The commands that would create the overrides of a rule.
+    pub(crate) fn copies_of_overrides(&self, rule: &str) -> impl Iterator<Item = CreateOverride> + use<'_> {
+        let selector = Selector::Name(rule.into());
+        let all = self.rule_set.find_live_rule(&selector).ok().and_then(|slot| self.rule_set.overrides_of(slot));
+        let all = all.into_iter().flatten().map(|doc| self.rule_set.override_(Slot::of_doc(doc)));
+        all.filter(|it| it.stage.state() != State::Deleting).map(move |it| CreateOverride {
+            rule: selector.clone(),
+            name: it.name.clone(),
+            key_values: it.key_values.clone(),
+            limit: it.limit,
+            guarantee: it.guarantee,
+            anchor: it.anchor,
         })
     }
 

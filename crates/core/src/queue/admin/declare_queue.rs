@@ -123,8 +123,9 @@ impl DeclareQueue {
             }
             commands.extend(earlier.map(|row| self.delete(row)));
         }
-        // A released task layer has no declaration that would bring an operator's schedule back.
-        let removed = outdated.into_iter().filter(|row| row.owner.is_some() || !row.is_overridden());
+        // What an operator has changed or paused stays for a rollback. It adds no items while it is not declared.
+        let is_reset = |row: &Schedule| row.owner.as_ref().is_some_and(|owner| self.resets.contains(&owner.app));
+        let removed = outdated.into_iter().filter(|row| is_reset(row) || !row.is_overridden() && !row.is_paused);
         commands.extend(removed.map(|row| self.delete(row)));
         commands
     }

@@ -79,7 +79,7 @@ impl AddDueItem {
     }
 }
 
-/// Refuses a run that would overlap with the previous one, or that a declared schedule has replaced.
+/// Refuses a run that would overlap with the previous one, or of a schedule that an app has replaced or removed.
 fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
     if let Some(LastDue { added: Some(Ok(item) | Err(Error::PreviousRunUnfinished { item })), .. }) = schedule.last
         && schedule.timetable.if_overlapping == IfOverlapping::Skip
@@ -87,11 +87,14 @@ fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
     {
         return Err(Error::PreviousRunUnfinished { item });
     }
-    // A worker of a released task layer creates its schedule again whenever it starts.
-    let row = queues.queue_row(schedule.queue);
-    let task = schedule.declared_by_key().filter(|_| schedule.owner.is_none()).and(row.task(&schedule.item.key_values));
-    let Some(task) = task else { return Ok(()) };
+    let (row, keys) = (queues.queue_row(schedule.queue), &schedule.item.key_values);
     let mut declared = row.declared.iter().flat_map(|declared| &declared.schedules);
+    if let Some(owner) = &schedule.owner {
+        let is_declared = declared.any(|it| it.item.key_values == *keys);
+        return if is_declared { Ok(()) } else { Err(Error::ScheduleSuperseded { app: owner.app.clone() }) };
+    }
+    // A worker of a released task layer creates its schedule again whenever it starts.
+    let Some(task) = schedule.declared_by_key().and_then(|_| row.task(keys)) else { return Ok(()) };
     if !task.live_schemas.is_empty() || declared.any(|it| task_of(&it.item.key_values) == Some(&task.name)) {
         return Err(Error::ScheduleSuperseded { app: task.app.clone() });
     }

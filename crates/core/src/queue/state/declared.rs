@@ -68,11 +68,11 @@ impl Queues {
         self.directory.declared().iter().map(|name| &**name)
     }
 
-    /// The timetable of a schedule, and whether an operator has changed it since it was declared.
-    pub(crate) fn stored_schedule(&self, queue: &str, key_values: &KeyValues) -> Option<(&Timetable, bool)> {
+    /// The timetable of a schedule, whether an operator has changed it since it was declared, and whether it is paused.
+    pub(crate) fn stored_schedule(&self, queue: &str, key_values: &KeyValues) -> Option<(&Timetable, bool, bool)> {
         let slot = self.schedules.slot_of(self.queue_row(self.directory.find(queue)?), key_values)?;
         let schedule = self.schedules.get(slot);
-        Some((&schedule.timetable, schedule.is_overridden()))
+        Some((&schedule.timetable, schedule.is_overridden(), schedule.is_paused))
     }
 
     pub(crate) fn has_isolated(&self) -> bool {

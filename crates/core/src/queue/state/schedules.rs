@@ -26,7 +26,7 @@ use crate::{
     types::{
         item::NewItem,
         queue::{LastDue, ScheduleOwner, ScheduleView, Timetable},
-        task::task_of,
+        task::schedule_in_keys,
     },
 };
 
@@ -60,7 +60,7 @@ pub(crate) struct Schedule {
 impl Schedule {
     /// A released task layer records what it has declared in the key `schedule`: the cron expression, and the time zone if it has one.
     pub(in crate::queue) fn declared_by_key(&self) -> Option<&str> {
-        task_of(&self.item.key_values).and(self.item.key_values.get("schedule")?.as_str())
+        schedule_in_keys(&self.item.key_values)
     }
 
     /// Whether an operator has changed it since it was declared.

@@ -206,3 +206,59 @@ async fn a_worker_without_rights_can_only_run_what_was_applied() {
             .problem(ErrorCode::Forbidden);
     }
 }
+
+#[tokio::test]
+async fn an_operators_limit_and_overrides_follow_a_renamed_task() {
+    let jobs = Jobs::start(&[]).await;
+    let limits = json!([{"limit": 2, "per": ["tenant"]}]);
+    jobs.apply(&json!({"tasks": [{"name": "old", "queue": "q", "limits": limits}]})).await;
+    let rule = "limiter/rules/q.old.concurrency.per-tenant";
+    jobs.server.put(&format!("/v1/{rule}"), &json!({"limit": 1, "mode": "enforce"})).await.ok(200);
+    let key_values = json!({"_willow_queue_name": "q", "task": "old", "tenant": "big"});
+    jobs.post(&format!("{rule}/overrides"), json!({"name": "big", "key_values": key_values, "limit": 4})).await;
+
+    jobs.apply(&json!({"tasks": [{"name": "new", "queue": "q", "aliases": ["old"], "limits": limits}]})).await;
+    for (tenant, limit) in [("small", 1), ("big", 4)] {
+        for task in ["old", "new"].repeat(3) {
+            jobs.post("queues/q/items", json!({"key_values": {"task": task, "tenant": tenant}})).await;
+        }
+        assert_eq!(jobs.take("q").await.len(), limit, "{tenant}");
+    }
+    jobs.server.get(&format!("/v1/{rule}")).await.problem(ErrorCode::RuleNotFound);
+}
+
+#[tokio::test]
+async fn a_paused_schedule_is_still_paused_after_a_rollback() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.apply(&with_schedule("0 3 * * *")).await;
+    let schedules = || jobs.post("queues/q/schedules/query", json!({}));
+    jobs.post("queues/q/schedules/pause", json!({"key_values": {"task": "send", "tenant": "a"}})).await;
+    jobs.apply(&json!({"app": "shop", "tasks": [{"name": "another", "queue": "q"}]})).await;
+    jobs.apply(&with_schedule("0 3 * * *")).await;
+    assert_eq!(schedules().await["items"][0]["paused"], true);
+}
+
+#[tokio::test]
+async fn an_app_without_a_name_does_not_replace_one_that_has_always_had_a_name() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.apply(&with_schedule("0 3 * * *")).await;
+    let reply = jobs.apply(&json!({"tasks": [{"name": "send", "queue": "q", "max_attempts": 1}]})).await;
+    assert_eq!((&reply["app"], &reply["problems"][0]["kind"]), (&json!("send"), &json!("conflict")));
+    assert!(!actions(&reply).iter().any(|action| action.starts_with("delete")), "{reply}");
+}
+
+#[tokio::test]
+async fn a_schedule_that_a_released_worker_creates_again_is_removed() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &with_limit(2)).await;
+    let item = json!({"key_values": {"task": "send", "schedule": "0 3 * * *"}});
+    assert!(
+        jobs.server
+            .put("/v1/queues/q/schedules", &json!({"item": item, "cron": ["0 3 * * *"]}))
+            .await
+            .status
+            .is_success()
+    );
+    jobs.server.clock.advance(1000);
+    jobs.until("queues/q/schedules/query", json!({}), |page| page["items"] == json!([])).await;
+}
