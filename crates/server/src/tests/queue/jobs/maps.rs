@@ -125,11 +125,12 @@ async fn a_redrive_while_other_members_are_stopping_retries_them_too() {
     let merge = map(&jobs, "cancel").await;
     let (failing, stopping) = (jobs.next("q").await, jobs.next("q").await);
     jobs.settle(&failing, json!({"action": "nack", "give_up": true})).await;
-    let path = format!("queues/q/items/{}", stopping["item"].as_str().unwrap());
-    jobs.post("queues/q/dequeue", json!({})).await;
-    assert_eq!(jobs.get(&path).await["state"], "cancelled");
+    jobs.server.clock.advance(1000);
+    jobs.until("queues/q/items/query", json!({}), |page| page["items"][0]["state"] == "cancelled").await;
     jobs.post("queues/q/dead-letters/redrive", json!({})).await;
     jobs.settle(&stopping, json!({"action": "nack"})).await;
+    jobs.server.clock.advance(1000);
+    jobs.until("queues/q/items/query", json!({}), |page| page["items"][1].is_object()).await;
     finish(&jobs, 2, &merge).await;
 }
 
