@@ -67,7 +67,7 @@ async fn a_dry_run_shows_what_applying_does_and_an_invalid_part_changes_nothing(
 }
 
 #[tokio::test]
-async fn the_newest_version_with_live_workers_is_in_force() {
+async fn failure_160_the_newest_version_with_live_workers_is_in_force() {
     let jobs = Jobs::start(&[]).await;
     jobs.register(1, &with_limit(2)).await;
     jobs.register(2, &with_limit(8)).await;

@@ -51,7 +51,7 @@ async fn a_map_is_found_by_its_merge_also_with_partitions() {
 }
 
 #[tokio::test]
-async fn cancelling_either_part_cancels_both_and_a_retry_brings_both_back() {
+async fn failure_162_cancelling_either_part_cancels_both_and_a_retry_brings_both_back() {
     for cancels_merge in [true, false] {
         let jobs = Jobs::start(&[]).await;
         let merge = map(&jobs, "fail").await;

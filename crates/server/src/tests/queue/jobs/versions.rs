@@ -29,7 +29,7 @@ async fn waiting_jobs_follow_the_current_settings_unless_they_have_their_own() {
 }
 
 #[tokio::test]
-async fn a_job_with_a_newer_field_waits_without_an_attempt_for_a_worker_that_knows_it() {
+async fn failure_161_a_job_with_a_newer_field_waits_without_an_attempt_for_a_worker_that_knows_it() {
     let jobs = Jobs::start(&[]).await;
     let (old, new) = (json!({"name": "send", "fields": ["to"]}), json!({"name": "send", "fields": ["to", "dry_run"]}));
     jobs.register(1, &version("v2", new.clone())).await;
