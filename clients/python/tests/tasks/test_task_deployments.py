@@ -177,6 +177,21 @@ def test_a_merge_waits_for_a_worker_that_knows_its_results(willow: Client, monke
     assert handle.result("0s") == "[StrictPart(n=1)]"
 
 
+def test_a_merge_keeps_a_new_field_if_its_parameter_is_renamed_too(willow: Client) -> None:
+    def total(results: list[Refundable]) -> str:
+        return repr(results)
+
+    part, before = merging({"n": 1, "refund": True}, Part)
+    after = version(total, name="total")
+    after.app.apply()
+    with working(before.app):
+        handle = part.map([1]).then(before).enqueue()
+        wait_until(lambda: handle.status().state == "done" or reason(willow) != "", "the merge")
+        assert "it does not know the field `parts.refund`" in reason(willow)
+    testing.drain(after.app)
+    assert handle.result("0s") == "[Refundable(n=1, refund=True)]"
+
+
 def reason(client: Client) -> str:
     return "".join(job.get("reason", "") for job in client.queue("tasks").jobs.find())
 

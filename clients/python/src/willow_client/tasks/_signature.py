@@ -140,7 +140,10 @@ class Signature:
     def _receive_merge(self, attempt: Attempt, listed: list[str] | None) -> Arguments:
         """The list describes only the further arguments. The results are like a job without one."""
         results = self._merge_input(attempt.outputs, None)
-        for path in attempt.other_fields:
+        for other in attempt.other_fields:
+            # Another version may have another name for the parameter that gets the results.
+            name, _, rest = other.partition(".")
+            path = f"{self.names[0]}.{rest}" if rest and name not in self.names and not self._is_whole else other
             if not self.fields.knows(path) and has_path(results, path):
                 raise UnknownFieldError(f"it does not know the field `{path}`")
         data = self._merge_input(attempt.outputs, attempt.data)
