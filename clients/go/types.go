@@ -1324,7 +1324,7 @@ type EnqueueMapRequest struct {
 	// Up to 1000 members.
 	Items []NewItem `json:"items"`
 	// How long the group and its results are kept after its last change, in ms. The default is a day.
-	Keep *Millis `json:"keep_ms,omitzero"`
+	Keep Millis `json:"keep_ms,omitzero"`
 	// The key values of its group, such as task and a random map. In a partitioned space, the server adds the partition
 	// key.
 	KeyValues KV `json:"key_values"`
@@ -2316,7 +2316,7 @@ type JobDeclaration struct {
 	// declines the job.
 	Fields []string `json:"fields,omitzero"`
 	// The lease of a delivery, in ms.
-	Lease *Millis `json:"lease_ms,omitzero"`
+	Lease Millis `json:"lease_ms,omitzero"`
 	// The number of attempts of a job, at least 1, or "unlimited".
 	MaxAttempts Limit `json:"max_attempts,omitzero"`
 	// The timeout of an attempt, in ms, or 0 for none.

@@ -275,7 +275,7 @@ pub struct GroupMember {
 #[serde(deny_unknown_fields, remote = "Self")]
 #[cfg_attr(feature = "schema", schema(example = json!(
     {"key_values": {"task": "ocr", "map": "m7"}, "items": [{"key_values": {"task": "ocr"}, "data": {"page": 1}}],
-    "total": 1, "merge": {"queue": "tasks", "item": {"key_values": {"task": "index"}}}}
+    "total": 1, "merge": {"queue": "tasks", "item": {"key_values": {"task": "index"}, "data": {"language": "en"}}}}
 )))]
 pub struct EnqueueMapRequest {
     /// The key values of its group, such as `task` and a random `map`. In a partitioned space, the server adds the
@@ -297,6 +297,7 @@ pub struct EnqueueMapRequest {
     pub on_failure: Option<OnFailure>,
     /// How long the group and its results are kept after its last change, in ms. The default is a day.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(minimum = 60000, maximum = 31622400000_i64))]
     pub keep_ms: Option<u64>,
     /// Not needed, because a repeated request adds only what is missing.
     #[serde(default, skip_serializing_if = "Option::is_none")]

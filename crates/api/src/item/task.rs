@@ -32,9 +32,11 @@ pub struct JobDeclaration {
     pub backoff: Option<Backoff>,
     /// The lease of a delivery, in ms.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(minimum = 100, maximum = 2592000000_i64))]
     pub lease_ms: Option<u64>,
     /// The timeout of an attempt, in ms, or 0 for none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub max_runtime_ms: Option<u64>,
     /// What is enqueued when a job becomes a dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -11,8 +11,9 @@ use crate::openapi;
 const WAITS: std::time::Duration = std::time::Duration::from_millis(300);
 
 /// Fields that are not probed: a larger `limit` of a query is taken as the largest, and taints are looked at only after
-/// their channel was found. The only valid `total` of a group is its number of members, and the least `step_ms` depends on `since_ms`.
-const NOT_PROBED: [&str; 4] = ["limit", "taints", "total", "step_ms"];
+/// their channel was found. The only valid `total` of a group is its number of members, which also bounds `first_index`. The least
+/// `step_ms` depends on `since_ms`.
+const NOT_PROBED: [&str; 5] = ["limit", "taints", "total", "first_index", "step_ms"];
 
 /// A field of a request, by its JSON pointer, and a value for it.
 type Change = (String, Value);
@@ -113,6 +114,8 @@ async fn every_bound_of_the_document_holds() {
         let admin = json!({"name": name, "grants": [{"allow": ["admin"]}]});
         server.token = server.post("/v1/access/identities", &admin).await.ok(201)["token"].as_str().unwrap().to_owned();
     }
+    // The merge in the example of a map goes there.
+    server.post("/v1/queues", &json!({"name": "tasks"})).await.ok(201);
     let document = Document(openapi::generate::document());
     let mut wrong = Vec::new();
     for (path, item) in document.0["paths"].as_object().unwrap() {

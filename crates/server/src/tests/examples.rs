@@ -88,6 +88,7 @@ async fn every_request_example_succeeds() {
     limits(&mut walk).await;
     queues(&mut walk).await;
     item_groups(&mut walk).await;
+    apps(&mut walk).await;
     // They take several nodes, or answer with a file: the command line's tests call them.
     // A stream of events does not end: `events` reads some. Forward-auth has no JSON: `gateway` calls it.
     for id in ["remove_node", "transfer_leader", "backup_cluster", "follow_locks", "follow_items", "forward_auth"] {
@@ -301,6 +302,22 @@ async fn purge_nothing(server: &Harness, queue: &str) -> String {
 }
 
 /// A group with one member, which then is a finished item.
+async fn apps(walk: &mut Walk) {
+    let worker = "0190163d-8694-739b-aea5-966c26f8ad97";
+    walk.call("apply_declaration", &[], as_it_is).await;
+    walk.call("apply_declaration", &[], |body| body["dry_run"] = json!(false)).await;
+    let declaration = walk.call("get_declaration", &["shop"], as_it_is).await;
+    walk.call("register_worker", &[worker], |body| body["declaration"] = declaration).await;
+    for id in ["list_apps", "list_workers"] {
+        walk.call(id, &[], as_it_is).await;
+    }
+    walk.call("reset_app", &["shop"], |body| body["rule"] = json!("tasks.send_mail.rate-60000ms.per-tenant")).await;
+    let map = walk.call("enqueue_map", &["tasks"], as_it_is).await;
+    walk.call("get_map", &["tasks", &text(&map["group"]["merge"]["item"])], as_it_is).await;
+    walk.call("unregister_worker", &[worker], as_it_is).await;
+    walk.call("delete_app", &["shop"], as_it_is).await;
+}
+
 async fn item_groups(walk: &mut Walk) {
     walk.server.post("/v1/queues", &json!({"name": "pages"})).await.ok(201);
     let group = walk.call("create_item_group", &[], as_it_is).await;
