@@ -95,6 +95,7 @@ fn the_api_is_the_same_in_another_space() {
         "callers_see_only_what_is_theirs",
         "hidden_resources_are_not_counted",
         // These name or list spaces.
+        "a_declared_schedule_runs_skips_an_overlap",
         "an_overview_is_shared_for_a_moment",
         "pages_of_spaces_and_changes",
         "the_header_of_the_call_is_the_trace_of_its_items",
@@ -108,8 +109,17 @@ fn the_api_is_the_same_with_isolated_queues() {
         // These list spaces, or the rules of all spaces.
         "every_cell_of_the_table_of_resources_is_true",
         "pages_of_spaces_and_changes",
-        // Groups and dependencies do not reach into an isolated queue.
+        // Groups, dependencies and failure handlers do not reach into an isolated queue.
         "jobs::groups::",
+        "jobs::maps::",
+        "an_items_handler_replaces_that_of_its_queue",
+        "every_final_failure_enqueues_the_handler_once",
+        // The rules that an app declares for such a queue are in its space, where a shared limit counts only that queue.
+        "a_shared_limit_counts_across_queues",
+        "an_operators_change_wins",
+        "an_operators_limit_and_overrides_follow",
+        "failure_160",
+        "of_a_released_task_layer_are_adopted",
         // A rule that is created after the isolation does not apply to the queue.
         "a_producer_does_not_see_the_rules",
         "a_rule_limits_how_many_items_wait",

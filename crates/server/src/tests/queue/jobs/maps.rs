@@ -126,7 +126,7 @@ async fn a_redrive_while_other_members_are_stopping_retries_them_too() {
     let (failing, stopping) = (jobs.next("q").await, jobs.next("q").await);
     jobs.settle(&failing, json!({"action": "nack", "give_up": true})).await;
     jobs.server.clock.advance(1000);
-    jobs.until("queues/q/items/query", json!({}), |page| page["items"][0]["state"] == "cancelled").await;
+    jobs.until("queues/q/items/query", json!({}), |page| page["items"][0]["cancelled"] == true).await;
     jobs.post("queues/q/dead-letters/redrive", json!({})).await;
     jobs.settle(&stopping, json!({"action": "nack"})).await;
     jobs.server.clock.advance(1000);
