@@ -213,7 +213,7 @@ impl QueueCopy {
         let (in_flight, lacks_in_flight) = pages(source, all(), WAITING_MAX, items(&[ItemState::InFlight])).await?;
         let (history, _) = pages(source, all(), entries, |query| QueryHistory { queue: queue(), query }).await?;
         let (consumers, _) = pages(source, all(), PAGE, |query| QueryConsumers { queue: queue(), query }).await?;
-        let recent = source.read(GetRecentConsumers { queue: queue() }).await?;
+        let recent = source.read(GetRecentConsumers { queue: queue(), joins_partitions: false }).await?;
         let mut copy = Self {
             view,
             waiting,

@@ -293,7 +293,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         BucketsAfter { read: buckets.clone(), after: None, rate_limits: Filter::all() }.into(),
         QueryLockHistory { query: query() }.into(),
         items.into(),
-        GetRecentConsumers { queue: queue.clone() }.into(),
+        GetRecentConsumers { queue: queue.clone(), joins_partitions: false }.into(),
         QueryDeadLetters { queue: queue.clone(), query: query(), with_data: false }.into(),
         part(QueryLocks { query: query() }).into(),
         part(QueryRules { query: query() }).into(),

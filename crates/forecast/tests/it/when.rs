@@ -243,7 +243,11 @@ fn most_builds_of_a_ci_begin_within_a_narrow_range() {
 fn a_node_remembers_the_newest_consumers_in_bounded_memory() {
     let mut world = World::new();
     world.workers(3000, "w", "");
-    let requests = world.machine.read(&GetRecentConsumers { queue: Selector::Name("q".into()) }).unwrap().requests;
+    let requests = world
+        .machine
+        .read(&GetRecentConsumers { queue: Selector::Name("q".into()), joins_partitions: false })
+        .unwrap()
+        .requests;
     let knows = |name: &str| requests.iter().any(|request| request.dequeue.consumer.as_deref() == Some(name));
     assert!(knows("w-2999") && knows("w-2000") && !knows("w-0"), "{} requests", requests.len());
 }

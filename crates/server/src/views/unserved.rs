@@ -35,7 +35,8 @@ async fn without_worker(
     queue: &Selector,
     tasks: &BTreeSet<Box<str>>,
 ) -> Result<Filter, Failure> {
-    let recent = app.read(space, GetRecentConsumers { queue: queue.clone() }, Consistency::Stale).await?;
+    let recent = GetRecentConsumers { queue: queue.clone(), joins_partitions: true };
+    let recent = app.read(space, recent, Consistency::Stale).await?;
     let is_alive = |asked_ms: u64| asked_ms + CONSUMER_ALIVE_MS > recent.now_ms;
     let mut asked: Vec<Filter> = Vec::new();
     for request in recent.requests.iter().filter(|it| it.dequeue.version.is_none() && is_alive(it.asked_ms)) {

@@ -34,6 +34,9 @@ const REQUESTS_OF_NAME: usize = 8;
 pub struct GetRecentConsumers {
     /// The queue.
     pub queue: Selector,
+    /// Whether the caller can use the requests of several partitions together. A forecast cannot, so it is refused there.
+    #[serde(rename = "+21 joins_partitions")]
+    pub joins_partitions: bool,
 }
 
 declare_read! {

@@ -8,8 +8,8 @@ use willow_core::{
     locker::{QueryLockHistory, QueryLocks, QuerySessions},
     partition::{HOME, MappedPartition, PageStart, PartByFields, PartitionError, PartitionMap, RoutedReply, ValueHash},
     queue::{
-        Error, QueryChannels, QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory, QueryItemGroups,
-        QueryItems, QueryJobs, QuerySchedules, Reason,
+        Error, GetRecentConsumers, QueryChannels, QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory,
+        QueryItemGroups, QueryItems, QueryJobs, QuerySchedules, Reason, RecentConsumers,
     },
     read::ReadRoute,
 };
@@ -110,9 +110,24 @@ impl Router {
             R::FindFacets(it) => Reply::FindFacets(self.facets(map, it).await?),
             R::FindHolders(it) => Reply::FindHolders(self.find_holders(map, it).await?),
             R::PartByFields(it) => Reply::PartByFields(Box::pin(self.part_by_fields(map, it)).await?),
+            R::GetRecentConsumers(it) if it.joins_partitions => {
+                Reply::GetRecentConsumers(self.recent_consumers(map, it).await?)
+            }
             R::GetRecentConsumers(_) => return Err(no_forecasts().into()),
             _ => return Err(unexpected()),
         })
+    }
+
+    /// Each partition has a clock of its own, so their requests keep only their ages.
+    async fn recent_consumers(&self, map: &PartitionMap, read: &GetRecentConsumers) -> Result<RecentConsumers> {
+        let of_one = GetRecentConsumers { joins_partitions: false, ..read.clone() };
+        let mut parts = self.read_each(&all(map), of_one).await?.into_iter();
+        let mut joined = parts.next().ok_or_else(unexpected)?;
+        for RecentConsumers { now_ms, mut requests, .. } in parts {
+            requests.iter_mut().for_each(|it| it.asked_ms = (it.asked_ms + joined.now_ms).saturating_sub(now_ms));
+            joined.requests.extend(requests);
+        }
+        Ok(joined)
     }
 
     /// Reads one space, and adds what only the partitions together know.

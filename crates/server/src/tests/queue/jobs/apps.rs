@@ -182,6 +182,8 @@ async fn partitions_and_isolated_queues_get_the_declaration() {
         }
         let taken = jobs.take("q").await;
         assert_eq!((taken.len(), &taken[0]["last_attempt"]), (3, &json!(true)));
+        let listed = jobs.get("workers").await;
+        assert_eq!((&listed["workers"][0]["name"], &listed["unserved"]), (&json!("w1"), &json!([])));
         jobs.until("queues/q/schedules/query", json!({}), |page| page["items"][0]["declared"].is_object()).await;
     }
 }
