@@ -24,7 +24,7 @@ func (a *App) Declaration() willow.Declaration {
 		declaration.Tasks = append(declaration.Tasks, willow.DeclaredTask{
 			Name: task.name, Queue: task.queue, Aliases: task.aliases,
 			Fields: task.shape.PathsWith(task.resultsShape), Schema: task.shape.Schema,
-			MaxAttempts: settings.MaxAttempts, Backoff: settings.Backoff, Lease: settings.Lease, MaxRuntime: settings.MaxRuntime,
+			MaxAttempts: settings.MaxAttempts, Backoff: settings.Backoff, Lease: optionalMillis(settings.Lease.Duration()), MaxRuntime: settings.MaxRuntime,
 			OnFailure: settings.OnFailure, Limits: task.declaredLimits,
 		})
 		if task.schedule != nil {

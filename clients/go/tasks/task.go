@@ -189,7 +189,7 @@ func (t *Task[In, Out]) describeInput(options Options[In]) error {
 
 // template has retries and timeouts in Declared, where a later version of the task can change them for waiting jobs.
 func (o Options[In]) template(schema string) willow.EnqueueRequest {
-	declared := &willow.JobDeclaration{Schema: schema, MaxRuntime: optionalMillis(o.Timeout), Lease: optionalMillis(o.Lease)}
+	declared := &willow.JobDeclaration{Schema: schema, MaxRuntime: optionalMillis(o.Timeout), Lease: willow.MillisOf(o.Lease)}
 	if o.Retries != nil {
 		declared.MaxAttempts = willow.Limit(*o.Retries) + 1
 	}
