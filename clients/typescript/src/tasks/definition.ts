@@ -3,7 +3,7 @@
 import type { Costs } from "../common/costs.js";
 import type { DeclaredSchedule, DeclaredTask, JobDeclaration, KeyValues, NewItem } from "../common/types.js";
 import { Codec, type Schema } from "./codec.js";
-import { checkPaths, Fields } from "./fields.js";
+import { checkPaths, Fields, pathsOf, strippedOf } from "./fields.js";
 import { declareLimit, type Limit } from "./limits.js";
 import {
   type AppOptions,
@@ -18,6 +18,12 @@ import { isObject } from "./restore.js";
 
 /** That of a new queue, in ms. The server refuses a first delay above the maximum. */
 const defaultMaxBackoff = 60_000;
+
+/**
+ * All opaque schemas have the same hash. This one differs, so that an input which its producer has accepted and a worker refuses
+ * counts as that of another version, and waits.
+ */
+const acceptedByOpaque = "ts:opaque";
 
 export interface Settings extends TaskSettings {
   input?: Schema;
@@ -108,7 +114,9 @@ export class Definition {
   /** Validates an input as the worker will, and returns its job. */
   async newJob(given: unknown): Promise<NewJob> {
     const { json, value: input } = await this.input.roundTrip(given);
-    const item = this.newItem(this.keyValuesOf(Array.isArray(input) ? input[0] : input), json, input);
+    const keyValues = this.keyValuesOf(Array.isArray(input) ? input[0] : input);
+    const item = this.newItem(keyValues, json, input, await this.strippedIn(json, input));
+    if (this.fields.isOpaque) item.declared!.schema = acceptedByOpaque;
     return { task: this.name, queue: this.queue, input, item };
   }
 
@@ -118,7 +126,7 @@ export class Definition {
       throw new TypeError(
         `the task ${this.name} cannot merge, because its input is not known in advance; remove its cost function`,
       );
-    let [data, keys]: [unknown, unknown] = [null, first];
+    let [data, keys, stripped]: [unknown, unknown, string[]] = [null, first, []];
     if (given || this.takesResultsField) {
       // What depends on the results is checked by the worker.
       const ignores = (path: string[]) => !path.length || path[0] === "results";
@@ -127,8 +135,9 @@ export class Definition {
       if (!this.takesResultsField && !Object.keys(rest).length)
         throw new TypeError(`the further arguments of the merge ${this.name} are empty; pass some, or leave them out`);
       [data, keys] = [rest, { ...(first as object), ...(value as object) }];
+      stripped = await this.strippedIn(json, value);
     }
-    const item = this.newItem(this.keyValuesOf(keys, "the first input of the map"), data, null);
+    const item = this.newItem(this.keyValuesOf(keys, "the first input of the map"), data, null, stripped);
     return { task: this.name, queue: this.queue, input: null, item };
   }
 
@@ -142,12 +151,15 @@ export class Definition {
     return this.fields.isObjectWith("results");
   }
 
-  private newItem(key_values: KeyValues, data: unknown, input: unknown): NewItem {
-    const item: NewItem = { key_values, data, costs: this.costsOf(input), priority: this.priority };
-    const { fields, defaults } = this;
-    if (fields.declared || fields.schema || Object.keys(defaults).length)
-      item.declared = { fields: fields.passedIn(data), schema: fields.schema, ...defaults };
-    return item;
+  /** Returns the fields of the data that an opaque schema does not know. */
+  private async strippedIn(data: unknown, input: unknown): Promise<string[]> {
+    return this.fields.isOpaque ? strippedOf(this, data, input, [...pathsOf(data)]) : [];
+  }
+
+  private newItem(key_values: KeyValues, data: unknown, input: unknown, stripped: string[]): NewItem {
+    const { fields, defaults, priority } = this;
+    const declared = { fields: fields.passedIn(data, stripped), schema: fields.schema, ...defaults };
+    return { key_values, data, costs: this.costsOf(input), priority, declared };
   }
 
   private keyValuesOf(input: any, source = "the input"): KeyValues {

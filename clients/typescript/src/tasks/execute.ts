@@ -5,10 +5,9 @@ import { Decline, GiveUp, isRequest, unwrap } from "../workers/outcomes.js";
 import { Batch } from "./batch.js";
 import { InvalidDataError } from "./codec.js";
 import type { Definition } from "./definition.js";
-import { firstStripped, pathsOf, pathsOfResults } from "./fields.js";
+import { listOf, pathsOf, pathsOfResults, strippedOf } from "./fields.js";
 import { type Attempt, Job, requestOf } from "./job.js";
 import type { Registry } from "./registry.js";
-import { isObject } from "./restore.js";
 import { traceJob } from "./tracing.js";
 
 /** An attempt with its input as JSON. */
@@ -71,27 +70,20 @@ async function inputOf(
   task: Definition,
   { attempt: { delivery }, data, otherFields, isMerge }: Call,
 ): Promise<unknown> {
-  const { fields } = task;
+  const [{ fields }, listed] = [task, listOf(delivery)];
   // The list of a merge has only its further arguments.
-  const unlisted = !delivery.fields ? pathsOf : isMerge ? pathsOfResults : undefined;
+  const unlisted = !listed ? pathsOf : isMerge ? pathsOfResults : undefined;
   const present = otherFields.length ? unlisted?.(data) : undefined;
-  const passed = [...(delivery.fields ?? []), ...otherFields.filter((path) => present?.has(path))];
+  const passed = [...(listed ?? []), ...otherFields.filter((path) => present?.has(path))];
   const undeclared = delivery.failure ? [] : fields.undeclared(passed);
   declineIf(undeclared.find((path) => !fields.isInOpenValue(path)));
-  const json = fields.pruned(data, !!delivery.fields);
+  const json = fields.pruned(data, !!listed);
   if (!task.input.schema) return json ?? undefined;
   const input = await task.input.decode(json).catch((error: unknown) => {
     throw error instanceof InvalidDataError ? new Decline(error.message, fields.schema) : error;
   });
-  if (undeclared.length) declineIf(await firstStripped(task.input, json, input, undeclared));
-  if (!fields.declared && isMerge) {
-    const kept = pathsOf(input);
-    const missing = [...pathsOfResults(json)].filter((path) => !kept.has(path));
-    await warnOfStripped(registry, task, json, input, missing);
-  } else if (!fields.declared && !delivery.fields && isObject(json) && !Array.isArray(json)) {
-    const missing = Object.keys(json).filter((key) => !(isObject(input) && key in input));
-    await warnOfStripped(registry, task, json, input, missing);
-  }
+  if (undeclared.length) declineIf((await strippedOf(task, json, input, undeclared))[0]);
+  if (!fields.declared && unlisted) await warnOfStripped(registry, task, json, input, unlisted(json));
   return input;
 }
 
@@ -99,17 +91,18 @@ function declineIf(unknownField?: string): void {
   if (unknownField !== undefined) throw new Decline(`it does not know the field \`${unknownField}\``);
 }
 
-/** The producer of an untyped task lists no fields, so the worker cannot tell whether another version has declared one. */
+/** If neither the task declares a field nor the job lists it, the worker cannot tell whether another version knows it. */
 async function warnOfStripped(
   registry: Registry,
   task: Definition,
   json: unknown,
   input: unknown,
-  missing: string[],
+  unlisted: Set<string>,
 ): Promise<void> {
-  const topic = `${task.name} strips`;
+  const [topic, kept] = [`${task.name} strips`, pathsOf(input)];
+  const missing = [...unlisted].filter((path) => !kept.has(path));
   if (!missing.length || !registry.isNews(`${topic} ${missing}`)) return;
-  const field = await firstStripped(task.input, json, input, missing);
+  const [field] = await strippedOf(task, json, input, missing);
   const cure = "give the task `fields`, so that a job of another version waits for a worker that knows it";
   if (field)
     registry.warnOnce(`the schema of the task ${task.name} has dropped the field \`${field}\`; ${cure}`, topic);

@@ -2,6 +2,7 @@
 
 import { stringify } from "../common/json.js";
 import type { Codec, Schema } from "./codec.js";
+import { outlineOf } from "./outline.js";
 import { isObject } from "./restore.js";
 
 /** The bounds of a declaration. */
@@ -9,6 +10,12 @@ const [maxDepth, maxDeclared] = [4, 256];
 
 /** A recursive schema can have very many paths. Below those beyond this number, the input counts as untyped. */
 const maxPaths = 10_000;
+
+/** In the list of a job: its data has fields that are not listed. */
+const untyped = "#untyped";
+
+/** The paths that the server accepts in any case. The keys of a map can be any text. */
+const listable = /^\P{C}{1,64}$/u;
 
 /** The keywords of JSON Schema that say nothing about types. */
 const annotations = ["$schema", "$comment", "title", "description", "default", "examples", "deprecated"];
@@ -32,6 +39,8 @@ export class Fields {
   readonly declared?: string[];
   /** Identifies the types of the input. */
   readonly schema?: string;
+  /** Whether the task has a schema whose fields show only in what it makes of a value. */
+  readonly isOpaque: boolean;
   private readonly known = new Set<string>();
   /** The paths below which any field is known. The input itself has the empty path. */
   private readonly open = new Set<string>();
@@ -45,21 +54,26 @@ export class Fields {
   constructor(schema: Schema | undefined, given: string[] | undefined, ignored: string[]) {
     const json = schema && jsonSchemaOf(schema);
     this.isList = isObject(json) && json.type === "array";
+    this.isOpaque = !!schema && !json && !given;
     if (given) this.addGiven(given);
     else if (json) this.addSchema(json, json, "", 0, new Set());
     else this.open.add("");
     this.ignored = ignored.filter((path) => !this.known.has(path));
-    if (this.known.size || !this.open.has("")) {
-      const byDepth = [...new Set([...this.known, ...ignored])].sort().sort((a, b) => depthOf(a) - depthOf(b));
-      this.declared = byDepth.slice(0, maxDeclared).sort();
-    }
+    if (this.known.size || !this.open.has("")) this.declared = outermost([...new Set([...this.known, ...ignored])]);
     this.listed = new Set(this.declared?.filter((path) => !this.isIgnored(path)));
     if (schema) this.schema = `ts:${hash(canonical([json, given && [...given].sort()]))}`;
   }
 
-  /** Returns the declared paths that the data has. */
-  passedIn(data: unknown): string[] | undefined {
-    return this.declared && [...pathsOf(data)].filter((path) => this.listed.has(path)).sort();
+  /**
+   * Returns the list of a job: the declared paths that its data has, or those that an opaque schema has not stripped. Without a
+   * list, a Go worker would answer with durations in nanoseconds.
+   */
+  passedIn(data: unknown, stripped: string[]): string[] {
+    const paths = [...pathsOf(data)];
+    if (this.declared) return paths.filter((path) => this.listed.has(path)).sort();
+    if (!this.isOpaque) return paths.length ? [untyped] : [];
+    const taken = paths.filter((path) => listable.test(path) && !isWithin(path, stripped) && !this.isIgnored(path));
+    return outermost(taken);
   }
 
   /** Returns those of a job's fields that the task does not declare. Go lists paths with `#` for its older workers. */
@@ -92,7 +106,7 @@ export class Fields {
   }
 
   private isIgnored(path: string): boolean {
-    return this.ignored.some((ignored) => path === ignored || path.startsWith(`${ignored}.`));
+    return isWithin(path, this.ignored);
   }
 
   private addGiven(paths: string[]): void {
@@ -141,6 +155,11 @@ export function checkPaths(name: string, paths: string[] | undefined): string[] 
   );
 }
 
+/** Returns the list of a job, if that has all fields that were passed. */
+export function listOf({ fields }: { fields?: string[] }): string[] | undefined {
+  return fields?.includes(untyped) ? undefined : fields;
+}
+
 /** Returns the paths that a value has. Arrays and sets add nothing to a path. */
 export function pathsOf(value: unknown, path = "", depth = 0, found = new Set<string>()): Set<string> {
   if (!isObject(value) || depth === maxDepth || ArrayBuffer.isView(value)) return found;
@@ -156,44 +175,76 @@ export function pathsOfResults(input: any): Set<string> {
 }
 
 /**
- * Returns the first of some fields that a schema strips, given what it has made of the data. A transform may also remove or rename
+ * Returns those of some fields that a schema strips, given what it has made of the data. A transform may also remove or rename
  * a field, but then the schema has read it.
  */
-export async function firstStripped(
-  codec: Codec,
+export async function strippedOf(
+  { input: codec, fields: { isOpaque } }: { input: Codec; fields: Fields },
   data: unknown,
   input: unknown,
   fields: string[],
-): Promise<string | undefined> {
+): Promise<string[]> {
   const [given, kept] = [pathsOf(data), pathsOf(input)];
   const missing = fields.filter((path) => given.has(path) && !kept.has(path));
-  if (!missing.length) return undefined;
-  const read = new Set<string>();
-  await codec.decode(data, { view: (value) => watched(value, "", read) });
+  if (!missing.length) return [];
+  const { read, copied } = await watch(codec, data);
   // A value that the schema has moved without looking into it is whole.
   const parents = new Set(["", ...kept, ...[...read].map(parentOf)]);
-  return missing.find((path) => !read.has(path) && parents.has(parentOf(path)));
+  const stripped: string[] = [];
+  for (const path of missing.filter((path) => parents.has(parentOf(path)))) {
+    // A library that copies its input reads all fields, but checks only those that it knows.
+    const isUnchecked = () => accepts(codec, data, (value) => spoiled(value, path));
+    if (!read.has(path) || (isOpaque && copied.has(parentOf(path)) && (await isUnchecked()))) stripped.push(path);
+  }
+  return stripped;
 }
 
-/** Returns a view of a value that notes which paths are read. */
-function watched(value: any, path: string, read: Set<string>): unknown {
-  if (Array.isArray(value)) return value.map((part) => watched(part, path, read));
-  if (!isObject(value) || value.constructor?.name !== "Object") return value;
-  const get = (_: object, key: string | symbol) => {
-    if (typeof key !== "string" || !Object.hasOwn(value, key)) return value[key as string];
-    read.add(join(path, key));
-    return watched(value[key], join(path, key), read);
+async function accepts(codec: Codec, data: unknown, view: (value: unknown) => unknown): Promise<boolean> {
+  try {
+    await codec.decode(data, { view });
+    return true;
+  } catch {
+    // A transform may also throw at a value that it does not expect.
+    return false;
+  }
+}
+
+/** Validates the data, and returns the paths that the schema has read, and those of the objects whose keys it has listed. */
+async function watch(codec: Codec, data: unknown): Promise<Record<"read" | "copied", Set<string>>> {
+  const [read, copied] = [new Set<string>(), new Set<string>()];
+  const watched = (value: any, path = ""): unknown => {
+    if (Array.isArray(value)) return value.map((part) => watched(part, path));
+    if (!isPlain(value)) return value;
+    const get = (_: object, key: string | symbol) => {
+      if (typeof key !== "string" || !Object.hasOwn(value, key)) return value[key as string];
+      read.add(join(path, key));
+      return watched(value[key], join(path, key));
+    };
+    return new Proxy(value, { get, ownKeys: () => (copied.add(path), Reflect.ownKeys(value)) });
   };
-  return new Proxy(value, { get });
+  await accepts(codec, data, watched);
+  return { read, copied };
+}
+
+/** Returns a copy in which a field has a value that fits no type. */
+function spoiled(value: unknown, field: string, path = ""): unknown {
+  if (path === field) return Symbol();
+  if (Array.isArray(value)) return value.map((part) => spoiled(part, field, path));
+  if (!isPlain(value)) return value;
+  return Object.fromEntries(Object.entries(value).map(([key, part]) => [key, spoiled(part, field, join(path, key))]));
+}
+
+function isPlain(value: unknown): value is Record<string, any> {
+  return isObject(value) && value.constructor?.name === "Object";
 }
 
 /** Uses Standard JSON Schema, which not all libraries implement. */
 function jsonSchemaOf(schema: Schema): unknown {
   const { jsonSchema, vendor } = schema["~standard"] as any;
   try {
-    return jsonSchema?.input({ target: "draft-2020-12", libraryOptions: libraryOptions[vendor] });
+    return jsonSchema?.input({ target: "draft-2020-12", libraryOptions: libraryOptions[vendor] }) ?? outlineOf(schema);
   } catch {
-    // The task is untyped, and its worker warns if the schema strips a field.
+    // The schema is opaque.
     return undefined;
   }
 }
@@ -221,6 +272,16 @@ function hash(text: string): string {
   for (const byte of new TextEncoder().encode(text))
     state = BigInt.asUintN(64, (state ^ BigInt(byte)) * 0x100000001b3n);
   return state.toString(16).padStart(16, "0");
+}
+
+/** Returns as many paths as a list can have, sorted. The deepest are left out. */
+function outermost(paths: string[]): string[] {
+  const byDepth = [...paths].sort().sort((a, b) => depthOf(a) - depthOf(b));
+  return byDepth.slice(0, maxDeclared).sort();
+}
+
+function isWithin(path: string, fields: string[]): boolean {
+  return fields.some((field) => path === field || path.startsWith(`${field}.`));
 }
 
 function join(path: string, key: string): string {

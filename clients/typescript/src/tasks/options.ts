@@ -90,7 +90,7 @@ export interface TaskSettings<Input = any, Data = Input> {
   queue?: string;
   /** Its earlier names. Workers run the jobs with these names as this task. */
   aliases?: string[];
-  /** All fields of the input, as dotted paths. The default comes from the schema, if its library offers a JSON Schema. */
+  /** All fields of the input, as dotted paths. The default comes from the schema, if its library shows them. */
   fields?: string[];
   /** Fields of earlier versions that a worker may drop. A job with any other unknown field waits for another worker. */
   ignoreFields?: string[];

@@ -6,6 +6,8 @@ import { test, type TestContext } from "node:test";
 import { type } from "arktype";
 import * as v from "valibot";
 import { z } from "zod";
+import * as mini from "zod/mini";
+import { z as z3 } from "zod/v3";
 
 import { App, type Schema, type TaskSettings } from "../../src/tasks/index.js";
 import { capture, drain } from "../../src/tasks/testing.js";
@@ -30,6 +32,11 @@ function run(t: TestContext, app: App): () => Promise<void> {
   return end;
 }
 
+/** Returns a schema of a library that shows nothing but `validate`. */
+function opaque({ "~standard": { validate } }: Schema, prepare = (value: any) => value): Schema {
+  return { "~standard": { version: 1, validate: (value) => validate(prepare(value)) } };
+}
+
 const declared = async (settings: Settings) => (await version(undefined, settings).app.declaration()).tasks![0]!;
 
 test("the fields come from the JSON Schema, or from the option", async () => {
@@ -45,11 +52,52 @@ test("the fields come from the JSON Schema, or from the option", async () => {
     [{ input: type({ at: "Date", page: { "lang?": "string" } }) }, ["at", "page", "page.lang"]],
     [{ input: z.string() }, []],
     [{ input: z.record(z.string(), z.string()) }, undefined],
-    [{ input: v.object({ a: v.string() }) }, undefined],
+    [{ input: opaque(v.object({ a: v.string() })) }, undefined],
     [{ fields: ["page.lang"] }, ["page", "page.lang"]],
   ];
   for (const [settings, fields] of cases) assert.deepEqual((await declared(settings)).fields, fields);
   assert.throws(() => version(undefined, { fields: ["a..b"] }), /fields is not valid/);
+});
+
+test("Valibot, Zod 3 and Zod Mini show their fields and types", async () => {
+  const V: v.GenericSchema = v.object({ kids: v.optional(v.array(v.lazy(() => V))) });
+  const Z: z3.ZodType = z3.object({ kids: z3.lazy(() => Z.array()).optional() });
+  const M: mini.ZodMiniType = mini.object({ kids: mini.optional(mini.array(mini.lazy(() => M))) });
+  const all = (max: number): Schema[] => [
+    v.object({
+      tree: V,
+      tags: v.record(v.string(), V),
+      one: v.variant("is", [v.object({ is: v.literal(1) }), v.looseObject({ is: v.literal(2), at: v.date() })]),
+      page: v.pipe(v.nullable(v.object({ lang: v.pipe(v.string(), v.maxLength(max)) })), v.transform(String)),
+    }),
+    z3.object({
+      tree: Z,
+      tags: z3.record(Z),
+      one: z3.discriminatedUnion("is", [
+        z3.object({ is: z3.literal(1) }),
+        z3.object({ is: z3.literal(2), at: z3.date() }),
+      ]),
+      page: z3
+        .object({ lang: z3.string().max(max) })
+        .brand()
+        .nullable()
+        .transform(String)
+        .pipe(z3.string()),
+    }),
+    mini.object({
+      tree: M,
+      tags: mini.record(mini.string(), M),
+      one: mini.intersection(mini.object({ is: mini.enum(["a"]) }), mini.object({ at: mini.date() })),
+      page: mini.pipe(mini.object({ lang: mini.string().check(mini.maxLength(max)) }), mini.transform(String)),
+    }),
+  ];
+  const fields = "one one.at one.is page page.lang tags tree tree.kids tree.kids.kids tree.kids.kids.kids".split(" ");
+  for (const [at, input] of all(2).entries()) {
+    const task = await declared({ input });
+    assert.deepEqual(task.fields, fields);
+    assert.equal((await declared({ input: all(2)[at] })).schema, task.schema);
+    assert.notEqual((await declared({ input: all(3)[at] })).schema, task.schema);
+  }
 });
 
 test("the hash of a schema changes with its types, and not with its documentation or order", async () => {
@@ -72,12 +120,8 @@ const newer = z.object({ tenant: z.string(), dryRun: z.boolean().default(false) 
 const olders: Record<string, Settings> = {
   zod: { input: z.object({ tenant: z.string() }) },
   arktype: { input: type({ tenant: "string" }) },
-  "valibot, which offers no JSON Schema": {
-    input: v.pipe(
-      v.object({ tenant: v.string() }),
-      v.transform(({ tenant }) => ({ who: tenant })),
-    ),
-  },
+  Valibot: { input: v.object({ tenant: v.string() }) },
+  "an opaque schema": { input: opaque(z.object({ tenant: z.string() }).transform(({ tenant }) => ({ who: tenant }))) },
   "no schema": { fields: ["tenant"] },
 };
 
@@ -94,6 +138,44 @@ for (const [name, settings] of Object.entries(olders)) {
     assert.deepEqual(await dry!.result(), { tenant: "a", dryRun: true });
   });
 }
+
+const page = { text: v.string() };
+const versions: Record<string, (isNew: boolean) => Schema> = {
+  Valibot: (isNew) => v.object({ page: v.object(isNew ? { ...page, lang: v.optional(v.string()) } : page) }),
+  "Zod 3": (isNew) =>
+    z3.object({ page: z3.object({ text: z3.string(), ...(isNew && { lang: z3.string().optional() }) }) }),
+  "Zod 3 after a function": (isNew) => z3.preprocess((input) => input, versions["Zod 3"]!(isNew) as z3.ZodType),
+  "a schema that depends on its input": (isNew) => v.lazy((_) => versions.Valibot!(isNew) as v.GenericSchema),
+  "an opaque schema": (isNew) => opaque(versions.Valibot!(isNew)),
+  "an opaque schema that copies": (isNew) => opaque(versions.Valibot!(isNew), (it) => ({ page: { ...it.page } })),
+  "an opaque, strict schema": (isNew) =>
+    isNew ? opaque(versions.Valibot!(true)) : opaque(v.object({ page: v.strictObject(page) })),
+};
+
+for (const [name, schemaOf] of Object.entries(versions)) {
+  test(`two versions with ${name} drop no field`, async () => {
+    const old = version(undefined, { input: schemaOf(false) });
+    const next = version(old.name, { input: schemaOf(true) });
+    const input = { page: { text: "eins", lang: "de" } };
+    const [plain, german] = await next.task.enqueueMany([{ page: { text: "one" }, extra: 1 }, input]);
+    await old.app.work({ untilEmpty: true });
+    assert.deepEqual((await plain!.status()).output, { page: { text: "one" } });
+    const { attempts, reason } = await old.queue.getItem(german!.id);
+    assert.match(`${attempts}, ${reason}`, /^0, no compatible worker: .*page\.lang/);
+    assert.deepEqual(await drain(next.app), []);
+    assert.deepEqual(await german!.result(), input);
+    assert.doesNotMatch(old.warnings.join(), /dropped/);
+  });
+}
+
+test("the job of an untyped task has a list, too", async () => {
+  const { app, task } = version(undefined, {});
+  const jobs = await capture(app, () => task.enqueueMany([[1], [{ a: 1 }]]));
+  assert.deepEqual(
+    jobs.map(({ item }) => item.declared?.fields),
+    [[], ["#untyped"]],
+  );
+});
 
 test("a job without a list is checked against the fields of other versions", async () => {
   const next = version(undefined, { input: newer });
@@ -130,8 +212,8 @@ for (const further of [undefined, { note: "n" }]) {
   });
 }
 
-test("an untyped merge says what it strips", async () => {
-  const { app, task, warnings } = version(undefined, { input: v.array(v.object({ n: v.number() })) });
+test("a merge with an opaque schema says what it strips", async () => {
+  const { app, task, warnings } = version(undefined, { input: opaque(v.array(v.object({ n: v.number() }))) });
   const member = app.task({ name: "member", run: (n: number) => ({ n, refund: 1 }) });
   await member.map([1]).merge(task).enqueue();
   await drain(app);
@@ -153,13 +235,14 @@ test("a worker outlasts the deletion of a queue", async (t) => {
   await waitUntil(async () => (await listed()).length === 1, "a single registration");
 });
 
-test("a removed field is dropped only with ignoreFields, and an untyped task says what it strips", async () => {
+test("a removed field is dropped only with ignoreFields, and an opaque schema says what it strips without a list", async () => {
   const old = version(undefined, { input: newer });
   const job = await old.task.enqueue({ tenant: "a", dryRun: true, extra: 1 });
   await drain(version(old.name, { input: z.strictObject({ tenant: z.string() }), ignoreFields: ["dryRun"] }).app);
   assert.deepEqual(await job.result(), { tenant: "a" });
-  const untyped = version(undefined, { input: v.object({ a: v.number() }) });
-  await untyped.task.enqueueMany([1, 2].map((a) => ({ a, b: 1 })));
+  const untyped = version(undefined, { input: opaque(v.object({ a: v.number() })) });
+  await untyped.app.apply();
+  for (const a of [1, 2]) await untyped.queue.enqueue({ key_values: { task: "t" }, data: { a, b: 1 } });
   await drain(untyped.app);
   assert.match(
     untyped.warnings.join("\n"),
