@@ -100,6 +100,38 @@ def test_a_released_worker_gets_no_job_with_a_newer_field(
     assert old.runs_of(id) == []
 
 
+LAPS = shop({"kind": "laps"})
+MEMBERS, MERGES = ("-task", "lap", "-task", "bare"), ("-task", "laps", "-task", "bares")
+
+
+def test_released_go_clients_read_the_durations_of_a_current_worker(fleet: Fleet, released: Programs) -> None:
+    fleet.worker("go", LAPS, *MEMBERS)
+    old = fleet.command("go", LAPS, *MERGES, programs=released)
+    old.call("enqueue", task="send")
+    assert old.call("result", task="send") == [30, 30, 30]
+
+
+def test_a_released_go_worker_gets_no_merge_of_durations(fleet: Fleet, space: Space, released: Programs) -> None:
+    new = fleet.worker("go", LAPS, *MEMBERS)
+    fleet.command("go", LAPS, *MERGES, programs=released)
+    for merge in new.call("enqueue", task="send")[1:]:
+        assert "#duration" in wait_until_declined(space, merge)
+    fleet.worker("go", LAPS, *MERGES)
+    assert new.call("result", task="send") == [30, 30, 30]
+
+
+@each_form
+def test_the_job_of_an_untyped_producer_counts_as_one_without_a_list(
+    fleet: Fleet, space: Space, layer: Language, parameters: bool
+) -> None:
+    fleet.producer(layer, shop({"knows": ["dry_run"], "parameters": parameters})).call("apply", dry_run=False)
+    fleet.worker(layer, shop({"parameters": parameters}))
+    item = {"key_values": {"task": "send"}, "declared": {"fields": ["#untyped"]}}
+    dry, plain = (space.call("POST", "queues/tasks/items", item | {"data": it}) for it in (job(dry_run=True), job()))
+    space.wait_for_state(plain["item"], "done")
+    assert "`dry_run`" in wait_until_declined(space, dry["item"])
+
+
 def test_a_job_waits_if_a_field_has_changed_its_type(fleet: Fleet, space: Space, language: Language) -> None:
     fleet.worker(language, shop({}))
     id = fleet.producer(language, shop({"n_is_text": True})).enqueue("send", job("seven"))

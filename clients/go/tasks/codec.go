@@ -57,9 +57,24 @@ func checkExported(of reflect.Type, outer []reflect.Type) error {
 }
 
 // encode validates a value, and returns its JSON. shape can be nil. Errors wrap invalid.
-func encode[T any](app *App, value T, shape *wire.Shape, invalid error) (encoded wire.Encoded, err error) {
+func encode[T any](app *App, value T, shape *wire.Shape, invalid error) (wire.Encoded, error) {
+	return encodeWith(wire.Marshal, app, value, shape, invalid)
+}
+
+// encodeOutput answers in the form that the job's producer reads. Only those of earlier versions expect nanoseconds, and their
+// jobs have no list of fields.
+func encodeOutput[T any](job *Job, output T) (wire.Encoded, error) {
+	if job.worker != nil && job.Item.Fields == nil {
+		return encodeWith(wire.MarshalNanoseconds, job.task.app, output, nil, ErrInvalidOutput)
+	}
+	return encode(job.task.app, output, nil, ErrInvalidOutput)
+}
+
+func encodeWith[T any](
+	marshal func(any, *wire.Shape) (wire.Encoded, error), app *App, value T, shape *wire.Shape, invalid error,
+) (encoded wire.Encoded, err error) {
 	if err = app.validate(reflect.ValueOf(&value).Elem()); err == nil {
-		encoded, err = wire.Marshal(&value, shape)
+		encoded, err = marshal(&value, shape)
 	}
 	// For an output, a replaced character is a smaller loss than the finished work.
 	if err == nil && encoded.InvalidText != "" && invalid == ErrInvalidInput {

@@ -93,11 +93,7 @@ func (t *Task[In, Out]) Group(id string, keys willow.KV) (*Group[Out], error) {
 func MapThen[In, Part, Out any](
 	ctx context.Context, task *Task[In, Part], inputs []In, merge *Task[[]Part, Out], options *MapOptions,
 ) (*Handle[Out], error) {
-	arguments := wire.Encoded{JSON: json.RawMessage(null)}
-	if merge.shape.IsTyped() {
-		arguments.Fields = []string{}
-	}
-	return mapThen(ctx, task, inputs, merge, arguments, options)
+	return mapThen(ctx, task, inputs, merge, wire.Encoded{JSON: json.RawMessage(null), Fields: []string{}}, options)
 }
 
 // MapThenWith is [MapThen] for a merge with further arguments, such as the id of a document. The merge takes its key values from
@@ -118,6 +114,10 @@ func mapThen[In, Part, Parts, Out any](
 	members, err := task.newJobs(inputs, nil)
 	if err != nil {
 		return nil, task.wrap(err)
+	}
+	if wire.HasDuration(reflect.TypeFor[Part]()) && !slices.Contains(arguments.Fields, wire.DurationMarker) {
+		// A worker of an earlier version could not read the results.
+		arguments.Fields = append(arguments.Fields, wire.DurationMarker)
 	}
 	fanOut := task.newFanOut(options)
 	if fanOut.merge, err = merge.newMerge(members, arguments); err != nil {

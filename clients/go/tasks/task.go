@@ -253,7 +253,7 @@ func (t *Task[In, Out]) handlerOf(work func(context.Context, *Job, In) (Out, err
 		if err = job.outcome(err); err != nil || isNone[Out]() {
 			return err
 		}
-		encoded, err := encode(t.app, output, nil, ErrInvalidOutput)
+		encoded, err := encodeOutput(job, output)
 		if err != nil {
 			// A retry would repeat the side effects, and most likely fail in the same way.
 			return job.giveUp(err)

@@ -139,3 +139,11 @@ def test_a_declaration_is_the_same_in_each_process() -> None:
         [sys.executable, "-c", code], cwd=Path(__file__).parent, env=environment, text=True
     )
     assert printed.strip() == str(declared(list[Tree | Document | Options]))
+
+
+def test_the_job_of_an_untyped_task_has_a_list_too() -> None:
+    @App().task
+    def keep(value: RootModel[JsonValue]) -> None: ...
+
+    assert sent(keep, RootModel[JsonValue]([1])) == ([1], [])
+    assert sent(keep, RootModel[JsonValue]([{"a": 1}])) == ([{"a": 1}], ["#untyped"])

@@ -46,6 +46,8 @@ func declare(spec protocol.Task) {
 		handlers[spec.Name] = define(spec, handleFailure)
 	case spec.Kind == "cron":
 		define(spec, cron)
+	case spec.Kind == "laps":
+		executors[spec.Name] = protocol.DefineLaps(app, spec)
 	case spec.Kind == "values":
 		define(spec, echo)
 	case spec.NIsText:

@@ -21,19 +21,22 @@ var typesToRead cache[bool]
 
 // needsReading reports whether a type contains a duration or a required field.
 func needsReading(of reflect.Type) bool {
-	return typesToRead.get(of, func(of reflect.Type) bool { return containsSpecial(of, map[reflect.Type]bool{}) })
+	return typesToRead.get(of, func(of reflect.Type) bool { return containsSpecial(of, true, map[reflect.Type]bool{}) })
 }
 
-func containsSpecial(of reflect.Type, seen map[reflect.Type]bool) bool {
+// HasDuration reports whether a type contains a duration that is written in ISO 8601.
+func HasDuration(of reflect.Type) bool { return containsSpecial(of, false, map[reflect.Type]bool{}) }
+
+func containsSpecial(of reflect.Type, countsRequired bool, seen map[reflect.Type]bool) bool {
 	if seen[of] || IsOpaque(of) {
 		return false
 	}
 	if seen[of] = true; hasElements(of) {
-		return containsSpecial(of.Elem(), seen)
+		return containsSpecial(of.Elem(), countsRequired, seen)
 	}
 	if of.Kind() == reflect.Struct {
 		for _, field := range fieldsOf(of) {
-			if field.isRequired || containsSpecial(field.of, seen) {
+			if countsRequired && field.isRequired || !field.isQuoted && containsSpecial(field.of, countsRequired, seen) {
 				return true
 			}
 		}

@@ -13,14 +13,24 @@ import (
 // Encoded is a value as JSON, with what a producer has to know about it.
 type Encoded struct {
 	JSON json.RawMessage
-	// The paths of the fields that are not zero. Nil without a typed shape.
+	// What the job lists: the paths of the fields that are not zero, and markers. Nil without a shape.
 	Fields []string
 	// The first string that is not valid UTF-8. In the JSON, its invalid bytes have become U+FFFD.
 	InvalidText string
 }
 
+// A form says how durations are written.
+type form struct{ hasNanoseconds bool }
+
 // Marshal encodes what a pointer refers to. shape is that of its type, or nil.
-func Marshal(pointer any, shape *Shape) (Encoded, error) {
+func Marshal(pointer any, shape *Shape) (Encoded, error) { return form{}.marshal(pointer, shape) }
+
+// MarshalNanoseconds is [Marshal] for a reader of an earlier version, which expects a duration as a number.
+func MarshalNanoseconds(pointer any, shape *Shape) (Encoded, error) {
+	return form{hasNanoseconds: true}.marshal(pointer, shape)
+}
+
+func (f form) marshal(pointer any, shape *Shape) (Encoded, error) {
 	var buffer bytes.Buffer
 	encoder := json.NewEncoder(&buffer)
 	encoder.SetEscapeHTML(false)
@@ -35,15 +45,18 @@ func Marshal(pointer any, shape *Shape) (Encoded, error) {
 		root = shape.root
 	}
 	if found.visit(value, root); found.needsEdit {
-		data, err = write(value, data)
+		data, err = f.write(value, data)
 	}
 	if err == nil && needsReading(value.Type()) {
 		// The receiver would miss a required field that is nil or omitted.
 		_, err = read(value.Type(), data)
 	}
 	encoded := Encoded{JSON: data, InvalidText: found.invalidText}
-	if shape.IsTyped() {
+	if shape != nil {
 		encoded.Fields = found.paths()
+		if !shape.IsTyped() && hasObject(data) {
+			encoded.Fields = append(encoded.Fields, untypedMarker)
+		}
 	}
 	return encoded, err
 }
@@ -125,9 +138,9 @@ func inOddZone(value reflect.Value) (time.Time, bool) {
 }
 
 // write edits what package json has made of a value.
-func write(value reflect.Value, data []byte) ([]byte, error) {
+func (f form) write(value reflect.Value, data []byte) ([]byte, error) {
 	switch of := value.Type(); {
-	case of == durationType:
+	case of == durationType && !f.hasNanoseconds:
 		return strconv.AppendQuote(nil, formatDuration(time.Duration(value.Int()))), nil
 	case of == timeType:
 		if moment, hasOddZone := inOddZone(value); hasOddZone {
@@ -135,13 +148,13 @@ func write(value reflect.Value, data []byte) ([]byte, error) {
 		}
 	case of.Kind() == reflect.Pointer || of.Kind() == reflect.Interface:
 		if !value.IsNil() {
-			return write(value.Elem(), data)
+			return f.write(value.Elem(), data)
 		}
 	case of.Kind() != reflect.Struct && !hasElements(of), IsOpaque(of):
 	case of.Kind() == reflect.Struct:
-		return writeFields(value, data)
+		return f.writeFields(value, data)
 	case of.Kind() == reflect.Map:
-		return writeMap(value, data)
+		return f.writeMap(value, data)
 	case isBytes(of):
 		if value.IsNil() {
 			return []byte(`""`), nil
@@ -149,22 +162,22 @@ func write(value reflect.Value, data []byte) ([]byte, error) {
 	case value.Len() == 0:
 		return []byte("[]"), nil
 	default:
-		return edit(data, '[', func(_ string, i int, element []byte) ([]byte, error) { return write(value.Index(i), element) })
+		return edit(data, '[', func(_ string, i int, element []byte) ([]byte, error) { return f.write(value.Index(i), element) })
 	}
 	return data, nil
 }
 
-func writeFields(value reflect.Value, data []byte) ([]byte, error) {
+func (f form) writeFields(value reflect.Value, data []byte) ([]byte, error) {
 	fields := fieldsOf(value.Type())
 	return edit(data, '{', func(name string, _ int, member []byte) ([]byte, error) {
 		if at := findField(fields, name); at >= 0 && !fields[at].isQuoted {
-			return write(value.FieldByIndex(fields[at].index), member)
+			return f.write(value.FieldByIndex(fields[at].index), member)
 		}
 		return member, nil
 	})
 }
 
-func writeMap(value reflect.Value, data []byte) ([]byte, error) {
+func (f form) writeMap(value reflect.Value, data []byte) ([]byte, error) {
 	if value.IsNil() {
 		return []byte("{}"), nil
 	}
@@ -174,7 +187,7 @@ func writeMap(value reflect.Value, data []byte) ([]byte, error) {
 	}
 	return edit(data, '{', func(name string, _ int, member []byte) ([]byte, error) {
 		if element, isFound := byName[name]; isFound {
-			return write(element, member)
+			return f.write(element, member)
 		}
 		return member, nil
 	})

@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -16,14 +17,31 @@ const (
 	maxPaths = 255
 )
 
-// durationMarker is a path that no task declares, so the server keeps its job from workers that expect nanoseconds.
-const durationMarker = "#duration"
+// DurationMarker is a path that no task declares, so the server keeps its job from workers that expect nanoseconds.
+const DurationMarker = "#duration"
+
+// untypedMarker says that a job's data has fields which it does not list. Without any list, its producer would count as one
+// of an earlier version.
+const untypedMarker = "#untyped"
+
+// IsComplete reports whether a job's list has all fields that its producer has passed.
+func IsComplete(fields []string) bool {
+	return fields != nil && !slices.Contains(fields, untypedMarker)
+}
+
+func hasObject(data []byte) bool {
+	for decoder := json.NewDecoder(bytes.NewReader(data)); ; {
+		if token, err := decoder.Token(); err != nil || token == json.Delim('{') {
+			return err == nil
+		}
+	}
+}
 
 // A Shape has the fields that a task knows, as dotted paths. Arrays are transparent.
 type Shape struct {
 	// Identifies the types of the input.
 	Schema string
-	// Sorted, and nil if the task takes its input whole.
+	// Sorted. If the task takes its input whole, they are nil, or empty if that has a duration.
 	Paths []string
 	// Whether the type says nothing about the values, as any and map[string]any do.
 	IsFree bool
@@ -50,6 +68,10 @@ func ShapeOf(of reflect.Type, ignored []string) *Shape {
 			inner = elementOf(inner.Elem())
 		}
 		shape.IsFree = inner.Kind() == reflect.Interface || inner == reflect.TypeFor[json.RawMessage]()
+		if HasDuration(of) {
+			// The server heeds the marker only for a task that declares a list.
+			shape.Paths = []string{}
+		}
 		return shape
 	}
 	// A large type is described as deeply as the bound allows.
@@ -177,7 +199,7 @@ func (n *inspection) paths() []string {
 		paths = append(paths, used.path)
 	}
 	if n.duration != nil {
-		paths = append(paths, n.duration.path+durationMarker)
+		paths = append(paths, n.duration.path+DurationMarker)
 	}
 	slices.Sort(paths)
 	return paths

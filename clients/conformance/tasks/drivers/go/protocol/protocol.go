@@ -3,6 +3,7 @@ package protocol
 
 import (
 	"bufio"
+	"context"
 	"encoding/json"
 	"fmt"
 	"os"
@@ -76,6 +77,52 @@ func Options[In any](task Task) *tasks.Options[In] {
 		options.Schedule = &tasks.Schedule[In]{Cron: task.Schedule}
 	}
 	return options
+}
+
+// A Lap is a result with a duration.
+type Lap struct {
+	Took time.Duration `json:"took"`
+}
+
+// DefineLaps declares tasks whose results have durations, and returns their executor. "enqueue" adds a single job, a merge of
+// laps and one of bare durations. "result" returns their results in seconds.
+func DefineLaps(app *tasks.App, spec Task) func(context.Context, Command) (any, error) {
+	lap := define(app, spec, "lap", func(seconds int) Lap { return Lap{time.Duration(seconds) * time.Second} })
+	bare := define(app, spec, "bare", func(seconds int) time.Duration { return time.Duration(seconds) * time.Second })
+	laps := define(app, spec, "laps", func(laps []Lap) Lap { return Lap{laps[0].Took + laps[1].Took} })
+	bares := define(app, spec, "bares", func(all []time.Duration) Lap { return Lap{all[0] + all[1]} })
+	var handles []*tasks.Handle[Lap]
+	return func(ctx context.Context, command Command) (any, error) {
+		var replies []any
+		if command.Do == "enqueue" {
+			inputs := []int{10, 20}
+			handles = []*tasks.Handle[Lap]{
+				must(lap.Enqueue(ctx, 30, nil)),
+				must(tasks.MapThen(ctx, lap, inputs, laps, nil)), must(tasks.MapThen(ctx, bare, inputs, bares, nil)),
+			}
+		}
+		for _, handle := range handles {
+			if command.Do == "enqueue" {
+				replies = append(replies, handle.ID)
+			} else if result, err := handle.Result(ctx); err != nil {
+				return nil, err
+			} else {
+				replies = append(replies, result.Took.Seconds())
+			}
+		}
+		return replies, nil
+	}
+}
+
+func define[In, Out any](app *tasks.App, spec Task, name string, work func(In) Out) *tasks.Task[In, Out] {
+	return tasks.Define(app, name, func(_ context.Context, _ *tasks.Job, in In) (Out, error) { return work(in), nil }, Options[In](spec))
+}
+
+func must[T any](value T, err error) T {
+	if err != nil {
+		panic(err)
+	}
+	return value
 }
 
 // Send writes one message to the runner.

@@ -1,4 +1,4 @@
-// The driver of the released Go task layer. It has only what the deployment test needs.
+// The driver of the released Go task layer. It has only what the tests of mixed versions need.
 package main
 
 import (
@@ -29,14 +29,20 @@ func cron(context.Context, *tasks.Job, tasks.None) (tasks.None, error) { return 
 
 func main() {
 	app, declared := tasks.New(nil), map[string]*tasks.Task[input, string]{}
+	var laps func(context.Context, protocol.Command) (any, error)
 	for _, spec := range protocol.ReadApp().Tasks {
-		if spec.Kind == "cron" {
+		if spec.Kind == "laps" {
+			laps = protocol.DefineLaps(app, spec)
+		} else if spec.Kind == "cron" {
 			tasks.Define(app, spec.Name, cron, protocol.Options[tasks.None](spec))
 		} else {
 			declared[spec.Name] = tasks.Define(app, spec.Name, work, protocol.Options[input](spec))
 		}
 	}
 	protocol.Main(app, func(command protocol.Command) (any, error) {
+		if laps != nil {
+			return laps(context.Background(), command)
+		}
 		handle, err := declared[command.Task].Enqueue(context.Background(), protocol.Decode[input](command.Input), nil)
 		if err != nil {
 			return nil, err
