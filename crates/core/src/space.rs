@@ -367,7 +367,7 @@ impl Space {
                 if matches!(command, Enqueue(_) | EnqueueMap(_) | AddDueItem(_)) {
                     self.cx.id_salt = if self.cx.has(Feature::SaltedItemIds) { self.cluster.id_salt() } else { 0 };
                 }
-                self.note_new_schedule(&command);
+                self.note_queue_command(&command);
                 self.queues.apply(command, &mut self.limiter, &mut self.cx)
             }
             Command::AdvanceCursor(command) => Ok(Outcome::Cursor(self.cursors.apply(command, &mut self.cx))),

@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(21);
+    pub const NEWEST: Self = Self(22);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -272,6 +272,10 @@ features! {
     /// Apps declare their state and workers register. Jobs follow the declaration of their task, and can have a failure handler. A map
     /// and its merge are one thing.
     Declarations = 21,
+    /// A new limit of a task counts its running jobs, and the rate limit of a renamed task keeps its usage.
+    CarriedLimits = 22,
+    /// A declared queue that is deleted is created again. An isolated queue orders versions like its space. All work of apps is charged.
+    AppUpkeep = 22,
 }
 
 /// This build is too old for the log.

@@ -4,8 +4,10 @@ mod queues;
 mod rules;
 mod settings;
 
+use std::collections::BTreeMap;
+
 use willow_model::{
-    Key,
+    Id, Key,
     words::{DeclarationAction, DeclaredKind},
 };
 
@@ -14,6 +16,7 @@ use super::{
     state::{App, Apps, Upkeep},
 };
 use crate::{
+    LogVersion,
     limiter::{self, Limiter},
     queue::{self, Queues},
     types::app::{DeclarationChange, DeclarationProblem, Declared},
@@ -26,11 +29,17 @@ pub struct World<'a> {
     pub(super) limiter: &'a Limiter,
     /// The key that partitions the space.
     pub(super) key: Option<&'a Key>,
+    pub(super) version: LogVersion,
 }
 
 impl<'a> World<'a> {
-    pub(crate) const fn new(queues: &'a Queues, limiter: &'a Limiter, key: Option<&'a Key>) -> Self {
-        Self { queues, limiter, key }
+    pub(crate) const fn new(
+        queues: &'a Queues,
+        limiter: &'a Limiter,
+        key: Option<&'a Key>,
+        version: LogVersion,
+    ) -> Self {
+        Self { queues, limiter, key, version }
     }
 }
 
@@ -58,6 +67,8 @@ struct Planner<'a> {
     upkeep: &'a Upkeep,
     world: World<'a>,
     plan: Plan,
+    /// The names of the rules that take the place of rate limits of renamed tasks, by the ids of the latter.
+    successors: BTreeMap<Id, Box<str>>,
 }
 
 impl Planner<'_> {
@@ -81,7 +92,8 @@ impl Plan {
     fn of(apps: &[&App], upkeep: &Upkeep, world: World<'_>) -> Self {
         let Desired { queues, rules, problems } = Desired::of(apps);
         let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
-        let mut planner = Planner { apps, upkeep, world, plan: Self { problems, rows, ..Self::default() } };
+        let plan = Self { problems, rows, ..Self::default() };
+        let mut planner = Planner { apps, upkeep, world, plan, successors: BTreeMap::new() };
         // Limits come before the schedules whose jobs they count, and old rules go last, so that no job escapes both.
         planner.create_queues(&queues);
         let kept = planner.set_rules(&rules);
@@ -95,7 +107,14 @@ impl Plan {
     /// The reply for a command on this app.
     pub(super) fn declared(self, app: &App, version: &str, isolated: Vec<Box<str>>) -> Declared {
         let problems = self.problems.into_iter().filter(|problem| problem.apps.contains(&app.name)).collect();
-        Declared { app: app.name.clone(), version: version.into(), changes: self.changes, problems, isolated }
+        Declared {
+            app: app.name.clone(),
+            version: version.into(),
+            changes: self.changes,
+            problems,
+            isolated,
+            order: Vec::new(),
+        }
     }
 }
 

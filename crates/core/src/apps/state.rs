@@ -19,7 +19,7 @@ use crate::{
     context::timer::Timer,
     limits,
     table::{self, EncodedRow, Row, Slot, Snapshot, Table, tag::tagged},
-    types::app::{DeclarationProblem, Error},
+    types::app::{DeclarationProblem, Error, VersionKey},
 };
 
 /// The name of an app that has neither a name nor tasks.
@@ -135,7 +135,7 @@ impl Upkeep {
 }
 
 impl Version {
-    pub(super) fn is(&self, (name, digest): &(Box<str>, u128)) -> bool {
+    pub(super) fn is(&self, (name, digest): &VersionKey) -> bool {
         self.name == *name && self.digest == *digest
     }
 }
@@ -151,6 +151,23 @@ impl App {
     pub(super) fn queues(&self) -> impl Iterator<Item = &Box<str>> {
         let declared = self.versions.iter().flat_map(|it| &it.declaration).flat_map(|it| it.queue_names());
         declared.chain(self.lineages.iter().flat_map(|it| &it.names).map(|name| &name.queue))
+    }
+
+    /// About how many names [`App::queues`] has.
+    pub(super) fn queue_count(&self) -> usize {
+        self.lineages.len() + self.versions.iter().flat_map(|it| &it.declaration).map(|it| it.size()).sum::<usize>()
+    }
+
+    /// Puts these versions into this order, the oldest first. Returns whether they had another one.
+    pub(super) fn order_versions(&mut self, order: &[VersionKey]) -> bool {
+        let wanted: Vec<_> = order.iter().filter_map(|key| self.versions.iter().position(|it| it.is(key))).collect();
+        let places: BTreeSet<_> = wanted.iter().copied().collect();
+        if places.len() < wanted.len() || wanted.is_sorted() {
+            return false;
+        }
+        let versions: Vec<_> = wanted.iter().map(|at| self.versions[*at].clone()).collect();
+        places.into_iter().zip(versions).for_each(|(at, version)| self.versions[at] = version);
+        true
     }
 
     pub(super) fn workers(&self) -> u32 {
@@ -193,6 +210,7 @@ impl App {
         version.workers += u32::from(by_worker);
         version.is_applied = version.workers == 0;
         version.is_authorized |= is_authorized;
+        version.declaration.take_if(|old| is_authorized && old.shares_per_queue && !declaration.shares_per_queue);
         version.declaration.get_or_insert_with(|| Arc::clone(declaration));
         self.versions.insert(at.unwrap_or(self.versions.len()), version);
         self.update_versions();
@@ -285,6 +303,11 @@ impl Apps {
     pub(crate) fn plan_at(&mut self, due_ms: u64, cx: &mut Context) {
         cx.timers.reset(Timer::Apps, self.due_ms(), Some(due_ms));
         self.change_upkeep(|upkeep| upkeep.due_ms = Some(due_ms));
+    }
+
+    /// About how many names of queues all apps have.
+    pub(crate) fn queue_count(&self) -> usize {
+        self.all().map(App::queue_count).sum()
     }
 
     /// Lets the next plan look at the schedules of a queue, if an app with live workers has that queue. Returns whether it will.

@@ -10,11 +10,11 @@ use super::{
     state::{Apps, Worker},
 };
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     context::timer::Timer,
     limits,
     table::Slot,
-    types::app::{Declared, Error, Outcome},
+    types::app::{Declared, Error, Outcome, VersionKey},
 };
 
 /// Registers a worker, or renews its lease.
@@ -34,6 +34,10 @@ pub struct RegisterWorker {
     pub declaration: Option<(std::sync::Arc<AppDeclaration>, Rights)>,
     /// See [`ApplyDeclaration::only_queue`].
     pub only_queue: Option<Box<str>>,
+    /// For an isolated queue: [`Declared::order`] of its space. A first registration may have reached only the space, so the queue cannot
+    /// tell by itself which version is the newest.
+    #[serde(rename = "+22 order")]
+    pub order: Vec<VersionKey>,
 }
 
 declare! {
@@ -91,8 +95,11 @@ impl Apps {
         }
     }
 
-    fn reply_for(&self, worker: &Worker, world: World<'_>) -> Reply {
+    fn reply_for(&self, worker: &Worker, world: World<'_>, cx: &mut Context) -> Reply {
         let Some(app) = self.apps.by_key(&worker.app) else { return NO_WORKER };
+        if world.queues.has_isolated() && cx.has(Feature::AppUpkeep) {
+            cx.work.spend(app.queue_count());
+        }
         let (version, isolated) = (worker.version.0.clone(), Self::isolated_queues(app, world));
         let declared = Declared { app: app.name.clone(), version, isolated, ..Declared::default() };
         Ok(crate::Outcome::App(Outcome::Declared(Box::new(declared))))
@@ -115,16 +122,34 @@ impl RegisterWorker {
         Ok(())
     }
 
-    pub(super) fn apply(self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
+    pub(super) fn apply(mut self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         self.check()?;
-        let Self { worker: id, name, slots, tasks, lease_ms, declaration, only_queue } = self;
+        let (id, order) = (self.worker, std::mem::take(&mut self.order));
+        let mut outcome = self.register(apps, world, cx)?;
+        if let crate::Outcome::App(Outcome::Declared(declared)) = &mut outcome
+            && let Some(slot) = apps.workers.by_key(&id).and_then(|worker| apps.apps.slot(&worker.app))
+            && let Some(app) = apps.apps.get_mut(slot)
+        {
+            if !declared.isolated.is_empty() && cx.has(Feature::AppUpkeep) {
+                declared.order = app.in_force().map(|(version, _)| (version.name.clone(), version.digest)).collect();
+                declared.order.reverse();
+            }
+            if app.order_versions(&order) {
+                apps.plan_at(cx.now_ms, cx);
+            }
+        }
+        Ok(outcome)
+    }
+
+    fn register(self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
+        let Self { worker: id, name, slots, tasks, lease_ms, declaration, only_queue, order: _ } = self;
         let (seen_ms, expires_ms) = (cx.now_ms, cx.after(lease_ms));
         if let Some(slot) = apps.own_worker(id, cx)? {
             let worker = apps.workers.get_mut(slot).expect("its slot was just found");
             cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), Some(expires_ms));
             (worker.name, worker.slots, worker.tasks) = (name, slots, tasks);
             (worker.seen_ms, worker.expires_ms) = (seen_ms, expires_ms);
-            return apps.reply_for(apps.worker(slot), world);
+            return apps.reply_for(apps.worker(slot), world, cx);
         }
         let Some((declaration, rights)) = declaration else { return NO_WORKER };
         if apps.workers.len() >= limits::WORKERS {
@@ -149,7 +174,7 @@ impl RegisterWorker {
 impl UnregisterWorker {
     pub(super) fn apply(&self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         let Some(slot) = apps.own_worker(self.worker, cx)? else { return NO_WORKER };
-        let reply = apps.reply_for(apps.worker(slot), world);
+        let reply = apps.reply_for(apps.worker(slot), world, cx);
         cx.timers.reset(Timer::Worker(slot.tag()), Some(apps.worker(slot).expires_ms), None);
         apps.remove_worker(slot, cx);
         reply

@@ -6,3 +6,4 @@ pub(super) mod ids;
 pub(super) mod recheck;
 pub(super) mod rule_set;
 pub(super) mod shapes;
+mod successor;

@@ -168,7 +168,7 @@ impl Limiter {
             LimitRows::Rules => {
                 let (unshifted, _): (Rule, Option<RuleWindow>) = parcel.open(TimeShift::NONE);
                 let (rule, window): (Rule, Option<RuleWindow>) = parcel.open(unshifted.shift_of_usage(shift));
-                let rule = self.rule_set.insert_rule(Rule { shadow_denials: 0, ..rule }, None);
+                let rule = self.rule_set.insert_rule(Rule { shadow_denials: 0, succession: None, ..rule }, None);
                 window.into_iter().for_each(|window| self.rule_set.windows.replace(RuleWindow { rule, ..window }));
             }
             LimitRows::Overrides => {

@@ -167,7 +167,7 @@ fn override_(rule: &str, name: &str, key_values: &str) -> Command {
 }
 
 fn delete_rule(name: &str) -> Command {
-    Command::from(DeleteRule { rule: named(name), if_match: None })
+    Command::from(DeleteRule { rule: named(name), if_match: None, successor: None })
 }
 
 fn create_session() -> Command {

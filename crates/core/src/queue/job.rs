@@ -33,6 +33,7 @@ pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &
     }
     continue_purges(queues, slot, limiter, cx);
     continue_oversized_recheck(queues, slot, limiter, cx);
+    queues.recount_running_jobs(slot, limiter, cx);
     queues.hold_back_behind_released(limiter);
     continue_sorting(queues, slot, cx);
     continue_serving(queues, slot, limiter, cx);
@@ -45,6 +46,7 @@ pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &
     let is_done = row.buckets_with_capacity.is_empty()
         && row.purges.is_empty()
         && row.oversized_recheck.is_none()
+        && row.recount_from.is_none()
         && !is_searching(row, state)
         && state.offers.is_empty()
         && state.pools.emptying().is_none()

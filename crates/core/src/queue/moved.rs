@@ -322,8 +322,9 @@ fn at_rest(mut queue: QueueRow) -> QueueRow {
             *within = (PurgedList::Delayed, None);
         }
     }
-    let has_job = !queue.purges.is_empty() || queue.oversized_recheck.is_some();
-    QueueRow { buckets_with_capacity: vec![], sweep: None, has_job, ..queue }
+    let has_job = !queue.purges.is_empty() || queue.oversized_recheck.is_some() || queue.recount_from.is_some();
+    let recount_from = queue.recount_from.map(|_| 0);
+    QueueRow { buckets_with_capacity: vec![], sweep: None, has_job, recount_from, ..queue }
 }
 
 /// The channel, as if no limit had blocked it yet.

@@ -3,7 +3,7 @@
 use willow_model::{Key, words::DeclarationProblemKind};
 
 use crate::{
-    Command, Outcome, Refusal, Reply, Space,
+    Command, Feature, Outcome, Refusal, Reply, Space,
     apps::{self, DeclarationProblem, Step, World},
     ids::Selector,
     limiter::{self, split_declared_limit},
@@ -23,7 +23,7 @@ impl Space {
     }
 
     pub(crate) fn world(&self) -> World<'_> {
-        World::new(&self.queues, &self.limiter, self.partition_key())
+        World::new(&self.queues, &self.limiter, self.partition_key(), self.cx.version)
     }
 
     pub(super) fn apply_to_apps(&mut self, command: apps::Command) -> Reply {
@@ -106,13 +106,21 @@ impl Space {
         }
     }
 
-    /// Such a worker also creates its schedules again.
-    pub(super) fn note_new_schedule(&mut self, command: &queue::Command) {
-        if let queue::Command::SetSchedule(queue::SetSchedule { queue: Selector::Name(name), item, .. }) = command
-            && queue::schedule_in_keys(&item.key_values).is_some()
-            && self.apps.check_schedules_of(name)
-            && self.apps.due_ms().is_none()
-        {
+    /// Such a worker also creates its schedules again. And live workers need their queues, with what is declared of them.
+    pub(super) fn note_queue_command(&mut self, command: &queue::Command) {
+        let has_upkeep = self.cx.has(Feature::AppUpkeep);
+        let name = match command {
+            queue::Command::SetSchedule(queue::SetSchedule { queue: Selector::Name(name), item, .. }) => {
+                queue::schedule_in_keys(&item.key_values).map(|_| &**name)
+            }
+            queue::Command::DeleteQueue(delete) if has_upkeep => self.queues.name_of(&delete.queue),
+            _ => None,
+        };
+        let Some(name) = name else { return };
+        if has_upkeep {
+            self.cx.work.spend(self.apps.queue_count());
+        }
+        if self.apps.check_schedules_of(name) && self.apps.due_ms().is_none() {
             self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
         }
     }

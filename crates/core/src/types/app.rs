@@ -25,7 +25,13 @@ pub struct Declared {
     pub problems: Vec<DeclarationProblem>,
     /// Those of its queues that are isolated. Each needs the command, too.
     pub isolated: Vec<Box<str>>,
+    /// If it has any of those: its versions in force, the oldest first.
+    #[serde(rename = "+22 order")]
+    pub order: Vec<VersionKey>,
 }
+
+/// The name and the digest of a version.
+pub(crate) type VersionKey = (Box<str>, u128);
 
 /// One difference between what is declared and what exists.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -68,6 +68,7 @@ fn update_rule(name: &str, new_name: Option<&str>, limit: u64) -> UpdateRule {
         anchor: None,
         unit: None,
         owner: None,
+        successor: None,
     }
 }
 
@@ -153,7 +154,7 @@ fn normal_work_and_refused_commands_leave_nothing() {
         costs: Default::default(),
     };
     bench.apply(increment).unwrap();
-    bench.apply(DeleteRule { rule: named("none"), if_match: None }).unwrap_err();
+    bench.apply(DeleteRule { rule: named("none"), if_match: None, successor: None }).unwrap_err();
     bench.apply(CreateRule { name: "".into(), ..create_rule("a", 1) }).unwrap_err();
     assert_eq!(added(&bench.logged, &mut since), []);
 
@@ -289,7 +290,7 @@ fn overrides_and_forced_locks_are_there() {
     };
     logged.apply(create).unwrap();
     logged.apply(DeleteOverride { rule: named("a"), override_: named("big"), if_match: None }).unwrap();
-    logged.apply(DeleteRule { rule: named("a"), if_match: None }).unwrap();
+    logged.apply(DeleteRule { rule: named("a"), if_match: None, successor: None }).unwrap();
     let of_rule = QueryJournal { kind: Some(Kind::Rule), thing: Some(named("a")), ..ALL };
     let expected = [
         (Kind::Rule, Action::Deleted),

@@ -162,6 +162,7 @@ fn rules_with_a_window_need_version_2_of_the_log() {
         anchor: None,
         unit: None,
         owner: None,
+        successor: None,
     };
     let since = |command: Command| command.since();
     assert_eq!([since(without.into()), since(update(Limit::Unlimited).into())], [LogVersion::FIRST; 2]);
@@ -276,6 +277,7 @@ fn rules_with_the_same_keys_count_side_by_side() {
         anchor: None,
         unit: None,
         owner: None,
+        successor: None,
     };
     assert!(matches!(logged.apply(update), Err(Refusal::Limit(Error::AlreadyExists { .. }))));
     check_replay_and_restore(&mut logged, 0);

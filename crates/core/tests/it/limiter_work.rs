@@ -145,7 +145,10 @@ fn rules_over_many_counters_come_and_go_in_steps() {
     log.within_budget("delete an override", Command::DeleteOverride(delete));
     assert_eq!(u64::from(of(&log, "a").buckets), COUNTERS);
     for name in ["a", "b"] {
-        log.within_budget("delete a rule", Command::DeleteRule(DeleteRule { rule: named(name), if_match: None }));
+        log.within_budget(
+            "delete a rule",
+            Command::DeleteRule(DeleteRule { rule: named(name), if_match: None, successor: None }),
+        );
         assert_eq!(log.machine.read(&GetRule { rule: named(name) }), Err(Error::NoSuchRule.into()));
     }
 }
@@ -177,11 +180,15 @@ fn many_waiters_are_served_in_steps_and_in_order() {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         };
         log.within_budget("another limit", Command::UpdateRule(update));
     }
     assert_eq!(log.machine.waiting() as u64, WAITERS, "b is full");
-    log.within_budget("delete the rule", Command::DeleteRule(DeleteRule { rule: named("b"), if_match: None }));
+    log.within_budget(
+        "delete the rule",
+        Command::DeleteRule(DeleteRule { rule: named("b"), if_match: None, successor: None }),
+    );
     assert_eq!(log.machine.waiting(), 0);
 }
 
@@ -245,7 +252,7 @@ fn a_replica_restored_while_rules_change_goes_on_alike() {
         match step {
             30 => drop(apply(Command::CreateOverride(create.clone()))),
             45 | 60 => drop(apply(Command::DeleteOverride(delete.clone()))),
-            70 => drop(apply(Command::DeleteRule(DeleteRule { rule: named("a"), if_match: None }))),
+            70 => drop(apply(Command::DeleteRule(DeleteRule { rule: named("a"), if_match: None, successor: None }))),
             _ => {}
         }
     }
@@ -276,12 +283,16 @@ fn a_rule_with_many_overrides_changes_and_goes_in_steps() {
         anchor: None,
         unit: None,
         owner: None,
+        successor: None,
     };
     log.within_budget("rename the rule", Command::UpdateRule(update));
     let query = format!("{} = \"b\" limit 1 count", willow_model::reserved::RULE_NAME).parse().unwrap();
     let found = log.machine.read(&QueryOverrides { rule: named("b"), query }).unwrap();
     assert_eq!(found.count.unwrap().value, OVERRIDES);
-    log.within_budget("delete it", Command::DeleteRule(DeleteRule { rule: named("b"), if_match: None }));
+    log.within_budget(
+        "delete it",
+        Command::DeleteRule(DeleteRule { rule: named("b"), if_match: None, successor: None }),
+    );
 }
 
 #[test]

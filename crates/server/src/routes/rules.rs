@@ -117,6 +117,7 @@ pub(crate) async fn update_rule(
         unit: request.unit.map(Into::into),
         anchor: to::anchor(request.anchor_date.as_deref())?,
         owner: None,
+        successor: None,
     };
     Ok(changed_rule_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
 }
@@ -127,7 +128,7 @@ pub(crate) async fn delete_rule(
     IfMatch(if_match): IfMatch,
     caller: Caller,
 ) -> HandlerResult {
-    app.propose(DeleteRule { rule, if_match }, caller).await?;
+    app.propose(DeleteRule { rule, if_match, successor: None }, caller).await?;
     Ok(reply::json(&DoneReply {}))
 }
 

@@ -41,17 +41,20 @@ pub(crate) async fn register_worker(
         lease_ms: lease_ms.unwrap_or(LEASE_DEFAULT_MS),
         declaration: declaration.map(|(it, rights)| (it, if apply == Some(false) { Rights::Waived } else { rights })),
         only_queue: None,
+        order: Vec::new(),
     };
-    let propose =
-        |only_queue| app.propose(RegisterWorker { only_queue, ..register.clone() }, body.caller.on_the_side());
+    let propose = |only_queue, order| {
+        app.propose(RegisterWorker { only_queue, order, ..register.clone() }, body.caller.on_the_side())
+    };
     body.caller.turn.wait().await;
-    let Some(mut declared) = propose(None).await? else {
+    let Some(mut declared) = propose(None, Vec::new()).await? else {
         return Ok(reply::json(&WorkerRegistration {
             expires_in_ms: register.lease_ms,
             ..WorkerRegistration::default()
         }));
     };
-    let registered = in_isolated(&mut declared, propose).await;
+    let order = std::mem::take(&mut declared.order);
+    let registered = in_isolated(&mut declared, |queue| propose(queue, order.clone())).await;
     await_changes(&app, &mut declared).await;
     let mut tasks = Vec::new();
     for advice in App::read(&app, app.number(), GetWorkerAdvice { worker }, Consistency::Linearizable).await? {

@@ -21,8 +21,12 @@ pub(crate) fn rights(declaration: &AppDeclaration, queues: &Scope, limits: &Scop
     }
     let may_limit = |task: &willow_core::apps::DeclaredTask| {
         let pairs = [(QUEUE_NAME, &*task.name.queue), (TASK_KEY, &*task.name.task)];
-        let owns_task = KeyValues::collect(Origin::Pattern, pairs).is_ok_and(|pattern| limits.contains(&pattern));
-        task.limits.iter().all(|limit| if limit.name.is_some() { limits.is_all() } else { owns_task })
+        let owns =
+            |pairs: &[_]| KeyValues::collect(Origin::Pattern, pairs.to_vec()).is_ok_and(|it| limits.contains(&it));
+        task.limits.iter().all(|limit| match limit.name {
+            Some(_) => limits.is_all() || declaration.shares_per_queue && owns(&pairs[..1]),
+            None => owns(&pairs),
+        })
     };
     let may_manage = !queues.is_nothing()
         && declaration.queue_names().all(|name| queues.of_queue(&Selector::Name(name.clone())).is_all())

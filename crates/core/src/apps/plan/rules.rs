@@ -13,6 +13,7 @@ use willow_model::{
 
 use super::{Planner, Step, queues::WantedQueues};
 use crate::{
+    Feature,
     apps::desired::{WantedRule, pattern, problem, show_limit},
     ids::Selector,
     limiter::{
@@ -48,13 +49,17 @@ impl Planner<'_> {
             if !is_here {
                 continue;
             }
-            let per_queue = self.rules_for_one_queue(wanted);
+            let mut per_queue = self.rules_for_one_queue(wanted);
+            // Another app shares the limit within that queue.
+            per_queue
+                .retain(|(rule, _)| !all.contains_key(&rule.name) || !self.world.version.has(Feature::CarriedLimits));
             let existing = self.find_rule(&wanted.rule, all);
             for (rule, stored) in &per_queue {
                 kept.insert(stored.id);
                 self.update_rule(&wanted.app.name, rule, stored);
             }
-            let earlier = self.changed_before_rename(wanted);
+            let before = self.rules_before_rename(wanted);
+            let earlier = before.into_iter().find(|rule| self.has_movable_changes(rule));
             match existing {
                 Some(stored) if kept.insert(stored.id) && is_alike(&wanted.rule, &stored) => {
                     self.update_rule(&wanted.app.name, &wanted.rule, &stored);
@@ -111,19 +116,37 @@ impl Planner<'_> {
         (limit, mode)
     }
 
-    /// The rule that a limit had under one name of its task, if an operator has changed it in a way that can be moved.
-    fn changed_before_rename(&self, wanted: &WantedRule<'_>) -> Option<RuleView> {
-        let (limiter, (limit, names)) = (self.world.limiter, wanted.renamed?);
-        names.iter().rev().filter(|name| self.is_here(&name.queue)).find_map(|name| {
-            let key_values = pattern((&*name.queue).into(), Some(&name.task), limit)?;
+    /// The rules that a limit had under single names of its task, the newest first. Notes that the wanted one gets their usage.
+    fn rules_before_rename(&mut self, wanted: &WantedRule<'_>) -> Vec<RuleView> {
+        let Some((limit, names)) = wanted.renamed else { return Vec::new() };
+        let mut rules = Vec::new();
+        for name in names.iter().rev().filter(|name| self.is_here(&name.queue)) {
+            let Some(key_values) = pattern((&*name.queue).into(), Some(&name.task), limit) else { continue };
             let like = CreateRule { key_values, unit: limit.unit.clone(), spans_queues: false, ..wanted.rule.clone() };
-            limiter.rules_counting_like(&like).find(|rule| {
-                (rule.owner.is_some() || split_declared_limit(&rule.name).is_some())
-                    && (is_overridden(rule) || rule.overrides > 0)
-                    && rule.overrides <= MOVED_OVERRIDES
-                    && limiter.copies_of_overrides(&rule.name).all(|it| it.guarantee.is_none())
-            })
-        })
+            let is_declared = |rule: &RuleView| rule.owner.is_some() || split_declared_limit(&rule.name).is_some();
+            rules.extend(self.world.limiter.rules_counting_like(&like).filter(is_declared));
+        }
+        if self.world.version.has(Feature::CarriedLimits) {
+            self.plan.rows +=
+                8 * names.len() + rules.iter().map(|it| it.overrides.min(MOVED_OVERRIDES) as usize).sum::<usize>();
+            // One that is no longer declared has passed its usage on already.
+            let has_usage =
+                |rule: &&RuleView| limit.per_ms.is_some() && rule.owner.as_ref().is_none_or(|it| it.declared.is_some());
+            self.successors.extend(rules.iter().filter(has_usage).map(|rule| (rule.id, wanted.rule.name.clone())));
+        }
+        rules
+    }
+
+    /// Whether an operator has changed a rule in a way that can be moved to another.
+    fn has_movable_changes(&self, rule: &RuleView) -> bool {
+        (is_overridden(rule) || rule.overrides > 0)
+            && rule.overrides <= MOVED_OVERRIDES
+            && self.world.limiter.copies_of_overrides(&rule.name).all(|it| it.guarantee.is_none())
+    }
+
+    fn delete(&self, stored: &RuleView) -> Command {
+        let successor = self.successors.get(&stored.id).cloned();
+        Command::DeleteRule(DeleteRule { rule: Selector::Id(stored.id), if_match: None, successor })
     }
 
     /// Gives the overrides of an `earlier` rule to the one for all names of its task, and deletes the former.
@@ -143,7 +166,7 @@ impl Planner<'_> {
             let create = CreateOverride { rule: Selector::Name(rule.name.clone()), key_values, ..copy };
             self.rule_step(&app.name, &rule.name, Command::CreateOverride(create));
         }
-        self.rule_step(&app.name, &earlier.name, delete(earlier));
+        self.rule_step(&app.name, &earlier.name, self.delete(earlier));
         let before = format!("{}; an operator's changes move to {}", show(earlier.limit, earlier.mode), rule.name);
         self.note(Kind::Rule, &earlier.name, Action::Delete, [Some(before), None]);
     }
@@ -159,7 +182,7 @@ impl Planner<'_> {
             );
             return self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
         }
-        self.rule_step(app, name, delete(stored));
+        self.rule_step(app, name, self.delete(stored));
         self.create_rule(wanted, None);
         let before = format!("{} for {}", show(stored.limit, stored.mode), stored.key_values);
         let after = format!("{} for {}", show(wanted.rule.limit, wanted.rule.mode), wanted.rule.key_values);
@@ -228,7 +251,7 @@ impl Planner<'_> {
     fn remove_rule(&mut self, app: &str, stored: &RuleView, resets: bool) {
         let (name, before, is_overridden) = (&*stored.name, show(stored.limit, stored.mode), is_overridden(stored));
         if resets || !is_overridden && stored.overrides == 0 {
-            self.rule_step(app, name, delete(stored));
+            self.rule_step(app, name, self.delete(stored));
             return self.note(Kind::Rule, name, Action::Delete, [Some(before), None]);
         }
         let why = if is_overridden { format!("an operator has set it to {before}") } else { "it has overrides".into() };
@@ -241,10 +264,11 @@ impl Planner<'_> {
         let owner = RuleOwner { app: app.into(), declared: None, is_overridden };
         if stored.owner.as_deref() != Some(&owner) {
             let name = split_declared_limit(name).map(|(stem, _)| stem.into());
+            let successor = self.successors.get(&stored.id).cloned();
             self.rule_step(
                 app,
                 &stored.name,
-                Command::UpdateRule(UpdateRule { name, ..update(stored, limit, stored.mode, owner) }),
+                Command::UpdateRule(UpdateRule { name, successor, ..update(stored, limit, stored.mode, owner) }),
             );
         }
         if limit != stored.limit {
@@ -281,11 +305,8 @@ fn update(stored: &RuleView, limit: Limit, mode: RuleMode, owner: RuleOwner) -> 
         unit: None,
         anchor: None,
         owner,
+        successor: None,
     }
-}
-
-fn delete(stored: &RuleView) -> Command {
-    Command::DeleteRule(DeleteRule { rule: Selector::Id(stored.id), if_match: None })
 }
 
 fn reset_command(app: &str, rule: &str) -> String {

@@ -148,6 +148,7 @@ impl Limiter {
             anchor,
             spans_queues,
             owner,
+            succession: None,
         };
         let slot = self.rule_set.insert_rule(rule, zone);
         self.start_item_scan(slot);

@@ -21,6 +21,9 @@ pub struct DeleteRule {
     pub rule: Selector,
     /// If given, the rule must have this revision.
     pub if_match: Option<Revision>,
+    /// The name of a rule that takes its place, and gets the usage of its window.
+    #[serde(rename = "+22 successor")]
+    pub successor: Option<Box<str>>,
 }
 
 declare! {
@@ -41,9 +44,10 @@ declare! {
 
 impl Limiter {
     pub(in crate::limiter) fn delete_rule(&mut self, command: DeleteRule, cx: &mut Context) -> Reply {
-        let DeleteRule { rule, if_match } = command;
+        let DeleteRule { rule, if_match, successor } = command;
         let slot = self.rule_set.find_live_rule(&rule)?;
         check_revision(if_match, self.rule_set.rule(slot).revision)?;
+        self.start_succession(slot, successor);
         self.begin_rule_deletion(slot, cx);
         let limit = LimitRef::Rule(slot);
         self.answer_when_done(limit, self.rule_set.stage(limit).is_none(), Outcome::Deleted, cx)

@@ -42,6 +42,9 @@ pub struct UpdateRule {
     /// Set if an app makes the change. Otherwise, it is that of an operator.
     #[serde(rename = "+21 owner")]
     pub owner: Option<Box<RuleOwner>>,
+    /// The name of a rule that takes its place, and gets the usage of its window.
+    #[serde(rename = "+22 successor")]
+    pub successor: Option<Box<str>>,
 }
 
 declare! {
@@ -62,7 +65,8 @@ declare! {
 
 impl Limiter {
     pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {
-        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor, owner } = command;
+        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor, owner, successor } =
+            command;
         check_window(limit.of_new_rule(), zone.as_deref(), cx.version)?;
         let slot = self.rule_set.find_live_rule(&rule)?;
         let stored = self.rule_set.rule(slot);
@@ -93,6 +97,7 @@ impl Limiter {
             self.rule_set.rename_rule(slot, name);
         }
         self.rule_set.set_owner(slot, owner);
+        self.start_succession(slot, successor);
         self.start_recheck(slot, name.is_some(), cx);
         self.continue_change(LimitRef::Rule(slot), cx);
         if loses_window {

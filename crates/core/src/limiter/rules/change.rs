@@ -37,6 +37,7 @@ impl Limiter {
         // Waiters come first: the change may have freed capacity for them.
         while let Some(stage) = self.rule_set.stage(limit)
             && self.continue_recheck(self.rule_set.rule_of(limit), cx)
+            && self.continue_succession(self.rule_set.rule_of(limit), cx)
             && stage != Stage::Active
             && !self.awaits_item_scan(limit, stage)
             && self.scan_counters(limit, cx)
@@ -51,8 +52,9 @@ impl Limiter {
         let is_changing = self.rule_set.stage(limit).is_some_and(|stage| stage != Stage::Active);
         let (job, is_open) = match limit {
             LimitRef::Rule(slot) => {
-                let has_recheck = self.rule_set.rules.get(slot).is_some_and(|rule| rule.recheck.is_some());
-                (Job::Rule(slot.tag()), is_changing || has_recheck || self.item_scans.slot(&slot).is_some())
+                let has_work =
+                    self.rule_set.rules.get(slot).is_some_and(|it| it.recheck.is_some() || it.succession.is_some());
+                (Job::Rule(slot.tag()), is_changing || has_work || self.item_scans.slot(&slot).is_some())
             }
             LimitRef::Override(slot) => (Job::Override(slot.tag()), is_changing),
         };

@@ -42,7 +42,13 @@ impl RuleCopy {
                 let rule = |rule: Rule| {
                     // Its counters are counted anew. So it is complete at once.
                     let is_kept = !is_ending(rule.stage) && can_count(&rule.key_values, &self.queue);
-                    is_kept.then_some(Rule { stage: Stage::Active, caller: None, recheck: None, ..rule })
+                    is_kept.then_some(Rule {
+                        stage: Stage::Active,
+                        caller: None,
+                        recheck: None,
+                        succession: None,
+                        ..rule
+                    })
                 };
                 let copied = to.rule_set.rules.add_copy(row, rule)?;
                 self.rules.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));

@@ -50,6 +50,16 @@ pub(crate) struct Rule {
     pub(in crate::limiter) spans_queues: bool,
     #[serde(rename = "+21 owner")]
     pub(in crate::limiter) owner: Option<Box<RuleOwner>>,
+    /// Set while its usage is copied: see [`crate::limiter::rules::successor`].
+    #[serde(rename = "+22 succession")]
+    pub(in crate::limiter) succession: Option<Succession>,
+}
+
+/// The rule that gets the usage of another, and the next row of usage to look at.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::limiter) struct Succession {
+    pub(in crate::limiter) successor: Id,
+    pub(in crate::limiter) next: u64,
 }
 
 impl Rule {

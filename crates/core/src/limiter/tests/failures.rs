@@ -210,6 +210,7 @@ fn edits_are_guarded() {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         })
     };
     let current = rule.revision;

@@ -140,12 +140,13 @@ impl World {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         };
         self.run(Command::UpdateRule(command)).unwrap();
     }
 
     fn delete_rule(&mut self, name: &str) {
-        self.run(Command::DeleteRule(DeleteRule { rule: by_name(name), if_match: None })).unwrap();
+        self.run(Command::DeleteRule(DeleteRule { rule: by_name(name), if_match: None, successor: None })).unwrap();
     }
 
     fn try_increment(&mut self, key_values: &KeyValues, amount: u64) -> Result<Incremented, Error> {

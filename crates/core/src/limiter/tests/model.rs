@@ -164,6 +164,7 @@ impl Run {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         };
         let reply = self.both(&Command::UpdateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -175,7 +176,7 @@ impl Run {
     fn delete_rule(&mut self, context: &str) {
         let Some(at) = self.pick_rule() else { return };
         let rule = by_name(&self.naive.rules.remove(at).name);
-        self.both(&Command::DeleteRule(DeleteRule { rule, if_match: None }), context).unwrap();
+        self.both(&Command::DeleteRule(DeleteRule { rule, if_match: None, successor: None }), context).unwrap();
     }
 
     fn create_override(&mut self, context: &str) {

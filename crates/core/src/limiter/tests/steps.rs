@@ -179,6 +179,7 @@ impl Run {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         };
         // Another rule may count in the same way, or its shares may guarantee more.
         if self.run(Command::UpdateRule(command)).is_ok() {
@@ -190,7 +191,7 @@ impl Run {
     fn delete_rule(&mut self) {
         let Some(at) = self.pick_rule() else { return };
         let rule = by_name(&self.naive.rules.remove(at).name);
-        let reply = self.run(Command::DeleteRule(DeleteRule { rule, if_match: None }));
+        let reply = self.run(Command::DeleteRule(DeleteRule { rule, if_match: None, successor: None }));
         assert!(self.changed(&reply), "{}: {reply:?}", self.context);
     }
 

@@ -85,6 +85,7 @@ impl CreateQueue {
             operations: Vec::new(),
             imported_operations: Vec::new(),
             declared: None,
+            recount_from: None,
         });
         queues.link_queue(slot, cx);
         Ok(Outcome::Queue(Box::new(queue_view(queues, slot))).into())

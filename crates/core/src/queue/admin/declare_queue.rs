@@ -11,12 +11,13 @@ use super::{
     delete_schedule::DeleteSchedule, pause_schedule::PauseSchedule, purge::start_purge, set_schedule::SetSchedule,
 };
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     ids::Selector,
     limiter::Limiter,
     queue::{
         Command, Queues, RescheduleTo,
         state::{
+            queues::add_job,
             rows::{PurgePosition, PurgedList},
             schedules::Schedule,
         },
@@ -74,6 +75,14 @@ impl DeclareQueue {
             owner
                 .into_iter()
                 .for_each(|it| (it.app, it.timetable) = (declared.app.clone(), declared.timetable.clone()));
+        }
+        let has_new_costs = self.declaration.tasks.iter().any(|(name, task)| {
+            task.costs.iter().any(|cost| old.tasks.get(name).is_none_or(|old| !old.costs.contains(cost)))
+        });
+        if has_new_costs && queues.state(queue).counts.in_flight > 0 && cx.has(Feature::CarriedLimits) {
+            queues.queue_mut(queue).recount_from = Some(0);
+            queues.recount_running_jobs(queue, limiter, cx);
+            add_job(&mut queues.queues, queue, cx);
         }
         let has_new_version =
             self.declaration.tasks.iter().any(|(name, task)| {

@@ -63,6 +63,10 @@ impl Queues {
         Some((QueueSettings::of(&row.config, self.histories.max_bytes(slot)), row.declared.clone().unwrap_or_default()))
     }
 
+    pub(crate) fn name_of(&self, queue: &Selector) -> Option<&str> {
+        Some(&self.queue_row(self.find_queue(queue)?).name)
+    }
+
     /// The names of the queues of which anything is declared.
     pub(crate) fn declared_queues(&self) -> impl Iterator<Item = &str> {
         self.directory.declared().iter().map(|name| &**name)

@@ -7,7 +7,7 @@ use willow_model::KeyValues;
 
 use super::{
     items::due,
-    rows::{Channel, Item, QueueRow},
+    rows::{Channel, Item, QueueRow, State},
 };
 use crate::{
     Context,
@@ -148,6 +148,34 @@ impl Queues {
             self.update_channel(channel, limiter, cx);
         }
         has_other_costs
+    }
+
+    /// Gives running jobs the costs that new limits of their tasks count, as far as the entry has time.
+    pub(in crate::queue) fn recount_running_jobs(
+        &mut self,
+        queue: Slot<QueueRow>,
+        limiter: &mut Limiter,
+        cx: &mut Context,
+    ) {
+        while let Some(from) = self.queue_row(queue).recount_from.filter(|_| !cx.work.is_spent()) {
+            let next = self.items.next_used(from);
+            self.queue_mut(queue).recount_from = next.map(|row| row + 1);
+            let Some(slot) = next.map(|row| Slot::at(row as usize)) else { return };
+            cx.work.spend(1);
+            let item = self.item_row(slot);
+            let is_running = matches!(item.state, State::InFlight(_)) && self.channel_row(item.channel).queue == queue;
+            let Some(task) = is_running.then(|| self.task_of_item(item)).flatten() else { continue };
+            let (mut options, before) = (ItemOptions::clone(&item.options), item.demand());
+            options.derive_costs(task);
+            if options.costs != before.costs {
+                cx.work.spend(2 * ROW_CHANGED);
+                let counter = self.counter_of(item.channel);
+                self.item_mut(slot).options = Arc::new(options);
+                // In this order, its capacity is never free for others.
+                limiter.import_claim(&counter, self.item_row(slot).demand(), cx);
+                limiter.release_claim(&counter, &before, cx);
+            }
+        }
     }
 
     /// Adds the usage in the units that the server has derived from those that the worker has reported.

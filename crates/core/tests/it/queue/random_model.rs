@@ -418,6 +418,7 @@ impl Run {
                     anchor: None,
                     unit: None,
                     owner: None,
+                    successor: None,
                 };
                 self.logged.apply(update).expect("a rule");
                 self.limits[rule] = limit;

@@ -146,6 +146,7 @@ impl World {
                 anchor: None,
                 unit: None,
                 owner: None,
+                successor: None,
             };
             return drop(self.bench.apply(update));
         }

@@ -220,6 +220,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         }),
         ("edit", Some(child)) => limiter::Command::UpdateOverride(UpdateOverride {
             rule: named,
@@ -231,7 +232,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             guarantee,
             anchor: None,
         }),
-        ("delete", None) => limiter::Command::DeleteRule(DeleteRule { rule: named, if_match }),
+        ("delete", None) => limiter::Command::DeleteRule(DeleteRule { rule: named, if_match, successor: None }),
         ("delete", Some(child)) => {
             let override_ = Selector::Name(child.into());
             limiter::Command::DeleteOverride(DeleteOverride { rule: named, override_, if_match })

@@ -333,6 +333,7 @@ impl Vocabulary {
                 anchor: None,
                 unit: None,
                 owner: None,
+                successor: None,
             })),
             "begun" => {
                 let (key_values, amount) = (kv(words.text()), words.number("amount")?.unwrap_or(0));

@@ -195,12 +195,13 @@ impl Bench {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         };
         self.logged.apply(update).expect("the rule is there");
     }
 
     pub(crate) fn delete_rule(&mut self, name: &str) {
-        let delete = DeleteRule { rule: Selector::Name(name.into()), if_match: None };
+        let delete = DeleteRule { rule: Selector::Name(name.into()), if_match: None, successor: None };
         self.logged.apply(delete).expect("the rule is there");
     }
 

@@ -54,12 +54,13 @@ fn set_limit(name: &str, most: u64) -> Command {
         anchor: None,
         unit: None,
         owner: None,
+        successor: None,
     };
     limit(limiter::Command::UpdateRule(update))
 }
 
 fn delete(name: &str) -> Command {
-    limit(limiter::Command::DeleteRule(DeleteRule { rule: named(name), if_match: None }))
+    limit(limiter::Command::DeleteRule(DeleteRule { rule: named(name), if_match: None, successor: None }))
 }
 
 fn increment(key_values: &str, hold_ttl_ms: Option<u64>, wait_ms: u64) -> Command {

@@ -16,7 +16,7 @@ use willow_core::access::{Permission, Role};
 use crate::tests::harness::{Harness, PATIENCE, Reply};
 use crate::{Config, auth::REJECTION_DELAY, openapi};
 
-const IDENTITIES: &str = "/v1/access/identities";
+pub(in crate::tests) const IDENTITIES: &str = "/v1/access/identities";
 
 /// A server with an administrator.
 pub(in crate::tests) struct Guarded {

@@ -114,6 +114,7 @@ impl Model {
             anchor: None,
             unit: None,
             owner: None,
+            successor: None,
         };
         if self.bench.apply(update).is_ok() {
             (self.limits.concurrency, self.limits.is_shadow) = (most, is_shadow);

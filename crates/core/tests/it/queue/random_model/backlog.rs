@@ -58,9 +58,10 @@ impl Run {
                 anchor: None,
                 unit: None,
                 owner: None,
+                successor: None,
             }),
             (Some(_), None) => {
-                self.change_rules(DeleteRule { rule: rule(), if_match: None });
+                self.change_rules(DeleteRule { rule: rule(), if_match: None, successor: None });
                 self.backlog.has_exception = false;
             }
             (None, None) => {}

@@ -2,9 +2,13 @@
 
 use serde_json::{Value, json};
 use willow_api::ErrorCode;
+use willow_core::apps::{RegisterWorker, Rights};
 
 use super::{Jobs, assert_has, worker_path};
-use crate::tests::{placement::isolate, security::access::Guarded};
+use crate::tests::{
+    placement::isolate,
+    security::access::{Guarded, IDENTITIES},
+};
 
 const RULE: &str = "limiter/rules/q.send.concurrency";
 
@@ -263,4 +267,94 @@ async fn a_schedule_that_a_released_worker_creates_again_is_removed() {
     );
     jobs.server.clock.advance(1000);
     jobs.until("queues/q/schedules/query", json!({}), |page| page["items"] == json!([])).await;
+}
+
+#[tokio::test]
+async fn a_renamed_task_keeps_what_its_limits_have_counted() {
+    for (limit, ends) in
+        [(json!({"limit": 3}), false), (json!({"limit": 3, "per_ms": 3_600_000, "per": ["tenant"]}), true)]
+    {
+        let jobs = Jobs::start(&[]).await;
+        jobs.apply(&json!({"tasks": [{"name": "old", "queue": "q", "limits": [limit]}]})).await;
+        for _ in 0..2 {
+            jobs.add_job("old", json!({})).await;
+        }
+        let running = jobs.take("q").await;
+        for delivery in running.iter().filter(|_| ends) {
+            jobs.settle(delivery, json!({"action": "ack"})).await;
+        }
+        jobs.apply(&json!({"tasks": [{"name": "new", "queue": "q", "aliases": ["old"], "limits": [limit]}]})).await;
+        for _ in 0..3 {
+            jobs.add_job("new", json!({})).await;
+        }
+        assert_eq!((running.len(), jobs.take("q").await.len()), (2, 1), "{limit}");
+        if !ends {
+            jobs.settle(&running[0], json!({"action": "ack"})).await;
+            assert_eq!(jobs.take("q").await.len(), 1);
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_worker_with_a_grant_for_one_queue_shares_a_limit_within_it() {
+    let guarded = Guarded::start().await;
+    let grants = json!([
+        {"allow": ["items.take", "queues.manage"], "queues": ["q"]},
+        {"allow": ["limits.manage"], "where": "_willow_queue_name = \"q\""},
+    ]);
+    let identity = guarded.post(&guarded.admin, IDENTITIES, json!({"name": "worker", "grants": grants})).await.ok(201);
+    let worker = identity["token"].as_str().unwrap().to_owned();
+    let task = |name| json!({"name": name, "queue": "q", "limits": [{"limit": 2, "name": "api", "unit": "api"}]});
+    let declaration = json!({"tasks": [task("a"), task("b")]});
+    let request = json!({"name": "w", "slots": 1, "tasks": [], "declaration": declaration});
+    let reply = guarded.server.call_as(&worker, http::Method::PUT, &worker_path(1), &request).await.ok(200);
+    assert!(actions(&reply).contains(&"create rule q.api.concurrency".to_owned()), "{reply}");
+    assert!(reply["problems"][0]["detail"].as_str().unwrap().contains("only the jobs of the queue q"), "{reply}");
+    for task in ["a", "b"].repeat(2) {
+        guarded.post(&guarded.admin, "/v1/queues/q/items", json!({"key_values": {"task": task}})).await.ok(200);
+    }
+    let taken = guarded.post(&worker, "/v1/queues/q/dequeue", json!({"max_items": 9})).await.ok(200);
+    assert_eq!(taken["items"].as_array().unwrap().len(), 2);
+
+    let reply = guarded.post(&guarded.admin, "/v1/apps/apply", json!({"declaration": declaration})).await.ok(200);
+    assert_eq!(reply["problems"], json!([]), "the same version counts across queues once that is authorized");
+}
+
+#[tokio::test]
+async fn a_deleted_queue_comes_back_with_its_declaration_while_its_workers_live() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &with_schedule("0 3 1 1 *")).await;
+    assert!(jobs.server.delete("/v1/queues/q").await.status.is_success());
+    let is_back = |page: &Value| {
+        jobs.server.clock.advance(50);
+        page["items"].as_array().unwrap().iter().any(|queue| queue["name"] == "q")
+    };
+    jobs.until("queues/query", json!({}), is_back).await;
+    jobs.until("queues/q/schedules/query", json!({}), |page| page["items"][0]["declared"].is_object()).await;
+}
+
+#[tokio::test]
+async fn an_isolated_queue_orders_versions_like_its_space() {
+    let jobs = Jobs::start(&[]).await;
+    // The first registration of the older version reaches only the space.
+    let declaration = serde_json::from_value(with_limit(1)).unwrap();
+    let declaration = crate::convert::app::declaration(declaration, 0).unwrap();
+    isolate(&jobs.server.faults.node, "q").await;
+    let first = RegisterWorker {
+        worker: worker_path(1).rsplit('/').next().unwrap().parse().unwrap(),
+        name: "w1".into(),
+        slots: 1,
+        tasks: Vec::new(),
+        lease_ms: 8000,
+        declaration: Some((declaration.into(), Rights::All)),
+        only_queue: None,
+        order: Vec::new(),
+    };
+    jobs.server.faults.node.propose(first.into(), None).await.unwrap();
+    jobs.register(2, &with_limit(3)).await;
+    jobs.register(1, &with_limit(1)).await;
+    for _ in 0..5 {
+        jobs.add_job("send", json!({})).await;
+    }
+    assert_eq!(jobs.take("q").await.len(), 3);
 }

@@ -180,10 +180,12 @@ impl Deployment {
             lease_ms: LEASE_MS,
             declaration: declares.then(|| (Arc::new(declaration), Rights::All)),
             only_queue: None,
+            order: Vec::new(),
         };
         let Some(declared) = self.client.run(command.clone()).await? else { return Ok(false) };
         for queue in declared.isolated {
-            if self.client.run(RegisterWorker { only_queue: Some(queue), ..command.clone() }).await?.is_none() {
+            let part = RegisterWorker { only_queue: Some(queue), order: declared.order.clone(), ..command.clone() };
+            if self.client.run(part).await?.is_none() {
                 return Ok(false);
             }
         }
