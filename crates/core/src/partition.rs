@@ -12,8 +12,8 @@ pub use crate::{
     read::{
         loans::GetCeilings,
         partitions::{
-            FindWork, FoundWork, GetLoad, GetPartition, GetSharedCursor, Locate, Location, PageStart, PartByFields,
-            PartitionView, RoutedRead, RoutedReply, ValueLoad,
+            ClockOffsets, FindWork, FoundWork, GetLoad, GetPartition, GetSharedCursor, Locate, Location, PageStart,
+            PartByFields, PartitionView, RoutedRead, RoutedReply, ValueLoad,
         },
         transfer::{CheckPartitioning, ExportRows, MeasureRange, RangeSize},
     },

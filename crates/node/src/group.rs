@@ -3,7 +3,6 @@
 mod answers;
 pub(crate) mod background;
 pub(crate) mod backup_part;
-mod clock_offsets;
 pub(crate) mod destination;
 mod disk;
 pub(crate) mod forward;
@@ -81,7 +80,6 @@ pub(crate) struct Group {
     pub(crate) progress_watch: Mutex<ProgressWatch>,
     /// See [`Group::lagging_members`].
     catch_up_target: Mutex<repair::CatchUpTarget>,
-    clock_offsets: Mutex<clock_offsets::ClockOffsets>,
     /// The time of the last contact to a leader, in monotonic ms.
     last_leader_contact_ms: AtomicU64,
     is_stopping: AtomicBool,
@@ -241,7 +239,6 @@ impl Group {
             pending_change: Mutex::default(),
             progress_watch: Mutex::default(),
             catch_up_target: Mutex::default(),
-            clock_offsets: Mutex::default(),
             is_stopping: AtomicBool::new(false),
             may_be_behind: AtomicBool::new(false),
             fenced_at: AtomicU64::new(0),

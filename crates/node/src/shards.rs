@@ -5,6 +5,7 @@
 //! ```
 //! A set of shards says how one shard is read, which failures it tolerates, and what its page tokens contain.
 
+mod clock;
 mod pages;
 mod round_robin;
 mod samples;
@@ -15,10 +16,12 @@ use futures_util::{StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use willow_core::{
     Listing, Refusal, SpaceNumber,
     all_spaces::{Part, PartOf, Place, Placed},
+    partition::ClockOffsets,
 };
 use willow_model::Revision;
 use willow_query::{Pick, Query};
 
+pub use clock::PageClock;
 pub use pages::TokenLayout;
 
 /// The reply of one shard. A failure that its set does not tolerate is an error instead.
@@ -62,9 +65,9 @@ pub type ShardRead<'a, T, E> = BoxFuture<'a, Result<ShardReply<T>, E>>;
 /// A resource of any kind, so that the merge is compiled once.
 pub type AnyView = Box<dyn Any + Send + Sync>;
 
-/// Reads a shard's part of a page. Ages in the query refer to the given log time.
+/// Reads a shard's part of a page. Ages in the query refer to the given clock.
 pub type ReadPart<'a, E> =
-    dyn Fn(SpaceNumber, PartOf<Query>, u64) -> ShardRead<'a, Part<AnyView>, E> + Send + Sync + 'a;
+    dyn Fn(SpaceNumber, PartOf<Query>, PageClock) -> ShardRead<'a, Part<AnyView>, E> + Send + Sync + 'a;
 
 /// What a query needs besides the shards.
 pub trait Coordinator<E>: Sync {
@@ -169,7 +172,7 @@ impl<E: From<Refusal> + Send> ShardSet<'_, E> {
     pub async fn query(&self, query: &Query) -> Result<Merged, E> {
         match &query.pick {
             None => self.page(query).await,
-            Some(Pick::Random) => self.sample(query, self.coordinator.log_time_ms()).await,
+            Some(Pick::Random) => self.sample(query, &self.clock_now()).await,
             Some(Pick::RoundRobin { cursor }) => self.next_turn(query, cursor).await,
         }
     }
@@ -178,8 +181,12 @@ impl<E: From<Refusal> + Send> ShardSet<'_, E> {
     ///
     /// # Errors
     /// If a shard fails.
-    pub async fn part(&self, query: &Query, after: Option<Place>, at_ms: u64) -> Result<Merged, E> {
-        if query.pick.is_some() { self.sample(query, at_ms).await } else { self.merge(query, after, at_ms).await }
+    pub async fn part(&self, query: &Query, after: Option<Place>, clock: &PageClock) -> Result<Merged, E> {
+        if query.pick.is_some() { self.sample(query, clock).await } else { self.merge(query, after, clock).await }
+    }
+
+    fn clock_now(&self) -> PageClock {
+        PageClock::new(self.coordinator.log_time_ms(), ClockOffsets::default())
     }
 }
 

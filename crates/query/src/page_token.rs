@@ -42,6 +42,11 @@ pub enum PageTokenError {
         "the page token belongs to another query; repeat the query it came from (only limit may change) or start again"
     )]
     Mismatch,
+    /// The query is ordered by age, and resources have moved to another partition since its first page.
+    #[error(
+        "values have moved between partitions since the first page, so an order by age could miss results; start again from the first page"
+    )]
+    Moved,
 }
 
 /// Creates and reads the page tokens of one query.

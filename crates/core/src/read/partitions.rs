@@ -48,6 +48,19 @@ pub struct PageStart {
     pub after: Option<Position>,
     /// The time to which ages in the query refer, by the clock of the first data group.
     pub at_ms: u64,
+    /// Converts that time to the clocks of the other groups.
+    #[serde(rename = "+22 clocks")]
+    pub clocks: ClockOffsets,
+}
+
+/// How far the clock of each Raft group was ahead of the first data group's when a query began. A group is behind if it was down. All
+/// pages must compute the same ages, whichever node answers them, so the offsets travel with the query.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClockOffsets {
+    /// In ms, by the number of the group.
+    pub by_group: BTreeMap<u32, i64>,
+    /// Then all other groups have an offset of 0. Otherwise, each of them measures its own.
+    pub is_complete: bool,
 }
 
 /// The answer to [`RoutedRead`].
@@ -59,6 +72,9 @@ pub struct RoutedReply {
     pub positions: Vec<Position>,
     /// Where it ends, if it has a page token.
     pub end: Option<Position>,
+    /// The [offsets](ClockOffsets) of the groups that have answered. Their nodes add them.
+    #[serde(rename = "+22 clock_offsets")]
+    pub clock_offsets: BTreeMap<u32, i64>,
 }
 
 impl RoutedReply {
@@ -101,6 +117,13 @@ impl Read {
     }
 }
 
+impl ReadReply {
+    /// The reply to a read that has a [`Read::page_start`].
+    pub const fn as_routed(&mut self) -> Option<&mut RoutedReply> {
+        if let Self::RoutedRead(reply) | Self::PartByFields(reply) = self { Some(reply) } else { None }
+    }
+}
+
 /// The progress of a [`RoutedRead`] or a [`PartByFields`].
 #[derive(Debug, Default)]
 pub struct InnerRead(Option<Box<State>>);
@@ -136,14 +159,14 @@ impl InnerRead {
     ) -> Answered<RoutedReply> {
         let state = self.0.get_or_insert_with(|| {
             let mut state = Box::new(State::from(read.clone()));
-            if let (Some(positions), Some(PageStart { after, at_ms })) = (state.positions(), page.cloned()) {
+            if let (Some(positions), Some(PageStart { after, at_ms, .. })) = (state.positions(), page.cloned()) {
                 *positions = Some(Box::new(Positions { after, at_ms: Some(at_ms), ..Positions::default() }));
             }
             state
         });
         Ok(state.step(space, lookup)?.map(|reply| {
             let Positions { shown, last, .. } = *state.positions().and_then(Option::take).unwrap_or_default();
-            RoutedReply { reply: Box::new(reply), positions: shown, end: last }
+            RoutedReply { reply: Box::new(reply), positions: shown, end: last, clock_offsets: BTreeMap::new() }
         }))
     }
 }

@@ -156,6 +156,7 @@ fn app() -> ApplyDeclaration {
         tasks: vec![],
         rules: vec![],
         schedules: vec![],
+        shares_per_queue: false,
     };
     ApplyDeclaration { declaration: declaration.into(), rights: Rights::All, only_queue: None }
 }
@@ -344,7 +345,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         GetCursor::new(b"locks", &query(), "c").into(),
         PartByFields {
             read: Box::new(QueryLocks { query: query() }.into()),
-            page: partitions::PageStart { after: None, at_ms: 1 },
+            page: partitions::PageStart { after: None, at_ms: 1, clocks: Default::default() },
         }
         .into(),
     ];

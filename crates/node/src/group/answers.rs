@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use willow_core::partition::PageStart;
 use willow_core::payload::PayloadRef;
 use willow_core::queue::Data;
 use willow_core::read::Step;
@@ -17,6 +18,8 @@ use crate::{NodeId, PayloadError, ProposeError, ReadError};
 
 /// If much changes, a read that waits for a change looks for it only so often. So many of them cost little.
 const BETWEEN_CHANGES: Duration = Duration::from_millis(10);
+/// Clock offsets are multiples of this, in ms. So nearly all are 0, and take no space in a page token.
+const OFFSET_STEP_MS: i64 = 1_000;
 
 impl Group {
     /// Answers a call of node `from`.
@@ -97,11 +100,16 @@ impl Group {
         is_cut_off && !bugs::is_on(Bug::CutOffLeaderKeepsRequests)
     }
 
-    /// Converts a log time of the first data group.
-    fn on_own_clock(&self, time_ms: u64) -> u64 {
-        let Some(node) = self.finder.get().and_then(std::sync::Weak::upgrade) else { return time_ms };
-        let ahead_ms = self.clock.now_ms().wrapping_sub(node.log_time_ms()).cast_signed();
-        self.clock_offsets.lock().convert(time_ms, ahead_ms)
+    /// Converts the time of a page to this group's clock, and returns the offset.
+    fn convert_time(&self, PageStart { at_ms, clocks, .. }: &mut PageStart) -> i64 {
+        let known = clocks.by_group.get(&self.id.0).copied().or_else(|| clocks.is_complete.then_some(0));
+        let offset_ms = known.unwrap_or_else(|| {
+            let Some(node) = self.finder.get().and_then(std::sync::Weak::upgrade) else { return 0 };
+            let ahead_ms = self.clock.now_ms().wrapping_sub(node.log_time_ms()).cast_signed();
+            (ahead_ms + OFFSET_STEP_MS / 2).div_euclid(OFFSET_STEP_MS) * OFFSET_STEP_MS
+        });
+        *at_ms = at_ms.saturating_add_signed(offset_ms);
+        offset_ms
     }
 
     /// Loads parts of segments. `None` is one that no node has.
@@ -125,9 +133,7 @@ impl Group {
     ) -> Result<Result<ReadReply, Refusal>, ReadError> {
         let watch = self.replica.watched.watch(&read);
         self.allow_read(is_stale).await?;
-        if let Some(start) = read.page_start() {
-            start.at_ms = self.on_own_clock(start.at_ms);
-        }
+        let offset = read.page_start().map(|start| (self.id.0, self.convert_time(start)));
         let mut reading = Reading::new(read, seed).of_space(space);
         let mut end_of_wait = None;
         loop {
@@ -136,7 +142,10 @@ impl Group {
             let now_ms = self.clock.now_ms();
             match self.read_stale(|machine| reading.step(machine, now_ms)).await {
                 Err(refusal) => return Ok(Err(refusal)),
-                Ok(Step::Done(reply)) => return Ok(Ok(reply)),
+                Ok(Step::Done(mut reply)) => {
+                    reply.as_routed().into_iter().for_each(|routed| routed.clock_offsets.extend(offset));
+                    return Ok(Ok(reply));
+                }
                 // Later steps never see an older state.
                 Ok(Step::Continue) => tokio::task::yield_now().await,
                 Ok(Step::Wait { ms }) => {

@@ -29,10 +29,10 @@ impl<E: From<Refusal> + Send> ShardSet<'_, E> {
 
     async fn once_around(&self, walk: &Query, after: Option<Place>) -> Result<Merged, E> {
         let is_full = |page: &Merged| page.listing.items.len() >= walk.page_limit() || page.listing.bytes >= PAGE_BYTES;
-        let (mut may_wrap, at_ms) = (after.is_some(), self.coordinator.log_time_ms());
-        let mut page = self.merge(walk, after, at_ms).await?;
+        let (mut may_wrap, clock) = (after.is_some(), self.clock_now());
+        let mut page = self.merge(walk, after, &clock).await?;
         while !is_full(&page) && (page.end.is_some() || std::mem::take(&mut may_wrap)) {
-            let more = self.merge(walk, page.end.take(), at_ms).await?;
+            let more = self.merge(walk, page.end.take(), &clock).await?;
             page.end = more.end;
             for (shard, row) in more.listing.items {
                 let is_shown =

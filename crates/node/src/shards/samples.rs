@@ -30,11 +30,11 @@ impl Sample {
 }
 
 impl<E: From<Refusal> + Send> ShardSet<'_, E> {
-    pub(super) async fn sample(&self, query: &Query, at_ms: u64) -> Result<Merged, E> {
+    pub(super) async fn sample(&self, query: &Query, clock: &super::PageClock) -> Result<Merged, E> {
         let read = |at: usize, limit: usize, is_first: bool| {
             let mut query = Query { count: is_first, explain: is_first && query.explain, ..query.clone() };
             query.set_limit(limit as u32);
-            (self.read_part)(self.shards[at], PartOf { query, after: None, until: None }, at_ms)
+            (self.read_part)(self.shards[at], PartOf { query, after: None, until: None }, clock.clone())
         };
         let (limit, all): (_, Vec<_>) = (query.page_limit(), (0..self.shards.len()).collect());
         let (mut totals, mut samples) = (Totals::default(), Vec::new());

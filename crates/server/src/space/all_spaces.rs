@@ -12,10 +12,10 @@ use willow_api::{Consistency, ErrorCode};
 use willow_core::{
     Listing, ReadOperation, SpaceNumber,
     all_spaces::{Collection, Part, PartOf},
-    partition::{PageStart, PartByFields},
+    partition::PartByFields,
     space_list::{SpaceRecord, SpaceState},
 };
-use willow_node::shards::{ShardRead, ShardReply, ShardSet, TokenLayout, erase};
+use willow_node::shards::{PageClock, ShardRead, ShardReply, ShardSet, TokenLayout, erase};
 use willow_query::Query;
 
 use super::shards::{Cursors, ServerCoordinator};
@@ -56,7 +56,7 @@ impl<'a> AllSpaces<'a> {
     {
         let has_fields = query.fields().next().is_some();
         let tokens = if has_fields { TokenLayout::ShardAndTime } else { TokenLayout::Shard };
-        let part = |space, part, at_ms| self.part::<Q>(space, part, has_fields.then_some(at_ms));
+        let part = |space, part, clock| self.part::<Q>(space, part, has_fields.then_some(clock));
         self.query_with((Q::NAME, tokens), &query, part).await
     }
 
@@ -65,13 +65,13 @@ impl<'a> AllSpaces<'a> {
         &self,
         (name, tokens): (&[u8], TokenLayout),
         query: &Query,
-        read: impl Fn(SpaceNumber, PartOf<Query>, u64) -> F + Sync,
+        read: impl Fn(SpaceNumber, PartOf<Query>, PageClock) -> F + Sync,
     ) -> Result<Listing<(SpaceNumber, V)>, Failure> {
         let read = &read;
-        let read_part = |space, part, at_ms| -> ShardRead<'_, _, _> {
+        let read_part = |space, part, clock| -> ShardRead<'_, _, _> {
             Box::pin(async move {
                 self.take_turns().await;
-                let failure = match read(space, part, at_ms).await {
+                let failure = match read(space, part, clock).await {
                     Ok(part) => return Ok(ShardReply::Found(erase(part))),
                     Err(failure) => failure,
                 };
@@ -89,25 +89,23 @@ impl<'a> AllSpaces<'a> {
         Ok(set.query(query).await?.views())
     }
 
-    /// The part of one space. `at_ms` is set for a query with fields.
+    /// The part of one space. `clock` is set for a query with fields.
     pub(crate) async fn part<Q>(
         &self,
         space: SpaceNumber,
         part: PartOf<Query>,
-        at_ms: Option<u64>,
+        clock: Option<PageClock>,
     ) -> Result<Part<Q::View>, Failure>
     where
         Q: Collection,
         PartOf<Q>: ReadOperation<Reply = Part<Q::View>>,
     {
         let ServerCoordinator { app, consistency, .. } = self.coordinator;
-        let Some(at_ms) = at_ms else { return app.read(space, part.map(Q::new), consistency).await };
-        let read =
-            PartByFields { read: Box::new(Q::new(part.query).into()), page: PageStart { after: part.after, at_ms } };
-        app.read(space, read, consistency)
-            .await?
-            .into_part::<_, Q>()
-            .ok_or_else(|| Failure::unexpected(&"another part"))
+        let Some(clock) = clock else { return app.read(space, part.map(Q::new), consistency).await };
+        let read = PartByFields { read: Box::new(Q::new(part.query).into()), page: clock.start(part.after) };
+        let routed = app.read(space, read, consistency).await?;
+        clock.learn(&routed);
+        routed.into_part::<_, Q>().ok_or_else(|| Failure::unexpected(&"another part"))
     }
 
     async fn take_turns(&self) {

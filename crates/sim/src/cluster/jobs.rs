@@ -3,7 +3,7 @@
 use willow_core::Refusal;
 use willow_core::limiter::Selector;
 use willow_core::queue::{self, GetJob, GetStats, JobState, JobView, QueryJobs, StatsOf};
-use willow_query::{Count, Filter, Query};
+use willow_query::{Count, Filter, PageTokenError, Query};
 
 use super::client::{self, Client, Verdict};
 use super::endpoint::World;
@@ -33,14 +33,7 @@ pub(super) async fn take_census(world: &World, recorder: &Recorder, since_us: Mi
 /// All jobs of a queue, with their data. No item may be added or end meanwhile, but values and groups may move.
 pub(super) async fn list(client: &Client, queue: &str) -> Verdict<Vec<JobView>> {
     let selector = || Selector::Name(queue.into());
-    let (mut jobs, mut count) = pages(client, queue).await?;
-    // A known fault: in a partitioned space, a job whose age is close to the end of a page can be missed. Seed 13 shows it without
-    // this second try. A job that is lost for good is missing from both.
-    if count.is_some_and(|count| count.value != jobs.len() as u64 && count.value > PAGE.into())
-        && client.partitions().await?.is_some()
-    {
-        (jobs, count) = pages(client, queue).await?;
-    }
+    let (jobs, count) = pages(client, queue).await?;
     let listed = Count { value: jobs.len() as u64, exact: true };
     client.ensure(count == Some(listed), || format!("{queue} counts {count:?}, but lists {} jobs", jobs.len()))?;
     let stats =
@@ -59,7 +52,16 @@ async fn pages(client: &Client, queue: &str) -> Verdict<(Vec<JobView>, Option<Co
     let (mut jobs, mut page_token, mut count) = (Vec::new(), None, None);
     loop {
         let query = Query { limit: PAGE, count: page_token.is_none(), page_token, ..Query::default() };
-        let page = client.read(QueryJobs { queue: Selector::Name(queue.into()), query, with_data: true }).await?;
+        let read = QueryJobs { queue: Selector::Name(queue.into()), query, with_data: true };
+        let page = match client.try_read(read.clone()).await? {
+            Ok(page) => page,
+            Err(Refusal::PageToken(PageTokenError::Moved)) => {
+                (jobs, page_token, count) = (Vec::new(), None, None);
+                continue;
+            }
+            // This reports the refusal.
+            Err(_) => client.read(read).await?,
+        };
         jobs.extend(page.items);
         (page_token, count) = (page.next_page_token, count.or(page.count));
         if page_token.is_none() {

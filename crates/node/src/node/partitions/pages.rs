@@ -6,7 +6,7 @@ use futures_util::future::BoxFuture;
 use willow_core::{
     Listing, Read, ReadOperation, Refusal, Shown, SpaceNumber,
     all_spaces::{GetPageTokenKey, Part, PartEnd, PartOf, Place, Placed},
-    partition::{GetSharedCursor, HomeCommand, PageStart, PartitionMap, RoutedReply},
+    partition::{GetSharedCursor, HomeCommand, PartitionMap, RoutedReply},
 };
 use willow_model::{Id, Key, Revision};
 use willow_query::{Count, Filter, Op, Position, Query};
@@ -14,11 +14,15 @@ use willow_query::{Count, Filter, Op, Position, Query};
 use super::router::{Result, Router, all, matching, unexpected, whole};
 use crate::{
     ProposeError,
-    shards::{AnyView, Coordinator, Cursor, CursorKey, Merged, ShardRead, ShardReply, ShardSet, TokenLayout, erase},
+    shards::{
+        AnyView, Coordinator, Cursor, CursorKey, Merged, PageClock, ShardRead, ShardReply, ShardSet, TokenLayout, erase,
+    },
 };
 
 /// How long a query waits to tell that no partition knows a key.
 const HINT_MS: u64 = 2_000;
+/// The fields by which only a move can change the order.
+const AGES: [&str; 2] = ["_willow_age_ms", "_willow_ended_ago_ms"];
 /// The shard of the rows that this node has computed. No space has this number.
 const OWN_ROWS: SpaceNumber = Place::ANY_SPACE;
 
@@ -70,7 +74,7 @@ impl Router {
         map: &PartitionMap,
         collection: &Collection<'_>,
         query: &Query,
-        start: PageStart,
+        start: (Option<Position>, &PageClock),
     ) -> Result<Part<V>> {
         let page = self.merged(map, collection, query, Some(start)).await?;
         let end = page.end.clone().map_or(PartEnd::NoMore, |end| PartEnd::At(end.position));
@@ -84,12 +88,12 @@ impl Router {
         map: &'a PartitionMap,
         collection: &'a Collection<'_>,
         query: &'a Query,
-        start: Option<PageStart>,
+        start: Option<(Option<Position>, &'a PageClock)>,
     ) -> BoxFuture<'a, Result<Merged>> {
         Box::pin(async move {
             let set = self.shard_set(map, collection, query);
             let mut page = match start {
-                Some(PageStart { after, at_ms }) => set.part(query, after.map(Place::in_any_space), at_ms).await?,
+                Some((after, clock)) => set.part(query, after.map(Place::in_any_space), clock).await?,
                 None => set.query(query).await?,
             };
             let keys = std::mem::take(&mut page.listing.unknown_keys).into_iter().collect();
@@ -108,14 +112,15 @@ impl Router {
             if collection.has_records { self.with_records(map, &query.filter) } else { matching(map, &query.filter) };
         let own_rows = collection.own_rows.as_ref().map(|_| OWN_ROWS);
         let shards: Vec<_> = partitions.iter().map(|partition| partition.space).chain(own_rows).collect();
-        let read_part = move |space, part: PartOf<Query>, at_ms| -> ShardRead<'a, _, _> {
+        let read_part = move |space, part: PartOf<Query>, clock: PageClock| -> ShardRead<'a, _, _> {
             let partition = partitions.iter().find(|partition| partition.space == space).copied();
             Box::pin(async move {
                 let Some(partition) = partition else {
                     return Ok(ShardReply::Found(collection.own_rows.as_ref().ok_or_else(unexpected)?(&part)));
                 };
-                let (read, start) = ((collection.read)(part.query), PageStart { after: part.after, at_ms });
+                let (read, start) = ((collection.read)(part.query), clock.start(part.after));
                 let routed = self.read_routed(whole(partition), read, Some(start)).await?;
+                clock.learn(&routed);
                 let mut part = (collection.open)(routed).ok_or_else(unexpected)?;
                 // A partition without any such resource reports no unknown keys, although it knows none.
                 part.unknown_keys.take_if(|keys| keys.is_empty());
@@ -123,12 +128,15 @@ impl Router {
             })
         };
         let queue = (collection.read)(Query::default()).queue().map_or(0, Id::to_u128);
+        // The history has no order of its own, and lists the newest entry first.
+        let is_by_age = query.order_by.iter().any(|order| AGES.contains(&order.key.as_str()))
+            || collection.has_records && query.order_by.is_empty();
         ShardSet {
             coordinator: self,
             concurrency: shards.len(),
             shards,
             scope: [collection.name.as_bytes(), &self.home.0.to_be_bytes(), &queue.to_be_bytes()].concat(),
-            tokens: TokenLayout::Time,
+            tokens: TokenLayout::Time { epoch: map.epoch, is_by_age },
             read_part: Box::new(read_part),
         }
     }

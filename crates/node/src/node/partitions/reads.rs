@@ -3,10 +3,12 @@
 use futures_util::{StreamExt as _, stream::FuturesUnordered};
 use willow_core::{
     Feature, Listing, Read, ReadReply, Refusal,
-    all_spaces::{Part, PartEnd, PartOf},
+    all_spaces::{Part, PartEnd},
     limiter::{ExplainLimits, QueryBuckets, QueryCounters, QueryHolds},
     locker::{QueryLockHistory, QueryLocks, QuerySessions},
-    partition::{HOME, MappedPartition, PageStart, PartByFields, PartitionError, PartitionMap, RoutedReply, ValueHash},
+    partition::{
+        ClockOffsets, HOME, MappedPartition, PartByFields, PartitionError, PartitionMap, RoutedReply, ValueHash,
+    },
     queue::{
         Error, GetRecentConsumers, QueryChannels, QueryConsumers, QueryDeadLetters, QueryFinishedItems, QueryHistory,
         QueryItemGroups, QueryItems, QueryJobs, QuerySchedules, Reason, RecentConsumers,
@@ -22,6 +24,7 @@ use super::{
     pages::Collection,
     router::{Result, Router, Target, all, matching, owner, unexpected, whole},
 };
+use crate::shards::PageClock;
 use crate::{ProposeError, shards::Merged};
 
 impl Router {
@@ -204,11 +207,14 @@ impl Router {
             }
             Read::QueryBuckets(it) => return Box::pin(self.buckets(map, it)).await,
             Read::PartOfLocks(it) => {
-                return self.part(map, &locks(), &it.query.query, self.start_of(it)).await.map(ReadReply::PartOfLocks);
+                return self
+                    .part(map, &locks(), &it.query.query, (it.after.clone(), &self.clock_now()))
+                    .await
+                    .map(ReadReply::PartOfLocks);
             }
             Read::PartOfCounters(it) => {
                 return self
-                    .part(map, &counters(), &it.query.query, self.start_of(it))
+                    .part(map, &counters(), &it.query.query, (it.after.clone(), &self.clock_now()))
                     .await
                     .map(ReadReply::PartOfCounters);
             }
@@ -218,8 +224,8 @@ impl Router {
         self.merged(map, &collection.of_records(has_records), &query, None).await.map(reply)
     }
 
-    fn start_of<Q>(&self, part: &PartOf<Q>) -> PageStart {
-        PageStart { after: part.after.clone(), at_ms: self.node.log_time_ms() }
+    fn clock_now(&self) -> PageClock {
+        PageClock::new(self.node.log_time_ms(), ClockOffsets::default())
     }
 
     async fn part_by_fields(
@@ -227,12 +233,14 @@ impl Router {
         map: &PartitionMap,
         PartByFields { read, page }: &PartByFields,
     ) -> Result<RoutedReply> {
+        let clock = PageClock::new(page.at_ms, page.clocks.clone());
+        let start = (page.after.clone(), &clock);
         Ok(match &**read {
             Read::QueryLocks(it) => {
-                as_routed(self.part(map, &locks(), &it.query, page.clone()).await?, ReadReply::QueryLocks)
+                as_routed(self.part(map, &locks(), &it.query, start).await?, &clock, ReadReply::QueryLocks)
             }
             Read::QueryCounters(it) => {
-                as_routed(self.part(map, &counters(), &it.query, page.clone()).await?, ReadReply::QueryCounters)
+                as_routed(self.part(map, &counters(), &it.query, start).await?, &clock, ReadReply::QueryCounters)
             }
             read => {
                 let mut routed = self.read_routed(self.at_home(), read.clone(), Some(page.clone())).await?;
@@ -276,13 +284,14 @@ fn counters() -> Collection<'static> {
 /// The reverse of [`RoutedReply::into_part`].
 fn as_routed<V>(
     Part { items, end, count, plan, unknown_keys }: Part<V>,
+    clock: &PageClock,
     reply: fn(Listing<V>) -> ReadReply,
 ) -> RoutedReply {
     let (positions, items) = items.into_iter().map(|placed| (placed.position, placed.view)).unzip();
     let end = if let PartEnd::At(end) = end { Some(end) } else { None };
     let (next_page_token, unknown_keys) = (end.as_ref().map(|_| String::new()), unknown_keys.unwrap_or_default());
     let listing = Listing { items, next_page_token, count, plan, unknown_keys, ..Listing::default() };
-    RoutedReply { reply: Box::new(reply(listing)), positions, end }
+    RoutedReply { reply: Box::new(reply(listing)), positions, end, clock_offsets: clock.offsets() }
 }
 
 /// Without the partition key, only global limits apply, and any partition can name them.

@@ -79,7 +79,7 @@ fn no_follower_refuses_by_a_rule_that_is_deleted() {
         let leader = cluster.leader(GroupId::DATA).unwrap();
         let use_node = |id| *shop.nodes.lock() = [(id, cluster.node(id).clone())].into();
         use_node(leader);
-        shop.run(DeleteRule { rule: Selector::Name("closed".into()), if_match: None }).await;
+        shop.run(DeleteRule { rule: Selector::Name("closed".into()), if_match: None, successor: None }).await;
         use_node(leader % 3 + 1);
         passed(&shop.run(check(0)).await)
     });
