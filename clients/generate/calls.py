@@ -14,7 +14,8 @@ PARTS = {
     "chain=get_lock_chain",
     "LockHistory": "find=query_lock_history",
     "Sessions": "create=create_session heartbeat=heartbeat_session end=end_session find=query_sessions",
-    "Rules": "create=create_rule get=get_rule update=update_rule delete=delete_rule find=query_rules explain=explain_limits "
+    "Rules": "create=create_rule get=get_rule update=update_rule reset=reset_rule delete=delete_rule find=query_rules "
+    "explain=explain_limits "
     "check=check_limits facets=find_rule_facets",
     "Overrides": "create=create_override get=get_override update=update_override delete=delete_override find=query_overrides",
     "Counters": "increment=increment_counter decrement=decrement_counter set=set_counter get=get_counter find=query_counters "

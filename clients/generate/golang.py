@@ -47,6 +47,8 @@ RAW = {
 }
 # Lists that are pointers, because programs compare their structs with ==.
 COMPARABLE = {"PatchQueueRequest.metric_keys", "UpdateQueueRequest.metric_keys"}
+# Flags that are pointers, because an update keeps the setting if they are left out.
+SWITCHES = {"UpdateRuleRequest.adaptive", "UpdateRuleRequest.pace"}
 # Fields whose usual name would be that of another field.
 FIELD_NAMES = {"DeclaredLimit.per": "PerKeys"}
 # Fields that the client treats in a special way.
@@ -175,7 +177,7 @@ class Writer:
         is_pointer = is_record or has_zero or name in POINTERS or f"{name}: {kind}" in POINTERS
         if name in PLAIN or f"{owner}.{name}" in PLAIN:
             is_pointer = False
-        is_pointer = is_pointer or f"{owner}.{name}" in COMPARABLE
+        is_pointer = is_pointer or f"{owner}.{name}" in COMPARABLE | SWITCHES
         return "*" * is_pointer + kind, ",omitzero"
 
     def schema(self, name: str) -> Schema:

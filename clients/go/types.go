@@ -102,6 +102,20 @@ type ActivityMinute struct {
 	Worked Millis `json:"worked_ms"`
 }
 
+// AdaptiveLimit says what a bucket of an adaptive rule has learned from signals.
+type AdaptiveLimit struct {
+	// The state of its circuit breaker.
+	Breaker BreakerState `json:"breaker"`
+	// Up to 64 of its changes in the last 30 minutes, the oldest first. Only in queries of buckets.
+	History []LimitChange `json:"history,omitzero"`
+	// The current limit. It is 0 unless the circuit breaker is closed.
+	Limit uint64 `json:"limit"`
+	// The time since it was last lowered, in ms. Absent if it is back at the configured limit.
+	LoweredAgo *Millis `json:"lowered_ago_ms,omitzero"`
+	// When work starts again, in ms: after the delay that the service has asked for, or as the next probe.
+	ResumesIn *Millis `json:"resumes_in_ms,omitzero"`
+}
+
 // App is an app.
 type App struct {
 	// Its name.
@@ -304,7 +318,21 @@ type Blocking struct {
 	Share string `json:"share,omitzero"`
 	// The unit that the rule counts. Absent if it counts weights and amounts.
 	Unit string `json:"unit,omitzero"`
+	// What the bucket has learned, if its rule is adaptive and it has had signals. limit is then only the ceiling.
+	Adaptive *AdaptiveLimit `json:"adaptive,omitzero"`
+	// The window has capacity, but the rule spreads its starts, and the next one is not due.
+	Paced bool `json:"paced,omitzero"`
 }
+
+// BreakerState is the state of the circuit breaker of a bucket.
+type BreakerState string
+
+// The values of BreakerState.
+const (
+	BreakerStateClosed  BreakerState = "closed"
+	BreakerStateOpen    BreakerState = "open"
+	BreakerStateProbing BreakerState = "probing"
+)
 
 // Bucket is the count of a limit for one combination of values.
 type Bucket struct {
@@ -326,7 +354,7 @@ type Bucket struct {
 	Limit Limit `json:"limit"`
 	// The length of the window, in ms, if the rule has one.
 	Per *Millis `json:"per_ms,omitzero"`
-	// How much of the limit is used, in percent. Absent if it is unlimited.
+	// How much of the current limit is used, in percent. Absent if it is unlimited.
 	Fullness *uint64 `json:"fullness,omitzero"`
 	// How many callers and items wait for capacity in this bucket.
 	Waiting uint64 `json:"waiting"`
@@ -339,6 +367,8 @@ type Bucket struct {
 	IsolatedQueue string `json:"isolated_queue,omitzero"`
 	// The unit that the rule counts. Absent if it counts weights and amounts.
 	Unit string `json:"unit,omitzero"`
+	// What the bucket has learned, if its rule is adaptive and it has had signals. limit is then only the ceiling.
+	Adaptive *AdaptiveLimit `json:"adaptive,omitzero"`
 }
 
 // BulkOperation is the progress of a bulk command that continues in the background. A queue remembers its last 32.
@@ -625,10 +655,14 @@ type CheckEntry struct {
 	// What it counts under rules without a unit. The default is 1. With 0, it counts nothing there, and passes if 1
 	// would.
 	Amount *uint64 `json:"amount,omitzero"`
-	// What it counts under rules with a unit, such as {"tokens": 1500}. At most 8 units, each from 0 to 10^12.
+	// What it counts under rules with a unit, such as {"tokens": 1500}. At most 8 units, each from 0 to 10^12. A cost of
+	// 0 passes if 1 would.
 	Costs map[string]uint64 `json:"costs,omitzero"`
 	// The key values that select the rules and their buckets.
 	KeyValues KV `json:"key_values"`
+	// This has been used already. It counts in any case, also beyond a limit, and refuses nothing. If it has costs, its
+	// amount is 0 by default.
+	AlreadyUsed bool `json:"already_used,omitzero"`
 }
 
 // CheckReply says whether a request may pass, and the state of its rate limits.
@@ -932,6 +966,13 @@ type CreateRuleRequest struct {
 	// The unit that it counts, such as tokens. It then limits only what has a cost in this unit. By default, it counts
 	// the weights of items and the amounts of increments.
 	Unit string `json:"unit,omitzero"`
+	// Each bucket finds its own limit, up to limit, from the signals overloaded and down, and has a circuit breaker. An
+	// adaptive rate limit is always paced.
+	Adaptive bool `json:"adaptive,omitzero"`
+	// With pacing: how much may start at once after a quiet time. The default is 1. It implies pace.
+	Burst uint64 `json:"burst,omitzero"`
+	// A rate limit spreads its starts evenly over its window.
+	Pace bool `json:"pace,omitzero"`
 }
 
 // CreateSessionRequest starts a session. It does not hold any lock yet.
@@ -1081,6 +1122,13 @@ type DeclaredLimit struct {
 	Per *Millis `json:"per_ms,omitzero"`
 	// The unit of the costs that it counts. A job without such a cost counts 1.
 	Unit string `json:"unit,omitzero"`
+	// Each bucket finds its own limit, up to limit, from the signals overloaded and down, and has a circuit breaker. An
+	// adaptive rate limit is always paced.
+	Adaptive bool `json:"adaptive,omitzero"`
+	// With pacing: how much may start at once after a quiet time. The default is 1. It implies pace.
+	Burst uint64 `json:"burst,omitzero"`
+	// A rate limit spreads its starts evenly over its window.
+	Pace bool `json:"pace,omitzero"`
 }
 
 // DeclaredSchedule is a recurring item.
@@ -2471,6 +2519,14 @@ type LeavingReply struct {
 	State NodeState `json:"state"`
 }
 
+// LimitChange is an earlier value of an adaptive limit. It lasted until the next one.
+type LimitChange struct {
+	// The time since the change, in ms.
+	Ago Millis `json:"ago_ms"`
+	// The limit from then on. 0 is an open circuit breaker.
+	Limit uint64 `json:"limit"`
+}
+
 // LimitExplanation is a limit of a rule that applies.
 type LimitExplanation struct {
 	// The override's name.
@@ -2495,6 +2551,8 @@ type LimitExplanation struct {
 	Each CalendarPeriod `json:"each,omitzero"`
 	// The unit that the rule counts. Absent if it counts weights and amounts.
 	Unit string `json:"unit,omitzero"`
+	// What the bucket has learned, if its rule is adaptive and it has had signals. limit is then only the ceiling.
+	Adaptive *AdaptiveLimit `json:"adaptive,omitzero"`
 }
 
 // LimitHolder is a holder of a part of a limit.
@@ -3547,6 +3605,14 @@ type ReleaseHoldRequest struct {
 	// What the work has really used, such as {"tokens": 212}. The difference to its costs is refunded to, or charged
 	// against, the windows in which it started. weight corrects the rules without a unit.
 	Used map[string]uint64 `json:"used,omitzero"`
+	// With signal: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing
+	// else, the bucket pauses for that long, but at most for an hour.
+	RetryAfter *Millis `json:"retry_after_ms,omitzero"`
+	// The service that the work calls is overloaded or down. Adaptive limits follow this.
+	Signal Signal `json:"signal,omitzero"`
+	// With signal: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive
+	// rule that applies.
+	SignalRule string `json:"signal_rule,omitzero"`
 }
 
 // ReleaseReply says whether a lock is free now.
@@ -3629,6 +3695,14 @@ type ResetRequest struct {
 	Rule string `json:"rule,omitzero"`
 }
 
+// ResetRuleRequest returns buckets of an adaptive rule to the configured limit, and closes their circuit breakers.
+type ResetRuleRequest struct {
+	// One bucket: a value for each key for which the rule has any. By default, all buckets are reset.
+	KeyValues KV `json:"key_values,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+}
+
 // ResolveSourcesReply is the outcomes for items of a source.
 type ResolveSourcesReply struct {
 	// One result for each item, in order.
@@ -3693,6 +3767,13 @@ type Rule struct {
 	Declared *RuleDeclaration `json:"declared,omitzero"`
 	// Whether it is a shared limit of tasks. Then all queues count in the same buckets.
 	Shared bool `json:"shared,omitzero"`
+	// Each bucket finds its own limit, up to limit, from the signals overloaded and down, and has a circuit breaker. An
+	// adaptive rate limit is always paced.
+	Adaptive bool `json:"adaptive,omitzero"`
+	// With pacing: how much may start at once after a quiet time. The default is 1. It implies pace.
+	Burst *uint64 `json:"burst,omitzero"`
+	// A rate limit spreads its starts evenly over its window.
+	Pace bool `json:"pace,omitzero"`
 }
 
 // RuleDeclaration says what an app declares of a rule.
@@ -3928,6 +4009,8 @@ type SettleResult struct {
 	WantedBack bool `json:"wanted_back,omitzero"`
 	// With snoozed: whether a pause for pause_key is in force. It is not if the queue has too many pauses.
 	Paused bool `json:"paused,omitzero"`
+	// With snoozed: the settlement had a signal, but no adaptive limit has heeded it.
+	SignalIgnored bool `json:"signal_ignored,omitzero"`
 }
 
 // SettleStatus is the outcome of a delivery.
@@ -3956,7 +4039,8 @@ type Settlement struct {
 	Action SettleAction `json:"action"`
 	// With ack: the item is delivered again after this delay, in ms. Earlier failures no longer count.
 	AgainIn *Millis `json:"again_in_ms,omitzero"`
-	// With nack: the retry delay, in ms. It replaces the backoff. With snooze: the delay, which is required.
+	// With nack: the retry delay, in ms. It replaces the backoff. With snooze: the delay. It is required unless there is
+	// a signal, which makes it retry_after_ms or 1 s by default.
 	Delay *Millis `json:"delay_ms,omitzero"`
 	// With nack: its new position in the channel. It replaces retry_position.
 	Position Position `json:"position,omitzero"`
@@ -3989,7 +4073,25 @@ type Settlement struct {
 	// With decline: the input is invalid for a task with this schema. Unless another version may accept it, the job is
 	// dead-lettered.
 	InputSchema string `json:"input_schema,omitzero"`
+	// With signal: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing
+	// else, the bucket pauses for that long, but at most for an hour.
+	RetryAfter *Millis `json:"retry_after_ms,omitzero"`
+	// With snooze, nack, release or ack: the service that the work calls is overloaded or down. Adaptive limits follow
+	// this.
+	Signal Signal `json:"signal,omitzero"`
+	// With signal: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive
+	// rule that applies.
+	SignalRule string `json:"signal_rule,omitzero"`
 }
+
+// Signal says what work reports of the service that it calls.
+type Signal string
+
+// The values of Signal.
+const (
+	SignalOverloaded Signal = "overloaded"
+	SignalDown       Signal = "down"
+)
 
 // SourceResult is the outcome for one item of a source.
 type SourceResult struct {
@@ -4358,6 +4460,13 @@ type UpdateRuleRequest struct {
 	AnchorDate string `json:"anchor_date,omitzero"`
 	// The unit. It cannot change, so if you give it, it must be the current one.
 	Unit string `json:"unit,omitzero"`
+	// Each bucket finds its own limit, up to limit, from the signals overloaded and down, and has a circuit breaker. An
+	// adaptive rate limit is always paced. Leave it out to keep the setting.
+	Adaptive *bool `json:"adaptive,omitzero"`
+	// With pacing: how much may start at once after a quiet time. The default is 1. It implies pace.
+	Burst uint64 `json:"burst,omitzero"`
+	// A rate limit spreads its starts evenly over its window. Leave it out to keep the setting.
+	Pace *bool `json:"pace,omitzero"`
 }
 
 // ValidateReply says whether a fencing token is valid.

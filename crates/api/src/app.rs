@@ -105,6 +105,17 @@ pub struct DeclaredLimit {
     /// values, the lowest is in force.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
+    /// Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit breaker. An
+    /// adaptive rate limit is always paced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adaptive: bool,
+    /// A rate limit spreads its starts evenly over its window.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pace: bool,
+    /// With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(minimum = 1))]
+    pub burst: Option<u64>,
 }
 
 /// A recurring item.

@@ -43,10 +43,15 @@ pub struct CheckEntry {
     /// would.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub amount: Option<u64>,
-    /// What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12.
+    /// What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12. A cost
+    /// of 0 passes if 1 would.
     #[serde(default, skip_serializing_if = "Costs::is_empty")]
     #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
     pub costs: Costs,
+    /// This has been used already. It counts in any case, also beyond a limit, and refuses nothing. If it has `costs`, its
+    /// `amount` is 0 by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub already_used: bool,
 }
 
 /// Whether a request may pass, and the state of its rate limits.

@@ -1,5 +1,6 @@
 //! Limiter: rules, overrides, counters, holds, explain.
 
+mod adaptive;
 mod blocking;
 mod bucket;
 mod explain;
@@ -19,8 +20,9 @@ use crate::keys::{Costs, Id, KeyValues, KeyValuesInput, Revision};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
 
-pub use willow_model::words::{CalendarPeriod, RuleMode};
+pub use willow_model::words::{BreakerState, CalendarPeriod, RuleMode, Signal};
 
+pub use adaptive::{AdaptiveLimit, LimitChange, ResetRuleRequest};
 pub use blocking::Blocking;
 pub use bucket::Bucket;
 pub use explain::{ExplainRequest, Explanation, LimitExplanation, RuleExplanation, UnsavedRule, Verdict};
@@ -168,6 +170,17 @@ pub struct CreateRuleRequest {
     /// month, the last day counts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchor_date: Option<String>,
+    /// Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit breaker. An
+    /// adaptive rate limit is always paced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adaptive: bool,
+    /// A rate limit spreads its starts evenly over its window.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pace: bool,
+    /// With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(minimum = 1))]
+    pub burst: Option<u64>,
 }
 
 impl CreateRuleRequest {
@@ -187,6 +200,9 @@ impl CreateRuleRequest {
             anchor_date: None,
             mode: None,
             request_id: None,
+            adaptive: false,
+            pace: false,
+            burst: None,
         }
     }
 
@@ -249,6 +265,17 @@ pub struct UpdateRuleRequest {
     /// The anchor date. It cannot change, so if you give it, it must be the current one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchor_date: Option<String>,
+    /// Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit breaker. An
+    /// adaptive rate limit is always paced. Leave it out to keep the setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adaptive: Option<bool>,
+    /// A rate limit spreads its starts evenly over its window. Leave it out to keep the setting.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pace: Option<bool>,
+    /// With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(minimum = 1))]
+    pub burst: Option<u64>,
 }
 
 /// A rule: a concurrency limit, or a rate limit if it has a window.
@@ -320,6 +347,17 @@ pub struct Rule {
     /// Whether it is a shared limit of tasks. Then all queues count in the same buckets.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub shared: bool,
+    /// Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit breaker. An
+    /// adaptive rate limit is always paced.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub adaptive: bool,
+    /// A rate limit spreads its starts evenly over its window.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pace: bool,
+    /// With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub burst: Option<u64>,
 }
 
 /// Adds to a counter if every limit allows it.

@@ -438,7 +438,14 @@ impl Holds {
     /// # Errors
     /// See [`Error`].
     pub async fn release_with_usage(&self, hold: Id, used: Costs) -> Result<limiter::ReleaseHoldReply, Error> {
-        let request = limiter::ReleaseHoldRequest { hold, used, request_id: None };
+        let request = limiter::ReleaseHoldRequest {
+            hold,
+            used,
+            request_id: None,
+            retry_after_ms: None,
+            signal: None,
+            signal_rule: None,
+        };
         self.client.change(Call::new(Method::POST, "/v1/limiter/holds/release".into()).json(&request)?, None).await
     }
 }

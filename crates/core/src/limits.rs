@@ -152,6 +152,8 @@ pub const STARTS_FORGOTTEN_EVERY_MS: u64 = 1000;
 pub const STARTS_COST: usize = 8;
 /// Starts up to which a check lets a bucket grow once the windows of its space have reached their bound.
 pub const STARTS_WHEN_FULL: usize = 8;
+/// Buckets of a space that have adapted. Each takes up to 1.5 KB. Signals for further ones are ignored until some have expired.
+pub const ADAPTED_BUCKETS: usize = 50_000;
 /// When a calendar period ends, its buckets leave the memory within this time, in ms. All at once, they would delay other deadlines.
 pub const QUOTAS_FORGOTTEN_WITHIN_MS: u64 = 5 * 60 * 1000;
 /// Sets of key values in one check. Each has a bit in a `u64`.

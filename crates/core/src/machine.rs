@@ -500,6 +500,7 @@ impl Space {
     pub(crate) fn work_with<T>(&mut self, shared: &mut Shared, work: impl FnOnce(&mut Self) -> T) -> T {
         let (before, history_before) = (self.dedup.bytes(), self.queues.history_bytes());
         self.cx.exchange(shared);
+        self.limiter.follow_version(self.cx.version);
         let done = work(self);
         self.cx.exchange(shared);
         shared.request_bytes = shared.request_bytes + self.dedup.bytes() - before;

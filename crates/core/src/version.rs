@@ -276,6 +276,10 @@ features! {
     CarriedLimits = 22,
     /// A declared queue that is deleted is created again. An isolated queue orders versions like its space. All work of apps is charged.
     AppUpkeep = 22,
+    /// Rules can be adaptive, with circuit breakers, and paced.
+    FlowControl = 22,
+    /// Usage counts also if its start has left the window, and a check can report it. A spent rate limit refuses a cost of 0.
+    UsageAfterwards = 22,
 }
 
 /// This build is too old for the log.

@@ -233,6 +233,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         if is_future && !windows.is_empty() {
             self.stage.fill_windows(workload);
         }
+        windows.iter().for_each(|rule| self.stage.add_pacing(rule));
         others.iter().for_each(|rule| drop(self.stage.add_rule(rule)));
     }
 

@@ -3,8 +3,8 @@
 use willow_core::{
     Batch, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, Refusal, Reply, SpaceNumber, WaiterId,
     limiter::{
-        BucketView, Costs, CreateOverride, CreateRule, Increment, Limit, QueryBuckets, ReleaseHold, Selector,
-        SetCounter,
+        BucketView, Costs, CreateOverride, CreateRule, FlowChange, FlowControl, Increment, Limit, QueryBuckets,
+        ReleaseHold, Selector, SetCounter, UpdateRule,
     },
     limits::{ITEM_DELAY_MAX_MS, LEASE_MIN_MS},
     machine,
@@ -168,6 +168,7 @@ impl Stage {
             unit: view.unit.clone(),
             spans_queues: view.spans_queues,
             owner: None,
+            flow: FlowControl::OFF,
         })?;
         let mut result = Ok(());
         for one in &rule.overrides {
@@ -182,6 +183,26 @@ impl Stage {
         result
     }
 
+    /// Turns pacing on, if a rate limit has it. That comes last, because past starts were not evenly spaced in every case.
+    pub(crate) fn add_pacing(&mut self, RuleCopy { view, .. }: &RuleCopy) {
+        if view.flow != FlowControl::OFF {
+            self.ask(UpdateRule {
+                rule: Selector::Name(view.name.clone()),
+                name: None,
+                key_values: None,
+                limit: view.limit,
+                mode: view.mode,
+                if_match: None,
+                zone: None,
+                unit: None,
+                anchor: None,
+                owner: None,
+                successor: None,
+                flow: Some(FlowChange { is_adaptive: None, is_paced: Some(true), burst: view.flow.burst }),
+            });
+        }
+    }
+
     /// Records a start at the current time, under the existing rules. Returns whether they allow it.
     pub(crate) fn begin(&mut self, key_values: KeyValues, (weight, costs): (u64, Costs), used: Costs) -> bool {
         let is_plain = costs.is_empty() && used.is_empty();
@@ -190,7 +211,7 @@ impl Stage {
         let request = Increment { hold_ttl_ms: Some(LEASE_MIN_MS), ..increment(key_values, weight, costs) };
         let Some(hold) = self.ask(request).and_then(|counted| counted.hold) else { return false };
         if !is_plain {
-            self.ask(ReleaseHold { hold: hold.id, used });
+            self.ask(ReleaseHold { hold: hold.id, used, feedback: None });
         }
         true
     }

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use willow_core::{
     Listing, ReadOperation,
     limiter::{
-        BucketView, Costs, CounterView, OverrideView, QueryBuckets, QueryCounters, QueryOverrides, QueryRules,
+        BucketView, Costs, CounterView, Limit, OverrideView, QueryBuckets, QueryCounters, QueryOverrides, QueryRules,
         RuleMode, RuleView, Selector, State, Zone,
     },
     queue::{
@@ -71,6 +71,27 @@ pub(crate) struct RuleCopy {
     pub(crate) view: RuleView,
     pub(crate) zone: Option<Zone>,
     pub(crate) overrides: Vec<OverrideView>,
+}
+
+impl RuleCopy {
+    /// Nobody knows which signals will come, so an adaptive bucket keeps its current limit, as an override.
+    fn pin(&mut self, bucket: &BucketView) {
+        let Some(adaptive) = bucket.adaptive.as_ref().filter(|it| Some(it.limit) < bucket.limit.most()) else { return };
+        self.overrides.retain(|other| other.key_values != bucket.key_values);
+        self.overrides.push(OverrideView {
+            id: bucket.id(),
+            rule: bucket.rule,
+            name: format!("adapted-{}", bucket.id()).into(),
+            key_values: bucket.key_values.clone(),
+            limit: Limit::At(adaptive.limit),
+            state: State::Active,
+            revision: self.view.revision,
+            overlaps: Vec::new(),
+            guarantee: None,
+            used: None,
+            anchor: None,
+        });
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -170,6 +191,12 @@ impl Workload {
             }
             let zone = view.time_zone.as_ref().and_then(|name| source.zone(name, self.now_ms));
             self.rules.push(RuleCopy { view, zone, overrides });
+        }
+        if self.rules.iter().any(|rule| rule.view.flow.is_adaptive) {
+            let query = Query { limit: PAGE_LIMIT, ..parsed("@current_limit >= 0 order by @held_back desc") };
+            for bucket in source.read(QueryBuckets { query, of_rules: Filter::all() }).await?.items {
+                self.rules.iter_mut().filter(|rule| rule.view.id == bucket.rule).for_each(|rule| rule.pin(&bucket));
+            }
         }
         let with_window = self.rules.iter().filter(|rule| rule.view.limit.per_ms().is_some());
         let with_window: BTreeSet<Id> = with_window.map(|rule| rule.view.id).collect();

@@ -104,6 +104,10 @@ pub enum Bug {
     DraftMissesChanges,
     /// Costs: work that has used more than its estimate is not charged the difference.
     ExcessUsageIgnored,
+    /// Adaptive limits: each refusal lowers the limit, also that of work which started before the last decrease.
+    EveryRefusalLowers,
+    /// Adaptive limits: when a probe is due, all waiting work starts.
+    BreakerProbesWithAll,
     /// Timeouts: a heartbeat extends an attempt beyond its maximum runtime.
     HeartbeatOutlivesTimeout,
     /// Groups: a group ends as soon as its members have, although it is not sealed.

@@ -182,6 +182,8 @@ pub const BUCKETS: Fields = Fields {
         ("fullness", Takes::Number),
         ("waiting", Takes::Number),
         ("held_back", Takes::Number),
+        ("current_limit", Takes::Number),
+        ("breaker", Takes::OneOf(&["closed", "open", "probing"])),
     ],
 };
 

@@ -176,6 +176,53 @@ impl RuleMode {
     }
 }
 
+/// What work reports of the service that it calls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum Signal {
+    /// It has refused the call for lack of capacity, as with HTTP 429 or 503. This lowers an adaptive limit.
+    Overloaded,
+    /// It cannot be reached. Several of these in a row open the circuit breaker of an adaptive limit.
+    Down,
+}
+
+impl Signal {
+    /// Its name in JSON.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Overloaded => "overloaded",
+            Self::Down => "down",
+        }
+    }
+}
+
+/// The state of the circuit breaker of a bucket.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum BreakerState {
+    /// Work starts up to the current limit.
+    Closed,
+    /// Nothing starts until the next probe.
+    Open,
+    /// One item or hold is finding out whether the service is back.
+    Probing,
+}
+
+impl BreakerState {
+    /// Its value in queries.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Closed => "closed",
+            Self::Open => "open",
+            Self::Probing => "probing",
+        }
+    }
+}
+
 /// The state of a space.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]

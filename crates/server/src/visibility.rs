@@ -35,7 +35,7 @@ use willow_core::{
     limiter::{
         Check, CreateOverride, CreateRule, Decrement, DeleteOverride, DeleteRule, ExplainLimits, GetCounter,
         GetOverride, GetRule, HeartbeatHold, Increment, QueryCounters, QueryHolds, QueryOverrides, QueryRules,
-        ReleaseHold, Selector, SetCounter, UpdateOverride, UpdateRule,
+        ReleaseHold, ResetRule, Selector, SetCounter, UpdateOverride, UpdateRule,
     },
     locker::{
         Acquire, CreateSession, Downgrade, EndSession, ForceRelease, GetLock, HeartbeatLock, HeartbeatSession,
@@ -299,7 +299,7 @@ macro_rules! with_rule {
     };
 }
 
-with_rule!(GetRule, UpdateRule, DeleteRule, CreateOverride: key_values, GetOverride, UpdateOverride, DeleteOverride);
+with_rule!(GetRule, UpdateRule, ResetRule, DeleteRule, CreateOverride: key_values, GetOverride, UpdateOverride, DeleteOverride);
 
 impl Restrict for QueryOverrides {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {

@@ -116,6 +116,8 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::TokensRestartAfterTransfer
         | Bug::DraftMissesChanges
         | Bug::ExcessUsageIgnored
+        | Bug::EveryRefusalLowers
+        | Bug::BreakerProbesWithAll
         | Bug::HeartbeatOutlivesTimeout
         | Bug::GroupEndsUnsealed
         | Bug::SnoozeLosesPosition

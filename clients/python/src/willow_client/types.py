@@ -119,6 +119,25 @@ class Activity(TypedDict):
     """60 minutes, the oldest first. The last one is the current minute, which is not over yet."""
 
 
+class AdaptiveLimit(TypedDict):
+    """What a bucket of an adaptive rule has learned from signals."""
+
+    breaker: BreakerState
+    """The state of its circuit breaker."""
+
+    history: NotRequired[list[LimitChange]]
+    """Up to 64 of its changes in the last 30 minutes, the oldest first. Only in queries of buckets."""
+
+    limit: int
+    """The current limit. It is 0 unless the circuit breaker is closed."""
+
+    lowered_ago_ms: NotRequired[int]
+    """The time since it was last lowered, in ms. Absent if it is back at the configured limit."""
+
+    resumes_in_ms: NotRequired[int]
+    """When work starts again, in ms: after the delay that the service has asked for, or as the next probe."""
+
+
 class App(TypedDict):
     """An app."""
 
@@ -336,6 +355,9 @@ class BeginLoginRequest(TypedDict):
 class Blocking(TypedDict):
     """A limit that does not have enough capacity."""
 
+    adaptive: NotRequired[AdaptiveLimit]
+    """What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling."""
+
     bucket: NotRequired[KeyValues]
     """The key values of the bucket. Absent if they would make the response too long."""
 
@@ -358,6 +380,9 @@ class Blocking(TypedDict):
 
     override_name: NotRequired[str]
     """The name of this override."""
+
+    paced: NotRequired[bool]
+    """The window has capacity, but the rule spreads its starts, and the next one is not due."""
 
     per_ms: NotRequired[int]
     """The length of the window, in ms, if the rule has one."""
@@ -389,14 +414,21 @@ class Blocking(TypedDict):
     """How many callers wait for this bucket, and go first."""
 
 
+BreakerState: TypeAlias = Literal["closed", "open", "probing"]
+"""The state of the circuit breaker of a bucket."""
+
+
 class Bucket(TypedDict):
     """The count of a limit for one combination of values."""
+
+    adaptive: NotRequired[AdaptiveLimit]
+    """What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling."""
 
     each: NotRequired[CalendarPeriod]
     """The calendar period that is the window, instead of `per_ms`."""
 
     fullness: NotRequired[int]
-    """How much of the limit is used, in percent. Absent if it is unlimited."""
+    """How much of the current limit is used, in percent. Absent if it is unlimited."""
 
     held_back: NotRequired[int]
     """How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count once
@@ -762,13 +794,20 @@ class ChannelExplanation(TypedDict):
 class CheckEntry(TypedDict):
     """One set of key values of a check."""
 
+    already_used: NotRequired[bool]
+    """This has been used already. It counts in any case, also beyond a limit, and refuses nothing. If it has `costs`,
+    its `amount` is 0 by default.
+    """
+
     amount: NotRequired[int]
     """What it counts under rules without a unit. The default is 1. With 0, it counts nothing there, and passes if 1
     would.
     """
 
     costs: NotRequired[Mapping[str, int]]
-    """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12."""
+    """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12. A cost
+    of 0 passes if 1 would.
+    """
 
     key_values: KeyValues
     """The key values that select the rules and their buckets."""
@@ -1129,6 +1168,11 @@ class CreateQueueRequest(TypedDict):
 class CreateRuleRequest(TypedDict):
     """Adds a rule: a concurrency limit, or a rate limit if it has a window."""
 
+    adaptive: NotRequired[bool]
+    """Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+    breaker. An adaptive rate limit is always paced.
+    """
+
     anchor_date: NotRequired[str]
     """A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
     month, the last day counts.
@@ -1139,6 +1183,9 @@ class CreateRuleRequest(TypedDict):
     of them are enforced, such as a concurrency limit of 4 and a rate limit of 100 per minute. A shadow rule can also
     be added beside an enforced rule with the same window.
     """
+
+    burst: NotRequired[int]
+    """With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`."""
 
     each: NotRequired[CalendarPeriod]
     """Makes the rule a rate limit with a calendar window, instead of `per_ms`. For example, a quota for each `month`
@@ -1159,6 +1206,9 @@ class CreateRuleRequest(TypedDict):
 
     name: str
     """Unique among rules. 1 to 128 bytes; not a UUID."""
+
+    pace: NotRequired[bool]
+    """A rate limit spreads its starts evenly over its window."""
 
     per_ms: NotRequired[int]
     """Makes the rule a rate limit with a sliding window of this length, in ms. The limit then counts what starts within
@@ -1323,6 +1373,14 @@ DeclaredKind: TypeAlias = Literal["queue", "task", "rule", "schedule"]
 class DeclaredLimit(TypedDict):
     """A concurrency limit or a rate limit of a task."""
 
+    adaptive: NotRequired[bool]
+    """Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+    breaker. An adaptive rate limit is always paced.
+    """
+
+    burst: NotRequired[int]
+    """With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`."""
+
     limit: int
     """The limit."""
 
@@ -1330,6 +1388,9 @@ class DeclaredLimit(TypedDict):
     """All tasks that declare a limit with this name share it, across queues and apps. If they declare different values,
     the lowest is in force.
     """
+
+    pace: NotRequired[bool]
+    """A rate limit spreads its starts evenly over its window."""
 
     per: NotRequired[list[str]]
     """Each value of these keys has the limit for itself."""
@@ -3490,8 +3551,21 @@ Limit: TypeAlias = 'int | Literal["unlimited"]'
 """An integer of at least 0, or `"unlimited"`."""
 
 
+class LimitChange(TypedDict):
+    """An earlier value of an adaptive limit. It lasted until the next one."""
+
+    ago_ms: int
+    """The time since the change, in ms."""
+
+    limit: int
+    """The limit from then on. 0 is an open circuit breaker."""
+
+
 class LimitExplanation(TypedDict):
     """A limit of a rule that applies."""
+
+    adaptive: NotRequired[AdaptiveLimit]
+    """What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling."""
 
     allowed: bool
     """Whether there is enough capacity, and no waiter is ahead."""
@@ -5035,6 +5109,19 @@ class ReleaseHoldRequest(TypedDict):
     Key` does the same.
     """
 
+    retry_after_ms: NotRequired[int]
+    """With `signal`: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing
+    else, the bucket pauses for that long, but at most for an hour.
+    """
+
+    signal: NotRequired[Signal]
+    """The service that the work calls is `overloaded` or `down`. Adaptive limits follow this."""
+
+    signal_rule: NotRequired[str]
+    """With `signal`: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive
+    rule that applies.
+    """
+
     used: NotRequired[Mapping[str, int]]
     """What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
     against, the windows in which it started. `weight` corrects the rules without a unit.
@@ -5145,6 +5232,18 @@ class ResetRequest(TypedDict):
     """Only of the rule with this name."""
 
 
+class ResetRuleRequest(TypedDict):
+    """Returns buckets of an adaptive rule to the configured limit, and closes their circuit breakers."""
+
+    key_values: NotRequired[KeyValues]
+    """One bucket: a value for each key for which the rule has `any`. By default, all buckets are reset."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+    Key` does the same.
+    """
+
+
 class ResolveSourcesReply(TypedDict):
     """The outcomes for items of a source."""
 
@@ -5180,6 +5279,11 @@ class RoundRobin(TypedDict):
 class Rule(TypedDict):
     """A rule: a concurrency limit, or a rate limit if it has a window."""
 
+    adaptive: NotRequired[bool]
+    """Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+    breaker. An adaptive rate limit is always paced.
+    """
+
     anchor_date: NotRequired[str]
     """A date on which its calendar period starts."""
 
@@ -5187,6 +5291,9 @@ class Rule(TypedDict):
     """How many of its buckets count work in progress. When you read a rate limit, this is at least the number of buckets
     with usage in its window, including those of its overrides.
     """
+
+    burst: NotRequired[int]
+    """With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`."""
 
     declared: NotRequired[RuleDeclaration]
     """What an app declares, if it owns the rule."""
@@ -5216,6 +5323,9 @@ class Rule(TypedDict):
 
     overrides: int
     """How many overrides it has."""
+
+    pace: NotRequired[bool]
+    """A rate limit spreads its starts evenly over its window."""
 
     per_ms: NotRequired[int]
     """The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
@@ -5538,6 +5648,9 @@ class SettleResult(TypedDict):
     paused: NotRequired[bool]
     """With `snoozed`: whether a pause for `pause_key` is in force. It is not if the queue has too many pauses."""
 
+    signal_ignored: NotRequired[bool]
+    """With `snoozed`: the settlement had a `signal`, but no adaptive limit has heeded it."""
+
     status: NotRequired[SettleStatus]
     """What happened."""
 
@@ -5577,7 +5690,9 @@ class Settlement(TypedDict):
     """State for the next attempt: any JSON of at most 64 KiB. It replaces the last one. Not with `ack`."""
 
     delay_ms: NotRequired[int]
-    """With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay, which is required."""
+    """With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay. It is required unless
+    there is a `signal`, which makes it `retry_after_ms` or 1 s by default.
+    """
 
     give_up: NotRequired[bool]
     """With `nack`: the item is not retried, and is dead-lettered immediately."""
@@ -5622,6 +5737,21 @@ class Settlement(TypedDict):
     reason: NotRequired[str]
     """With `nack` or `decline`: why. Willow stores this text with the item. At most 256 bytes."""
 
+    retry_after_ms: NotRequired[int]
+    """With `signal`: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing
+    else, the bucket pauses for that long, but at most for an hour.
+    """
+
+    signal: NotRequired[Signal]
+    """With `snooze`, `nack`, `release` or `ack`: the service that the work calls is `overloaded` or `down`. Adaptive
+    limits follow this.
+    """
+
+    signal_rule: NotRequired[str]
+    """With `signal`: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive
+    rule that applies.
+    """
+
     traceback: NotRequired[str]
     """With `nack`: the stack trace or the last lines of the log. At most 16 KiB."""
 
@@ -5633,6 +5763,10 @@ class Settlement(TypedDict):
     against, the windows in which it started. `weight` corrects the rules without a unit. Not with `extend` or
     `unstarted`.
     """
+
+
+Signal: TypeAlias = Literal["overloaded", "down"]
+"""What work reports of the service that it calls."""
 
 
 class SourceResult(TypedDict):
@@ -6099,8 +6233,16 @@ class UpdateQueueRequest(TypedDict):
 class UpdateRuleRequest(TypedDict):
     """Replaces a rule's limit and mode, and its name if given."""
 
+    adaptive: NotRequired[bool]
+    """Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+    breaker. An adaptive rate limit is always paced. Leave it out to keep the setting.
+    """
+
     anchor_date: NotRequired[str]
     """The anchor date. It cannot change, so if you give it, it must be the current one."""
+
+    burst: NotRequired[int]
+    """With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`."""
 
     each: NotRequired[CalendarPeriod]
     """New calendar window, instead of `per_ms`."""
@@ -6116,6 +6258,9 @@ class UpdateRuleRequest(TypedDict):
 
     name: NotRequired[str]
     """The new name. Leave it out to keep the old one."""
+
+    pace: NotRequired[bool]
+    """A rate limit spreads its starts evenly over its window. Leave it out to keep the setting."""
 
     per_ms: NotRequired[int]
     """New length of the window, in ms. Leave it out to keep the old one. 0 removes the window."""

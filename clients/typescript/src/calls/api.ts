@@ -173,6 +173,14 @@ export class Rules extends SubClient {
   }
 
   /**
+   * Returns one bucket, or all of them, to the configured limit, and closes their circuit breakers. What counts in
+   * them stays.
+   */
+  reset(rule: string, request: t.ResetRuleRequest = {}, options: CallOptions & { ifRevision?: number; } = {}): Promise<t.Rule> {
+    return this.core.change("POST /v1/limiter/rules/{rule}/reset", [rule], request, options);
+  }
+
+  /**
    * Removes the rule and all its overrides. Callers that waited for capacity under it proceed.
    */
   delete(rule: string, options: CallOptions & { ifRevision?: number; } = {}): Promise<void> {

@@ -92,6 +92,20 @@ export interface Activity {
   minutes: ActivityMinute[];
 }
 
+/** What a bucket of an adaptive rule has learned from signals. */
+export interface AdaptiveLimit {
+  /** The state of its circuit breaker. */
+  breaker: BreakerState;
+  /** Up to 64 of its changes in the last 30 minutes, the oldest first. Only in queries of buckets. */
+  history?: LimitChange[];
+  /** The current limit. It is 0 unless the circuit breaker is closed. */
+  limit: Integer;
+  /** The time since it was last lowered, in ms. Absent if it is back at the configured limit. */
+  lowered_ago_ms?: number;
+  /** When work starts again, in ms: after the delay that the service has asked for, or as the next probe. */
+  resumes_in_ms?: number;
+}
+
 /** An app. */
 export interface App {
   /** Its name. */
@@ -258,6 +272,10 @@ export interface BeginLoginRequest {
 
 /** A limit that does not have enough capacity. */
 export interface Blocking {
+  /**
+   * What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling.
+   */
+  adaptive?: AdaptiveLimit;
   /** The key values of the bucket. Absent if they would make the response too long. */
   bucket?: KeyValues;
   /** The calendar period that is the window, instead of `per_ms`. */
@@ -275,6 +293,8 @@ export interface Blocking {
   override?: Id;
   /** The name of this override. */
   override_name?: string;
+  /** The window has capacity, but the rule spreads its starts, and the next one is not due. */
+  paced?: boolean;
   /** The length of the window, in ms, if the rule has one. */
   per_ms?: number;
   /** The amount that you ask for. */
@@ -298,11 +318,18 @@ export interface Blocking {
   waiting: number;
 }
 
+/** The state of the circuit breaker of a bucket. */
+export type BreakerState = "closed" | "open" | "probing";
+
 /** The count of a limit for one combination of values. */
 export interface Bucket {
+  /**
+   * What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling.
+   */
+  adaptive?: AdaptiveLimit;
   /** The calendar period that is the window, instead of `per_ms`. */
   each?: CalendarPeriod;
-  /** How much of the limit is used, in percent. Absent if it is unlimited. */
+  /** How much of the current limit is used, in percent. Absent if it is unlimited. */
   fullness?: number;
   /**
    * How many callers and items are blocked because this bucket is at capacity. In a query of buckets, items count
@@ -594,11 +621,19 @@ export interface ChannelExplanation {
 /** One set of key values of a check. */
 export interface CheckEntry {
   /**
+   * This has been used already. It counts in any case, also beyond a limit, and refuses nothing. If it has `costs`,
+   * its `amount` is 0 by default.
+   */
+  already_used?: boolean;
+  /**
    * What it counts under rules without a unit. The default is 1. With 0, it counts nothing there, and passes if 1
    * would.
    */
   amount?: Integer;
-  /** What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12. */
+  /**
+   * What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12. A cost
+   * of 0 passes if 1 would.
+   */
   costs?: Record<string, number>;
   /** The key values that select the rules and their buckets. */
   key_values: KeyValues;
@@ -903,6 +938,11 @@ export interface CreateQueueRequest {
 /** Adds a rule: a concurrency limit, or a rate limit if it has a window. */
 export interface CreateRuleRequest {
   /**
+   * Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+   * breaker. An adaptive rate limit is always paced.
+   */
+  adaptive?: boolean;
+  /**
    * A date on which the week, month or year of the quota starts, such as the billing day `2026-03-15`. In a shorter
    * month, the last day counts.
    */
@@ -913,6 +953,8 @@ export interface CreateRuleRequest {
    * also be added beside an enforced rule with the same window.
    */
   beside?: boolean;
+  /** With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`. */
+  burst?: number;
   /**
    * Makes the rule a rate limit with a calendar window, instead of `per_ms`. For example, a quota for each `month`
    * resets on the first day of the month.
@@ -930,6 +972,8 @@ export interface CreateRuleRequest {
   mode?: RuleMode;
   /** Unique among rules. 1 to 128 bytes; not a UUID. */
   name: string;
+  /** A rate limit spreads its starts evenly over its window. */
+  pace?: boolean;
   /**
    * Makes the rule a rate limit with a sliding window of this length, in ms. The limit then counts what starts within
    * any interval of this length, even if it has finished since. Without a window, the rule is a concurrency limit: it
@@ -1069,6 +1113,13 @@ export type DeclaredKind = "queue" | "task" | "rule" | "schedule";
 
 /** A concurrency limit or a rate limit of a task. */
 export interface DeclaredLimit {
+  /**
+   * Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+   * breaker. An adaptive rate limit is always paced.
+   */
+  adaptive?: boolean;
+  /** With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`. */
+  burst?: number;
   /** The limit. */
   limit: Integer;
   /**
@@ -1076,6 +1127,8 @@ export interface DeclaredLimit {
    * the lowest is in force.
    */
   name?: string;
+  /** A rate limit spreads its starts evenly over its window. */
+  pace?: boolean;
   /** Each value of these keys has the limit for itself. */
   per?: string[];
   /** The window of a rate limit, in ms. */
@@ -2810,8 +2863,20 @@ export interface LeavingReply {
 /** An integer of at least 0, or `"unlimited"`. */
 export type Limit = Integer | "unlimited";
 
+/** An earlier value of an adaptive limit. It lasted until the next one. */
+export interface LimitChange {
+  /** The time since the change, in ms. */
+  ago_ms: number;
+  /** The limit from then on. 0 is an open circuit breaker. */
+  limit: Integer;
+}
+
 /** A limit of a rule that applies. */
 export interface LimitExplanation {
+  /**
+   * What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling.
+   */
+  adaptive?: AdaptiveLimit;
   /** Whether there is enough capacity, and no waiter is ahead. */
   allowed: boolean;
   /** The key values of the bucket. Absent if they would make the response too long. */
@@ -4041,6 +4106,18 @@ export interface ReleaseHoldRequest {
    */
   request_id?: string;
   /**
+   * With `signal`: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing
+   * else, the bucket pauses for that long, but at most for an hour.
+   */
+  retry_after_ms?: number;
+  /** The service that the work calls is `overloaded` or `down`. Adaptive limits follow this. */
+  signal?: Signal;
+  /**
+   * With `signal`: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive
+   * rule that applies.
+   */
+  signal_rule?: string;
+  /**
    * What the work has really used, such as `{"tokens": 212}`. The difference to its costs is refunded to, or charged
    * against, the windows in which it started. `weight` corrects the rules without a unit.
    */
@@ -4136,6 +4213,17 @@ export interface ResetRequest {
   rule?: string;
 }
 
+/** Returns buckets of an adaptive rule to the configured limit, and closes their circuit breakers. */
+export interface ResetRuleRequest {
+  /** One bucket: a value for each key for which the rule has `any`. By default, all buckets are reset. */
+  key_values?: KeyValues;
+  /**
+   * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
+   * Key` does the same.
+   */
+  request_id?: string;
+}
+
 /** The outcomes for items of a source. */
 export interface ResolveSourcesReply {
   /** One result for each item, in order. */
@@ -4167,6 +4255,11 @@ export interface RoundRobin {
 
 /** A rule: a concurrency limit, or a rate limit if it has a window. */
 export interface Rule {
+  /**
+   * Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+   * breaker. An adaptive rate limit is always paced.
+   */
+  adaptive?: boolean;
   /** A date on which its calendar period starts. */
   anchor_date?: string;
   /**
@@ -4174,6 +4267,8 @@ export interface Rule {
    * buckets with usage in its window, including those of its overrides.
    */
   buckets: number;
+  /** With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`. */
+  burst?: number;
   /** What an app declares, if it owns the rule. */
   declared?: RuleDeclaration;
   /** The calendar period that is the window, instead of `per_ms`. */
@@ -4195,6 +4290,8 @@ export interface Rule {
   name: string;
   /** How many overrides it has. */
   overrides: number;
+  /** A rate limit spreads its starts evenly over its window. */
+  pace?: boolean;
   /**
    * The length of its sliding window, in ms, if it is a rate limit. The limit then counts what starts within any
    * interval of this length.
@@ -4455,6 +4552,8 @@ export interface SettleResult {
   item: Id;
   /** With `snoozed`: whether a pause for `pause_key` is in force. It is not if the queue has too many pauses. */
   paused?: boolean;
+  /** With `snoozed`: the settlement had a `signal`, but no adaptive limit has heeded it. */
+  signal_ignored?: boolean;
   /** What happened. */
   status?: SettleStatus;
   /** With `extended`: whether a newer item waits in its place. Then you may stop early. */
@@ -4486,7 +4585,10 @@ export interface Settlement {
   again_in_ms?: number;
   /** State for the next attempt: any JSON of at most 64 KiB. It replaces the last one. Not with `ack`. */
   checkpoint?: any;
-  /** With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay, which is required. */
+  /**
+   * With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay. It is required unless
+   * there is a `signal`, which makes it `retry_after_ms` or 1 s by default.
+   */
   delay_ms?: number;
   /** With `nack`: the item is not retried, and is dead-lettered immediately. */
   give_up?: boolean;
@@ -4525,6 +4627,21 @@ export interface Settlement {
   progress?: string;
   /** With `nack` or `decline`: why. Willow stores this text with the item. At most 256 bytes. */
   reason?: string;
+  /**
+   * With `signal`: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing
+   * else, the bucket pauses for that long, but at most for an hour.
+   */
+  retry_after_ms?: number;
+  /**
+   * With `snooze`, `nack`, `release` or `ack`: the service that the work calls is `overloaded` or `down`. Adaptive
+   * limits follow this.
+   */
+  signal?: Signal;
+  /**
+   * With `signal`: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive
+   * rule that applies.
+   */
+  signal_rule?: string;
   /** With `nack`: the stack trace or the last lines of the log. At most 16 KiB. */
   traceback?: string;
   /** With `release`: the work has not started, so rate limits do not count this delivery. */
@@ -4536,6 +4653,9 @@ export interface Settlement {
    */
   used?: Record<string, number>;
 }
+
+/** What work reports of the service that it calls. */
+export type Signal = "overloaded" | "down";
 
 /** The outcome for one item of a source. */
 export interface SourceResult {
@@ -4915,8 +5035,15 @@ export interface UpdateQueueRequest {
 
 /** Replaces a rule's limit and mode, and its name if given. */
 export interface UpdateRuleRequest {
+  /**
+   * Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`, and has a circuit
+   * breaker. An adaptive rate limit is always paced. Leave it out to keep the setting.
+   */
+  adaptive?: boolean;
   /** The anchor date. It cannot change, so if you give it, it must be the current one. */
   anchor_date?: string;
+  /** With pacing: how much may start at once after a quiet time. The default is 1. It implies `pace`. */
+  burst?: number;
   /** New calendar window, instead of `per_ms`. */
   each?: CalendarPeriod;
   /** Must be the key values of the rule, because these never change. */
@@ -4927,6 +5054,8 @@ export interface UpdateRuleRequest {
   mode: RuleMode;
   /** The new name. Leave it out to keep the old one. */
   name?: string;
+  /** A rate limit spreads its starts evenly over its window. Leave it out to keep the setting. */
+  pace?: boolean;
   /** New length of the window, in ms. Leave it out to keep the old one. 0 removes the window. */
   per_ms?: number;
   /**

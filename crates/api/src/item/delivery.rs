@@ -7,6 +7,7 @@ use crate::keys::IdSchema;
 use crate::{
     item::{Delivery, DequeueRequest, RawJson},
     keys::{Costs, Id, LeaseToken},
+    limiter::Signal,
     object::present,
     problem::Problem,
     queue::Position,
@@ -176,7 +177,8 @@ pub struct Settlement {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub again_in_ms: Option<u64>,
-    /// With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay, which is required.
+    /// With `nack`: the retry delay, in ms. It replaces the backoff. With `snooze`: the delay. It is required unless
+    /// there is a `signal`, which makes it `retry_after_ms` or 1 s by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(maximum = 31622400000_i64))]
     pub delay_ms: Option<u64>,
@@ -234,6 +236,18 @@ pub struct Settlement {
     /// job is dead-lettered.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub input_schema: Option<String>,
+    /// With `snooze`, `nack`, `release` or `ack`: the service that the work calls is `overloaded` or `down`. Adaptive limits follow this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<Signal>,
+    /// With `signal`: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing else, the
+    /// bucket pauses for that long, but at most for an hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_after_ms: Option<u64>,
+    /// With `signal`: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive rule
+    /// that applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
+    pub signal_rule: Option<String>,
 }
 
 impl Settlement {
@@ -261,6 +275,9 @@ impl Settlement {
             pause_key: None,
             logs: None,
             input_schema: None,
+            signal: None,
+            retry_after_ms: None,
+            signal_rule: None,
         }
     }
 
@@ -354,6 +371,9 @@ pub struct SettleResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub paused: Option<bool>,
+    /// With `snoozed`: the settlement had a `signal`, but no adaptive limit has heeded it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub signal_ignored: bool,
 }
 
 /// The outcome of a delivery.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{CalendarPeriod, LimitHolder};
+use super::{AdaptiveLimit, CalendarPeriod, LimitHolder};
 use crate::keys::{Id, KeyValues};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
@@ -72,6 +72,13 @@ pub struct Blocking {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub unit: Option<String>,
+    /// What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub adaptive: Option<AdaptiveLimit>,
+    /// The window has capacity, but the rule spreads its starts, and the next one is not due.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paced: bool,
 }
 
 impl Blocking {
@@ -97,10 +104,26 @@ impl Blocking {
         Some(format!("{name:?} has {used} of {limit} in use; {lent} of them are lent by your share {share:?}{coming}"))
     }
 
+    /// If an adaptive limit or pacing holds the request back below the configured limit: a sentence that says so.
+    #[must_use]
+    pub fn is_throttled(&self) -> Option<String> {
+        let (name, within) = (self.name(), self.window().map(|it| format!(" {it}")).unwrap_or_default());
+        let next =
+            self.retry_after_ms.filter(|_| self.paced).map(|ms| format!("; the next start is due in {}", wait(ms)));
+        match self.adaptive.as_ref().filter(|it| it.limit < self.limit || it.resumes_in_ms.is_some()) {
+            Some(adaptive) => {
+                let (kind, state) = (format!("adaptive limit {name:?}{within}"), adaptive.describe(self.limit));
+                Some(format!("the {kind} is at {state}{}", next.unwrap_or_default()))
+            }
+            None => Some(format!("{name:?} spreads {} evenly{within}{}", self.with_unit(self.limit), next?)),
+        }
+    }
+
     /// Whether the request would fit, but the free capacity is reserved for those that are `waiting`.
     #[must_use]
     pub const fn is_reserved(&self) -> bool {
-        self.waiting > 0 && self.requested <= self.limit.saturating_sub(self.used)
+        let limit = if let Some(adaptive) = &self.adaptive { adaptive.limit } else { self.limit };
+        self.waiting > 0 && !self.paced && self.requested <= limit.saturating_sub(self.used)
     }
 
     /// If there is a window: a sentence that says when it has room again.

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{CalendarPeriod, Limit, RuleMode};
+use super::{AdaptiveLimit, CalendarPeriod, Limit, RuleMode};
 use crate::keys::{Id, KeyValues};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
@@ -46,7 +46,7 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub each: Option<CalendarPeriod>,
-    /// How much of the limit is used, in percent. Absent if it is unlimited.
+    /// How much of the current limit is used, in percent. Absent if it is unlimited.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub fullness: Option<u64>,
@@ -64,4 +64,8 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub unit: Option<String>,
+    /// What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub adaptive: Option<AdaptiveLimit>,
 }

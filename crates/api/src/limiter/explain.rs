@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Blocking, CalendarPeriod, Limit, RuleMode};
+use super::{AdaptiveLimit, Blocking, CalendarPeriod, Limit, RuleMode};
 use crate::keys::{Costs, Id, KeyValues, KeyValuesInput, Revision};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
@@ -173,6 +173,10 @@ pub struct LimitExplanation {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub unit: Option<String>,
+    /// What the bucket has learned, if its rule is adaptive and it has had signals. `limit` is then only the ceiling.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub adaptive: Option<AdaptiveLimit>,
 }
 
 crate::object::object! {

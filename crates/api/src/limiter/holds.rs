@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::Signal;
 use crate::keys::{Costs, Id, KeyValues};
 #[cfg(feature = "schema")]
 use crate::keys::{IdSchema, KeyValuesSchema};
@@ -78,6 +79,18 @@ pub struct ReleaseHoldRequest {
     #[serde(default, skip_serializing_if = "Costs::is_empty")]
     #[cfg_attr(feature = "schema", schema(value_type = std::collections::BTreeMap<String, u64>))]
     pub used: Costs,
+    /// The service that the work calls is `overloaded` or `down`. Adaptive limits follow this.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub signal: Option<Signal>,
+    /// With `signal`: the delay that the service has asked for, in ms. If it is down, limits a rate or accepts nothing else, the
+    /// bucket pauses for that long, but at most for an hour.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry_after_ms: Option<u64>,
+    /// With `signal`: the name of the rule, or of the shared limit, that it is for. By default, it is for every adaptive rule
+    /// that applies.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(max_length = 256))]
+    pub signal_rule: Option<String>,
 }
 
 /// A hold was released.

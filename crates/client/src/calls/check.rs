@@ -24,7 +24,8 @@ impl Client {
     /// # Errors
     /// See [`Error`]. A refusal is not an error: test [`CheckReply::allowed`].
     pub async fn check_one(&self, key_values: KeyValues) -> Result<CheckReply, Error> {
-        let entry = CheckEntry { key_values: key_values.into(), amount: None, costs: Costs::new() };
+        let entry =
+            CheckEntry { key_values: key_values.into(), amount: None, costs: Costs::new(), already_used: false };
         self.check(&CheckRequest { entries: vec![entry], request_id: None }).await
     }
 }

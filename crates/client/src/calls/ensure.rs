@@ -122,6 +122,9 @@ impl Rules {
             anchor_date: None,
             mode,
             request_id: None,
+            adaptive: None,
+            burst: None,
+            pace: None,
         };
         self.update(&existing.id.to_string(), &change, None).await
     }

@@ -7,9 +7,9 @@ use willow_model::{Key, KeyValues, check_name, limits::UNITS};
 
 use crate::{
     LogVersion,
-    limiter::{CreateRule, Unit},
+    limiter::{CreateRule, FlowControl, Unit},
     limits,
-    queue::{self, Data, NewItem, QueueConfig, QueueSettings, TaskSettings, Timetable},
+    queue::{self, Data, NewItem, QueueConfig, QueueSettings, TASK_KEY, TaskSettings, Timetable},
     types::{app::Error, costs::check_unit},
 };
 
@@ -89,6 +89,9 @@ pub struct DeclaredLimit {
     pub unit: Option<Unit>,
     /// All tasks of the space that declare a limit with this name share it.
     pub name: Option<Box<str>>,
+    /// Whether it is adaptive or paced.
+    #[serde(rename = "+22 flow")]
+    pub flow: FlowControl,
 }
 
 /// A schedule.
@@ -143,6 +146,9 @@ impl DeclaredTask {
             if limit.per_ms.is_some_and(|ms| !windows.contains(&ms)) {
                 return Err(format!("the window of a limit has {} to {} ms", windows.start(), windows.end()));
             }
+            if limit.flow.burst.is_some_and(|burst| burst == 0 || limit.per_ms.is_none()) {
+                return Err("only a rate limit can be paced, with a burst of at least 1".into());
+            }
             units.extend((limit.name.is_some() || limit.unit.is_some()).then_some((&limit.name, &limit.unit)));
         }
         at_most("shared limits and units", units.len(), UNITS)
@@ -194,6 +200,13 @@ impl AppDeclaration {
         let mut tasks = BTreeSet::new();
         each("tasks", &self.tasks, |task| {
             task.names().try_for_each(|name| once(tasks.insert(name), "name or alias of a task"))?;
+            let is_global =
+                |it: &&DeclaredLimit| key.is_some_and(|key| !it.per.contains(key) && key.as_str() != TASK_KEY);
+            if let Some(key) = task.limits.iter().filter(is_global).find(|it| it.flow != FlowControl::OFF).and(key) {
+                return Err(format!(
+                    "the space is partitioned by `{key}`, so an adaptive or paced limit must be per `{key}`"
+                ));
+            }
             task.check(&self.new_queue)
         })?;
         self.check_rules(key)?;

@@ -12,7 +12,7 @@ use super::{
     state::{App, Version},
 };
 use crate::{
-    limiter::{CreateRule, Limit, RuleMode, Unit},
+    limiter::{CreateRule, FlowControl, Limit, RuleMode, Unit},
     queue::{DerivedCost, QueueConfig, ScheduleInForce, TASK_KEY, TaskInForce, task_of},
     types::{app::DeclarationProblem, costs::check_unit},
 };
@@ -218,7 +218,8 @@ impl<'a> Desired<'a> {
         }
         let (first, second) = (&*old.app.name, &*new.app.name);
         let most = |rule: &CreateRule| rule.limit.most().unwrap_or(u64::MAX);
-        let (name, one, other) = (&new.rule.name, show_limit(old.rule.limit), show_limit(new.rule.limit));
+        let (name, one, other) =
+            (&new.rule.name, show_limit(old.rule.limit, old.rule.flow), show_limit(new.rule.limit, new.rule.flow));
         let detail = format!(
             "the limit {name} is declared as {one} by the app {first}, and as {other} by the app {second}; the lower \
              one is in force; declare the same everywhere"
@@ -248,13 +249,20 @@ impl<'a> Desired<'a> {
 }
 
 /// A limit, for people.
-pub(super) fn show_limit(limit: Limit) -> String {
+pub(super) fn show_limit(limit: Limit, flow: FlowControl) -> String {
     let most = limit.most().map_or_else(|| "unlimited".to_owned(), |most| most.to_string());
-    match (limit.calendar(), limit.per_ms()) {
+    let limit = match (limit.calendar(), limit.per_ms()) {
         (Some(period), _) => format!("{most} per {}", period.as_str()),
         (None, Some(ms)) => format!("{most} per {}", show_ms(ms)),
         (None, None) => most,
-    }
+    };
+    let pace =
+        flow.burst.map(|burst| if burst > 1 { format!("paced with a burst of {burst}") } else { "paced".into() });
+    [Some(limit), flow.is_adaptive.then(|| "adaptive".into()), pace]
+        .into_iter()
+        .flatten()
+        .collect::<Vec<_>>()
+        .join(", ")
 }
 
 /// A duration, for people.
@@ -314,6 +322,7 @@ fn rule_of(
         anchor: None,
         spans_queues,
         owner: None,
+        flow: limit.flow,
     })
 }
 

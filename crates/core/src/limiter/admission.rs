@@ -4,6 +4,7 @@
 pub(super) mod claim;
 pub(super) mod denial;
 pub(super) mod fairness;
+pub(super) mod flow;
 pub(super) mod loans;
 pub(super) mod preemption;
 pub(super) mod shares;
@@ -51,7 +52,7 @@ impl Limiter {
             None => self.target_of_new_counter(id, key_values.clone(), CounterVersion::NEW),
         };
         target.now_ms = now_ms;
-        if !self.rule_set.windows.is_empty() {
+        if self.rule_set.has_bucket_rows() {
             self.look_up_starts(&mut target, now_ms);
         }
         target
@@ -61,15 +62,34 @@ impl Limiter {
     pub(super) fn target_for(&self, key_values: &KeyValues, demand: &Demand, now_ms: u64) -> Target {
         let mut target = self.target(key_values, now_ms);
         for applied in &mut target.limits {
-            applied.requested = demand.of(self.rule_set.unit(applied.limit));
+            applied.requested = self.needed(applied.limit, demand);
         }
         target
+    }
+
+    /// The capacity that a request needs under a limit. With 0, the limit does not concern it.
+    pub(in crate::limiter) fn needed(&self, limit: LimitRef, demand: &Demand) -> u64 {
+        self.rule_set.unit(limit).map_or(demand.weight, |unit| self.needed_of(limit, demand.costs.get(unit)))
+    }
+
+    /// A cost of 0 is an estimate of usage that is reported afterwards. So it passes a rate limit only if 1 would.
+    pub(in crate::limiter) fn needed_of(&self, limit: LimitRef, cost: Option<u64>) -> u64 {
+        let is_budget = || !self.ignores_zero_costs && self.rule_set.terms(limit).limit.per_ms().is_some();
+        cost.map_or(0, |cost| if cost == 0 { is_budget().into() } else { cost })
     }
 
     fn target_of_counter(&self, id: Id, key_values: KeyValues, slot: Slot<Counter>) -> Target {
         let applied = |bucket: &Slot<Bucket>| {
             let limit = self.buckets.get(*bucket).limit;
-            AppliedLimit { limit, is_in_force: true, bucket: Some(*bucket), begun: None, end: 0, requested: 0 }
+            AppliedLimit {
+                limit,
+                is_in_force: true,
+                bucket: Some(*bucket),
+                begun: None,
+                end: 0,
+                requested: 0,
+                allowance: u64::MAX,
+            }
         };
         let mut limits: Vec<AppliedLimit> = self.counters.buckets_of(slot).iter().map(applied).collect();
         if self.rule_set.changing > 0 {
@@ -92,7 +112,15 @@ impl Limiter {
                 let start = values.len();
                 values_of(self.rule_set.pattern(limit), &pairs, &mut values);
                 let bucket = self.buckets.find(limit, &values[start..]);
-                applied.push(AppliedLimit { limit, is_in_force, bucket, begun: None, end: values.len(), requested: 0 });
+                applied.push(AppliedLimit {
+                    limit,
+                    is_in_force,
+                    bucket,
+                    begun: None,
+                    end: values.len(),
+                    requested: 0,
+                    allowance: u64::MAX,
+                });
             }
         }
         Target { id, key_values, counter: None, limits: applied, values, now_ms: 0 }
@@ -104,6 +132,8 @@ impl Limiter {
             let values = &target.values[std::mem::replace(&mut start, applied.end)..applied.end];
             let values = applied.bucket.map_or(values, |bucket| &self.buckets.get(bucket).values);
             applied.begun = self.begun(applied.limit, values, now_ms);
+            let running = applied.bucket.map_or(0, |bucket| self.buckets.get(bucket).used);
+            applied.allowance = self.allowance(applied.limit, values, running, now_ms);
         }
     }
 
@@ -139,7 +169,9 @@ impl Limiter {
         }
         let line = applied.bucket.and_then(|bucket| self.buckets.get(bucket).line.as_deref());
         let taken = self.used(applied) + self.withheld_from(applied.limit, &target.key_values);
-        self.has_capacity_for(taken, line, terms, applied.requested, age) && !self.is_behind(target, applied, age)
+        applied.allowance > 0
+            && self.has_capacity_for(taken, line, terms, applied.requested, age)
+            && !self.is_behind(target, applied, age)
     }
 
     /// The first limit that blocks the request.
@@ -161,7 +193,7 @@ impl Limiter {
         let shadow_denied_by = self.count_shadow_denials(target, cx);
         let part = if increment.hold_ttl_ms.is_some() { Amounts::held } else { Amounts::free };
         let slot = self.add(target, part(demand.clone()), cx);
-        let windows = self.note_start(slot, &demand, cx);
+        let windows = self.note_start(slot, &demand, increment.hold_ttl_ms.is_some(), cx);
         let hold = self.store_hold(slot, increment, windows, cx);
         let Demand { weight: amount, costs } = demand;
         Ok(Incremented { counter: self.counter_view(slot), amount, hold, shadow_denied_by, costs })

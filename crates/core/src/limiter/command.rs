@@ -40,4 +40,7 @@ operations! {
     /// Counts a request under all its rate limits, or under none.
     Check(it) => limiter.check(&it, cx),
         Checked = Outcome::Checked(checked) => checked;
+    /// Returns buckets of an adaptive rule to their ceiling.
+    ResetRule(it) => limiter.reset_rule(&it, cx),
+        RuleView = Outcome::Rule(rule) => rule;
 }

@@ -9,6 +9,7 @@ pub(super) mod delete_rule;
 pub(super) mod heartbeat_hold;
 pub(super) mod increment;
 pub(super) mod release_hold;
+pub(super) mod reset_rule;
 pub(super) mod set_counter;
 pub(super) mod update_override;
 pub(super) mod update_rule;

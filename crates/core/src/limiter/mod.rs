@@ -13,8 +13,8 @@
 //!  decrement, release, expiry ──► capacity ──► serve waiters ─► notify the queue
 //! ```
 //! Stored are rules, overrides, counters, holds, waiters, who overtook others in a wait queue, the buckets that the queue watches,
-//! what has started under rules with a window ([`state::window`]), and how far new rules on waiting items are
-//! ([`admission::waiting_items`]). Tries, indexes, buckets and wait queues are derived, and rebuilt after a restore.
+//! what has started under rules with a window ([`state::window`]), the [throttles](state::throttle) of adaptive and paced buckets,
+//! and how far new rules on waiting items are ([`admission::waiting_items`]). Tries, indexes, buckets and wait queues are derived, and rebuilt after a restore.
 //!
 //! **Invariants.** A bucket counts the sum of its counters, whatever rules were created or deleted. No request takes a
 //! bucket past its limit. A waiter is in the wait queues of all its limits, and blocked in one of them. The first in a wait queue
@@ -32,6 +32,7 @@ mod transfer;
 pub(crate) use crate::types::{costs::Demand, limit::split_declared_limit};
 pub(crate) use admission::claim::Claim;
 pub(crate) use admission::claim::Denied;
+pub(crate) use admission::flow::EndingWork;
 pub(crate) use admission::loans::BlockedWork;
 pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
 pub(crate) use admission::preemption::NextItem;
@@ -44,6 +45,7 @@ pub use commands::delete_override::DeleteOverride;
 pub use commands::delete_rule::DeleteRule;
 pub use commands::heartbeat_hold::HeartbeatHold;
 pub use commands::release_hold::ReleaseHold;
+pub use commands::reset_rule::ResetRule;
 pub use commands::set_counter::SetCounter;
 pub use commands::update_override::UpdateOverride;
 pub use commands::update_rule::UpdateRule;
@@ -69,6 +71,7 @@ pub use crate::{
     types::{
         costs::{Costs, Unit},
         limit::check::{CheckStatus, Checked, CheckedLimit},
+        limit::flow::{AdaptiveView, BreakerState, Feedback, FlowChange, FlowControl, Signal},
         limit::{
             AnchorDate, Blocking, CounterView, HoldView, Increment, Incremented, Lent, Limit, Outcome, OverrideView,
             Renewal, Retry, RuleOwner, RuleView, State,
@@ -82,7 +85,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use willow_model::Id;
 
 use crate::{
-    Context, Reply, WaiterId,
+    Context, Feature, LogVersion, Reply, WaiterId,
     context::timer::Timer,
     table::{Slot, Snapshot, Table},
 };
@@ -114,6 +117,8 @@ pub struct Limiter {
     waiters_by_age: BTreeMap<WaiterId, Slot<state::rows::Waiter>>,
     /// Callers that wait until a rule or an override is created or deleted.
     change_callers: BTreeMap<WaiterId, state::rows::LimitRef>,
+    /// Whether the log is older than [`Feature::UsageAfterwards`].
+    ignores_zero_costs: bool,
 
     // Empty between commands.
     /// A new rule on items that wait, which have not been counted yet.
@@ -153,6 +158,11 @@ impl Limiter {
 
     pub(crate) const fn window_bytes(&self) -> u64 {
         self.starts.bytes()
+    }
+
+    /// Admission also serves reads, which have no [`Context`].
+    pub(crate) fn follow_version(&mut self, version: LogVersion) {
+        self.ignores_zero_costs = !version.has(Feature::UsageAfterwards);
     }
 
     pub(crate) fn apply(&mut self, command: Command, cx: &mut Context) -> Reply {

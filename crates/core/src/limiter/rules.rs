@@ -2,6 +2,7 @@
 
 pub(super) mod change;
 pub(super) mod copy;
+mod flow;
 pub(super) mod ids;
 pub(super) mod recheck;
 pub(super) mod rule_set;

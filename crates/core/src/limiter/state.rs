@@ -8,6 +8,7 @@ mod shift;
 pub(super) mod stage;
 pub(super) mod starts;
 pub(super) mod target;
+pub(super) mod throttle;
 pub(super) mod window;
 pub(super) mod window_sweep;
 pub(super) mod window_table;

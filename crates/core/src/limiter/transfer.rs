@@ -5,7 +5,7 @@
 use willow_model::{Id, Key, KeyValues, Revision};
 
 use super::{
-    Command, Demand, Limiter, RuleMode,
+    Command, Demand, FlowControl, Limiter, RuleMode,
     state::{
         counters::Amounts,
         rows::{BucketStarts, Counter, Hold, Override, Rule, RuleWindow, Waiter, WaiterKind, is_for_waiting},
@@ -55,8 +55,8 @@ impl Limiter {
     pub(crate) fn check_row(&self, kind: LimitRows, row: u64, key: &Key) -> Result<(), PartitionError> {
         match (kind, self.owner_of_row(kind, row, key)) {
             (LimitRows::Rules, _) => {
-                let Rule { name, key_values, mode, .. } = self.rule_set.rules.at(row);
-                check_rule(name, key_values, *mode, self.rule_set.has_shares(Slot::at(row as usize)), key)
+                let Rule { name, key_values, mode, flow, .. } = self.rule_set.rules.at(row);
+                check_rule(name, key_values, (*mode, *flow), self.rule_set.has_shares(Slot::at(row as usize)), key)
             }
             (_, RowOwner::Resource(counter)) if counter.get(key).is_none() => {
                 Err(PartitionError::key_missing(key, "counter", counter))
@@ -67,14 +67,14 @@ impl Limiter {
 
     /// Whether a partitioned space can apply this command.
     pub(crate) fn check_definition(&self, command: &Command, key: &Key) -> Result<(), PartitionError> {
-        let (rule, mode, has_shares) = match command {
-            Command::CreateRule(rule) => return check_rule(&rule.name, &rule.key_values, rule.mode, false, key),
-            Command::UpdateRule(update) => (&update.rule, update.mode, false),
-            Command::CreateOverride(create) => (&create.rule, RuleMode::Enforce, create.guarantee.is_some()),
+        let (rule, mode, change, has_shares) = match command {
+            Command::CreateRule(it) => return check_rule(&it.name, &it.key_values, (it.mode, it.flow), false, key),
+            Command::UpdateRule(update) => (&update.rule, update.mode, update.flow, false),
+            Command::CreateOverride(create) => (&create.rule, RuleMode::Enforce, None, create.guarantee.is_some()),
             _ => return Ok(()),
         };
-        let rule = self.rule_set.find_rule(rule).map(|rule| self.rule_set.rule(rule));
-        rule.map_or(Ok(()), |rule| check_rule(&rule.name, &rule.key_values, mode, has_shares, key))
+        let Some(rule) = self.rule_set.find_rule(rule).map(|rule| self.rule_set.rule(rule)) else { return Ok(()) };
+        check_rule(&rule.name, &rule.key_values, (mode, rule.flow.with(change.unwrap_or_default())), has_shares, key)
     }
 
     /// Whether some rule lacks this key. With very many rules, this is assumed.
@@ -137,6 +137,7 @@ impl Limiter {
                 key_values: row.key_values.clone(),
                 starts: Starts::default(),
                 awaited_by: Vec::new(),
+                throttle: None,
                 ..*row
             };
             Some(Parcel::of(&(empty, self.rule_set.rule(row.rule).id, starts.current(window, now_ms))))
@@ -157,8 +158,9 @@ impl Limiter {
             }
             LimitRows::Windows => {
                 let row = self.starts.at(row);
-                let window = self.window_of(row, now_ms)?;
-                Parcel::of(&(row, rules.rule(row.rule).id, row.starts.current(window, now_ms)))
+                let starts = self.window_of(row, now_ms).map(|window| row.starts.current(window, now_ms));
+                let starts = starts.or_else(|| self.adaptation_end_ms(row, now_ms).map(|_| Starts::default()))?;
+                Parcel::of(&(row, rules.rule(row.rule).id, starts))
             }
         })
     }
@@ -202,16 +204,23 @@ impl Limiter {
     }
 
     fn import_window(&mut self, parcel: &Parcel, shift: TimeShift, cx: &mut Context) {
-        let (_, rule, _): (BucketStarts, Id, Starts) = parcel.open(TimeShift::NONE);
+        let (BucketStarts { throttle, .. }, rule, _): (BucketStarts, Id, Starts) = parcel.open(shift);
         let rule = self.imported_rule(rule);
         let shift = self.rule_set.rule(rule).shift_of_usage(shift);
         let (row, _, starts): (BucketStarts, Id, Starts) = parcel.open(shift);
-        let Some((_, window)) = self.rule_set.window(rule, row.anchor, cx.now_ms) else { return };
+        let window = self.rule_set.window(rule, row.anchor, cx.now_ms);
+        if window.is_none() && throttle.is_none() {
+            return;
+        }
         let slot = self.starts.slot(&row.id).unwrap_or_else(|| {
             cx.timers.set(row.due_ms, Timer::Starts(self.starts.vacant().tag()));
-            self.starts.insert(BucketStarts { rule, starts: Starts::default(), awaited_by: Vec::new(), ..row })
+            let (starts, awaited_by) = (Starts::default(), Vec::new());
+            self.starts.insert(BucketStarts { rule, starts, awaited_by, throttle: None, ..row })
         });
-        self.starts.change(slot, |own| own.add_all(&starts, shift.legacy_ms, window, cx.now_ms));
+        self.starts.change_row(slot, |own| {
+            window.iter().for_each(|(_, window)| own.starts.add_all(&starts, shift.legacy_ms, *window, cx.now_ms));
+            own.throttle = own.throttle.take().or(throttle);
+        });
     }
 
     /// Counts an item that arrives in flight, whatever the limits say.
@@ -283,13 +292,14 @@ fn owner_of_window<'a>(row: &'a BucketStarts, key: &Key) -> RowOwner<'a> {
 pub(super) fn check_rule(
     name: &str,
     key_values: &KeyValues,
-    mode: RuleMode,
+    (mode, flow): (RuleMode, FlowControl),
     has_shares: bool,
     key: &Key,
 ) -> Result<(), PartitionError> {
     let feature = match () {
         () if key_values.get_encoded(key).is_some() => return Ok(()),
         () if has_shares => "shares of a global limit",
+        () if flow != FlowControl::OFF => "a global limit that is adaptive or paced",
         () if mode == RuleMode::Shadow => "a global limit in shadow mode",
         () if is_for_waiting(key_values) => "a global limit on waiting items",
         () => return Ok(()),

@@ -156,6 +156,7 @@ fn rule(name: &str, key_values: &str, limit: u64) -> Command {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     Command::from(rule)
 }

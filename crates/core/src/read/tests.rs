@@ -83,6 +83,7 @@ fn machine() -> Machine {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     let override_ = CreateOverride {
         rule: named("r"),
@@ -226,6 +227,7 @@ fn reads_of_partitions() -> Vec<Read> {
                     key_values: KeyValues::user([("a", true)]).unwrap(),
                     amount: 1,
                     costs: Default::default(),
+                    is_used: false,
                 }],
                 bound: Default::default(),
             },

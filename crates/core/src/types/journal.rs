@@ -160,6 +160,9 @@ pub enum Settings {
         /// What a share guarantees.
         #[serde(rename = "+6 guarantee")]
         guarantee: Option<u64>,
+        /// Whether it is adaptive or paced.
+        #[serde(rename = "+22 flow")]
+        flow: super::limit::flow::FlowControl,
     },
     /// A queue.
     Queue {

@@ -1,10 +1,12 @@
 //! What the Limiter replies, and the settings of rules that it shows.
 
 pub(crate) mod check;
+pub(crate) mod flow;
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Holding, Id, KeyValues, Revision};
 
+use self::flow::{AdaptiveView, FlowControl};
 use super::costs::{Costs, Unit};
 use crate::{
     Feature, LogVersion,
@@ -176,6 +178,9 @@ pub struct RuleView {
     /// The app that declares it.
     #[serde(rename = "+21 owner")]
     pub owner: Option<Box<RuleOwner>>,
+    /// Whether it is adaptive or paced.
+    #[serde(rename = "+22 flow")]
+    pub flow: FlowControl,
 }
 
 /// The app that declares a rule.
@@ -185,13 +190,16 @@ pub struct RuleOwner {
     pub app: Box<str>,
     /// What it declares. `None` if it no longer does.
     pub declared: Option<(Limit, RuleMode)>,
-    /// Whether the limit and the mode are those of an operator.
+    /// Whether the limit, the mode and the flow control are those of an operator.
     pub is_overridden: bool,
+    /// The flow control that it declares.
+    #[serde(rename = "+22 flow")]
+    pub flow: FlowControl,
 }
 
 impl RuleOwner {
-    pub(crate) fn of(app: &str, limit: Limit, mode: RuleMode) -> Self {
-        Self { app: app.into(), declared: Some((limit, mode)), is_overridden: false }
+    pub(crate) fn of(app: &str, (limit, mode, flow): (Limit, RuleMode, FlowControl)) -> Self {
+        Self { app: app.into(), declared: Some((limit, mode)), is_overridden: false, flow }
     }
 }
 
@@ -348,6 +356,12 @@ pub struct Blocking {
     /// The unit that the rule counts. `None` is the weight.
     #[serde(rename = "+14 unit")]
     pub unit: Option<Unit>,
+    /// Set if the bucket has adapted. `limit` is then its ceiling.
+    #[serde(rename = "+22 adaptive")]
+    pub adaptive: Option<Box<AdaptiveView>>,
+    /// Whether the window has capacity, but the next start is not due.
+    #[serde(rename = "+22 is_paced")]
+    pub is_paced: bool,
 }
 
 /// A part of a share that others use.
@@ -364,7 +378,7 @@ pub struct Lent {
 pub enum Retry {
     /// This is not known. Leases do not cover enough of the amount, or it is more than the limit.
     Unknown,
-    /// When enough leases will have ended, in ms. They may be renewed.
+    /// When enough leases will have ended, in ms, unless they are renewed. Or when the pause of an adaptive bucket ends.
     AfterLeases(u64),
     /// The limit has a window.
     Window {

@@ -249,6 +249,9 @@ pub enum Settled {
     Snoozed {
         /// Whether the pause that the worker asked for is in force. It is not if the queue has too many.
         is_paused: bool,
+        /// Whether the worker has sent a signal that no adaptive limit has heeded.
+        #[serde(rename = "+22 is_signal_ignored")]
+        is_signal_ignored: bool,
     },
 }
 

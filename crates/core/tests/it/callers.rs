@@ -119,6 +119,7 @@ fn each() -> Vec<Scarce> {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     logged.apply(rule).expect("a new rule");
     logged.apply(increment(0)).expect("there is capacity");

@@ -152,7 +152,9 @@ impl World {
             }
             Ok(Outcome::Limit(limiter::Outcome::Incremented(got))) => {
                 let hold = got.hold.unwrap().id;
-                program.has.push((Holding::Hold(hold), ReleaseHold { hold, used: Default::default() }.into()));
+                program
+                    .has
+                    .push((Holding::Hold(hold), ReleaseHold { hold, used: Default::default(), feedback: None }.into()));
             }
             Ok(Outcome::Queue(queue::Outcome::Dequeued(items))) => {
                 let ack = |delivery| queue::Ack { queue: support::queue::q(), items: vec![of(delivery)] }.into();

@@ -52,6 +52,7 @@ fn create_rule(name: &str, limit: u64) -> CreateRule {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }
 }
 
@@ -69,6 +70,7 @@ fn update_rule(name: &str, new_name: Option<&str>, limit: u64) -> UpdateRule {
         unit: None,
         owner: None,
         successor: None,
+        flow: Default::default(),
     }
 }
 
@@ -118,6 +120,7 @@ fn settings_are_there_as_they_were_and_as_they_are() {
             limit: Limit::At(limit),
             mode: Some(RuleMode::Enforce),
             guarantee: None,
+            flow: Default::default(),
         })
     };
     assert_eq!((&created.before, &created.after, &created.by), (&None, &settings("a", 4), &None));

@@ -33,6 +33,7 @@ fn per_minute(key_values: &str, limit: u64) -> CreateRule {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }
 }
 
@@ -163,6 +164,7 @@ fn rules_with_a_window_need_version_2_of_the_log() {
         unit: None,
         owner: None,
         successor: None,
+        flow: Default::default(),
     };
     let since = |command: Command| command.since();
     assert_eq!([since(without.into()), since(update(Limit::Unlimited).into())], [LogVersion::FIRST; 2]);
@@ -278,6 +280,7 @@ fn rules_with_the_same_keys_count_side_by_side() {
         unit: None,
         owner: None,
         successor: None,
+        flow: Default::default(),
     };
     assert!(matches!(logged.apply(update), Err(Refusal::Limit(Error::AlreadyExists { .. }))));
     check_replay_and_restore(&mut logged, 0);

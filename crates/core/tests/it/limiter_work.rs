@@ -99,6 +99,7 @@ fn rule(name: &str, key_values: KeyValues, limit: u64) -> Command {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     })
 }
 
@@ -181,6 +182,7 @@ fn many_waiters_are_served_in_steps_and_in_order() {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         };
         log.within_budget("another limit", Command::UpdateRule(update));
     }
@@ -207,6 +209,7 @@ fn many_windows_that_end_together_are_handled_in_steps() {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     let counter = |number: u64| KeyValues::user([("a", number)]).unwrap();
     log.fill(std::iter::once(Command::CreateRule(per_minute)));
@@ -284,6 +287,7 @@ fn a_rule_with_many_overrides_changes_and_goes_in_steps() {
         unit: None,
         owner: None,
         successor: None,
+        flow: Default::default(),
     };
     log.within_budget("rename the rule", Command::UpdateRule(update));
     let query = format!("{} = \"b\" limit 1 count", willow_model::reserved::RULE_NAME).parse().unwrap();
@@ -328,6 +332,7 @@ fn an_explanation_does_not_block_the_machine() {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     });
     let key_values = KeyValues::user([("a", 3_u64), ("b", 3_u64)]).unwrap();
     let explain = ExplainLimits { key_values, amount: 1, rules: rules.collect(), costs: Default::default() };

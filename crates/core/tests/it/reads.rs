@@ -40,6 +40,7 @@ fn machine() -> Machine {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     bench.logged.apply(of_each).expect("the first rule");
     let Logged { mut machine, .. } = bench.logged;

@@ -44,7 +44,7 @@ fn heartbeat(hold: Id) -> Command {
 }
 
 fn release(hold: Id) -> Command {
-    Command::from(ReleaseHold { hold, used: Default::default() })
+    Command::from(ReleaseHold { hold, used: Default::default(), feedback: None })
 }
 
 fn renewed(expires_in_ms: u64) -> Reply {
@@ -93,6 +93,7 @@ fn a_repeated_answer_about_a_hold_after_a_wait_shows_the_remaining_time() {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     logged.apply(rule).expect("a new rule");
     let before = held(&logged.apply(hold(0)));

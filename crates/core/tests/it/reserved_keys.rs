@@ -69,6 +69,7 @@ fn commands_with_them_need_version_2() {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     let enqueue = |key_values: &str| Enqueue { queue: q(), items: vec![item("a=1", ""), item(key_values, "")] };
     let create = |labels: &str| CreateQueue { name: "a".into(), key_values: Some(kv(labels)), config: config() };
@@ -156,6 +157,6 @@ fn slots_taken_from_outside_stay_when_the_queue_gets_a_space() {
     let mut old = Logged::of(bench.logged.isolate("q"));
     assert_eq!(counted(&bench.logged), [1], "the item in flight");
     assert_eq!(counted(&old).iter().sum::<u64>(), 3);
-    old.call(ReleaseHold { hold: hold.id, used: Default::default() });
+    old.call(ReleaseHold { hold: hold.id, used: Default::default(), feedback: None });
     assert_eq!(counted(&old).iter().sum::<u64>(), 2);
 }

@@ -71,6 +71,7 @@ fn rule() -> Command {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }
     .into()
 }

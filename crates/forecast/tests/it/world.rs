@@ -118,6 +118,7 @@ impl World {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         })
         .id
     }
@@ -137,6 +138,7 @@ impl World {
             anchor: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         });
         world.workers(10, "w", "");
         let mut job = Job::new(0, "tenant=a", MINUTE);

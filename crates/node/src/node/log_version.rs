@@ -126,7 +126,9 @@ mod tests {
             let config = Computer::new(1, &Network::default()).config(Start::Bootstrap { others: vec![] });
             let node = Node::open(Config { log_version: LogVersion(13), ..config }).await.expect("it starts");
             node.ready().await.expect("it can serve");
-            let command = ReleaseHold { hold: Id::from_u128(1), used: [("tokens", 74)].into_iter().collect() }.into();
+            let command =
+                ReleaseHold { hold: Id::from_u128(1), used: [("tokens", 74)].into_iter().collect(), feedback: None }
+                    .into();
             let envelope = Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: 1, command };
             let command = EncodedCommand::new(envelope, LogVersion::NEWEST).expect("it is small");
             node.inner.data.answer_propose(command.bytes().clone(), Caller::default()).await;

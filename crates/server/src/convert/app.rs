@@ -93,7 +93,7 @@ fn declared_task(declared: DeclaredTask) -> Result<core::DeclaredTask, Failure> 
 }
 
 fn declared_limit(
-    DeclaredLimit { limit, per_ms, per, unit, name }: DeclaredLimit,
+    DeclaredLimit { limit, per_ms, per, unit, name, adaptive, pace, burst }: DeclaredLimit,
 ) -> Result<core::DeclaredLimit, Failure> {
     let key = |key| super::known_key(key, &Fields::none("limits"), "per");
     let mut per = per.into_iter().map(key).collect::<Result<Vec<_>, _>>()?;
@@ -107,7 +107,14 @@ fn declared_limit(
         let alone = willow_model::KeyValues::collect(Origin::Pattern, [(key.as_str(), willow_model::Value::Any)]);
         alone.map_err(|error| super::invalid::key_values(&error, "per"))?;
     }
-    Ok(core::DeclaredLimit { limit, per_ms, per, unit: unit.map(Into::into), name: name.map(Into::into) })
+    Ok(core::DeclaredLimit {
+        limit,
+        per_ms,
+        per,
+        unit: unit.map(Into::into),
+        name: name.map(Into::into),
+        flow: limiter::flow(adaptive, pace, burst),
+    })
 }
 
 fn declared_rule(request: CreateRuleRequest, now_ms: u64) -> Result<CreateRule, Failure> {

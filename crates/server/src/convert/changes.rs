@@ -125,13 +125,16 @@ fn all(settings: &Settings) -> Shown {
     let mut shown = Shown::new();
     let mut show = |name: &str, value: Value| flatten(name, value, &mut shown);
     match settings {
-        Settings::Limit { name, limit, mode, guarantee } => {
+        Settings::Limit { name, limit, mode, guarantee, flow } => {
             show("name", (&**name).into());
             show("limit", json(limiter::limit_out(*limit)));
             show("per_ms", json(limiter::sliding_ms(*limit)));
             show("each", json(limit.calendar()));
             show("mode", json(mode));
             show("guarantee", json(guarantee));
+            show("adaptive", json(flow.is_adaptive.then_some(true)));
+            show("pace", json(flow.burst.map(|_| true)));
+            show("burst", json(flow.burst.filter(|burst| *burst > 1)));
         }
         Settings::Queue { config, history_bytes } => {
             show("max_items", json(config.max_items));

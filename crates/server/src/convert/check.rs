@@ -14,7 +14,8 @@ pub(crate) fn entries(entries: Vec<CheckEntry>) -> Result<Vec<core::CheckEntry>,
         let invalid = |error| super::invalid::key_values(&error, format!("entries[{at}].key_values")).into();
         entry.key_values.check(Origin::Counter).map_err(invalid).map(|key_values| core::CheckEntry {
             key_values,
-            amount: entry.amount.unwrap_or(1),
+            amount: entry.amount.unwrap_or_else(|| (!entry.already_used || entry.costs.is_empty()).into()),
+            is_used: entry.already_used,
             costs: super::costs(entry.costs),
         })
     };

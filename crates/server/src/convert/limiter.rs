@@ -3,9 +3,9 @@
 use willow_api::{
     ErrorCode, KeyValuesInput, Problem,
     limiter::{
-        Blocking, Bucket, CalendarPeriod, Counter, CreateRuleRequest, Explanation, Hold, IncrementReply, Limit,
-        LimitExplanation, LimitHolder, LimitHolderKind, ListedHold, Override, Rule, RuleDeclaration, RuleExplanation,
-        RuleState, UnsavedRule, Verdict,
+        AdaptiveLimit, Blocking, Bucket, CalendarPeriod, Counter, CreateRuleRequest, Explanation, Hold, IncrementReply,
+        Limit, LimitChange, LimitExplanation, LimitHolder, LimitHolderKind, ListedHold, Override, Rule,
+        RuleDeclaration, RuleExplanation, RuleState, Signal, UnsavedRule, UpdateRuleRequest, Verdict,
     },
     lock::RenewedReply,
 };
@@ -81,7 +81,42 @@ pub(crate) fn create_rule(request: CreateRuleRequest, now_ms: u64) -> Result<cor
         anchor: anchor(request.anchor_date.as_deref())?,
         spans_queues: false,
         owner: None,
+        flow: flow(request.adaptive, request.pace, request.burst),
     })
+}
+
+pub(super) fn flow(is_adaptive: bool, is_paced: bool, burst: Option<u64>) -> core::FlowControl {
+    core::FlowControl { is_adaptive, burst: burst.or_else(|| is_paced.then_some(1)) }
+}
+
+pub(crate) fn flow_change(request: &UpdateRuleRequest) -> Result<Option<core::FlowChange>, Failure> {
+    let change = core::FlowChange { is_adaptive: request.adaptive, is_paced: request.pace, burst: request.burst };
+    if change.is_paced == Some(false) && change.burst.is_some() {
+        return Err(misplaced("burst", "a burst belongs to pacing; leave out `burst`, or set `pace` to true"));
+    }
+    Ok(Some(change).filter(|change| *change != core::FlowChange::default()))
+}
+
+/// `prefix` is the path of these fields.
+pub(crate) fn feedback(
+    signal: Option<Signal>,
+    retry_after_ms: Option<u64>,
+    rule: Option<String>,
+    prefix: &str,
+) -> Result<Option<Box<core::Feedback>>, Failure> {
+    let Some(signal) = signal else {
+        let given = [("retry_after_ms", retry_after_ms.is_some()), ("signal_rule", rule.is_some())];
+        let Some((field, _)) = given.into_iter().find(|(_, is_given)| *is_given) else { return Ok(None) };
+        return Err(misplaced(&format!("{prefix}{field}"), &format!("`{field}` needs a `signal`: overloaded or down")));
+    };
+    let rule = super::label(rule, &format!("{prefix}signal_rule"))?;
+    Ok(Some(Box::new(core::Feedback { signal, retry_after_ms, rule })))
+}
+
+fn adaptive(view: Option<Box<core::AdaptiveView>>) -> Option<AdaptiveLimit> {
+    let core::AdaptiveView { limit, lowered_ago_ms, breaker, resumes_in_ms, history } = *view?;
+    let history = history.into_iter().map(|(ago_ms, limit)| LimitChange { ago_ms, limit }).collect();
+    Some(AdaptiveLimit { limit, lowered_ago_ms, breaker, resumes_in_ms, history })
 }
 
 /// The length of a window that is not a period of the calendar.
@@ -127,6 +162,9 @@ pub(crate) fn rule(view: core::RuleView) -> Rule {
             app: owner.app.into(),
         }),
         shared: view.spans_queues,
+        adaptive: view.flow.is_adaptive,
+        pace: view.flow.burst.is_some(),
+        burst: view.flow.burst.filter(|burst| *burst > 1),
     }
 }
 
@@ -179,6 +217,7 @@ pub(crate) fn bucket(view: core::BucketView) -> Bucket {
         held_back: view.held_back,
         unit: view.unit.as_deref().map(str::to_owned),
         isolated_queue: owned(view.isolated_queue),
+        adaptive: adaptive(view.adaptive),
     }
 }
 
@@ -218,6 +257,8 @@ pub(crate) fn blocking(blocking: core::Blocking) -> Blocking {
         waiting: blocking.waiting,
         retry_after_ms: blocking.retry.after_ms(),
         holders: Vec::new(),
+        adaptive: adaptive(blocking.adaptive),
+        paced: blocking.is_paced,
     }
 }
 
@@ -270,6 +311,7 @@ pub(crate) fn unsaved(rule: UnsavedRule, at: usize) -> Result<core::CreateRule, 
         anchor: None,
         owner: None,
         spans_queues: false,
+        flow: core::FlowControl::OFF,
     })
 }
 
@@ -312,6 +354,7 @@ fn limit_explanation(explained: core::LimitExplanation) -> LimitExplanation {
         each: explained.limit.calendar(),
         waiting: explained.waiting,
         allowed: explained.allowed,
+        adaptive: adaptive(explained.adaptive),
         unit: explained.unit.as_deref().map(str::to_owned),
     }
 }

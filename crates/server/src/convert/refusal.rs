@@ -260,7 +260,13 @@ fn limit(error: limiter::Error, detail: String) -> Problem {
             let last = denied_by.iter().max_by_key(|limit| limit.retry_after_ms);
             let has_capacity_again = || last.and_then(Blocking::has_room_again);
             let is_lent = || denied_by.iter().find_map(Blocking::is_lent);
-            let sentence = denied_by.iter().find_map(Blocking::never_fits).or_else(has_capacity_again).or_else(is_lent);
+            let is_throttled = || denied_by.iter().find_map(Blocking::is_throttled);
+            let sentence = denied_by
+                .iter()
+                .find_map(Blocking::never_fits)
+                .or_else(is_throttled)
+                .or_else(has_capacity_again)
+                .or_else(is_lent);
             let problem = match sentence.or_else(|| reservation(&denied_by)) {
                 Some(detail) => Problem::new(ErrorCode::LimitReached, detail),
                 None => Problem::new(ErrorCode::LimitReached, "the limit is reached")

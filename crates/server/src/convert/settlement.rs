@@ -18,10 +18,14 @@ use super::{
 };
 use crate::reply::Failure;
 
+/// The delay of a snooze with a signal, in ms: by default, and the most that a service can ask for.
+const SIGNAL_DELAY_MS: u64 = 1000;
+const SIGNAL_DELAY_MAX_MS: u64 = 24 * 3_600_000;
+
 /// Refuses an option that its action would ignore.
 fn check_options(it: &wire::Settlement, at: usize) -> Result<(), Failure> {
     use SettleAction::{Ack, Decline, Extend, Nack, Release, Snooze};
-    let options: [(&str, &[SettleAction], bool); 14] = [
+    let options: [(&str, &[SettleAction], bool); 15] = [
         ("again_in_ms", &[Ack], it.again_in_ms.is_some()),
         ("output", &[Ack, Nack], it.output.is_some()),
         ("delay_ms", &[Nack, Snooze], it.delay_ms.is_some()),
@@ -35,6 +39,7 @@ fn check_options(it: &wire::Settlement, at: usize) -> Result<(), Failure> {
         ("lease_ms", &[Extend], it.lease_ms.is_some()),
         ("pause_key", &[Snooze], it.pause_key.is_some()),
         ("used", &[Ack, Nack, Release, Snooze], !it.used.is_empty()),
+        ("signal", &[Ack, Nack, Release, Snooze], it.signal.is_some()),
         ("checkpoint", &[Extend, Nack, Release, Snooze], it.checkpoint.is_some()),
     ];
     if let Some((field, actions, _)) =
@@ -45,6 +50,10 @@ fn check_options(it: &wire::Settlement, at: usize) -> Result<(), Failure> {
             &format!("items[{at}].{field}"),
             &format!("`{field}` belongs to the action `{}`", actions.join("` or `")),
         ));
+    }
+    if it.unstarted && it.signal.is_some() {
+        let detail = "work that has not started knows nothing of its service; leave out `signal` or `unstarted`";
+        return Err(misplaced(&format!("items[{at}].signal"), detail));
     }
     if it.unstarted && !it.used.is_empty() {
         return Err(misplaced(
@@ -64,6 +73,10 @@ pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core
         |json: Option<RawJson>, name, most| json.map(|json| checked_json(&json, &field(name), most)).transpose();
     let output = checked(output, "output", OUTPUT_BYTES)?;
     let mut progress = if progress.is_some() { label(progress, &field("progress"))? } else { None };
+    let feedback = match (settlement.signal, settlement.retry_after_ms, settlement.signal_rule) {
+        (None, None, None) => None,
+        (signal, after_ms, rule) => super::limiter::feedback(signal, after_ms, rule, &field(""))?,
+    };
     let how = match action {
         SettleAction::Ack => core::Settling::Ack { again_in_ms, output },
         SettleAction::Nack => {
@@ -79,7 +92,10 @@ pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core
         SettleAction::Release => core::Settling::Release,
         SettleAction::Extend => core::Settling::Extend { lease_ms, progress: progress.take() },
         SettleAction::Snooze => {
-            let delay_ms = delay_ms.ok_or_else(|| misplaced(&field("delay_ms"), "a snooze needs `delay_ms`"))?;
+            let asked_ms =
+                feedback.as_ref().map(|it| it.retry_after_ms.unwrap_or(SIGNAL_DELAY_MS).min(SIGNAL_DELAY_MAX_MS));
+            let delay_ms =
+                delay_ms.or(asked_ms).ok_or_else(|| misplaced(&field("delay_ms"), "a snooze needs `delay_ms`"))?;
             let key = pause_key.map(|key| order_key(key, &field("pause_key"))).transpose()?;
             core::Settling::Snooze {
                 delay_ms,
@@ -93,6 +109,7 @@ pub(crate) fn settlement(settlement: wire::Settlement, at: usize) -> Result<core
         progress,
         traceback: settlement.traceback.map(|text| text.into_bytes().into()),
         logs: settlement.logs.filter(|text| !text.is_empty()).map(|text| text.into_bytes().into()),
+        feedback,
     };
     let report = (report != core::Report::default()).then(|| report.into());
     Ok(core::Settlement { delivered: delivered(item, lease_token), how, report })
@@ -120,6 +137,7 @@ pub(crate) fn settled(item: Id, result: Result<core::Settled, Box<Problem>>) -> 
         wanted_back: false,
         paused: None,
         error: None,
+        signal_ignored: false,
     };
     let with = |status| SettleResult { status: Some(status), ..nothing.clone() };
     match result {
@@ -135,8 +153,8 @@ pub(crate) fn settled(item: Id, result: Result<core::Settled, Box<Problem>>) -> 
             wanted_back: is_wanted_back,
             ..with(SettleStatus::Extended)
         },
-        Ok(core::Settled::Snoozed { is_paused }) => {
-            SettleResult { paused: Some(is_paused), ..with(SettleStatus::Snoozed) }
+        Ok(core::Settled::Snoozed { is_paused, is_signal_ignored }) => {
+            SettleResult { paused: Some(is_paused), signal_ignored: is_signal_ignored, ..with(SettleStatus::Snoozed) }
         }
         Ok(core::Settled::Cancelled) => with(SettleStatus::Cancelled),
         Err(error) => SettleResult { error: Some(error), ..nothing },

@@ -83,6 +83,11 @@ wire! {
             Some(format!("limit {}", self.limit))
         }
     };
+    limiter::ResetRuleRequest {
+        fn subject(&self) -> Option<String> {
+            subject::pairs(self.key_values.as_ref()?)
+        }
+    };
     limiter::CreateOverrideRequest {
         fn subject(&self) -> Option<String> {
             subject::named(&self.name, &self.key_values, self.limit)

@@ -125,8 +125,9 @@ pub(crate) async fn heartbeat_hold(app: Allowed<LimitsUse>, body: Body<Heartbeat
 }
 
 pub(crate) async fn release_hold(app: Allowed<LimitsUse>, body: Body<ReleaseHoldRequest>) -> HandlerResult {
-    let amount =
-        app.propose(ReleaseHold { hold: body.value.hold, used: convert::costs(body.value.used) }, body.caller).await?;
+    let ReleaseHoldRequest { hold, used, signal, retry_after_ms, signal_rule, request_id: _ } = body.value;
+    let feedback = convert::limiter::feedback(signal, retry_after_ms, signal_rule, "")?;
+    let amount = app.propose(ReleaseHold { hold, used: convert::costs(used), feedback }, body.caller).await?;
     Ok(reply::json(&ReleaseHoldReply { amount }))
 }
 

@@ -4,14 +4,17 @@ use axum::response::Response;
 use http::StatusCode;
 use willow_api::{
     Consistency, ErrorCode, Problem, QueryInput,
-    limiter::{CreateOverrideRequest, CreateRuleRequest, Override, Rule, UpdateOverrideRequest, UpdateRuleRequest},
+    limiter::{
+        CreateOverrideRequest, CreateRuleRequest, Override, ResetRuleRequest, Rule, UpdateOverrideRequest,
+        UpdateRuleRequest,
+    },
     queue::DoneReply,
 };
 use willow_core::{
     access::Permission,
     limiter::{
         CreateOverride, CreateRule, DeleteOverride, DeleteRule, GetOverride, GetRule, OverrideView, QueryOverrides,
-        QueryRules, RuleView, Selector, UpdateOverride, UpdateRule,
+        QueryRules, ResetRule, RuleView, Selector, UpdateOverride, UpdateRule,
     },
 };
 use willow_model::{KeyValues, Origin, fields, reserved};
@@ -108,6 +111,7 @@ pub(crate) async fn update_rule(
     let request = body.value;
     let update = UpdateRule {
         rule,
+        flow: to::flow_change(&request)?,
         key_values: convert::some_key_values(request.key_values.as_ref(), Origin::Pattern, "key_values")?,
         name: request.name.map(convert::name).transpose()?,
         limit: to::limit(request.limit, request.per_ms, request.each, "")?,
@@ -120,6 +124,15 @@ pub(crate) async fn update_rule(
         successor: None,
     };
     Ok(changed_rule_reply(&app, StatusCode::OK, app.propose(update, body.caller).await?).await)
+}
+
+pub(crate) async fn reset_rule(
+    app: Allowed<LimitsManage>,
+    Args(Named(rule)): Args<Named>,
+    body: Body<ResetRuleRequest>,
+) -> HandlerResult {
+    let key_values = convert::some_key_values(body.value.key_values.as_ref(), Origin::Pattern, "key_values")?;
+    Ok(changed_rule_reply(&app, StatusCode::OK, app.propose(ResetRule { rule, key_values }, body.caller).await?).await)
 }
 
 pub(crate) async fn delete_rule(

@@ -192,6 +192,8 @@ async fn limits(walk: &mut Walk) {
     walk.call("set_counter", &[], as_it_is).await;
     walk.call("delete_override", &["one-build-per-branch", "main-is-free"], as_it_is).await;
     walk.call("update_rule", &["one-build-per-branch"], as_it_is).await;
+    walk.call("update_rule", &["one-build-per-branch"], |body| body["adaptive"] = json!(true)).await;
+    walk.call("reset_rule", &["one-build-per-branch"], as_it_is).await;
     walk.call("delete_rule", &["one-build-per-branch"], as_it_is).await;
 }
 

@@ -128,6 +128,7 @@ pub fn rule<const N: usize>(name: &str, pattern: [(&str, Value); N], limit: Limi
         anchor: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }
 }
 

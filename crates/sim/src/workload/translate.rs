@@ -99,7 +99,7 @@ fn limit_command(action: &Action) -> Option<limiter::Command> {
             limiter::Command::HeartbeatHold(HeartbeatHold { hold: hold.parse().ok()?, ttl_ms: None })
         }
         Action::ReleaseHold { hold } => {
-            limiter::Command::ReleaseHold(ReleaseHold { hold: hold.parse().ok()?, used: Costs::NONE })
+            limiter::Command::ReleaseHold(ReleaseHold { hold: hold.parse().ok()?, used: Costs::NONE, feedback: None })
         }
         _ => return None,
     })

@@ -202,11 +202,15 @@ class Rules(SubClient[R]):
                 values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among rules.
+            adaptive (bool): Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`,
+                and has a circuit breaker.
             anchor_date (str): A date on which the week, month or year of the quota starts, such as the billing day
                 `2026-03-15`.
             beside (bool): Whether other rules may have the same key values, if they have another window, or none.
+            burst (int): With pacing: how much may start at once after a quiet time.
             each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
+            pace (bool): A rate limit spreads its starts evenly over its window.
             per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of `each`, such as `Europe/Berlin`.
@@ -227,11 +231,15 @@ class Rules(SubClient[R]):
                 values.
             limit (Limit, required): The limit of each bucket.
             name (str, required): Unique among rules.
+            adaptive (bool): Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`,
+                and has a circuit breaker.
             anchor_date (str): A date on which the week, month or year of the quota starts, such as the billing day
                 `2026-03-15`.
             beside (bool): Whether other rules may have the same key values, if they have another window, or none.
+            burst (int): With pacing: how much may start at once after a quiet time.
             each (CalendarPeriod): Makes the rule a rate limit with a calendar window, instead of `per_ms`.
             mode (RuleMode): Whether it refuses requests.
+            pace (bool): A rate limit spreads its starts evenly over its window.
             per_ms (int): Makes the rule a rate limit with a sliding window of this length, in ms.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The time zone of `each`, such as `Europe/Berlin`.
@@ -255,16 +263,31 @@ class Rules(SubClient[R]):
         Arguments:
             limit (Limit, required): New limit.
             mode (RuleMode, required): New mode.
+            adaptive (bool): Each bucket finds its own limit, up to `limit`, from the signals `overloaded` and `down`,
+                and has a circuit breaker.
             anchor_date (str): The anchor date.
+            burst (int): With pacing: how much may start at once after a quiet time.
             each (CalendarPeriod): New calendar window, instead of `per_ms`.
             key_values (KeyValues): Must be the key values of the rule, because these never change.
             name (str): The new name.
+            pace (bool): A rate limit spreads its starts evenly over its window.
             per_ms (int): New length of the window, in ms.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             time_zone (str): The new time zone of the calendar, such as `Europe/Berlin`.
             unit (str): The unit.
         """
         return await self._core.change("PUT /v1/limiter/rules/{rule}", rule, body=request, if_revision=if_revision)
+
+    @both
+    async def reset(self, rule: str, /, if_revision: int | None = None, **request: Unpack[t.ResetRuleRequest]) -> t.Rule:
+        """Returns one bucket, or all of them, to the configured limit, and closes their circuit breakers. What counts in
+        them stays.
+
+        Arguments:
+            key_values (KeyValues): One bucket: a value for each key for which the rule has `any`.
+            request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+        """
+        return await self._core.change("POST /v1/limiter/rules/{rule}/reset", rule, body=request, if_revision=if_revision)
 
     @both
     async def delete(self, rule: str, /, *, if_revision: int | None = None) -> None:
@@ -457,6 +480,9 @@ class Holds(SubClient[R]):
         Arguments:
             hold (Id, required): Which hold.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
+            retry_after_ms (int): With `signal`: the delay that the service has asked for, in ms.
+            signal (Signal): The service that the work calls is `overloaded` or `down`.
+            signal_rule (str): With `signal`: the name of the rule, or of the shared limit, that it is for.
             used (Mapping[str, int]): What the work has really used, such as `{"tokens": 212}`.
         """
         return await self._core.change("POST /v1/limiter/holds/release", body=request)

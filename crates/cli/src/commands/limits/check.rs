@@ -53,8 +53,12 @@ pub(crate) struct Arguments {
 pub(super) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
     let Arguments { key_values, also, amount, cost, request_id } = arguments;
     let (sets, mut costs) = (also.with(&key_values)?, cost.amounts()?);
-    let entry =
-        |set: &KeyValues| CheckEntry { key_values: set.clone().into(), amount: Some(amount), costs: costs.clone() };
+    let entry = |set: &KeyValues| CheckEntry {
+        key_values: set.clone().into(),
+        amount: Some(amount),
+        costs: costs.clone(),
+        already_used: false,
+    };
     let reply = client.check(&CheckRequest { entries: sets.iter().map(entry).collect(), request_id }).await?;
     match output.format() {
         Format::Table if reply.limits.is_empty() => {}

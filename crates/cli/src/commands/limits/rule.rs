@@ -357,6 +357,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 unit: None,
                 anchor_date: None,
                 request_id: None,
+                adaptive: None,
+                burst: None,
+                pace: None,
             };
             let revision = if_match.map_or(now.revision, Revision);
             show_rule(&rules.update(&rule, &request, Some(revision)).await?, output)

@@ -192,8 +192,12 @@ impl Driver {
     }
 
     async fn check(&self, step: &Step) -> Result<Value, Error> {
-        let entry =
-            |set: &KeyValues| CheckEntry { key_values: set.clone().into(), amount: step.amount, costs: Costs::new() };
+        let entry = |set: &KeyValues| CheckEntry {
+            key_values: set.clone().into(),
+            amount: step.amount,
+            costs: Costs::new(),
+            already_used: false,
+        };
         let request = CheckRequest { entries: step.sets.iter().map(entry).collect(), request_id: None };
         self.client.check(&request).await.map(|reply| json!(reply))
     }

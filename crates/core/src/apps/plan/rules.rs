@@ -17,12 +17,14 @@ use crate::{
     apps::desired::{WantedRule, pattern, problem, show_limit},
     ids::Selector,
     limiter::{
-        Command, CreateOverride, CreateRule, DeleteRule, Limit, RuleMode, RuleOwner, RuleView, UpdateRule,
-        split_declared_limit,
+        Command, CreateOverride, CreateRule, DeleteRule, FlowChange, FlowControl, Limit, RuleMode, RuleOwner, RuleView,
+        UpdateRule, split_declared_limit,
     },
     queue::{TASK_KEY, task_of},
 };
 
+/// What an operator can change of a rule.
+type Terms = (Limit, RuleMode, FlowControl);
 type WantedRules<'a> = BTreeMap<Box<str>, WantedRule<'a>>;
 
 /// A released task layer cuts a long name after so many bytes.
@@ -69,8 +71,8 @@ impl Planner<'_> {
                 None if per_queue.len() == 1 && wanted.queues.len() == 1 => {}
                 _ => {
                     let operators = earlier.as_ref().filter(|rule| is_overridden(rule));
-                    let (limit, mode) = self.create_rule(wanted, operators);
-                    self.note(Kind::Rule, &wanted.rule.name, Action::Create, [None, Some(show(limit, mode))]);
+                    let terms = self.create_rule(wanted, operators);
+                    self.note(Kind::Rule, &wanted.rule.name, Action::Create, [None, Some(show(terms))]);
                 }
             }
             if let Some(earlier) = earlier.filter(|rule| kept.insert(rule.id)) {
@@ -106,14 +108,14 @@ impl Planner<'_> {
         wanted.queues.iter().filter(|queue| self.is_here(queue)).filter_map(in_queue).collect()
     }
 
-    /// Returns its limit and its mode: those of the `operators` rule, if it takes the place of one.
-    fn create_rule(&mut self, wanted: &WantedRule<'_>, operators: Option<&RuleView>) -> (Limit, RuleMode) {
+    /// Returns its terms: those of the `operators` rule, if it takes the place of one.
+    fn create_rule(&mut self, wanted: &WantedRule<'_>, operators: Option<&RuleView>) -> Terms {
         let WantedRule { app, rule, .. } = wanted;
-        let owner = RuleOwner { is_overridden: operators.is_some(), ..RuleOwner::of(&app.name, rule.limit, rule.mode) };
-        let (limit, mode) = operators.map_or((rule.limit, rule.mode), |it| (it.limit, it.mode));
-        let create = CreateRule { owner: Some(Box::new(owner)), limit, mode, ..rule.clone() };
+        let owner = RuleOwner { is_overridden: operators.is_some(), ..RuleOwner::of(&app.name, terms_of_new(rule)) };
+        let terms @ (limit, mode, flow) = operators.map_or_else(|| terms_of_new(rule), terms_of);
+        let create = CreateRule { owner: Some(Box::new(owner)), limit, mode, flow, ..rule.clone() };
         self.rule_step(&app.name, &rule.name, Command::CreateRule(create));
-        (limit, mode)
+        terms
     }
 
     /// The rules that a limit had under single names of its task, the newest first. Notes that the wanted one gets their usage.
@@ -167,7 +169,7 @@ impl Planner<'_> {
             self.rule_step(&app.name, &rule.name, Command::CreateOverride(create));
         }
         self.rule_step(&app.name, &earlier.name, self.delete(earlier));
-        let before = format!("{}; an operator's changes move to {}", show(earlier.limit, earlier.mode), rule.name);
+        let before = format!("{}; an operator's changes move to {}", show(terms_of(earlier)), rule.name);
         self.note(Kind::Rule, &earlier.name, Action::Delete, [Some(before), None]);
     }
 
@@ -184,15 +186,15 @@ impl Planner<'_> {
         }
         self.rule_step(app, name, self.delete(stored));
         self.create_rule(wanted, None);
-        let before = format!("{} for {}", show(stored.limit, stored.mode), stored.key_values);
-        let after = format!("{} for {}", show(wanted.rule.limit, wanted.rule.mode), wanted.rule.key_values);
+        let before = format!("{} for {}", show(terms_of(stored)), stored.key_values);
+        let after = format!("{} for {}", show(terms_of_new(&wanted.rule)), wanted.rule.key_values);
         self.note(Kind::Rule, name, Action::Update, [Some(before), Some(after)]);
     }
 
     fn update_rule(&mut self, app: &str, rule: &CreateRule, stored: &RuleView) {
         let resets = [&rule.name, &stored.name].iter().any(|name| self.upkeep.resets_rule(app, name));
-        let (declared, current) = ((rule.limit, rule.mode), (stored.limit, stored.mode));
-        let texts = [current, declared].map(|(limit, mode)| show(limit, mode));
+        let (declared, current) = (terms_of_new(rule), terms_of(stored));
+        let texts = [current, declared].map(show);
         let is_operators =
             stored.owner.is_none() && stored.name != rule.name && split_declared_limit(&stored.name).is_none();
         // An owned rule stays the operator's even while a version declares the same value, because a rollback may follow.
@@ -207,21 +209,17 @@ impl Planner<'_> {
             );
             self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
         }
-        let owner = RuleOwner { is_overridden: is_kept, ..RuleOwner::of(app, rule.limit, rule.mode) };
-        let (limit, mode) = if is_kept { current } else { declared };
+        let owner = RuleOwner { is_overridden: is_kept, ..RuleOwner::of(app, declared) };
+        let terms = if is_kept { current } else { declared };
         let zone = rule.zone.clone().filter(|zone| !is_kept && Some(&zone.name) != stored.time_zone.as_ref());
-        let has_other_terms = (limit, mode) != current || zone.is_some();
+        let has_other_terms = terms != current || zone.is_some();
         if is_operators && is_kept
             || !has_other_terms && stored.name == rule.name && stored.owner.as_deref() == Some(&owner)
         {
             return;
         }
         let name = (stored.name != rule.name).then(|| rule.name.clone());
-        self.rule_step(
-            app,
-            &rule.name,
-            Command::UpdateRule(UpdateRule { name, zone, ..update(stored, limit, mode, owner) }),
-        );
+        self.rule_step(app, &rule.name, Command::UpdateRule(UpdateRule { name, zone, ..update(stored, terms, owner) }));
         if has_other_terms {
             self.note(Kind::Rule, &rule.name, Action::Update, texts.map(Some));
         } else if stored.owner.is_none() || stored.name != rule.name {
@@ -249,7 +247,7 @@ impl Planner<'_> {
 
     /// What an operator has set stays, because a rollback may need it.
     fn remove_rule(&mut self, app: &str, stored: &RuleView, resets: bool) {
-        let (name, before, is_overridden) = (&*stored.name, show(stored.limit, stored.mode), is_overridden(stored));
+        let (name, before, is_overridden) = (&*stored.name, show(terms_of(stored)), is_overridden(stored));
         if resets || !is_overridden && stored.overrides == 0 {
             self.rule_step(app, name, self.delete(stored));
             return self.note(Kind::Rule, name, Action::Delete, [Some(before), None]);
@@ -260,19 +258,23 @@ impl Planner<'_> {
             "the app {app} no longer declares the rule {name}, which stays because {why}; to delete it, run `{cure}`"
         );
         self.plan.problems.push(problem(&[app], Problem::Undeclared, detail));
-        let limit = if is_overridden { stored.limit } else { stored.limit.with_most(None) };
-        let owner = RuleOwner { app: app.into(), declared: None, is_overridden };
+        let terms = if is_overridden {
+            terms_of(stored)
+        } else {
+            (stored.limit.with_most(None), stored.mode, FlowControl::OFF)
+        };
+        let owner = RuleOwner { app: app.into(), declared: None, is_overridden, flow: FlowControl::OFF };
         if stored.owner.as_deref() != Some(&owner) {
             let name = split_declared_limit(name).map(|(stem, _)| stem.into());
             let successor = self.successors.get(&stored.id).cloned();
             self.rule_step(
                 app,
                 &stored.name,
-                Command::UpdateRule(UpdateRule { name, successor, ..update(stored, limit, stored.mode, owner) }),
+                Command::UpdateRule(UpdateRule { name, successor, ..update(stored, terms, owner) }),
             );
         }
-        if limit != stored.limit {
-            self.note(Kind::Rule, name, Action::Update, [Some(before), Some(show(limit, stored.mode))]);
+        if terms != terms_of(stored) {
+            self.note(Kind::Rule, name, Action::Update, [Some(before), Some(show(terms))]);
         }
     }
 }
@@ -290,7 +292,7 @@ fn is_overridden(rule: &RuleView) -> bool {
     }
 }
 
-fn update(stored: &RuleView, limit: Limit, mode: RuleMode, owner: RuleOwner) -> UpdateRule {
+fn update(stored: &RuleView, (limit, mode, flow): Terms, owner: RuleOwner) -> UpdateRule {
     // In an update, a window of 0 ms removes the window.
     let limit = if limit.per_ms().is_none() { Limit::new(limit.most(), Some(0)) } else { limit };
     let (rule, owner) = (Selector::Id(stored.id), Some(Box::new(owner)));
@@ -306,6 +308,7 @@ fn update(stored: &RuleView, limit: Limit, mode: RuleMode, owner: RuleOwner) -> 
         anchor: None,
         owner,
         successor: None,
+        flow: FlowChange::between(stored.flow, flow),
     }
 }
 
@@ -313,6 +316,15 @@ fn reset_command(app: &str, rule: &str) -> String {
     format!("willow app reset {app} --rule {rule}")
 }
 
-fn show(limit: Limit, mode: RuleMode) -> String {
-    if mode == RuleMode::Shadow { format!("{} (shadow)", show_limit(limit)) } else { show_limit(limit) }
+const fn terms_of(rule: &RuleView) -> Terms {
+    (rule.limit, rule.mode, rule.flow)
+}
+
+const fn terms_of_new(rule: &CreateRule) -> Terms {
+    (rule.limit, rule.mode, rule.flow)
+}
+
+fn show((limit, mode, flow): Terms) -> String {
+    let limit = show_limit(limit, flow);
+    if mode == RuleMode::Shadow { format!("{limit} (shadow)") } else { limit }
 }

@@ -77,7 +77,7 @@ impl Limiter {
             self.note_overtaking(&target.limits, age, cx);
             self.count_shadow_denials(&target, cx);
             let counter = self.add(&target, Amounts::held(demand.clone()), cx);
-            windows = self.note_start(counter, demand, cx);
+            windows = self.note_start(counter, demand, true, cx);
         }
         if let Some((_, slot)) = waiter {
             self.remove_waiter(slot);

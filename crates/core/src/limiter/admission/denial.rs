@@ -108,10 +108,18 @@ impl Limiter {
                 let after_ms = self.ms_until_capacity(applied, terms, key_values, now_ms);
                 Retry::Window { per_ms, after_ms, calendar: terms.limit.calendar() }
             }
+            (None, _) if applied.allowance == 0 => {
+                self.ms_until_open(applied.limit, key_values, now_ms).map_or(Retry::Unknown, Retry::AfterLeases)
+            }
             (None, Some(bucket)) => self.ms_until_leases_end(applied, terms, bucket, now_ms, budget),
             (None, None) => Retry::Unknown,
         };
+        let adaptive = self.adaptive_view_of(applied.limit, key_values, now_ms);
+        let is_interrupted = adaptive.as_ref().is_some_and(|it| it.limit == 0 || it.resumes_in_ms.is_some());
+        let has_capacity = applied.begun.is_some_and(|begun| terms.fits(begun, applied.requested));
         Blocking {
+            adaptive,
+            is_paced: applied.allowance == 0 && has_capacity && !is_interrupted,
             rule: rule.id,
             rule_name: rule.name.clone(),
             override_: override_.map(|override_| override_.id),
@@ -137,7 +145,10 @@ impl Limiter {
     ) -> Option<u64> {
         let rest = number(terms.limit).checked_sub(applied.requested)?.saturating_sub(self.amount_ahead(applied));
         let starts = self.starts_within(terms.limit, applied.limit, key_values, now_ms);
-        Some(starts.map_or(0, |(starts, window)| starts.falls_to_ms(rest, window, now_ms) - now_ms))
+        let window_ms = starts.map_or(0, |(starts, window)| starts.falls_to_ms(rest, window, now_ms) - now_ms);
+        // Nobody knows how long a running probe takes.
+        let open_ms = if applied.allowance == 0 { self.ms_until_open(applied.limit, key_values, now_ms)? } else { 0 };
+        Some(window_ms.max(open_ms))
     }
 
     /// The amount of the requests in the wait queue here. Of a long wait queue, only the head counts.

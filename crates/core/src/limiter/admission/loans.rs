@@ -288,6 +288,7 @@ impl Limiter {
     /// What is used here, or is not borrowed.
     pub(in crate::limiter) fn unavailable_in(&self, bucket: &Bucket, now_ms: u64) -> u128 {
         self.used_in(bucket, now_ms)
+            + if self.is_throttled(bucket, now_ms) { u64::MAX.into() } else { 0 }
             + if self.is_global(bucket.limit) { self.withheld(bucket.limit, &bucket.values) } else { 0 }
     }
 

@@ -74,10 +74,10 @@ impl Limiter {
         self.waiters.get(slot).expect("a waiter in a line is stored")
     }
 
-    /// What a waiter would count under a limit.
+    /// The capacity that a waiter needs under a limit.
     pub(in crate::limiter) fn wanted(&self, slot: Slot<Waiter>, limit: LimitRef) -> u64 {
         let waiter = self.waiter(slot);
-        waiter.costs.counted(self.rule_set.unit(limit), waiter.amount)
+        self.rule_set.unit(limit).map_or(waiter.amount, |unit| self.needed_of(limit, waiter.costs.get(unit)))
     }
 
     pub(in crate::limiter) fn target_of_waiter(&self, waiter: &Waiter, now_ms: u64) -> Target {

@@ -68,6 +68,9 @@ pub struct CheckEntry {
     pub amount: u64,
     /// What it counts under rules with a unit.
     pub costs: Costs,
+    /// The amount and the costs have been used already. They count in any case, also beyond a limit, and refuse nothing.
+    #[serde(rename = "+22 is_used")]
+    pub is_used: bool,
 }
 
 /// How much memory the windows of a space may take before checks create no more buckets.
@@ -89,6 +92,8 @@ struct CheckedBucket {
     window: Window,
     /// What it counts if the check passes.
     amount: u64,
+    /// What it counts in any case.
+    used: u64,
     status: CheckStatus,
 }
 
@@ -101,12 +106,17 @@ struct Decision {
 
 impl Decision {
     fn counts(&self) -> bool {
-        self.buckets.iter().any(|bucket| self.counts_in(bucket))
+        self.buckets.iter().any(|bucket| self.added_to(bucket) > 0)
     }
 
-    fn counts_in(&self, bucket: &CheckedBucket) -> bool {
+    fn added_to(&self, bucket: &CheckedBucket) -> u64 {
         let passes = self.is_allowed || bugs::is_on(Bug::RefusedCheckCounts);
-        passes && bucket.amount > 0 && matches!(bucket.status, CheckStatus::Ok | CheckStatus::Exceeded)
+        match bucket.status {
+            CheckStatus::Ok | CheckStatus::Exceeded => {
+                bucket.used.saturating_add(if passes { bucket.amount } else { 0 })
+            }
+            CheckStatus::MemoryFull | CheckStatus::Untracked => 0,
+        }
     }
 }
 
@@ -128,21 +138,25 @@ impl Limiter {
         cx.work.spend(decision.buckets.len() * limits::STARTS_COST);
         let checked = self.describe_check(&decision, cx.now_ms);
         // Two overrides can share a window, and the largest amount must count there.
-        let mut counted: Vec<_> = decision.buckets.iter().filter(|bucket| decision.counts_in(bucket)).collect();
-        counted.sort_by_key(|bucket| (bucket.key, std::cmp::Reverse(bucket.amount)));
-        counted.dedup_by_key(|bucket| bucket.key);
-        for CheckedBucket { first, applied, key, window, amount, .. } in counted {
+        let mut counted: Vec<_> =
+            decision.buckets.iter().map(|it| (it, decision.added_to(it))).filter(|(_, added)| *added > 0).collect();
+        counted.sort_by_key(|(bucket, added)| (bucket.key, std::cmp::Reverse(*added)));
+        counted.dedup_by_key(|(bucket, _)| bucket.key);
+        for (CheckedBucket { first, applied, key, window, .. }, amount) in counted {
             let (is_full, now_ms, at_ms) = (self.starts.bytes() >= check.bound.max_bytes, cx.now_ms, cx.after(0));
-            let slot = self.starts_row(*key, *window, (applied.limit, &decision.targets[*first].key_values), cx);
+            let slot = self.starts_row(*key, Some(*window), (applied.limit, &decision.targets[*first].key_values), cx);
+            if let Some(terms) = self.rule_set.flow_terms(applied.limit) {
+                self.starts.change_row(slot, |row| row.throttle_mut(terms).note_start(terms, amount, false, now_ms));
+            }
             self.starts.change(slot, |starts| {
                 let most = starts.len().max(limits::STARTS_WHEN_FULL);
-                starts.add(at_ms, *amount, *window, now_ms);
+                starts.add(at_ms, amount, *window, now_ms);
                 if is_full && starts.len() > most {
                     starts.merge_smallest();
                 }
             });
         }
-        if checked.is_counted {
+        if checked.is_counted && (decision.is_allowed || bugs::is_on(Bug::RefusedCheckCounts)) {
             self.note_passed(&decision.buckets, cx);
         } else {
             self.request_loans(&decision, cx);
@@ -167,6 +181,7 @@ impl Limiter {
             let (applied, terms) = (bucket.applied, self.rule_set.terms(bucket.applied.limit));
             let is_enforced = applied.is_in_force && terms.denies();
             let fits = match is_enforced {
+                _ if applied.requested == 0 => true,
                 true => self.allows(&targets[bucket.first], applied, NEWCOMER),
                 false => !applied.is_in_force || terms.fits(self.used(applied), applied.requested),
             };
@@ -176,7 +191,7 @@ impl Limiter {
             bucket.status = match () {
                 () if !fits && (is_enforced || has_memory) => CheckStatus::Exceeded,
                 () if has_memory => CheckStatus::Ok,
-                () if is_enforced && !check.bound.fails_open => CheckStatus::MemoryFull,
+                () if is_enforced && applied.requested > 0 && !check.bound.fails_open => CheckStatus::MemoryFull,
                 () => CheckStatus::Untracked,
             };
             is_allowed &= !is_enforced || matches!(bucket.status, CheckStatus::Ok | CheckStatus::Untracked);
@@ -196,10 +211,11 @@ impl Limiter {
                     buckets.push(CheckedBucket {
                         first: number,
                         entries: 0,
-                        applied,
+                        applied: AppliedLimit { requested: 0, ..applied },
                         key,
                         window,
                         amount: 0,
+                        used: 0,
                         status: CheckStatus::Ok,
                     });
                     buckets.len() - 1
@@ -207,13 +223,17 @@ impl Limiter {
                 let (bucket, amount) =
                     (&mut buckets[at], entry.costs.counted(self.rule_set.unit(applied.limit), entry.amount));
                 bucket.entries |= 1 << number;
+                bucket.applied.is_in_force |= applied.is_in_force;
+                if entry.is_used {
+                    bucket.used = bucket.used.max(amount);
+                    continue;
+                }
                 bucket.amount = if bugs::is_on(Bug::CheckCountsEachEntry) {
                     bucket.amount + amount
                 } else {
                     bucket.amount.max(amount)
                 };
                 bucket.applied.requested = bucket.applied.requested.max(applied.requested);
-                bucket.applied.is_in_force |= applied.is_in_force;
             }
         }
         buckets
@@ -230,7 +250,7 @@ impl Limiter {
                 (self.rule_set.rule(self.rule_set.rule_of(applied.limit)), &decision.targets[bucket.first].key_values);
             let override_ =
                 if let LimitRef::Override(slot) = applied.limit { Some(self.rule_set.override_(slot)) } else { None };
-            let added = if decision.counts_in(bucket) { bucket.amount } else { 0 };
+            let added = decision.added_to(bucket);
             let oldest_ms = self.starts.by_key(&bucket.key.id).and_then(|row| row.starts.next_end_ms(window, now_ms));
             Some(CheckedLimit {
                 rule: (rule.id, rule.name.clone()),
@@ -241,7 +261,8 @@ impl Limiter {
                 entries,
                 requested: applied.requested,
                 remaining: terms
-                    .headroom(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added)),
+                    .headroom(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added))
+                    .min(applied.allowance.saturating_sub(added)),
                 reset_ms: oldest_ms
                     .or_else(|| (added > 0).then(|| window.end_ms(now_ms)))
                     .map_or(0, |at_ms| at_ms - now_ms),

@@ -8,7 +8,7 @@ use super::create_rule::{check_anchor, check_name, check_no_window};
 use crate::{
     Context, Reply,
     limiter::{
-        AnchorDate, Error, Limiter, Selector,
+        AnchorDate, Error, FlowControl, Limiter, Selector,
         admission::waiting_items::with_subject_of,
         rules::shapes::shape_of_override,
         state::rows::{CounterScan, LimitRef, Override, Rule, Stage},
@@ -65,6 +65,10 @@ impl Limiter {
         check_anchor(anchor, if guarantee.is_some() { limit } else { rule.limit })?;
         let key_values = if let Some(guarantee) = guarantee {
             check_unlimited(limit)?;
+            if rule.flow != FlowControl::OFF {
+                let bounds = "not under an adaptive or paced rule; use a second rule for the shares".into();
+                return Err(Error::OutOfBounds { field: "guarantee".into(), bounds }.into());
+            }
             self.check_guarantee(parent, guarantee, None)?;
             self.key_values_of_share(parent, &key_values, cx.version)?
         } else {

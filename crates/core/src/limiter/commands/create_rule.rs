@@ -7,8 +7,8 @@ use super::increment::out_of_bounds;
 use crate::{
     Context, Feature, LogVersion, Reply,
     limiter::{
-        AnchorDate, CalendarPeriod, Error, Limiter, Unit,
-        admission::waiting_items::check_rule,
+        AnchorDate, CalendarPeriod, Error, FlowControl, Limiter, Unit,
+        admission::{flow::check_flow, waiting_items::check_rule},
         rules::{
             ids::{id_of, numbers},
             shapes::shape_of,
@@ -58,6 +58,9 @@ pub struct CreateRule {
     /// The app that declares it.
     #[serde(rename = "+21 owner")]
     pub owner: Option<Box<RuleOwner>>,
+    /// Whether it is adaptive or paced.
+    #[serde(rename = "+22 flow")]
+    pub flow: FlowControl,
 }
 
 declare! {
@@ -89,9 +92,11 @@ impl CreateRule {
             .and_then(|()| check_name(&self.name))
             .and_then(|()| check_window(self.limit, self.zone.as_deref(), LogVersion::NEWEST))
             .and_then(|()| check_rule(&self.key_values, self.limit))
+            .and_then(|()| check_flow(self.flow, &self.key_values, self.limit, false))
             .map_err(|error| error.to_string())?;
-        let in_partitions =
-            |key| crate::limiter::transfer::check_rule(&self.name, &self.key_values, self.mode, false, key);
+        let in_partitions = |key| {
+            crate::limiter::transfer::check_rule(&self.name, &self.key_values, (self.mode, self.flow), false, key)
+        };
         key.map_or(Ok(()), in_partitions).map_err(|error| error.to_string())
     }
 
@@ -116,10 +121,12 @@ impl Rule {
 impl Limiter {
     pub(in crate::limiter) fn create_rule(&mut self, command: CreateRule, cx: &mut Context) -> Reply {
         command.check_unit_and_anchor()?;
-        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor, spans_queues, owner } = command;
+        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor, spans_queues, owner, flow } =
+            command;
         check_name(&name)?;
         check_window(limit, zone.as_deref(), cx.version)?;
         check_rule(&key_values, limit)?;
+        check_flow(flow, &key_values, limit, false)?;
         if cx.has(Feature::ShadowsBesideRules) {
             // A client that ensures a rule changes the one that the refusal names, and the name says best which one it means.
             self.check_rule_name(&name, None)?;
@@ -149,8 +156,13 @@ impl Limiter {
             spans_queues,
             owner,
             succession: None,
+            flow,
+            generation: Revision(0),
         };
         let slot = self.rule_set.insert_rule(rule, zone);
+        if flow != FlowControl::OFF {
+            self.rule_set.start_generation(slot, cx);
+        }
         self.start_item_scan(slot);
         let limit = LimitRef::Rule(slot);
         self.continue_change(limit, cx);

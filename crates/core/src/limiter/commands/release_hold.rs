@@ -5,9 +5,9 @@ use willow_model::Id;
 
 use super::increment::out_of_bounds;
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     context::timer::Timer,
-    limiter::{Charge, Costs, Error, Limiter, state::rows::Hold},
+    limiter::{Charge, Costs, Error, Feedback, Limiter, state::rows::Hold},
     table::Slot,
     types::limit::Outcome,
 };
@@ -20,6 +20,9 @@ pub struct ReleaseHold {
     /// What was really used. Rate limits count this instead of the amount and the costs.
     #[serde(rename = "+14 used")]
     pub used: Costs,
+    /// What the work has learned of the service that it calls. Without a signal, it has succeeded.
+    #[serde(rename = "+22 feedback")]
+    pub feedback: Option<Box<Feedback>>,
 }
 
 declare! {
@@ -43,12 +46,19 @@ impl Limiter {
         command.used.check_usage().map_err(|bounds| out_of_bounds("used", &bounds))?;
         if !command.used.is_empty()
             && let Some(hold) = self.counters.holds.by_key(&command.hold)
-            && let Some(charged) = hold.charged.clone()
+            && (hold.charged.is_some() || cx.has(Feature::UsageAfterwards))
         {
+            let charged = hold.charged.clone().unwrap_or_default();
             let charge =
                 Charge { windows: &charged.windows, at_ms: charged.at_ms, at: charged.at, demand: hold.demand() };
             let counter = self.counters.row(hold.counter).key_values.clone();
             self.correct_start(&counter, &charge, &command.used, cx);
+        }
+        let hold = self.adapts().then(|| self.counters.holds.by_key(&command.hold)).flatten();
+        match (hold.and_then(|hold| self.ending_hold(hold)), &command.feedback) {
+            (Some(work), Some(feedback)) => _ = self.note_signal(&work, feedback, cx),
+            (Some(work), None) => self.note_success(&work, cx),
+            (None, _) => {}
         }
         let amount = self.release_if_held(command.hold, cx).ok_or(Error::NoSuchHold)?;
         Ok(Outcome::Released { amount }.into())

@@ -7,8 +7,8 @@ use super::create_rule::{check_name, check_revision, check_same, check_unchanged
 use crate::{
     Context, Reply,
     limiter::{
-        AnchorDate, Limiter, RuleMode, Selector, Unit,
-        admission::waiting_items::check_rule,
+        AnchorDate, FlowChange, FlowControl, Limiter, RuleMode, Selector, Unit,
+        admission::{flow::check_flow, waiting_items::check_rule},
         state::{calendar::Zone, rows::LimitRef},
     },
     types::limit::{Limit, Outcome, RuleOwner},
@@ -45,6 +45,9 @@ pub struct UpdateRule {
     /// The name of a rule that takes its place, and gets the usage of its window.
     #[serde(rename = "+22 successor")]
     pub successor: Option<Box<str>>,
+    /// Whether it is adaptive or paced, if that changes.
+    #[serde(rename = "+22 flow")]
+    pub flow: Option<FlowChange>,
 }
 
 declare! {
@@ -65,7 +68,7 @@ declare! {
 
 impl Limiter {
     pub(in crate::limiter) fn update_rule(&mut self, command: UpdateRule, cx: &mut Context) -> Reply {
-        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor, owner, successor } =
+        let UpdateRule { rule, name, key_values, limit, mode, if_match, zone, unit, anchor, owner, successor, flow } =
             command;
         check_window(limit.of_new_rule(), zone.as_deref(), cx.version)?;
         let slot = self.rule_set.find_live_rule(&rule)?;
@@ -80,16 +83,27 @@ impl Limiter {
         }
         let limit = stored.limit.updated_to(limit);
         check_rule(&stored.key_values, limit)?;
+        let flow = stored.flow.with(flow.unwrap_or_default());
+        check_flow(flow, &stored.key_values, limit, self.rule_set.has_shares(slot))?;
         self.check_beside(slot, (limit, mode), cx.version)?;
         self.check_shares_fit(slot, limit)?;
         let loses_window = stored.limit.per_ms().is_some() && !stored.limit.has_window_of(limit);
         let by_operator = |old: &RuleOwner| {
-            let is_changed = (limit, mode) != (stored.limit, stored.mode);
-            let is_overridden = if is_changed { old.declared != Some((limit, mode)) } else { old.is_overridden };
+            let is_changed = (limit, mode, flow) != (stored.limit, stored.mode, stored.flow);
+            let is_declared = old.declared == Some((limit, mode)) && old.flow == flow;
+            let is_overridden = if is_changed { !is_declared } else { old.is_overridden };
             Box::new(RuleOwner { is_overridden, ..old.clone() })
         };
         let owner = owner.or_else(|| stored.owner.as_deref().map(by_operator));
+        // What a bucket has learned survives a new ceiling or burst.
+        let kind = |flow: FlowControl| (flow != FlowControl::OFF, flow.is_adaptive);
+        let starts_afresh =
+            kind(flow) != kind(stored.flow) || flow != FlowControl::OFF && !stored.limit.has_window_of(limit);
         self.rule_set.set_rule(slot, limit, mode, cx);
+        self.rule_set.set_flow(slot, flow);
+        if starts_afresh {
+            self.rule_set.start_generation(slot, cx);
+        }
         if zone.is_some() {
             self.rule_set.set_zone(slot, zone);
         }
@@ -100,7 +114,7 @@ impl Limiter {
         self.start_succession(slot, successor);
         self.start_recheck(slot, name.is_some(), cx);
         self.continue_change(LimitRef::Rule(slot), cx);
-        if loses_window {
+        if loses_window || starts_afresh {
             self.start_window_sweep(cx);
         }
         Ok(Outcome::Rule(self.rule_view(slot)).into())

@@ -33,7 +33,20 @@ struct Capacity {
     limit: LimitRef,
     bucket: GlobalBucket,
     free: u64,
+    /// What is left of the allowance of its throttle. The last item may take more.
+    allowance: u64,
     taken: u64,
+}
+
+impl Capacity {
+    /// How many items with this demand it admits.
+    fn items(&self, limiter: &Limiter, demand: &Demand) -> u64 {
+        match (demand.of(limiter.rule_set.unit(self.limit)), limiter.needed(self.limit, demand)) {
+            (0, needed) if needed <= self.free.min(self.allowance) => u64::MAX,
+            (0, _) => 0,
+            (amount, _) => (self.free / amount).min(self.allowance.div_ceil(amount)),
+        }
+    }
 }
 
 /// The capacity that the enforced limits have for the items of one channel.
@@ -69,7 +82,13 @@ impl DryRun {
             let admitted = self.local.get(&bucket).or_else(|| self.global.get(&bucket)).copied().unwrap_or(0);
             let free =
                 u64::try_from(used + reserved + u128::from(admitted)).map_or(0, |used| most.saturating_sub(used));
-            Capacity { limit: applied.limit, bucket, free, taken: 0 }
+            Capacity {
+                limit: applied.limit,
+                bucket,
+                free,
+                allowance: applied.allowance.saturating_sub(admitted),
+                taken: 0,
+            }
         };
         let mut buckets = Vec::new();
         for applied in target.limits.iter().copied().filter(|applied| applied.is_in_force) {
@@ -109,12 +128,12 @@ impl<'a> Headroom<'a> {
 
     /// Admits up to `items` items with this demand, and returns their number.
     pub(crate) fn take(&mut self, demand: &Demand, items: u64) -> u64 {
-        let rules = &self.limiter.rule_set;
-        let amount = |bucket: &Capacity| demand.of(rules.unit(bucket.limit));
-        let items = self.buckets.iter().filter_map(|it| it.free.checked_div(amount(it))).fold(items, u64::min);
+        let limiter = self.limiter;
+        let items = self.buckets.iter().map(|it| it.items(limiter, demand)).fold(items, u64::min);
         for bucket in &mut self.buckets {
-            let amount = amount(bucket) * items;
+            let amount = demand.of(limiter.rule_set.unit(bucket.limit)) * items;
             (bucket.free, bucket.taken) = (bucket.free - amount, bucket.taken + amount);
+            bucket.allowance = bucket.allowance.saturating_sub(amount);
         }
         items
     }
@@ -131,8 +150,9 @@ impl<'a> Headroom<'a> {
     /// Of the limits that block this demand, the one with the fewest keys, which tends to block the most channels.
     pub(crate) fn widest_blocking(&self, demand: &Demand) -> Option<FullLimit<'a>> {
         let limiter = self.limiter;
-        let blocking = self.buckets.iter().filter(|it| demand.of(limiter.rule_set.unit(it.limit)) > it.free);
-        blocking.map(|it| FullLimit { limiter, limit: it.limit, free: it.free }).min_by_key(|it| it.key_names().count())
+        let blocking = self.buckets.iter().filter(|it| it.items(limiter, demand) == 0);
+        let full = blocking.map(|it| FullLimit { limiter, limit: it.limit, free: it.free.min(it.allowance) });
+        full.min_by_key(|it| it.key_names().count())
     }
 }
 

@@ -23,7 +23,7 @@ use crate::{
         },
     },
     table::Slot,
-    types::limit::{Blocking, Limit, Retry},
+    types::limit::{Blocking, Limit, Retry, flow::AdaptiveView},
 };
 
 impl Answer for ExplainLimits {
@@ -112,6 +112,9 @@ pub struct LimitExplanation {
     /// The unit that the rule counts. `None` is the weight.
     #[serde(rename = "+14 unit")]
     pub unit: Option<Unit>,
+    /// Set if the bucket has adapted. `limit` is then its ceiling.
+    #[serde(rename = "+22 adaptive")]
+    pub adaptive: Option<Box<AdaptiveView>>,
 }
 
 /// Bytes of key values of rules that an explanation lists.
@@ -248,7 +251,9 @@ impl Limiter {
             unit: self.rule_set.shared_unit(applied.limit).cloned(),
             limit: terms.limit,
             waiting: u32::try_from(ahead.waiters).unwrap_or(u32::MAX),
-            allowed: terms.fits(self.used(applied) + ahead.amount, applied.requested),
+            allowed: terms.fits(self.used(applied) + ahead.amount, applied.requested)
+                && (applied.allowance > 0 || applied.requested == 0),
+            adaptive: self.adaptive_view_of(applied.limit, &facts.target.key_values, facts.now_ms),
         };
         if !shown.allowed && terms.mode == RuleMode::Enforce {
             let (target, now_ms) = (&facts.target, facts.now_ms);
@@ -308,6 +313,7 @@ fn unsaved_bucket(facts: &Facts<'_>, rule: &CreateRule, used: u128, budget: &mut
         limit,
         waiting: 0,
         allowed: terms.fits(used, requested),
+        adaptive: None,
     };
     let denies = !shown.allowed && rule.mode == RuleMode::Enforce;
     let blocking = denies.then(|| Blocking {
@@ -322,6 +328,8 @@ fn unsaved_bucket(facts: &Facts<'_>, rule: &CreateRule, used: u128, budget: &mut
         limit: number(limit),
         waiting: 0,
         lent: None,
+        adaptive: None,
+        is_paced: false,
         retry: limit.per_ms().map_or(Retry::Unknown, |per_ms| Retry::Window {
             per_ms,
             after_ms: None,

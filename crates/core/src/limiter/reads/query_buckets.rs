@@ -24,10 +24,10 @@ use crate::{
         scanned_rows::{ScannedRow, ScannedRows},
     },
     table::Slot,
-    types::limit::Limit,
+    types::limit::{Limit, flow::AdaptiveView},
 };
 
-/// Reads a page of the buckets that count something, or that a request waits for. Without another order, the fullest come first.
+/// Reads a page of the buckets that count something, have adapted, or that a request waits for. Without another order, the fullest come first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct QueryBuckets {
     /// The query.
@@ -76,6 +76,9 @@ pub struct BucketView {
     /// The unit that the rule counts. `None` is the weight.
     #[serde(rename = "+14 unit")]
     pub unit: Option<Unit>,
+    /// Set if the bucket has adapted. `limit` is then its ceiling.
+    #[serde(rename = "+22 adaptive")]
+    pub adaptive: Option<Box<AdaptiveView>>,
 }
 
 impl BucketView {
@@ -89,7 +92,7 @@ impl BucketView {
 
     /// Sets the usage, and the fullness that follows from it.
     pub fn set_used(&mut self, used: u64) {
-        (self.used, self.fullness) = (used, fullness(used, self.limit));
+        (self.used, self.fullness) = (used, fullness(used, self.limit, self.adaptive.as_deref()));
     }
 
     /// The value of a key or a field, for queries on the sums of several partitions.
@@ -105,19 +108,22 @@ impl BucketView {
             Some("fullness") => ValueRef::U64(self.fullness?),
             Some("waiting") => ValueRef::U64(self.waiting),
             Some("held_back") => ValueRef::U64(self.held_back),
+            Some("current_limit") => ValueRef::U64(self.adaptive.as_ref()?.limit),
+            Some("breaker") => ValueRef::String(self.adaptive.as_ref()?.breaker.as_str()),
             Some(_) => return None,
         })
     }
 }
 
-/// In percent.
-fn fullness(used: u64, limit: Limit) -> Option<u64> {
-    Some((u128::from(used) * 100).checked_div(limit.most()?.into()).map_or(100, clamp))
+/// In percent of the current limit.
+fn fullness(used: u64, limit: Limit, adaptive: Option<&AdaptiveView>) -> Option<u64> {
+    let limit = adaptive.map(|it| it.limit).or_else(|| limit.most())?;
+    Some((u128::from(used) * 100).checked_div(limit.into()).map_or(100, clamp))
 }
 
 impl Shown for BucketView {
     fn bytes(&self) -> usize {
-        self.key_values.as_bytes().len()
+        self.key_values.as_bytes().len() + self.adaptive.as_ref().map_or(0, |it| 32 * it.history.len())
     }
 }
 
@@ -132,6 +138,9 @@ pub(in crate::limiter) struct BucketRow<'a> {
     long_values: Option<&'a KeyValues>,
     used: u64,
     waiting: u64,
+    /// Without its history.
+    adaptive: Option<AdaptiveView>,
+    now_ms: u64,
 }
 
 /// What a list of buckets needs to know of the queues, which are built on the Limiter.
@@ -205,11 +214,11 @@ impl Limiter {
         } else {
             (None, self.rows_without_bucket(Slot::at(number / 2), queues, now_ms))
         };
-        bucket.into_iter().chain(begun).filter(|row| row.used > 0 || row.waiting > 0)
+        bucket.into_iter().chain(begun).filter(|row| row.used > 0 || row.waiting > 0 || row.adaptive.is_some())
     }
 
     fn cost_of_bucket(&self, number: usize) -> usize {
-        let window = if self.rule_set.windows.is_empty() { 0 } else { limits::STARTS_COST };
+        let window = if self.rule_set.has_bucket_rows() { limits::STARTS_COST } else { 0 };
         if number.is_multiple_of(2) {
             let Some(bucket) = self.buckets.at(Slot::at(number / 2)) else { return 1 };
             return 2 + window + bucket.line.as_deref().map_or(0, |line| self.callers_in(line).1) / 8;
@@ -236,6 +245,8 @@ impl Limiter {
             terms: self.rule_set.terms(bucket.limit),
             values: Cow::Borrowed(&bucket.values),
             long_values: self.buckets.long_values(slot),
+            adaptive: self.adaptive_view((bucket.limit, &bucket.values), false, now_ms),
+            now_ms,
             used: clamp(self.begun(bucket.limit, &bucket.values, now_ms).unwrap_or(bucket.used)),
             waiting: bucket.line.as_deref().map_or(0, |line| {
                 let items = line.bucket_id.map_or(0, |id| queues.items_blocked_by(id));
@@ -262,6 +273,8 @@ impl Limiter {
             long_values,
             used: clamp(self.begun(limit, values, now_ms).unwrap_or(0)),
             waiting: 0,
+            adaptive: self.adaptive_view((limit, values), false, now_ms),
+            now_ms,
         })
     }
 
@@ -273,12 +286,9 @@ impl Limiter {
         now_ms: u64,
     ) -> Vec<BucketRow<'a>> {
         let Some(row) = self.starts.get(slot) else { return Vec::new() };
-        let window = self.rule_set.window(row.rule, row.anchor, now_ms).filter(|(since, _)| *since == row.since);
-        let (Some((_, window)), Some(key_values)) = (window, &row.key_values) else { return Vec::new() };
-        let used = clamp(row.starts.begun(window, now_ms));
-        if used == 0 {
-            return Vec::new();
-        }
+        let used = self.window_of(row, now_ms).map_or(0, |window| clamp(row.starts.begun(window, now_ms)));
+        let is_shown = used > 0 || self.adaptation_end_ms(row, now_ms).is_some();
+        let Some(key_values) = row.key_values.as_ref().filter(|_| is_shown) else { return Vec::new() };
         let limits = match self.rule_set.overrides_of(row.rule) {
             None => vec![LimitRef::Rule(row.rule)],
             Some(_) => {
@@ -290,12 +300,24 @@ impl Limiter {
         let row_of = |limit| {
             let mut values = Vec::new();
             values_of(self.rule_set.pattern(limit), &pairs, &mut values);
-            let is_counted_here = self.starts_key(limit, &values, now_ms).is_some_and(|(key, _)| key.id == row.id);
+            let is_counted_here = self.row_key(limit, &values).is_some_and(|key| key.id == row.id);
             let is_shown =
                 is_counted_here && self.rule_set.is_in_force(limit) && self.buckets.find(limit, &values).is_none();
+            let adaptive = self.adaptive_view((limit, &values), false, now_ms);
             let (terms, values) = (self.rule_set.terms(limit), Cow::Owned(values));
             let long_values = Some(key_values);
-            is_shown.then_some(BucketRow { limiter: self, queues, limit, terms, values, long_values, used, waiting: 0 })
+            is_shown.then_some(BucketRow {
+                limiter: self,
+                queues,
+                limit,
+                terms,
+                values,
+                long_values,
+                used,
+                waiting: 0,
+                adaptive,
+                now_ms,
+            })
         };
         limits.into_iter().filter_map(row_of).collect()
     }
@@ -314,7 +336,7 @@ impl BucketRow<'_> {
 
     /// In percent.
     fn fullness(&self) -> Option<u64> {
-        fullness(self.used, self.terms.limit)
+        fullness(self.used, self.terms.limit, self.adaptive.as_ref())
     }
 
     /// Items and callers that wait because there is no capacity.
@@ -359,6 +381,8 @@ impl ScannedRow for BucketRow<'_> {
             Some("fullness") => ValueRef::U64(self.fullness()?),
             Some("waiting") => ValueRef::U64(self.waiting),
             Some("held_back") => ValueRef::U64(self.held_back()),
+            Some("current_limit") => ValueRef::U64(self.adaptive.as_ref()?.limit),
+            Some("breaker") => ValueRef::String(self.adaptive.as_ref()?.breaker.as_str()),
             Some(_) => return None,
         })
     }
@@ -384,6 +408,7 @@ impl ScannedRow for BucketRow<'_> {
             held_back: self.held_back(),
             isolated_queue: None,
             unit: rule.unit.clone(),
+            adaptive: self.limiter.adaptive_view((self.limit, &self.values), true, self.now_ms).map(Box::new),
         }
     }
 }

@@ -1,7 +1,7 @@
 //! Rules and overrides as the journal of the space shows them.
 
 use crate::{
-    limiter::{Limiter, Selector},
+    limiter::{FlowControl, Limiter, Selector},
     types::journal::{ResourceRef, Settings, SettingsSnapshot},
 };
 
@@ -11,8 +11,13 @@ impl Limiter {
         let rule = self.rule_set.rule(self.rule_set.find_live_rule(rule).ok()?);
         let (name, key_values) = (Some(rule.name.clone()), Some(rule.key_values.clone()));
         let thing = ResourceRef { id: Some(rule.id), name, parent: None, key_values };
-        let settings =
-            Settings::Limit { name: rule.name.clone(), limit: rule.limit, mode: Some(rule.mode), guarantee: None };
+        let settings = Settings::Limit {
+            name: rule.name.clone(),
+            limit: rule.limit,
+            mode: Some(rule.mode),
+            guarantee: None,
+            flow: rule.flow,
+        };
         Some(SettingsSnapshot { thing, settings: Some(settings) })
     }
 
@@ -28,7 +33,7 @@ impl Limiter {
             key_values: Some(rule.key_values.clone()),
         };
         let (name, guarantee) = (override_.name.clone(), override_.guarantee);
-        let settings = Settings::Limit { name, limit: override_.limit, mode: None, guarantee };
+        let settings = Settings::Limit { name, limit: override_.limit, mode: None, guarantee, flow: FlowControl::OFF };
         Some(SettingsSnapshot { thing, settings: Some(settings) })
     }
 }

@@ -39,6 +39,7 @@ impl Limiter {
             anchor: rule.anchor,
             spans_queues: rule.spans_queues,
             owner: rule.owner.clone(),
+            flow: rule.flow,
         }
     }
 

@@ -159,9 +159,10 @@ impl Limiter {
                     cx.jobs.remove(Job::Override(child.tag()));
                 }
                 self.answer_caller(limit, Ok(Outcome::Deleted.into()), cx);
-                let had_window = self.rule_set.rule(slot).limit.per_ms().is_some();
+                let had_rows =
+                    self.rule_set.rule(slot).limit.per_ms().is_some() || self.rule_set.rule(slot).flow.is_adaptive;
                 self.rule_set.remove_rule(slot);
-                if had_window {
+                if had_rows {
                     self.start_window_sweep(cx);
                 }
             }

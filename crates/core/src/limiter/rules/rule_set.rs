@@ -48,6 +48,8 @@ pub(in crate::limiter) struct RuleSet {
     pub(in crate::limiter) override_shapes: Shapes,
     /// How many rules are in shadow mode.
     pub(in crate::limiter) shadows: usize,
+    /// How many rules are adaptive.
+    pub(in crate::limiter) adaptive: usize,
     /// How many rules have a unit.
     with_unit: usize,
     /// How many rules are on items that wait.
@@ -80,6 +82,7 @@ impl Default for RuleSet {
             rule_shapes: Shapes::default(),
             override_shapes: Shapes::default(),
             shadows: 0,
+            adaptive: 0,
             with_unit: 0,
             on_waiting_items: 0,
             changing: 0,
@@ -403,6 +406,7 @@ impl RuleSet {
     fn link_rule(&mut self, slot: Slot<Rule>) {
         let rule = self.rules.get(slot).expect("the caller stored it");
         self.shadows += usize::from(rule.mode == RuleMode::Shadow);
+        self.adaptive += usize::from(rule.flow.is_adaptive);
         self.with_unit += usize::from(rule.unit.is_some());
         self.on_waiting_items += usize::from(is_for_waiting(&rule.key_values));
         self.changing += usize::from(rule.stage != Stage::Active);
@@ -421,6 +425,7 @@ impl RuleSet {
             self.windows.remove(window);
         }
         self.shadows -= usize::from(rule.mode == RuleMode::Shadow);
+        self.adaptive -= usize::from(rule.flow.is_adaptive);
         self.with_unit -= usize::from(rule.unit.is_some());
         self.on_waiting_items -= usize::from(is_for_waiting(&rule.key_values));
         self.changing -= usize::from(rule.stage != Stage::Active);

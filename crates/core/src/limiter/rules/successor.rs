@@ -54,7 +54,7 @@ impl Limiter {
         let (Some(limit), mut values) = (limit, Vec::new()) else { return };
         values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
         let Some((key, window)) = self.starts_key(limit, &values, cx.now_ms) else { return };
-        let slot = self.starts_row(key, window, (limit, key_values), cx);
+        let slot = self.starts_row(key, Some(window), (limit, key_values), cx);
         self.starts.change(slot, |own| own.add_all(&starts, 0, window, cx.now_ms));
     }
 }

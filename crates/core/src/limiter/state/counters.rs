@@ -13,7 +13,7 @@ use super::{
 };
 use crate::{
     Context,
-    limiter::{Costs, Demand, Limiter},
+    limiter::{Costs, Demand, EndingWork, Limiter},
     table::{Slot, Table, chunked::ChunkedVec},
     types::limit::CounterView,
 };
@@ -251,8 +251,18 @@ impl Limiter {
         }
     }
 
+    /// `None` if no rule is adaptive.
+    pub(in crate::limiter) fn ending_hold(&self, hold: &Hold) -> Option<EndingWork> {
+        let started = hold.charged.as_ref().map_or((hold.since_ms.unwrap_or(0), Revision(0)), |it| (it.at_ms, it.at));
+        let counter = self.adapts().then(|| self.counters.row(hold.counter).key_values.clone())?;
+        Some(EndingWork { counter, started, demand: hold.demand(), is_hold: true })
+    }
+
     /// Removes a hold and takes its amount off the counter.
     pub(in crate::limiter) fn end_hold(&mut self, hold: Slot<Hold>, cx: &mut Context) -> Option<u64> {
+        if let Some(work) = self.ending_hold(self.counters.holds.get(hold)?) {
+            self.note_end(&work, cx);
+        }
         let Hold { counter, amount, expires_ms, give_back_ms, costs, .. } = self.counters.holds.remove(hold)?;
         let demand = Demand { weight: amount, costs };
         if give_back_ms.is_some() {

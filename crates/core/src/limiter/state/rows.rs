@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_model::{Holding, Id, KeyValues, Kind, Revision, reserved};
 
-use super::{calendar::Zone, starts::Starts};
+use super::{calendar::Zone, starts::Starts, throttle::Throttle};
 use crate::{
     WaiterId,
     limiter::{AnchorDate, BucketId, Costs, Demand, Error, RuleMode, Unit},
@@ -11,7 +11,7 @@ use crate::{
         Row, Slot,
         tag::{self, tagged},
     },
-    types::limit::{Limit, RuleOwner, split_declared_limit},
+    types::limit::{Limit, RuleOwner, flow::FlowControl, split_declared_limit},
 };
 
 /// A rule's own limit, or an override's. Limits are checked in this order.
@@ -53,6 +53,11 @@ pub(crate) struct Rule {
     /// Set while its usage is copied: see [`crate::limiter::rules::successor`].
     #[serde(rename = "+22 succession")]
     pub(in crate::limiter) succession: Option<Succession>,
+    #[serde(rename = "+22 flow")]
+    pub(in crate::limiter) flow: FlowControl,
+    /// The revision at which its flow control last started afresh. Earlier throttles are void. 0 if it never had any.
+    #[serde(rename = "+22 generation")]
+    pub(in crate::limiter) generation: Revision,
 }
 
 /// The rule that gets the usage of another, and the next row of usage to look at.
@@ -103,13 +108,14 @@ impl Row for RuleWindow {
     }
 }
 
-/// What has started in a bucket of a rule with a window. It stays when the counters of the bucket are gone.
+/// What has started in a bucket of a rule with a window. It stays when the counters of the bucket are gone. A bucket of
+/// a concurrency limit has such a row only for its throttle.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct BucketStarts {
     /// Derived from the rule or override, from `since`, and from the values of the bucket.
     pub(in crate::limiter) id: Id,
     pub(in crate::limiter) rule: Slot<Rule>,
-    /// As in [`RuleWindow`]. If they differ, this row is no longer needed.
+    /// As in [`RuleWindow`], or else the [generation](Rule::generation). If they differ, this row is no longer needed.
     pub(in crate::limiter) since: Revision,
     /// The values of the bucket, to list it when its counters are gone. `None` if one of them is long.
     pub(in crate::limiter) key_values: Option<KeyValues>,
@@ -124,6 +130,9 @@ pub(crate) struct BucketStarts {
     /// That of its override, if this has one.
     #[serde(rename = "+14 anchor")]
     pub(in crate::limiter) anchor: Option<AnchorDate>,
+    /// Set if the bucket is paced, or has adapted.
+    #[serde(rename = "+22 throttle")]
+    pub(in crate::limiter) throttle: Option<Box<Throttle>>,
 }
 
 impl Row for BucketStarts {
@@ -250,7 +259,7 @@ pub(crate) struct Hold {
 }
 
 /// The windows that count a hold, and the time and the revision at which they did.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub(in crate::limiter) struct HoldCharge {
     pub(in crate::limiter) windows: Box<[Id]>,
     pub(in crate::limiter) at_ms: u64,

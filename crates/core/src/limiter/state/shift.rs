@@ -5,20 +5,20 @@ use super::{
     rows::{BucketStarts, Counter, Hold, HoldCharge, Override, Rule, RuleWindow, Waiter, WaiterKind},
 };
 use crate::{
-    limiter::RuleMode,
+    limiter::{FlowControl, RuleMode},
     time_shift::{Shift, TimeShift, shift_fields, timeless},
 };
 
-timeless!(RuleMode, Zone);
+timeless!(FlowControl, RuleMode, Zone);
 
 shift_fields! {
     Rule {
         id, name, key_values, limit, mode, revision, shadow_denials: count, epoch, stage: not_moved, caller,
-        recheck: not_moved, unit, anchor, spans_queues, owner, succession: not_moved,
+        recheck: not_moved, unit, anchor, spans_queues, owner, succession: not_moved, flow, generation,
     }
     RuleWindow { rule, since, from_ms: log_time, zone }
     Override { id, rule, name, key_values, limit, revision, stage: not_moved, caller, guarantee: count, anchor }
-    BucketStarts { id, rule, since, key_values, starts, awaited_by: not_moved, due_ms: log_time, reset, anchor }
+    BucketStarts { id, rule, since, key_values, starts, awaited_by: not_moved, due_ms: log_time, reset, anchor, throttle }
     Counter { id, key_values, free: count, held: count, revision, free_costs, held_costs }
     Hold {
         id, counter, amount: count, ttl_ms: duration, expires_ms: log_time, give_back_ms: log_time, owner, since_ms: log_time,

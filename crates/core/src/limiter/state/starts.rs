@@ -179,6 +179,13 @@ impl Starts {
         self.within(window, now_ms).map(|start| u128::from(start.amount)).sum()
     }
 
+    /// How much counts now, and in how many ms it has started. `None` if it is a single start, which has no rate.
+    pub(in crate::limiter) fn since_first(&self, window: Window, now_ms: u64) -> Option<(u128, u64)> {
+        let first_ms =
+            self.within(window, now_ms).next().filter(|_| self.within(window, now_ms).nth(1).is_some())?.at_ms;
+        Some((self.begun(window, now_ms), now_ms.saturating_sub(first_ms)))
+    }
+
     /// When the next start leaves the window.
     pub(in crate::limiter) fn next_end_ms(&self, window: Window, now_ms: u64) -> Option<u64> {
         self.within(window, now_ms).next().map(|start| window.end_ms(start.at_ms))

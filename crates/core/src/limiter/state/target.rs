@@ -37,4 +37,6 @@ pub(in crate::limiter) struct AppliedLimit {
     pub(in crate::limiter) end: usize,
     /// What the request counts here, in the unit of the rule. With 0, the limit does not concern it.
     pub(in crate::limiter) requested: u64,
+    /// How much its [throttle](super::throttle) lets start. With 0, nothing does.
+    pub(in crate::limiter) allowance: u64,
 }

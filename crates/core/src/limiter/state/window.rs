@@ -41,9 +41,9 @@ const STORED_BYTES_MAX: usize = 8 * 1024;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(in crate::limiter) struct StartsKey {
     pub(in crate::limiter) id: Id,
-    rule: Slot<Rule>,
+    pub(in crate::limiter) rule: Slot<Rule>,
     since: Revision,
-    anchor: Option<AnchorDate>,
+    pub(in crate::limiter) anchor: Option<AnchorDate>,
 }
 
 /// What rate limits have counted for an item in flight or a hold.
@@ -66,10 +66,24 @@ impl Limiter {
     ) -> Option<(StartsKey, Window)> {
         let (rule, anchor) = (self.rule_set.rule_of(limit), self.rule_set.own_anchor(limit));
         let (since, window) = self.rule_set.window(rule, anchor, now_ms)?;
+        Some((self.key_since(since, limit, values), window))
+    }
+
+    /// The same without the window, and also for an adaptive concurrency limit.
+    pub(in crate::limiter) fn row_key(&self, limit: LimitRef, values: &[u8]) -> Option<StartsKey> {
+        let slot = self.rule_set.rule_of(limit);
+        let adaptive =
+            || Some(self.rule_set.rule(slot)).filter(|rule| rule.flow.is_adaptive).map(|rule| rule.generation);
+        let since = self.rule_set.windows.by_key(&slot).map(|window| window.since).or_else(adaptive)?;
+        Some(self.key_since(since, limit, values))
+    }
+
+    fn key_since(&self, since: Revision, limit: LimitRef, values: &[u8]) -> StartsKey {
+        let (rule, anchor) = (self.rule_set.rule_of(limit), self.rule_set.own_anchor(limit));
         let mut bytes = [&since.0.to_be_bytes(), values].concat();
         bytes.extend(anchor.into_iter().flat_map(|anchor| anchor.0.to_be_bytes()));
         let id = Id::derive(Kind::Bucket, Some(self.rule_set.counts_starts_for(limit)), &bytes);
-        Some((StartsKey { id, rule, since, anchor }, window))
+        StartsKey { id, rule, since, anchor }
     }
 
     /// `None` if the rule of the row is gone, or has lost its window since.
@@ -107,34 +121,42 @@ impl Limiter {
         Some((&self.starts.by_key(&key.id)?.starts, window))
     }
 
-    /// Notes that something starts which this counter counts. Returns the windows that count it.
+    /// Notes that something starts which this counter counts. Returns the rows that count it. Only what `is_held` has an end.
     pub(in crate::limiter) fn note_start(
         &mut self,
         counter: Slot<Counter>,
         demand: &Demand,
+        is_held: bool,
         cx: &mut Context,
     ) -> Box<[Id]> {
-        if self.rule_set.windows.is_empty() {
+        if !self.rule_set.has_bucket_rows() {
             return Box::default();
         }
         let keys = self.starts_keys_of(counter, cx.now_ms);
         cx.work.spend(keys.len() * limits::STARTS_COST);
         for &(key, window, limit) in &keys {
             let amount = demand.of(self.rule_set.unit(limit));
-            if amount > 0 {
+            if let Some(window) = window.filter(|_| amount > 0) {
                 let counted = self.counters.row(counter).key_values.clone();
                 self.add_start(key, window, (limit, &counted), amount, cx);
+            }
+            if let Some(terms) = self.rule_set.flow_terms(limit).filter(|_| self.needed(limit, demand) > 0)
+                && let Some(row) = self.starts.slot(&key.id)
+            {
+                self.starts
+                    .change_row(row, |row| row.throttle_mut(terms).note_start(terms, amount, is_held, cx.now_ms));
             }
         }
         keys.iter().map(|(key, ..)| key.id).collect()
     }
 
-    /// The windows that count a counter, each once.
-    fn starts_keys_of(&self, counter: Slot<Counter>, now_ms: u64) -> Vec<(StartsKey, Window, LimitRef)> {
+    /// The rows that count a counter, each once.
+    fn starts_keys_of(&self, counter: Slot<Counter>, now_ms: u64) -> Vec<(StartsKey, Option<Window>, LimitRef)> {
         let keys = self.counters.buckets_of(counter).iter().filter_map(|bucket| {
             let of = self.buckets.get(*bucket);
-            let (key, window) = self.starts_key(of.limit, &of.values, now_ms)?;
-            Some((key, window, of.limit))
+            let with_window = self.starts_key(of.limit, &of.values, now_ms);
+            let key = with_window.map(|(key, _)| key).or_else(|| self.row_key(of.limit, &of.values))?;
+            Some((key, with_window.map(|(_, window)| window), of.limit))
         });
         let mut keys: Vec<_> = keys.collect();
         keys.sort_unstable_by_key(|(key, ..)| *key);
@@ -153,13 +175,18 @@ impl Limiter {
         let slot = self.counters.rows.slot(&Counter::id_of(counter));
         // First, because a refund lets others start.
         for (key, window, limit) in slot.map(|slot| self.starts_keys_of(slot, cx.now_ms)).unwrap_or_default() {
-            let unit = self.rule_set.unit(limit);
+            let (Some(window), unit) = (window, self.rule_set.unit(limit)) else { continue };
             let excess = used(unit).map_or(0, |used| used.saturating_sub(charge.demand.of(unit)));
-            let is_counted = charge.windows.contains(&key.id) && window.contains(charge.at_ms, cx.now_ms);
-            if excess > 0 && is_counted && !bugs::is_on(Bug::ExcessUsageIgnored) {
+            let is_in_window = charge.windows.contains(&key.id) && window.contains(charge.at_ms, cx.now_ms);
+            let counts = is_in_window || cx.has(Feature::UsageAfterwards);
+            if excess > 0 && counts && !bugs::is_on(Bug::ExcessUsageIgnored) {
                 cx.work.spend(limits::STARTS_COST);
-                let slot = self.starts_row(key, window, (limit, counter), cx);
-                self.starts.change(slot, |starts| starts.add_earlier(charge.at_ms, excess, window, cx.now_ms));
+                let slot = self.starts_row(key, Some(window), (limit, counter), cx);
+                let at_ms = if is_in_window { charge.at_ms } else { cx.after(0) };
+                self.starts.change(slot, |starts| starts.add_earlier(at_ms, excess, window, cx.now_ms));
+                if let Some(terms) = self.rule_set.flow_terms(limit) {
+                    self.starts.change_row(slot, |row| row.throttle_mut(terms).charge(terms, excess, cx.now_ms));
+                }
             }
         }
         self.refund(charge, used, cx);
@@ -176,9 +203,10 @@ impl Limiter {
             let Some(used) = used(unit) else { continue };
             // A transfer may have shifted the charge behind other starts.
             let may_be_later = !self.borrower.is_empty() && cx.has(Feature::MovedCharges);
-            self.starts.change(slot, |starts| {
-                let mut left =
-                    starts.take_back(charge.at_ms, charge.demand.of(unit).saturating_sub(used), window, cx.now_ms);
+            let unused = charge.demand.of(unit).saturating_sub(used);
+            self.starts.change_row(slot, |BucketStarts { starts, throttle, .. }| {
+                throttle.iter_mut().for_each(|throttle| throttle.refund(unused, window.per_ms));
+                let mut left = starts.take_back(charge.at_ms, unused, window, cx.now_ms);
                 while left > 0 && may_be_later {
                     left = starts.take_back(charge.at_ms, left, window, cx.now_ms);
                 }
@@ -196,7 +224,7 @@ impl Limiter {
         amount: u64,
         cx: &mut Context,
     ) {
-        let slot = self.starts_row(key, window, bucket, cx);
+        let slot = self.starts_row(key, Some(window), bucket, cx);
         self.starts.change(slot, |starts| starts.add(cx.after(0), amount, window, cx.now_ms));
     }
 
@@ -204,22 +232,28 @@ impl Limiter {
     pub(in crate::limiter) fn starts_row(
         &mut self,
         key: StartsKey,
-        window: Window,
+        window: Option<Window>,
         (limit, counted): (LimitRef, &KeyValues),
         cx: &mut Context,
     ) -> Slot<BucketStarts> {
         let at_ms = cx.after(0);
         self.starts.slot(&key.id).unwrap_or_else(|| {
             let StartsKey { id, rule, since, anchor } = key;
-            let end_ms =
-                if cx.has(Feature::WindowCleanup) { window.end_ms(at_ms) } else { at_ms.saturating_add(window.per_ms) };
-            let due_ms = forgotten_at_ms(id, window, end_ms, cx);
+            let due_ms = window.map_or(at_ms + limits::STARTS_FORGOTTEN_EVERY_MS, |window| {
+                let is_exact = cx.has(Feature::WindowCleanup);
+                forgotten_at_ms(
+                    id,
+                    window,
+                    if is_exact { window.end_ms(at_ms) } else { at_ms.saturating_add(window.per_ms) },
+                    cx,
+                )
+            });
             let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(|key_values| {
                 are_short(key_values)
                     || (cx.has(Feature::LongBucketValues) && key_values.as_bytes().len() <= STORED_BYTES_MAX)
             });
             let (starts, awaited_by) = (Starts::default(), Vec::new());
-            let reset = if cx.has(Feature::UnstartedWork) { cx.revision() } else { Revision(0) };
+            let reset = if window.is_some() && cx.has(Feature::UnstartedWork) { cx.revision() } else { Revision(0) };
             let slot = self.starts.insert(BucketStarts {
                 id,
                 rule,
@@ -230,6 +264,7 @@ impl Limiter {
                 due_ms,
                 reset,
                 anchor,
+                throttle: None,
             });
             cx.timers.set(due_ms, Timer::Starts(slot.tag()));
             slot
@@ -276,19 +311,20 @@ impl Limiter {
         }
     }
 
-    /// If the bucket has a window: serves its wait queue again when the next start leaves it.
+    /// Serves the wait queue of a bucket again when the next start leaves its window, or its throttle opens.
     pub(in crate::limiter) fn await_capacity(&mut self, bucket: Slot<Bucket>, cx: &mut Context) {
-        if self.rule_set.windows.is_empty() {
+        if !self.rule_set.has_bucket_rows() {
             return;
         }
         let of = self.buckets.get(bucket);
         // Requests of a share wait for the limit that it belongs to.
         let (limit, values) = self.bucket_around(of).unwrap_or_else(|| (of.limit, of.values.to_vec()));
-        let Some((key, window)) = self.starts_key(limit, &values, cx.now_ms) else { return };
-        let Some(slot) = self.starts.slot(&key.id) else { return };
-        let bucket = (of.limit, of.values.clone());
+        let Some(slot) = self.row_key(limit, &values).and_then(|key| self.starts.slot(&key.id)) else { return };
+        let window = self.starts.get(slot).and_then(|row| self.window_of(row, cx.now_ms));
+        let (bucket, throttled_ms) = ((of.limit, of.values.clone()), self.throttle_due_ms(of, cx.now_ms));
         self.starts.change_row(slot, |row| {
-            let Some(next_ms) = row.starts.next_end_ms(window, cx.now_ms) else { return };
+            let next_end_ms = window.and_then(|window| row.starts.next_end_ms(window, cx.now_ms));
+            let Some(next_ms) = next_end_ms.into_iter().chain(throttled_ms).min() else { return };
             if !row.awaited_by.contains(&bucket) {
                 row.awaited_by.push(bucket);
             }
@@ -318,21 +354,28 @@ impl Limiter {
         self.schedule_removal(slot, cx);
         for (limit, values) in awaited_by {
             if let Some(bucket) = self.buckets.find(limit, &values) {
+                self.note_quiet(bucket, cx.now_ms);
                 self.mark_due(bucket);
             }
         }
         self.serve_due(Vec::new(), cx);
     }
 
-    /// Drops a row that nothing awaits: now, or when its last start has left the window.
+    /// Drops a row that nothing awaits: now, or when its last start has left the window and its adaptation has expired.
     pub(super) fn schedule_removal(&mut self, slot: Slot<BucketStarts>, cx: &mut Context) {
         let (Some(row), timer) = (self.starts.get(slot), Timer::Starts(slot.tag())) else { return };
         if cx.timers.is_set(row.due_ms, timer) {
             cx.timers.clear(row.due_ms, timer);
         }
         let due = |window| Some(forgotten_at_ms(row.id, window, row.starts.last_end_ms(window, cx.now_ms)?, cx));
-        let Some(due_ms) = self.window_of(row, cx.now_ms).and_then(due) else { return drop(self.starts.remove(slot)) };
-        self.starts.change_row(slot, |row| row.due_ms = due_ms);
+        let adapted_ms = self.adaptation_end_ms(row, cx.now_ms);
+        let Some(due_ms) = self.window_of(row, cx.now_ms).and_then(due).into_iter().chain(adapted_ms).min() else {
+            return drop(self.starts.remove(slot));
+        };
+        self.starts.change_row(slot, |row| {
+            row.due_ms = due_ms;
+            row.throttle.iter_mut().filter(|_| adapted_ms.is_none()).for_each(|throttle| throttle.forget_adaptation());
+        });
         cx.timers.set(due_ms, timer);
     }
 

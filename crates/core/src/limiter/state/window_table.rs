@@ -14,12 +14,15 @@ use crate::table::{Slot, Table};
 /// these numbers, so they are the same on every platform, and can change only with a log version.
 const ROW_BYTES: u64 = 200;
 const START_BYTES: u64 = 24;
+const THROTTLE_BYTES: u64 = 48;
 
 #[derive(Debug, Default)]
 pub(in crate::limiter) struct WindowTable {
     rows: Table<BucketStarts>,
     /// Derived.
     bytes: u64,
+    /// Derived: the number of rows with an adaptation.
+    adaptations: usize,
     /// Derived: the number of rows with each `rule` and `since`.
     counts: BTreeMap<(Slot<Rule>, Revision), u32>,
 }
@@ -27,7 +30,12 @@ pub(in crate::limiter) struct WindowTable {
 fn bytes_of(row: &BucketStarts) -> u64 {
     ROW_BYTES
         + START_BYTES * row.starts.len() as u64
+        + THROTTLE_BYTES * u64::from(row.throttle.is_some())
         + row.key_values.as_ref().map_or(0, |values| values.as_bytes().len() as u64)
+}
+
+fn adaptations_of(row: &BucketStarts) -> usize {
+    row.throttle.as_ref().is_some_and(|it| it.has_adaptation()).into()
 }
 
 impl Deref for WindowTable {
@@ -43,6 +51,10 @@ impl WindowTable {
         self.bytes
     }
 
+    pub(in crate::limiter) const fn adaptations(&self) -> usize {
+        self.adaptations
+    }
+
     /// The number of rows of a rule and its overrides, in the window that it has had `since` this revision.
     pub(in crate::limiter) fn count_of(&self, rule: Slot<Rule>, since: Revision) -> u32 {
         self.counts.get(&(rule, since)).copied().unwrap_or(0)
@@ -50,6 +62,7 @@ impl WindowTable {
 
     pub(in crate::limiter) fn insert(&mut self, row: BucketStarts) -> Slot<BucketStarts> {
         self.bytes += bytes_of(&row);
+        self.adaptations += adaptations_of(&row);
         *self.counts.entry((row.rule, row.since)).or_default() += 1;
         self.rows.insert(row)
     }
@@ -58,6 +71,7 @@ impl WindowTable {
         let row = self.rows.remove(slot)?;
         self.rows.shrink_around(slot);
         self.bytes -= bytes_of(&row);
+        self.adaptations -= adaptations_of(&row);
         match self.counts.get_mut(&(row.rule, row.since)) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.counts.remove(&(row.rule, row.since))),
@@ -73,8 +87,10 @@ impl WindowTable {
     ) -> T {
         let row = self.rows.get_mut(slot).expect("its slot was just found");
         self.bytes -= bytes_of(row);
+        self.adaptations -= adaptations_of(row);
         let result = change(row);
         self.bytes += bytes_of(row);
+        self.adaptations += adaptations_of(row);
         result
     }
 
@@ -93,6 +109,7 @@ impl WindowTable {
 
     pub(in crate::limiter) fn rebuild(&mut self) {
         self.bytes = self.rows.iter().map(|(_, row)| bytes_of(row)).sum();
+        self.adaptations = self.rows.iter().map(|(_, row)| adaptations_of(row)).sum();
         self.counts.clear();
         for (_, row) in self.rows.iter() {
             *self.counts.entry((row.rule, row.since)).or_default() += 1;

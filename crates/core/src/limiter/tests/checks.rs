@@ -20,6 +20,7 @@ fn with_rule(limit: Limit) -> World {
             unit,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         }))
         .unwrap();
     world
@@ -27,8 +28,12 @@ fn with_rule(limit: Limit) -> World {
 
 impl World {
     fn check(&mut self, user: u64, amount: u64, bound: WindowBound) -> Checked {
-        let entries =
-            vec![CheckEntry { key_values: counter(&[("user", &user.to_string())]), amount, costs: Default::default() }];
+        let entries = vec![CheckEntry {
+            key_values: counter(&[("user", &user.to_string())]),
+            amount,
+            costs: Default::default(),
+            is_used: false,
+        }];
         match self.run(Command::Check(Check { entries, bound })) {
             Ok(Answer::Limit(Outcome::Checked(checked))) => checked,
             other => panic!("{other:?}"),

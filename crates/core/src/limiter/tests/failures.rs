@@ -105,6 +105,7 @@ fn failure_10_a_denial_names_everything_in_the_way_and_when_leases_free_capacity
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     world.run(Command::CreateRule(shadow)).unwrap();
     let ann = counter(&[("site", "s"), ("user", "ann")]);
@@ -185,6 +186,7 @@ fn explain_covers_every_rule_and_unsaved_ones() {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     let what_if = [unsaved("matched", pattern(&[("a", "x")]), 9), unsaved("new", pattern(&[("a", "*")]), 1)];
     let explained = world.explain(&key, 1, &what_if).unwrap();
@@ -211,6 +213,7 @@ fn edits_are_guarded() {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         })
     };
     let current = rule.revision;

@@ -106,6 +106,7 @@ impl World {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         match self.run(Command::CreateRule(command)) {
             Ok(Answer::Limit(Outcome::Rule(view))) => view,
@@ -141,6 +142,7 @@ impl World {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         };
         self.run(Command::UpdateRule(command)).unwrap();
     }
@@ -189,7 +191,7 @@ impl World {
     }
 
     fn release(&mut self, hold: Id) -> Reply {
-        self.run(Command::ReleaseHold(ReleaseHold { hold, used: Default::default() }))
+        self.run(Command::ReleaseHold(ReleaseHold { hold, used: Default::default(), feedback: None }))
     }
 
     fn amount(&self, key_values: &KeyValues) -> u64 {

@@ -123,6 +123,7 @@ impl Run {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         let reply = self.both(&Command::CreateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -165,6 +166,7 @@ impl Run {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         };
         let reply = self.both(&Command::UpdateRule(command), context);
         assert_eq!(reply.is_err(), taken, "{context}: {reply:?}");
@@ -346,7 +348,7 @@ impl Run {
             self.both(&Command::HeartbeatHold(command), context).unwrap();
             self.naive.holds.get_mut(&hold).unwrap().2 = self.world.cx.now_ms + ttl_ms;
         } else {
-            self.both(&Command::ReleaseHold(ReleaseHold { hold, used: Costs::NONE }), context).unwrap();
+            self.both(&Command::ReleaseHold(ReleaseHold { hold, used: Costs::NONE, feedback: None }), context).unwrap();
             let (key_values, amount, _) = self.naive.holds.remove(&hold).unwrap();
             self.naive.take(&key_values, 0, amount);
         }

@@ -149,6 +149,7 @@ impl Run {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         let reply = self.run(Command::CreateRule(create));
         if self.changed(&reply) {
@@ -180,6 +181,7 @@ impl Run {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         };
         // Another rule may count in the same way, or its shares may guarantee more.
         if self.run(Command::UpdateRule(command)).is_ok() {

@@ -54,6 +54,7 @@ fn ack_one(
     cx: &mut Context,
 ) -> Result<(), Error> {
     let slot = queues.delivery(queue, delivered, cx.now_ms)?;
+    queues.ending_work(slot, limiter).iter().for_each(|work| limiter.note_success(work, cx));
     finish(queues, slot, (None, Costs::NONE, None), limiter, cx);
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::{
     Context, LogVersion, Reply,
     context::timer::Timer,
     ids::Selector,
-    limiter::{Costs, Limiter},
+    limiter::{Costs, Feedback, Limiter},
     queue::{
         Error, Position, Queues, WorkResult,
         admin::pause::pause_like,
@@ -96,6 +96,9 @@ pub struct Report {
     /// What it has logged: text. Only for the end of an attempt.
     #[serde(rename = "+20 logs")]
     pub logs: Option<Data>,
+    /// What it has learned of the service that it calls. Only for the end of work that has started.
+    #[serde(rename = "+22 feedback")]
+    pub feedback: Option<Box<Feedback>>,
 }
 
 /// Pauses the channels that have the same value of a key as a snoozed item, for as long as the snooze.
@@ -274,7 +277,8 @@ fn settle_one(
         }
         _ => false,
     };
-    let Report { used, checkpoint, progress, traceback, logs } = report.map_or_else(Report::default, |report| *report);
+    let Report { used, checkpoint, progress, traceback, logs, feedback } =
+        report.map_or_else(Report::default, |report| *report);
     note_progress(queues, slot, progress);
     if let Some(checkpoint) = checkpoint {
         queues.item_mut(slot).notes_mut().past.checkpoint = Some(cx.store_blob(checkpoint));
@@ -282,6 +286,7 @@ fn settle_one(
     if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted | How::Decline { .. }) && !used.is_empty() {
         queues.correct_usage(slot, &queues.with_derived_usage(slot, &used), limiter, cx);
     }
+    let rest_ms = adapt_limits(queues, slot, &how, feedback.as_deref(), limiter, cx);
     Ok(match how {
         How::Ack { again_in_ms: None, output } => {
             let is_cancelled = queues.extra(slot).is_cancelled;
@@ -305,8 +310,10 @@ fn settle_one(
         }
         How::Snooze { delay_ms, .. } => {
             let delivery = queues.end_delivery(slot, false, limiter, cx);
-            match queues.return_item_after(slot, delivery, delay_ms, cx, limiter) {
-                Settled::Released => Settled::Snoozed { is_paused },
+            match queues.return_item_after(slot, delivery, delay_ms.max(rest_ms.unwrap_or(0)), cx, limiter) {
+                Settled::Released => {
+                    Settled::Snoozed { is_paused, is_signal_ignored: feedback.is_some() && rest_ms.is_none() }
+                }
                 ended => ended,
             }
         }
@@ -325,6 +332,25 @@ fn settle_one(
             Err(error) => return Err(error),
         },
     })
+}
+
+/// Returns what [`Limiter::note_signal`] does.
+fn adapt_limits(
+    queues: &Queues,
+    slot: Slot<Item>,
+    how: &How,
+    feedback: Option<&Feedback>,
+    limiter: &mut Limiter,
+    cx: &mut Context,
+) -> Option<u64> {
+    match (how, feedback) {
+        (How::Ack { .. }, None) => limiter.note_success(&queues.ending_work(slot, limiter)?, cx),
+        (How::Ack { .. } | How::Nack { .. } | How::Release | How::Snooze { .. }, Some(feedback)) => {
+            return limiter.note_signal(&queues.ending_work(slot, limiter)?, feedback, cx);
+        }
+        _ => {}
+    }
+    None
 }
 
 /// A job fails for good if its input is invalid for every version, or if its map needs a result that was lost.
@@ -350,7 +376,7 @@ fn decline(queues: &mut Queues, slot: Slot<Item>, reason: &str, limiter: &mut Li
     let delay_ms = queues.note_incompatible(slot, reason, cx);
     let delivery = queues.end_delivery(slot, false, limiter, cx);
     match queues.return_item_after(slot, delivery, delay_ms, cx, limiter) {
-        Settled::Released => Settled::Snoozed { is_paused: false },
+        Settled::Released => Settled::Snoozed { is_paused: false, is_signal_ignored: false },
         ended => ended,
     }
 }
@@ -431,7 +457,7 @@ fn check(how: &How, version: LogVersion) -> Result<(), Error> {
     }
 }
 
-fn check_report(Report { used, checkpoint, progress, traceback, logs }: &Report) -> Result<(), Error> {
+fn check_report(Report { used, checkpoint, progress, traceback, logs, feedback: _ }: &Report) -> Result<(), Error> {
     used.check_usage().map_err(|bounds| validate::out_of_bounds("used", bounds))?;
     validate::length("checkpoint", checkpoint.as_deref().map_or(0, <[u8]>::len), CHECKPOINT_BYTES)?;
     validate::length("traceback", traceback.as_deref().map_or(0, <[u8]>::len), TRACEBACK_BYTES)?;

@@ -255,10 +255,12 @@ fn claim_capacity(
     let counter = channel.state.counter.clone().unwrap_or_else(|| queues.counter_of(slot));
 
     let waiter = channel.limit_history.as_ref().and_then(|history| history.waiter);
-    match limiter.claim(&counter, &queues.demand_of(slot), waiter, cx) {
+    let demand = queues.demand_of(slot);
+    match limiter.claim(&counter, &demand, waiter, cx) {
         Ok(windows) => Ok((counter, windows)),
         Err(Denied { bucket, amount, unit }) => {
-            queues.channel_mut(slot).blocking_unit = unit;
+            let channel = queues.channel_mut(slot);
+            (channel.is_blocked_at_zero, channel.blocking_unit) = (amount > demand.of(unit.as_deref()), unit);
             Err(BlockedBy::Limit { bucket, weight: amount })
         }
     }

@@ -36,6 +36,13 @@ impl Channel {
     fn demand_of_next(&self, items: &Table<Item>) -> Demand {
         self.next_item(items).map_or_else(|| 1.into(), |next| items[next].demand())
     }
+
+    /// The capacity that its next item needs under the limit that has blocked it.
+    fn needed_by_next(&self, items: &Table<Item>) -> u64 {
+        let (demand, unit) = (self.demand_of_next(items), self.blocking_unit.as_deref());
+        let waits_at_zero = self.is_blocked_at_zero && unit.and_then(|unit| demand.costs.get(unit)).is_some();
+        demand.of(unit).max(waits_at_zero.into())
+    }
 }
 
 impl Queues {
@@ -68,6 +75,7 @@ impl Queues {
             is_strict: false,
             front_until: None,
             blocking_unit: None,
+            is_blocked_at_zero: false,
             state: ChannelState::default(),
         });
         self.state_mut(queue).index.insert(slot.doc(), id, &key_values, &[]);
@@ -93,11 +101,7 @@ impl Queues {
         let channel = self.channel_row(slot);
         let blocked_by = match (channel.blocked_by, entry) {
             // The next item has another weight or cost, so there may be capacity for it.
-            (Some(BlockedBy::Limit { weight, .. }), Some(_))
-                if weight != channel.demand_of_next(&self.items).of(channel.blocking_unit.as_deref()) =>
-            {
-                None
-            }
+            (Some(BlockedBy::Limit { weight, .. }), Some(_)) if weight != channel.needed_by_next(&self.items) => None,
             (blocked_by, Some(_)) => blocked_by,
             (_, None) => None,
         };

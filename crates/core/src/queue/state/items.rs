@@ -200,6 +200,7 @@ impl Queues {
         cx: &mut Context,
     ) -> EndedDelivery {
         cancel_early(self, slot, cx);
+        self.ending_work(slot, limiter).iter().for_each(|work| limiter.note_end(work, cx));
         let item = self.item_row(slot);
         let (channel, demand) = (item.channel, item.demand());
         self.unlink_fired_item(slot, cx, fired);

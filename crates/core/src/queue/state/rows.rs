@@ -188,6 +188,9 @@ pub(crate) struct Channel {
     /// The unit of the limit that blocked it last.
     #[serde(rename = "+14 blocking_unit")]
     pub(in crate::queue) blocking_unit: Option<Unit>,
+    /// Whether that limit has blocked a cost of 0, which then waits like one of 1.
+    #[serde(rename = "+22 is_blocked_at_zero")]
+    pub(in crate::queue) is_blocked_at_zero: bool,
 }
 
 /// Which limits have blocked a channel. See [`crate::queue::dispatch::waiting_claims`].

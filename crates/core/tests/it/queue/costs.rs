@@ -37,6 +37,7 @@ fn items_get_what_a_hold_has_not_used_and_more_on_the_billing_day_of_their_tenan
         anchor: AnchorDate::parse("2023-01-16"),
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     });
     bench.logged.call(CreateOverride {
         rule: Selector::Name("plan".into()),
@@ -59,7 +60,7 @@ fn items_get_what_a_hold_has_not_used_and_more_on_the_billing_day_of_their_tenan
         let hold = bench.logged.call(increment).hold.unwrap().id;
         bench.try_enqueue(vec![NewItem { costs: tokens(40), ..item(tenant, tenant) }; 2]);
         assert_eq!(bench.take(dequeue("", 9, 0)), []);
-        bench.logged.call(ReleaseHold { hold, used: tokens(21) });
+        bench.logged.call(ReleaseHold { hold, used: tokens(21), feedback: None });
         let first = bench.take_one("");
         bench.ack(&first);
     }
@@ -92,6 +93,7 @@ fn an_item_starts_when_its_own_limit_is_raised_whatever_else_is_oversized() {
             anchor: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         });
     }
     // More than one step can check.

@@ -219,6 +219,7 @@ impl Run {
                 unit: None,
                 owner: None,
                 spans_queues: false,
+                flow: Default::default(),
             };
             logged.apply(rule).expect("a new rule");
         }
@@ -419,6 +420,7 @@ impl Run {
                     unit: None,
                     owner: None,
                     successor: None,
+                    flow: Default::default(),
                 };
                 self.logged.apply(update).expect("a rule");
                 self.limits[rule] = limit;

@@ -127,6 +127,7 @@ impl World {
             anchor: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         self.rules.extend(self.bench.apply(rule).is_ok().then_some((name, keys)));
     }
@@ -147,6 +148,7 @@ impl World {
                 unit: None,
                 owner: None,
                 successor: None,
+                flow: Default::default(),
             };
             return drop(self.bench.apply(update));
         }

@@ -135,7 +135,8 @@ fn scenarios() -> impl Iterator<Item = Scenario> {
 /// A check and an increment of one unit under `api=llm`.
 fn light_requests() -> [Command; 2] {
     let (key_values, (hold_ttl_ms, wait_ms, owner, within, costs)) = (kv("api=llm"), Default::default());
-    let entries = vec![CheckEntry { key_values: key_values.clone(), amount: 1, costs: Default::default() }];
+    let entries =
+        vec![CheckEntry { key_values: key_values.clone(), amount: 1, costs: Default::default(), is_used: false }];
     let check = Check { entries, bound: WindowBound { max_bytes: u64::MAX, fails_open: false } };
     let increment = Increment { key_values, amount: 1, hold_ttl_ms, wait_ms, owner, within, costs };
     [check.into(), increment.into()]

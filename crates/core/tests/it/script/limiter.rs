@@ -118,9 +118,11 @@ impl Vocabulary {
                 let hold = self.hold(words.text())?;
                 limiter::Command::HeartbeatHold(HeartbeatHold { hold, ttl_ms: words.number("ttl")? })
             }
-            "release" => {
-                limiter::Command::ReleaseHold(ReleaseHold { hold: self.hold(words.text())?, used: Default::default() })
-            }
+            "release" => limiter::Command::ReleaseHold(ReleaseHold {
+                hold: self.hold(words.text())?,
+                used: Default::default(),
+                feedback: None,
+            }),
             other => return Err(format!("{other} is not a word of the Limiter")),
         };
         Ok(Command::Limit(command))
@@ -200,6 +202,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         }),
         ("override", Some(child)) => limiter::Command::CreateOverride(CreateOverride {
             rule: named,
@@ -221,6 +224,7 @@ pub(crate) fn edit(words: &Words) -> Result<limiter::Command, String> {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         }),
         ("edit", Some(child)) => limiter::Command::UpdateOverride(UpdateOverride {
             rule: named,
@@ -254,6 +258,7 @@ pub(crate) fn explain(words: &Words, logged: &Logged) -> Result<Vec<String>, Str
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     });
     let amount = words.number("amount")?.unwrap_or(1);
     let key_values = probe(words.text());

@@ -319,6 +319,7 @@ impl Vocabulary {
                     unit: None,
                     owner: None,
                     spans_queues: false,
+                    flow: Default::default(),
                 };
                 Some(limiter::Command::CreateRule(rule))
             }
@@ -334,6 +335,7 @@ impl Vocabulary {
                 unit: None,
                 owner: None,
                 successor: None,
+                flow: Default::default(),
             })),
             "begun" => {
                 let (key_values, amount) = (kv(words.text()), words.number("amount")?.unwrap_or(0));

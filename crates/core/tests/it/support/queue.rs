@@ -179,6 +179,7 @@ impl Bench {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         self.logged.apply(rule).expect("a new rule");
     }
@@ -196,6 +197,7 @@ impl Bench {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         };
         self.logged.apply(update).expect("the rule is there");
     }

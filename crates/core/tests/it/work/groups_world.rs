@@ -142,6 +142,7 @@ fn failure_16_many_different_costs_and_timed_pauses_take_short_steps() {
         anchor: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }
     .into()]);
     add(&mut world, 3000, |at| NewItem {

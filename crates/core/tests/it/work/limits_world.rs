@@ -38,6 +38,7 @@ fn rule(name: &str, key_values: &str, most: u64) -> Command {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }))
 }
 
@@ -55,6 +56,7 @@ fn set_limit(name: &str, most: u64) -> Command {
         unit: None,
         owner: None,
         successor: None,
+        flow: Default::default(),
     };
     limit(limiter::Command::UpdateRule(update))
 }

@@ -57,7 +57,8 @@ pub(super) fn parse(query: &str, headers: &HeaderMap) -> Result<Parsed, Failure>
     let key_values = KeyValues::collect(Origin::User, pairs).map_err(|error| invalid("query", &error.to_string()))?;
     let costs = Costs::from_iter(costs);
     costs.check().map_err(|bounds| invalid("_cost", &bounds))?;
-    let (entry, request_id) = (CheckEntry { key_values, amount, costs }, request_id.unwrap_or_default().to_vec());
+    let (entry, request_id) =
+        (CheckEntry { key_values, amount, costs, is_used: false }, request_id.unwrap_or_default().to_vec());
     Ok(bad_header.map_or(Parsed::Check { entry, request_id }, Parsed::BadHeader))
 }
 

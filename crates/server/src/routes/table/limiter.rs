@@ -8,7 +8,7 @@ use willow_api::{
     limiter::{
         Bucket, Counter, CreateOverrideRequest, CreateRuleRequest, DecrementRequest, ExplainRequest, Explanation,
         HeartbeatHoldRequest, IncrementReply, IncrementRequest, ListedHold, Override, ReleaseHoldReply,
-        ReleaseHoldRequest, Rule, SetCounterRequest, UpdateOverrideRequest, UpdateRuleRequest,
+        ReleaseHoldRequest, ResetRuleRequest, Rule, SetCounterRequest, UpdateOverrideRequest, UpdateRuleRequest,
     },
     lock::RenewedReply,
     page::QuerySchema,
@@ -83,6 +83,16 @@ endpoints! { "limiter"
             OutOfBounds, InvalidName, InvalidKeyValues, ReservedKey, RuleNotFound, AlreadyExists, KeyValuesImmutable,
             RevisionMismatch,
         ],
+    }
+
+    /// Reset an adaptive rule
+    ///
+    /// Returns one bucket, or all of them, to the configured limit, and closes their circuit breakers. What counts in them stays.
+    post "/v1/limiter/rules/{rule}/reset" rules::reset_rule {
+        allowed: LimitsManage, effect: Edits, time: Short, reply: Small, batched: false,
+        parameters: [], body: [ResetRuleRequest],
+        answers: [200 "Reset" Rule],
+        errors: [OutOfBounds, InvalidKeyValues, ReservedKey, RuleNotFound],
     }
 
     /// Delete a rule

@@ -194,7 +194,7 @@ impl FanOut {
 
 /// An item that does not fit reserves nothing after its worker has left. And the faults have leaked no capacity.
 async fn capacity_is_available(client: &Client) -> Verdict {
-    let release = |hold| client.run(ReleaseHold { hold, used: Costs::NONE });
+    let release = |hold| client.run(ReleaseHold { hold, used: Costs::NONE, feedback: None });
     let first = quotas::take(client, TENANTS[0], GPU, 1).await?;
     let costs = [(GPU, GPUS)].into_iter().collect();
     let heavy = client.enqueue(NewItem { costs, ..client::item(TENANTS[1], GPU, "heavy") }).await?;

@@ -32,7 +32,8 @@ pub(in crate::cluster) fn global_checks(limit: u64) -> CreateRule {
 
 /// Its two entries fall into the same buckets, so it counts once.
 pub(in crate::cluster) fn check(tenant: &str) -> Check {
-    let entry = CheckEntry { key_values: client::key_values(tenant, GATEWAY), amount: 1, costs: Costs::NONE };
+    let entry =
+        CheckEntry { key_values: client::key_values(tenant, GATEWAY), amount: 1, costs: Costs::NONE, is_used: false };
     Check { entries: vec![entry.clone(), entry], bound: WindowBound { max_bytes: u64::MAX, fails_open: false } }
 }
 
@@ -89,7 +90,7 @@ pub(super) async fn costs(client: &Client, mut rng: StdRng, healed_us: Micros, c
         // While the lender is down, a partition gets no loan.
         let Some(hold) = response.reply.ok().and_then(|incremented| incremented.hold) else { continue };
         let used = rng.random_range(1..2 * ESTIMATE);
-        client.run(ReleaseHold { hold: hold.id, used: [(TOKENS, used)].into_iter().collect() }).await?;
+        client.run(ReleaseHold { hold: hold.id, used: [(TOKENS, used)].into_iter().collect(), feedback: None }).await?;
         spent += used;
     }
     time::sleep_until_us(calm_us).await;

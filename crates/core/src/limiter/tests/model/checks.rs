@@ -17,7 +17,7 @@ impl Run {
             entries: entries
                 .iter()
                 .cloned()
-                .map(|(key_values, amount)| CheckEntry { key_values, amount, costs: Costs::NONE })
+                .map(|(key_values, amount)| CheckEntry { key_values, amount, costs: Costs::NONE, is_used: false })
                 .collect(),
             bound: WindowBound { max_bytes: u64::MAX, fails_open: false },
         };

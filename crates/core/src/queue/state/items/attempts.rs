@@ -7,7 +7,7 @@ use crate::queue::state::{
 use crate::{
     Context, Feature,
     context::timer::Timer,
-    limiter::{Charge, Costs, Limiter},
+    limiter::{Charge, Costs, EndingWork, Limiter},
     limits,
     queue::Queues,
     table::Slot,
@@ -34,6 +34,14 @@ impl Queues {
             at: lease.token.revision.max(self.extra(slot).moved_at),
             demand: item.demand(),
         })
+    }
+
+    /// An item in flight, for adaptive limits. `None` if there are none.
+    pub(in crate::queue) fn ending_work(&self, slot: Slot<Item>, limiter: &Limiter) -> Option<EndingWork> {
+        let Charge { at_ms, at, demand, .. } = limiter.adapts().then(|| self.charge_of(slot))??;
+        let channel = self.item_row(slot).channel;
+        let counter = self.channel_row(channel).state.counter.clone().unwrap_or_else(|| self.counter_of(channel));
+        Some(EndingWork { counter, started: (at_ms, at), demand, is_hold: false })
     }
 
     /// Lets rate limits count what an item in flight has really used.

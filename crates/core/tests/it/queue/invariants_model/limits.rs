@@ -90,9 +90,11 @@ impl Model {
             LimitOp::Heartbeat { at } => return self.heartbeat(at),
             LimitOp::ReleaseHold { at } => {
                 if let Some(at) = pick(0..self.limits.holds.len(), at) {
-                    self.bench
-                        .logged
-                        .call(ReleaseHold { hold: self.limits.holds.remove(at).0, used: Default::default() });
+                    self.bench.logged.call(ReleaseHold {
+                        hold: self.limits.holds.remove(at).0,
+                        used: Default::default(),
+                        feedback: None,
+                    });
                 }
             }
         }
@@ -115,6 +117,7 @@ impl Model {
             unit: None,
             owner: None,
             successor: None,
+            flow: Default::default(),
         };
         if self.bench.apply(update).is_ok() {
             (self.limits.concurrency, self.limits.is_shadow) = (most, is_shadow);

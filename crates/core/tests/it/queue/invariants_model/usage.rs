@@ -70,6 +70,7 @@ impl Limits {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         if bench.logged.machine.version().has(Feature::NamedCosts) {
             for (name, keys, per_ms) in [("tokens", "c=*", Some(WINDOW_MS)), ("memory", "pool=p", None)] {

@@ -46,6 +46,7 @@ impl Run {
                 unit: None,
                 owner: None,
                 spans_queues: false,
+                flow: Default::default(),
             }),
             (Some(_), Some(limit)) => self.change_rules(UpdateRule {
                 rule: rule(),
@@ -59,6 +60,7 @@ impl Run {
                 unit: None,
                 owner: None,
                 successor: None,
+                flow: Default::default(),
             }),
             (Some(_), None) => {
                 self.change_rules(DeleteRule { rule: rule(), if_match: None, successor: None });

@@ -96,7 +96,10 @@ fn a_check_with_many_long_values_borrows_for_a_global_limit() {
             text += &format!(" k{number}=1");
         }
         let mut long = check(0);
-        long.entries.insert(0, CheckEntry { key_values: key_values(&text), amount: 1, costs: Default::default() });
+        long.entries.insert(
+            0,
+            CheckEntry { key_values: key_values(&text), amount: 1, costs: Default::default(), is_used: false },
+        );
         passed(&shop.run(long).await) && !passed(&shop.run(check(0)).await)
     });
 }

@@ -212,6 +212,7 @@ pub(super) fn global(limit: Limit) -> CreateRule {
         anchor: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     }
 }
 
@@ -227,7 +228,7 @@ pub(super) fn hold(tenant: u32, wait_ms: u64) -> Increment {
 pub(super) fn release_hold(held: &Outcome) -> limiter::ReleaseHold {
     let Outcome::Limit(limiter::Outcome::Incremented(done)) = held else { panic!("{held:?}") };
     let hold: Id = done.hold.as_ref().expect("a hold").id;
-    limiter::ReleaseHold { hold, used: Default::default() }
+    limiter::ReleaseHold { hold, used: Default::default(), feedback: None }
 }
 
 /// Every tenth item is large enough for the payload store.
@@ -262,6 +263,7 @@ pub(super) fn check(tenant: u32) -> limiter::Check {
         key_values: key_values(&format!("via=gateway tenant=t{tenant}{more}")),
         amount: 1,
         costs: Default::default(),
+        is_used: false,
     };
     limiter::Check {
         entries: ["", " user=a"].map(entry).into(),

@@ -76,7 +76,7 @@ fn check_entry(descriptor: &Descriptor, domain: &Value, hits: u64) -> Result<Che
     }
     costs.check().map_err(|bounds| format!("{UNIT}: {bounds}"))?;
     let key_values = KeyValues::user(pairs).map_err(|error| error.to_string())?;
-    Ok(CheckEntry { key_values, amount: if costs.is_empty() { hits } else { 0 }, costs })
+    Ok(CheckEntry { key_values, amount: if costs.is_empty() { hits } else { 0 }, costs, is_used: false })
 }
 
 /// A descriptor is a list, and key values are a set. So a repeated key becomes `key.2`, `key.3` and so on.

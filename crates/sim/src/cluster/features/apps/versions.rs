@@ -91,6 +91,7 @@ pub(super) fn declaration(version: usize, reports: &str) -> AppDeclaration {
         per: Vec::new(),
         unit: None,
         name: Some("vendor".into()),
+        flow: Default::default(),
     };
     let per = vec![Key::new(TENANT).expect("a short word is a key")];
     let own = |task| DeclaredLimit { limit: own_limit(task, version), per: per.clone(), name: None, ..shared.clone() };

@@ -1,0 +1,118 @@
+//! Spreads starts evenly, as a leaky bucket in integers: a start adds its amount times the window, and each millisecond drains the limit.
+
+use serde::{Deserialize, Serialize};
+
+use crate::time_shift::shift_fields;
+
+/// A start that is late by at most this many ms does not delay the next. Otherwise, each round trip would cost throughput.
+const SLACK_MS: u128 = 20;
+
+/// `limit` in `per_ms`, and at most `burst` at once.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Rate {
+    pub(super) limit: u64,
+    pub(super) per_ms: u64,
+    pub(super) burst: u64,
+}
+
+impl Rate {
+    fn per_unit(self) -> u128 {
+        self.per_ms.into()
+    }
+
+    /// What drains in 1 ms.
+    fn drain(self) -> u128 {
+        self.limit.max(1).into()
+    }
+
+    fn slack(self) -> u128 {
+        SLACK_MS * self.drain()
+    }
+
+    /// Work starts up to this level.
+    fn threshold(self) -> u128 {
+        u128::from(self.burst.saturating_sub(1)) * self.per_unit() + self.slack()
+    }
+
+    /// An idle bucket is not late, unless its starts are due more often than anybody could take them one by one.
+    fn without_idle_slack(self, level: u128) -> u128 {
+        if level == 0 && self.per_unit() >= self.slack() { self.slack() } else { level }
+    }
+}
+
+/// The level of the bucket at a time.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(super) struct Pace {
+    level: u128,
+    at_ms: u64,
+}
+
+shift_fields!(Pace { level, at_ms: log_time });
+
+impl Pace {
+    fn level_at(self, rate: Rate, now_ms: u64) -> u128 {
+        self.level.saturating_sub(u128::from(now_ms.saturating_sub(self.at_ms)) * rate.drain())
+    }
+
+    pub(super) fn drain(&mut self, rate: Rate, now_ms: u64) {
+        *self = Self { level: self.level_at(rate, now_ms), at_ms: self.at_ms.max(now_ms) };
+    }
+
+    /// Call [`Pace::drain`] first. Like the window, the pace forgets any amount after `per_ms`.
+    pub(super) fn charge(&mut self, rate: Rate, amount: u64) {
+        let level = rate.without_idle_slack(self.level) + u128::from(amount) * rate.per_unit();
+        self.level = level.min(rate.threshold() + rate.per_unit() * rate.drain());
+    }
+
+    pub(super) fn refund(&mut self, amount: u64, per_ms: u64) {
+        self.level = self.level.saturating_sub(u128::from(amount) * u128::from(per_ms));
+    }
+
+    /// How many starts of amount 1 are due.
+    pub(super) fn allowance(self, rate: Rate, now_ms: u64) -> u64 {
+        let free = rate.threshold().checked_sub(rate.without_idle_slack(self.level_at(rate, now_ms)));
+        free.map_or(0, |free| u64::try_from(free / rate.per_unit() + 1).unwrap_or(u64::MAX))
+    }
+
+    /// When the next start is due.
+    pub(super) fn opens_ms(self, rate: Rate) -> u64 {
+        match self.level.saturating_sub(rate.threshold()).div_ceil(rate.drain()) {
+            0 => 0,
+            wait_ms => self.at_ms.saturating_add(u64::try_from(wait_ms).unwrap_or(u64::MAX)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The times of the starts of a caller who tries as often as it can, every `step_ms`.
+    fn starts(rate: Rate, step_ms: usize, until_ms: u64) -> Vec<u64> {
+        let (mut pace, mut starts) = (Pace::default(), Vec::new());
+        for now_ms in (0..until_ms).step_by(step_ms) {
+            while pace.allowance(rate, now_ms) > 0 {
+                pace.drain(rate, now_ms);
+                pace.charge(rate, 1);
+                starts.push(now_ms);
+            }
+            assert!(pace.opens_ms(rate) > now_ms && pace.allowance(rate, pace.opens_ms(rate)) > 0);
+        }
+        starts
+    }
+
+    #[test]
+    fn starts_are_evenly_spaced_after_their_burst() {
+        let rate = Rate { limit: 100, per_ms: 60_000, burst: 1 };
+        assert_eq!(starts(rate, 1, 2000), [0, 600, 1200, 1800]);
+        assert_eq!(starts(Rate { burst: 3, ..rate }, 1, 1300), [0, 0, 0, 600, 1200]);
+    }
+
+    #[test]
+    fn a_caller_with_a_round_trip_gets_the_whole_rate() {
+        for limit in [7, 90, 10_000] {
+            let count = starts(Rate { limit, per_ms: 1000, burst: 1 }, 13, 10_000).len() as u64;
+            assert!(count.abs_diff(10 * limit) <= 1 + limit / 50, "{count} starts at {limit} per second");
+        }
+    }
+}
