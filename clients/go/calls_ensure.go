@@ -67,7 +67,13 @@ func (r Rules) Ensure(ctx context.Context, request CreateRuleRequest) (*Rule, er
 		}
 		change := UpdateRuleRequest{
 			Name: request.Name, KeyValues: request.KeyValues, Limit: request.Limit, Mode: request.Mode,
-			Each: request.Each, TimeZone: request.TimeZone,
+			Each: request.Each, TimeZone: request.TimeZone, Burst: request.Burst,
+		}
+		if request.Adaptive {
+			change.Adaptive = new(true)
+		}
+		if request.Pace {
+			change.Pace = new(true)
 		}
 		if request.Per != 0 {
 			change.Per = &request.Per

@@ -33,6 +33,11 @@ func (r Rules) Delete(ctx context.Context, rule string, options ...CallOption) e
 	return err
 }
 
+// Reset returns a bucket of an adaptive rule, or all its buckets, to the configured limit, and closes their circuit breakers.
+func (r Rules) Reset(ctx context.Context, rule string, request ResetRuleRequest) (*Rule, error) {
+	return change[Rule](ctx, r.client, newCall("POST /v1/limiter/rules/{rule}/reset", rule).json(request), request.RequestID)
+}
+
 // Query returns one page of the rules that match.
 func (r Rules) Query(ctx context.Context, search *Search) (*Page[Rule], error) {
 	return page[Rule](ctx, r.finder(), search)
@@ -177,6 +182,10 @@ func (h Holds) Release(ctx context.Context, hold ID) (*ReleaseHoldReply, error) 
 
 // ReleaseWithUsage releases a hold, and corrects rate limits and quotas by what the work has really used.
 func (h Holds) ReleaseWithUsage(ctx context.Context, hold ID, used Costs) (*ReleaseHoldReply, error) {
-	call := newCall("POST /v1/limiter/holds/release").json(ReleaseHoldRequest{Hold: hold, Used: used})
-	return change[ReleaseHoldReply](ctx, h.client, call, "")
+	return h.ReleaseWith(ctx, ReleaseHoldRequest{Hold: hold, Used: used})
+}
+
+// ReleaseWith releases a hold with everything that a release can report, including a signal for adaptive limits.
+func (h Holds) ReleaseWith(ctx context.Context, request ReleaseHoldRequest) (*ReleaseHoldReply, error) {
+	return change[ReleaseHoldReply](ctx, h.client, newCall("POST /v1/limiter/holds/release").json(request), request.RequestID)
 }

@@ -27,6 +27,13 @@ type Limit[In any] struct {
 	Name string
 	// The unit of the cost. The default is Name, or else "cost".
 	Unit string
+	// Makes the limit a ceiling: [Job.Overloaded] lowers it, successes raise it again, and [Job.Down] opens its circuit breaker.
+	// An adaptive Rate is always paced.
+	Adaptive bool
+	// Spreads the starts of a Rate evenly over the Window.
+	Pace bool
+	// How many jobs, or how much cost, a paced Rate lets start at once. It implies Pace. The default is 1.
+	Burst int
 }
 
 var unitPattern = regexp.MustCompile(`^[\w./-]{0,64}$`)
@@ -47,6 +54,10 @@ func (t *Task[In, Out]) addLimit(limit Limit[In]) error {
 	switch {
 	case !isConcurrency && !isRate:
 		return errors.New("a limit needs either a positive Concurrency, or a positive Rate and Window; use two limits for both")
+	case limit.Burst < 0:
+		return errors.New("the Burst of a limit is negative; leave it out for a burst of 1")
+	case isConcurrency && (limit.Pace || limit.Burst > 0):
+		return errors.New("a limit with Pace or Burst needs a Rate and a Window instead of a Concurrency")
 	case !unitPattern.MatchString(unit):
 		return fmt.Errorf("the Unit or Name %q of a limit is not valid; use up to 64 ASCII letters, digits, _, -, . or /", unit)
 	case unit == "weight":
@@ -61,6 +72,7 @@ func (t *Task[In, Out]) addLimit(limit Limit[In]) error {
 	t.declaredLimits = append(t.declaredLimits, willow.DeclaredLimit{
 		Limit: uint64(max(limit.Concurrency, limit.Rate)), Per: optionalMillis(limit.Window),
 		PerKeys: slices.Compact(slices.Sorted(slices.Values(limit.Per))), Unit: unit, Name: limit.Name,
+		Adaptive: limit.Adaptive, Pace: limit.Pace, Burst: uint64(limit.Burst),
 	})
 	return checkDuration("Window", limit.Window)
 }

@@ -105,6 +105,8 @@ func TestInvalidOptionsPanic(t *testing.T) {
 		"are reserved":              {Keys: []string{"task"}},
 		"Rate and Window":           {Limits: limits{{Rate: 5}}},
 		`"first" also has the name`: {Aliases: []string{"first"}},
+		"with Pace or Burst":        {Limits: limits{{Concurrency: 5, Pace: true}}},
+		"a burst of 1":              {Limits: limits{{Rate: 5, Window: time.Hour, Burst: -1}}},
 		"use DefineBatch":           {Batch: willow.Batch{Size: 2}},
 		"needs a Size":              {Batch: willow.Batch{Key: "tenant"}},
 		"its own Unit":              {Limits: limits{{Concurrency: 2, Name: "api"}, {Rate: 5, Window: time.Hour, Name: "api", Cost: lengthOf}}},

@@ -182,3 +182,16 @@ func TestThereIsNoWarningWithoutARename(t *testing.T) {
 		t.Error(log.String())
 	}
 }
+
+func TestEnsureSetsAndKeepsAdaptiveAndPace(t *testing.T) {
+	rules := live.Connect(t).Rules()
+	plain := willow.CreateRuleRequest{Name: "calls", KeyValues: willow.KV{"host": willow.Any}, Limit: 100, Per: 60_000}
+	paced := plain
+	paced.Adaptive, paced.Burst = true, 5
+	for i, request := range []willow.CreateRuleRequest{plain, paced, plain} {
+		rule, err := rules.Ensure(t.Context(), request)
+		if err != nil || rule.Adaptive != (i > 0) || i > 0 && *rule.Burst != 5 {
+			t.Errorf("step %d: %+v, %v", i, rule, err)
+		}
+	}
+}
