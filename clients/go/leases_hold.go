@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -20,6 +21,7 @@ type Hold struct {
 	keyValues KV
 	lease     *leases.Lease
 	usage     usage
+	signal    atomic.Pointer[SignalError]
 	// Whether others need it.
 	wantedBack atomic.Bool
 }
@@ -96,7 +98,38 @@ func (h *Hold) Release(ctx context.Context) error {
 }
 
 func (h *Hold) end(ctx context.Context) error {
-	_, err := h.client.Holds().ReleaseWithUsage(ctx, h.id, h.usage.total())
+	plain := ReleaseHoldRequest{Hold: h.id, Used: h.usage.total()}
+	request, signal := plain, h.signal.Load()
+	if signal != nil {
+		request.Signal, request.RetryAfter, request.SignalRule = signal.Signal, signal.retryAfter(), signal.Limit
+	}
+	_, err := h.client.Holds().ReleaseWith(ctx, request)
+	if refusal := asRefusal(err); signal != nil && (refusesSignals(err) || refusal != nil && refusal.Field == "signal_rule") {
+		h.client.core.log.Warn("willow: the server has refused a signal, so the hold is released without it", "error", err)
+		_, err = h.client.Holds().ReleaseWith(ctx, plain)
+	}
+	return err
+}
+
+// Overloaded makes the release report [Overloaded], and returns that error. A release without a signal counts as a success.
+func (h *Hold) Overloaded(retryAfter time.Duration, options ...SignalOption) error {
+	return h.record(Overloaded(retryAfter, options...))
+}
+
+// Down makes the release report [Down], and returns that error.
+func (h *Hold) Down(retryAfter time.Duration, options ...SignalOption) error {
+	return h.record(Down(retryAfter, options...))
+}
+
+// SignalOf makes the release report what [SignalOf] returns, if anything, and returns it, too.
+func (h *Hold) SignalOf(response *http.Response, err error, options ...SignalOption) error {
+	return h.record(SignalOf(response, err, options...))
+}
+
+func (h *Hold) record(err error) error {
+	if signal, isSignal := errors.AsType[*SignalError](err); isSignal {
+		h.signal.Store(signal)
+	}
 	return err
 }
 

@@ -43,8 +43,17 @@ type Item struct {
 	reported atomic.Pointer[chan struct{}]
 }
 
-// ValidUntil returns until when the item is certainly yours. The time is zero if it is lost.
-func (i *Item) ValidUntil() time.Time { return i.lease.ValidUntil() }
+// ValidUntil returns until when the item is certainly yours. The time is zero if it is lost. A [PushHandler] does not
+// know the lease, so there it is the current time until the context ends.
+func (i *Item) ValidUntil() time.Time {
+	switch {
+	case i.lease != nil:
+		return i.lease.ValidUntil()
+	case i.Context().Err() != nil:
+		return time.Time{}
+	}
+	return time.Now()
+}
 
 // Context returns the context of the work on this item. In a batch, it can end before that of the whole batch.
 func (i *Item) Context() context.Context {
@@ -128,8 +137,10 @@ func PauseKey(key string) SnoozeOption { return func(end *workEnd) { end.pauseKe
 
 // IsFailure reports whether the work on an item has failed if the function of a [Worker] returns this error.
 func IsFailure(err error) bool {
-	var end *workEnd
-	isPostponed := errors.As(err, &end) && (end.again != nil || end.snooze != nil || end.declines && end.inputSchema == "")
+	_, isPostponed := errors.AsType[*SignalError](err)
+	if end, isEnd := errors.AsType[*workEnd](err); isEnd {
+		isPostponed = end.again != nil || end.snooze != nil || end.declines && end.inputSchema == ""
+	}
 	return err != nil && !isPostponed && !errors.Is(err, ErrRelease)
 }
 

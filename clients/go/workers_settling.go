@@ -1,6 +1,7 @@
 package willow
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,6 +15,12 @@ import (
 	"github.com/willow-project/willow/clients/go/internal/policy"
 	"github.com/willow-project/willow/clients/go/internal/transport"
 	"github.com/willow-project/willow/clients/go/internal/workers"
+)
+
+// The default and the longest snooze of a signal, as the server has them.
+const (
+	defaultSignalDelay Millis = 1000
+	maxSignalDelay     Millis = 3_600_000
 )
 
 // A completion is how the work on an item has ended.
@@ -38,7 +45,7 @@ func (e *completion) Size() int {
 	output, _ := e.settlement.Output.(json.RawMessage)
 	missing, _ := e.settlement.Output.(outputError)
 	texts := len(e.settlement.Reason) + len(missing.Reason) + len(e.settlement.Progress) + len(e.settlement.PauseKey) +
-		len(e.settlement.InputSchema)
+		len(e.settlement.InputSchema) + len(e.settlement.SignalRule)
 	for unit := range e.settlement.Used {
 		// This leaves 24 bytes for its amount.
 		texts += len(unit) + 4
@@ -152,7 +159,8 @@ func (w *Worker) failRefused(run workerRun, refused *completion, refusal *Error)
 // succeeded.
 func (w *Worker) sendSettle(run workerRun, request *SettleRequest) (*SettleReply, error) {
 	reply, err := w.queue.Settle(run.settling, *request)
-	for err != nil && (removeLogs(request, err) || isTooOld(err) && (removeDiagnostics(request) || removeHints(request))) {
+	for err != nil && (w.removeSignals(request, err) || removeLogs(request, err) ||
+		isTooOld(err) && (removeDiagnostics(request) || removeHints(request))) {
 		reply, err = w.queue.Settle(run.settling, *request)
 	}
 	return reply, err
@@ -160,6 +168,23 @@ func (w *Worker) sendSettle(run workerRun, request *SettleRequest) (*SettleReply
 
 func isTooOld(err error) bool {
 	return errors.Is(err, ErrInvalidField) || errors.Is(err, ErrChangePending)
+}
+
+// removeSignals turns signals into plain snoozes if the server does not know them, and reports whether there were any.
+func (w *Worker) removeSignals(request *SettleRequest, err error) (hadAny bool) {
+	if !refusesSignals(err) {
+		return false
+	}
+	for i := range request.Items {
+		if end := &request.Items[i]; end.Signal != "" {
+			delay := min(*cmp.Or(end.RetryAfter, new(defaultSignalDelay)), maxSignalDelay)
+			hadAny, end.Delay, end.Signal, end.RetryAfter, end.SignalRule = true, &delay, "", nil, ""
+		}
+	}
+	if hadAny {
+		w.ignoredSignal.Do(func() { w.log.Warn("willow: a signal only snoozes its item; upgrade the server", "error", err) })
+	}
+	return hadAny
 }
 
 // removeLogs clears Logs if a server or a proxy may have rejected the request for them, and reports whether any were set.
@@ -210,6 +235,11 @@ func (w *Worker) settleEach(run workerRun, batch []*completion) {
 func (w *Worker) settled(run workerRun, batch []*completion, reply *SettleReply, sent clock.Moment) []taken {
 	for i, result := range reply.Results[:min(len(reply.Results), len(batch))] {
 		switch end, refusal := batch[i], result.Error; {
+		case result.SignalIgnored:
+			w.ignoredSignal.Do(func() {
+				w.logFor(end.item).Warn("willow: a signal only snoozes its item, because no adaptive limit applies; make a limit adaptive",
+					"signal", end.settlement.Signal, "limit", end.settlement.SignalRule)
+			})
 		case refusal == nil, end.item.lease.IsCancelled(), end.item.lease.HasTimedOut():
 			// No producer waits for the result of a cancelled or timed-out attempt, and its delivery may have ended already.
 		case slices.Contains([]Code{ErrStaleLease, ErrItemNotFound, ErrItemCancelled}, refusal.Code):

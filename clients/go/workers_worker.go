@@ -84,10 +84,12 @@ type Worker struct {
 	log         *slog.Logger
 	// So that it reports only once that an output cannot be sent.
 	lostOutput sync.Once
+	// The same for signals that have no effect.
+	ignoredSignal sync.Once
 }
 
 // Worker makes a worker for a queue. The function returns nil if the work on an item is done. Otherwise, the item is
-// tried again, or becomes a dead letter. See also [AgainIn], [RetryIn], [GiveUp], [Snooze] and [ErrRelease].
+// tried again, or becomes a dead letter. See also [AgainIn], [RetryIn], [GiveUp], [Snooze], [SignalOf] and [ErrRelease].
 //
 // The context of the function ends if the item is lost (its cause is then [ErrLeaseLost], and also [ErrItemCancelled]
 // if the work was cancelled, or [ErrMaxRuntime] if it has timed out), or if the worker has to stop ([ErrStopping]).
@@ -364,16 +366,26 @@ func crashed(log *slog.Logger, cause any) Settlement {
 // settlementOf says how to settle an item for which the function has returned this error.
 func (w *Worker) settlementOf(run workerRun, item *Item, err error) Settlement {
 	if item.lease.HasTimedOut() {
-		w.logFor(item).Warn("willow: the work on an item has failed", "error", ErrMaxRuntime)
-		// Anything else could arrive just before the server's own timeout, and the attempt would not fail.
-		return Settlement{Action: SettleActionNack, Reason: ErrMaxRuntime.Error()}
+		return w.timedOut(item)
 	}
+	return w.outcomeOf(item, err, run.working.Err() != nil)
+}
+
+func (w *Worker) timedOut(item *Item) Settlement {
+	w.logFor(item).Warn("willow: the work on an item has failed", "error", ErrMaxRuntime)
+	// Anything else could arrive just before the server's own timeout, and the attempt would not fail.
+	return Settlement{Action: SettleActionNack, Reason: ErrMaxRuntime.Error()}
+}
+
+// outcomeOf is settlementOf for work that has not timed out.
+func (w *Worker) outcomeOf(item *Item, err error, isInterrupted bool) Settlement {
 	settlement := Settlement{Action: SettleActionAck}
 	if err == nil {
 		settlement.Output = w.output(item)
 		return settlement
 	}
 	var end *workEnd
+	signal, isSignal := errors.AsType[*SignalError](err)
 	switch isEnd := errors.As(err, &end); {
 	case isEnd && end.again != nil:
 		settlement.AgainIn, settlement.Output = end.again, w.output(item)
@@ -388,7 +400,9 @@ func (w *Worker) settlementOf(run workerRun, item *Item, err error) Settlement {
 			w.logFor(item).Warn("willow: an item lacks its PauseKey, so it is snoozed without a pause", "key", end.pauseKey)
 		}
 		return settlement
-	case errors.Is(err, ErrRelease), run.working.Err() != nil:
+	case isSignal && !isEnd:
+		return Settlement{Action: SettleActionSnooze, Signal: signal.Signal, RetryAfter: signal.retryAfter(), SignalRule: signal.Limit}
+	case errors.Is(err, ErrRelease), isInterrupted:
 		// It was interrupted, which is not a failure.
 		settlement.Action = SettleActionRelease
 		return settlement

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -28,10 +29,10 @@ type Job struct {
 	Item *willow.Item
 
 	task *definition
-	// A job has a worker, or a local attempt in Task.Call.
+	// A job has a worker, or a local attempt in Task.Call, or neither if it was pushed.
 	worker *worker
 	local  *local.Attempt
-	// The error of the latest call of Snooze or GiveUp.
+	// The error of the latest call of Snooze, GiveUp or a signal.
 	decision atomic.Pointer[error]
 }
 
@@ -58,8 +59,32 @@ func (j *Job) Snooze(delay time.Duration, options ...willow.SnoozeOption) error 
 	return j.decide(willow.Snooze(delay, options...))
 }
 
+// Overloaded is [Job.Snooze] that also lowers the job's adaptive limits: see [willow.Overloaded].
+func (j *Job) Overloaded(retryAfter time.Duration, options ...willow.SignalOption) error {
+	return j.signal(willow.Overloaded(retryAfter, options...))
+}
+
+// Down is [Job.Snooze] that also counts towards the circuit breakers of the job's adaptive limits: see [willow.Down].
+func (j *Job) Down(retryAfter time.Duration, options ...willow.SignalOption) error {
+	return j.signal(willow.Down(retryAfter, options...))
+}
+
+// SignalOf calls [Job.Overloaded] or [Job.Down] if the result of an HTTP request says so, and otherwise returns nil: see
+// [willow.SignalOf].
+func (j *Job) SignalOf(response *http.Response, err error, options ...willow.SignalOption) error {
+	return j.signal(willow.SignalOf(response, err, options...))
+}
+
+func (j *Job) signal(signal error) error {
+	if signal == nil {
+		return nil
+	}
+	j.local.Record(func() { j.local.Snoozed = nil })
+	return j.decide(signal)
+}
+
 // RetryIn logs a failure, and returns the error that retries the job after this delay instead of its backoff. It revokes an
-// earlier call of [Job.Snooze] or [Job.GiveUp].
+// earlier call of [Job.Snooze], [Job.GiveUp] or a signal.
 func (j *Job) RetryIn(delay time.Duration, cause error) error {
 	j.workerLogger().Warn("willow: a job has failed", "error", cause, "retry_in", delay)
 	j.decision.Store(nil)
@@ -92,7 +117,7 @@ func (j *Job) outcome(err error) error {
 // decline leaves the job to another version of its task. It logs each reason once, because such a job comes back.
 func (j *Job) decline(cause error) error {
 	isInvalid := errors.Is(cause, ErrInvalidInput)
-	if j.worker != nil && j.task.declined.add(cause.Error()) {
+	if j.local == nil && j.task.declined.add(cause.Error()) {
 		message := "willow: a job waits for a worker of another version"
 		if isInvalid {
 			message = "willow: a job has invalid input; unless another version may accept it, it is not retried"
@@ -158,12 +183,17 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 	if len(j.Item.AfterGroups) == 0 {
 		return j.Item.Bytes()
 	}
+	client, err := j.client()
+	if err != nil {
+		return nil, err
+	}
 	outputs := []json.RawMessage{}
-	for _, group := range j.Item.AfterGroups {
+	for _, keyValues := range j.Item.AfterGroups {
+		group := client.ItemGroup(keyValues)
 		if err := j.checkEnded(ctx, group); err != nil {
 			return nil, err
 		}
-		more, err := outputsOf(ctx, j.worker.client.ItemGroup(group))
+		more, err := outputsOf(ctx, group)
 		_, hasFailed := errors.AsType[*willow.NotDoneError](err)
 		if _, isLost := errors.AsType[*willow.OutputError](err); isLost || hasFailed {
 			return nil, j.giveUp(err)
@@ -185,8 +215,19 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 	return json.Marshal(Merge[json.RawMessage, json.RawMessage]{outputs, arguments})
 }
 
+func (j *Job) client() (*willow.Client, error) {
+	if j.worker != nil {
+		return j.worker.client, nil
+	}
+	return j.task.app.Client()
+}
+
 // admitResults declines a merge whose results have a field that only another version of the task declares.
 func (j *Job) admitResults(ctx context.Context, outputs []json.RawMessage) error {
+	if j.worker == nil {
+		// Only a registration tells the fields of other versions.
+		return nil
+	}
 	var results any = outputs
 	if j.task.hasArguments {
 		results = mergeResults[json.RawMessage]{outputs}
@@ -214,8 +255,8 @@ func (j *Job) admitResults(ctx context.Context, outputs []json.RawMessage) error
 const earlyMergeSnooze = 5 * time.Second
 
 // checkEnded holds back a merge that an operator has rescheduled before its group has ended, or even has all its members.
-func (j *Job) checkEnded(ctx context.Context, keyValues willow.KV) error {
-	group, err := j.worker.client.ItemGroup(keyValues).Get(ctx)
+func (j *Job) checkEnded(ctx context.Context, handle *willow.ItemGroupHandle) error {
+	group, err := handle.Get(ctx)
 	switch {
 	case err != nil:
 		return err
