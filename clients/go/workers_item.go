@@ -33,6 +33,8 @@ type Item struct {
 	lease    *leases.Lease
 	reporter *workers.Reporter
 	queue    *Queue
+	// Replaces the lease and the queue of an item that was pushed.
+	pushedTo *pushHandler
 	usage    usage
 	logs     *workers.Logs
 	// The latest text of Report.

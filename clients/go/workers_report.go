@@ -36,6 +36,9 @@ func (i *Item) Report(progress string) {
 // stored. To save it after [ErrStopping], pass [context.WithoutCancel].
 func (i *Item) SaveCheckpoint(ctx context.Context, state any) error {
 	text, err := encode(state)
+	if i.pushedTo != nil {
+		i.pushedTo.warnOfCheckpoint()
+	}
 	// Tests make items that no worker has taken.
 	if err != nil || i.queue == nil {
 		return err
