@@ -99,8 +99,8 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 		example, _, _ := strings.Cut(part, "```")
 		examples = append(examples, example)
 	}
-	if len(examples) != 11 {
-		t.Fatalf("the README has %d examples, and this test knows eleven", len(examples))
+	if len(examples) != 12 {
+		t.Fatalf("the README has %d examples, and this test knows twelve", len(examples))
 	}
 	here, err := filepath.Abs(".")
 	if err != nil {
@@ -108,7 +108,7 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 	}
 	module := "module readme\n\ngo 1.26\n\nrequire github.com/willow-project/willow/clients/go v0.0.0\n\n" +
 		"replace github.com/willow-project/willow/clients/go => " + here + "\n"
-	test := strings.ReplaceAll(examples[10], "…", "_ = client")
+	test := strings.ReplaceAll(examples[11], "…", "_ = client")
 	files := map[string]string{
 		"go.mod":       module,
 		"main.go":      examples[0],
@@ -117,10 +117,11 @@ func TestTheExamplesOfTheReadmeCompile(t *testing.T) {
 		"result.go":    strings.ReplaceAll(aroundResult, "EXAMPLE", examples[3]),
 		"order.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", examples[4]),
 		"costs.go":     strings.ReplaceAll(aroundResult, "EXAMPLE", examples[5]+"func askModel(context.Context, int) (uint64, bool) { return 0, false }"),
-		"group.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", "import \"slices\"\n"+examples[6]),
-		"batch.go":     strings.ReplaceAll(aroundResult, "EXAMPLE", examples[7]),
-		"chain.go":     strings.ReplaceAll(aroundChain, "EXAMPLE", examples[8]),
-		"check.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", "import \"net/http\"\n"+examples[9]),
+		"signal.go":    strings.ReplaceAll(aroundOrder, "EXAMPLE", "import (\"bytes\"; \"fmt\"; \"net/http\")\n"+examples[6]),
+		"group.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", "import \"slices\"\n"+examples[7]),
+		"batch.go":     strings.ReplaceAll(aroundResult, "EXAMPLE", examples[8]),
+		"chain.go":     strings.ReplaceAll(aroundChain, "EXAMPLE", examples[9]),
+		"check.go":     strings.ReplaceAll(aroundOrder, "EXAMPLE", "import \"net/http\"\n"+examples[10]),
 		"main_test.go": strings.ReplaceAll(aroundTest, "EXAMPLE", test),
 	}
 	folder := t.TempDir()

@@ -21,7 +21,7 @@ func goTestManual(t *testing.T, code string) (string, error) {
 	command.Dir = t.TempDir()
 	for name, text := range map[string]string{
 		"go.mod":       fmt.Sprintf("module manual\ngo 1.26\nrequire %s v0.0.0\nreplace %[1]s => %q\n", module, must(filepath.Abs(".."))),
-		"main_test.go": strings.Replace(program, "import (", `import ("database/sql"; "errors"; "testing"; willow "`+module+`"; "`+module+`/tasks/taskstest"`, 1) + code,
+		"main_test.go": strings.Replace(program, "import (", `import ("cmp"; "database/sql"; "errors"; "net/http"; "net/url"; "os"; "testing"; willow "`+module+`"; "`+module+`/tasks/taskstest"`, 1) + code,
 	} {
 		equal(t, os.WriteFile(filepath.Join(command.Dir, name), []byte(text), 0o600), nil)
 	}
