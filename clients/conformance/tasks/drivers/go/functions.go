@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/willow-project/willow/clients/conformance/tasks/drivers/go/protocol"
+	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/tasks"
 )
 
@@ -77,6 +78,14 @@ func act[In jobInput](_ context.Context, job *tasks.Job, in In) (string, error) 
 		return "", job.Snooze(4000 * 24 * time.Hour)
 	case "swallow snooze":
 		_ = job.Snooze(time.Hour)
+	case "overloaded":
+		return "", job.Overloaded(time.Hour)
+	case "down":
+		return "", job.Down(time.Hour, willow.ForLimit("partner api"))
+	case "swallow overloaded":
+		_ = job.Overloaded(time.Hour)
+	case "use":
+		return result, job.ReportUsage(willow.Costs{"tokens": 2000})
 	case "snooze in group":
 		return "", errors.Join(job.Snooze(time.Hour))
 	case "give up in group":

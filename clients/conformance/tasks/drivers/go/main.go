@@ -4,6 +4,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"net/http/httptest"
 	"slices"
 	"time"
 
@@ -75,6 +76,13 @@ func define[In, Out any](spec protocol.Task, work func(context.Context, *tasks.J
 func optionsOf[In any](spec protocol.Task) *tasks.Options[In] {
 	options := protocol.Options[In](spec)
 	options.Aliases, options.IgnoreFields = spec.Aliases, spec.IgnoreFields
+	for i, given := range spec.Limits {
+		limit := &options.Limits[i]
+		limit.Adaptive, limit.Pace, limit.Burst = given.Adaptive, given.Pace, given.Burst
+		if given.Cost {
+			limit.Unit, limit.Cost = "tokens", func(in In) int { return any(in).(input[int, page]).N }
+		}
+	}
 	if spec.OnFailure != "" {
 		options.OnFailure = handlers[spec.OnFailure]
 	}
@@ -90,12 +98,23 @@ func execute(command protocol.Command) (any, error) {
 	case "repair":
 		isRepaired.Store(true)
 		return nil, nil
+	case "handler":
+		return serveHandler(command.Secrets)
 	case "declaration":
 		return app.Declaration(), nil
 	case "apply":
 		return app.ApplyDeclaration(ctx, &tasks.ApplyOptions{DryRun: command.DryRun})
 	}
 	return executors[command.Task](ctx, command)
+}
+
+// serveHandler returns the URL of a server that runs until the driver ends.
+func serveHandler(secrets []string) (string, error) {
+	handler, err := app.PushHandler(willow.PushOptions{Secrets: secrets})
+	if err != nil {
+		return "", err
+	}
+	return httptest.NewServer(handler).URL, nil
 }
 
 func executorOf[In, Out any](task *tasks.Task[In, Out]) executor {

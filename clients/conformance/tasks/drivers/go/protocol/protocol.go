@@ -31,9 +31,10 @@ type Task struct {
 	OnFailure                   string   `json:"on_failure"`
 	IfOverlapping               string   `json:"if_overlapping"`
 	Limits                      []struct {
-		Limit     int
-		Window    Millis `json:"per_ms"`
-		Per, Name string
+		Limit, Burst         int
+		Window               Millis `json:"per_ms"`
+		Per, Name            string
+		Adaptive, Pace, Cost bool
 	}
 }
 
@@ -45,6 +46,7 @@ type Command struct {
 	Do, Task, ID, Merge, Separator string
 	Input, Inputs                  json.RawMessage
 	DryRun                         bool `json:"dry_run"`
+	Secrets                        []string
 }
 
 // Decode panics if the runner has sent something else than a T.
