@@ -1,6 +1,7 @@
 package limits
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -27,6 +28,9 @@ type spec struct {
 	Per       string          `json:"per"`
 	TimeZone  string          `json:"timeZone"`
 	Mode      willow.RuleMode `json:"mode"`
+	Adaptive  bool            `json:"adaptive"`
+	Pace      bool            `json:"pace"`
+	Burst     uint64          `json:"burst"`
 	Overrides []override      `json:"overrides"`
 	Shares    []share         `json:"shares"`
 }
@@ -69,6 +73,7 @@ func wantedBy(object *unstructured.Unstructured) (*wanted, error) {
 	want := &wanted{overrides: map[string]willow.CreateOverrideRequest{}, names: map[string]string{}}
 	want.rule = willow.CreateRuleRequest{
 		Name: object.GetName(), KeyValues: keys, Mode: willow.RuleModeEnforce, TimeZone: spec.TimeZone, Beside: true,
+		Adaptive: spec.Adaptive, Pace: spec.Pace || spec.Burst > 0, Burst: spec.Burst,
 	}
 	switch {
 	case spec.Waiting != nil:
@@ -100,7 +105,7 @@ func wantedBy(object *unstructured.Unstructured) (*wanted, error) {
 }
 
 // update returns a change that makes a rule the wanted one.
-func (w *wanted) update() willow.UpdateRuleRequest {
+func (w *wanted) update(rule *willow.Rule) willow.UpdateRuleRequest {
 	request := willow.UpdateRuleRequest{
 		Name: w.rule.Name, KeyValues: w.rule.KeyValues, Limit: w.rule.Limit, Mode: w.rule.Mode, Each: w.rule.Each, TimeZone: w.rule.TimeZone,
 	}
@@ -110,6 +115,15 @@ func (w *wanted) update() willow.UpdateRuleRequest {
 	} else if w.rule.TimeZone == "" {
 		// Without this, it would keep the old one.
 		request.TimeZone = "UTC"
+	}
+	// An older server refuses these fields, so they are sent only if they are in use.
+	if w.rule.Adaptive || rule.Adaptive {
+		request.Adaptive = &w.rule.Adaptive
+	}
+	if w.rule.Pace {
+		request.Burst = max(w.rule.Burst, 1)
+	} else if rule.Pace {
+		request.Pace = new(false)
 	}
 	return request
 }
@@ -231,6 +245,9 @@ func (w *wanted) ruleDifferences(rule *willow.Rule) []string {
 	compare("limit", rule.Limit, w.rule.Limit)
 	compare("per", windowOf(rule.Per, rule.Each, rule.TimeZone), windowOf(&w.rule.Per, w.rule.Each, w.rule.TimeZone))
 	compare("mode", rule.Mode, w.rule.Mode)
+	compare("adaptive", rule.Adaptive, w.rule.Adaptive)
+	compare("pace", rule.Pace, w.rule.Pace)
+	compare("burst", *cmp.Or(rule.Burst, new(uint64(1))), max(w.rule.Burst, 1))
 	return differences
 }
 

@@ -38,7 +38,7 @@ func (s *state) become(ctx context.Context, want *wanted) error {
 		return err
 	}
 	if len(want.ruleDifferences(s.rule)) > 0 {
-		changed, err := s.rules.Update(ctx, string(s.rule.ID), want.update(), willow.IfRevision(s.rule.Revision))
+		changed, err := s.rules.Update(ctx, string(s.rule.ID), want.update(s.rule), willow.IfRevision(s.rule.Revision))
 		if err != nil {
 			return err
 		}

@@ -141,7 +141,11 @@ func (t *term) measure(ctx context.Context) (bool, error) {
 	t.usage = usage{measuredAt: t.now(), fullest: map[string]string{}}
 	for _, bucket := range page.Items {
 		if _, hasFuller := t.usage.fullest[bucket.RuleName]; !hasFuller {
-			t.usage.fullest[bucket.RuleName] = fmt.Sprintf("%d of %s", bucket.Used, bucket.Limit)
+			limit := bucket.Limit
+			if bucket.Adaptive != nil {
+				limit = willow.Limit(bucket.Adaptive.Limit)
+			}
+			t.usage.fullest[bucket.RuleName] = fmt.Sprintf("%d of %s", bucket.Used, limit)
 		}
 	}
 	return true, nil

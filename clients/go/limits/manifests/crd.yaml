@@ -80,6 +80,19 @@ spec:
                 description: With shadow, it refuses nothing, and counts what it would refuse. The default is enforce.
                 type: string
                 enum: [enforce, shadow]
+              adaptive:
+                description: >-
+                  Makes the limit a ceiling, which Willow lowers while work reports that a service is overloaded or down. It needs a
+                  number as the limit, and no shares.
+                type: boolean
+              pace:
+                description: Spreads the starts evenly over the window, so it needs `per`.
+                type: boolean
+              burst:
+                description: How much may start at once under pacing. It implies `pace`. The default is 1.
+                type: integer
+                format: int64
+                minimum: 1
               overrides:
                 description: Other limits for a part of the keys.
                 type: array
