@@ -18,6 +18,7 @@ from ._calls.methods import R, SubClient, both, milliseconds, opening
 from ._calls.signatures import with_fields
 from ._environment import AllOptions
 from ._leases.held import Hold, Lock, wait_for
+from ._leases.usage import with_usage
 from ._names import process
 from ._transport.asyncio_runtime import Asyncio
 from ._transport.certificates import Certificates
@@ -191,6 +192,20 @@ class Calls(SubClient[R]):
         demand: dict[str, Any] = {"amount": amount, "costs": dict(costs)} if costs else {"amount": amount}
         entries = [{"key_values": pairs, **demand} for pairs in (key_values, *more)]
         reply: CheckReply = await self._core.change("POST /v1/limiter/check", body={"entries": entries})
+        return reply
+
+    @both
+    async def report_usage(
+        self, key_values: KeyValues, used: Mapping[str, int] | None = None, /, **units: int
+    ) -> CheckReply:
+        """Counts usage that has already happened, as in `report_usage({"api_key": "k7"}, tokens=212)`.
+
+        Rate limits count it even beyond their limit, and then refuse further work. `weight` counts under the rules
+        without a unit. This is a check with `already_used`.
+        """
+        costs = with_usage({}, {**(used or {}), **units})
+        entry = {"key_values": key_values, "amount": costs.pop("weight", 0), "costs": costs, "already_used": True}
+        reply: CheckReply = await self._core.change("POST /v1/limiter/check", body={"entries": [entry]})
         return reply
 
     def worker(
