@@ -45,7 +45,9 @@ async def ensure_rule(core: Core, request: CreateRuleRequest) -> Rule:
             counted = present.get("unit", "weights")
             exists.add_note(f"That rule counts {counted}, and a unit cannot change. Use another name, or delete it.")
             raise exists
-        settings = changes(exists, present, request)
+        # The server leaves out these defaults. On a rule without pacing, even a burst of 1 is a change.
+        defaults = {"adaptive": False, "pace": False, "burst": 1 if present.get("pace") else None}
+        settings = changes(exists, defaults | present, request)
         if not settings:
             return present
         # This call replaces both.
