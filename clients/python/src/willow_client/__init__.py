@@ -10,6 +10,7 @@ from ._calls.methods import Event, Events, Page, Results
 from ._calls.retries import RetryPolicy
 from ._client import ANY, AsyncClient, Client
 from ._leases import held as _held
+from ._leases.overload import Down, Overloaded, Signal, signal_from
 from ._leases.within import outside, within, within_text
 from ._transport.asyncio_runtime import Asyncio
 from ._transport.thread_runtime import Threads
@@ -65,6 +66,7 @@ __all__ = [
     "AsyncWorkers",
     "AttemptTimeoutError",
     "Client",
+    "Down",
     "Enqueued",
     "Event",
     "Events",
@@ -79,6 +81,7 @@ __all__ = [
     "NoAnswerError",
     "NotDoneError",
     "OutputError",
+    "Overloaded",
     "Page",
     "QueryError",
     "RefusedError",
@@ -88,6 +91,7 @@ __all__ = [
     "Retry",
     "RetryPolicy",
     "ServerError",
+    "Signal",
     "Snooze",
     "StoppingError",
     "UnfinishedError",
@@ -96,6 +100,7 @@ __all__ = [
     "Workers",
     "__version__",
     "outside",
+    "signal_from",
     "types",
     "within",
     "within_text",

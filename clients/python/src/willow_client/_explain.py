@@ -89,10 +89,24 @@ def reached(problem: Problem, wait: str) -> str:
 def full(limit: Blocking) -> str:
     bucket = dict(limit.get("bucket", {}))
     what = "items wait" if bucket.pop(WAITING_ITEMS, None) else f"{limit.get('unit', '')} used".lstrip()
-    text = f"{shown(limit['rule_name'])}: {limit['used']} of {limit['limit']} {what}"
+    current = limit.get("adaptive", limit)["limit"]
+    text = f"{shown(limit['rule_name'])}: {limit['used']} of {current} {what}"
     text += f" within {duration(limit['per_ms'])}" if "per_ms" in limit else ""
     text += f" for {pairs(bucket)}" if bucket else ""
-    return text + (f", and you ask for {limit['requested']}" if limit["requested"] > 1 else "")
+    return text + throttled(limit) + (f", and you ask for {limit['requested']}" if limit["requested"] > 1 else "")
+
+
+def throttled(limit: Blocking) -> str:
+    """Says why a limit refuses below its ceiling."""
+    notes = ["the next paced start is not due"] if limit.get("paced") else []
+    if adaptive := limit.get("adaptive"):
+        if adaptive["breaker"] != "closed":
+            notes.append(f"the circuit breaker is {adaptive['breaker']}")
+        elif adaptive["limit"] < limit["limit"]:
+            notes.append(f"lowered from {limit['limit']}")
+        if "resumes_in_ms" in adaptive:
+            notes.append(f"it resumes in {duration(adaptive['resumes_in_ms'])}")
+    return f" ({', '.join(notes)})" if notes else ""
 
 
 def free(after_ms: int | None, *, is_certain: bool = False) -> str:

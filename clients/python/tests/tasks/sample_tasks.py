@@ -31,6 +31,11 @@ async def resume(job: Job, tenant: str) -> int:
 
 
 @app.task(retries=0)
+def call_partner(job: Job) -> None:
+    job.down("1h", limit="partner")
+
+
+@app.task(retries=0)
 def crash() -> None:
     logging.getLogger("shop").info("about to crash")
     os._exit(3)

@@ -9,7 +9,7 @@ from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
-from sample_tasks import allocate, block_loop, crash, fork, halve, hold_gil, resume, spin, wait_for
+from sample_tasks import allocate, block_loop, call_partner, crash, fork, halve, hold_gil, resume, spin, wait_for
 
 from willow_client import Client, NotDoneError, testing
 from willow_client.tasks import App, _command
@@ -41,6 +41,7 @@ def read_until(process: subprocess.Popen[str], wanted: str) -> str:
 def test_processes_are_killed_and_replaced(willow: Client) -> None:
     crashed, hung, resumed = crash.enqueue(), spin.options(timeout="300ms").enqueue(), resume.enqueue("acme")
     forked, halves = fork.map([4, 5]).enqueue(), halve.enqueue_many([3, 4])
+    signalled = call_partner.enqueue()
     newer = willow.queue("tasks").enqueue(key_values={"task": "crash"}, declared={"fields": ["gently"]})["item"]
     with worker("sample_tasks", "--processes=1", "--until-empty", "--keep-logs=all") as process:
         # The output ends only when all descendants have ended.
@@ -50,6 +51,7 @@ def test_processes_are_killed_and_replaced(willow: Client) -> None:
         with pytest.raises(NotDoneError, match=reason):
             handle.result("0s")
     assert resumed.result("0s") != process.pid
+    assert signalled.status().state == "delayed" and "not under the adaptive limit partner" in log
     assert forked.result("0s") == [4, 5]
     assert (halves[0].status().reason, halves[1].result("0s")) == ("ValueError: odd", 2)
     assert willow.queue("tasks").finished_items.get(halves[1].id)["progress"] == "last"

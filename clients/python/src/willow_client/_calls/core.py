@@ -357,10 +357,12 @@ class Core:
     def log_query_warnings(self, what: str, reply: Mapping[str, Any]) -> None:
         """Logs once what may be wrong with a query that finds nothing."""
         for warning in query_warnings(reply):
-            text = f"{what}: {warning}"
-            if text not in self.noted and len(self.noted) < MAX_TEXTS:
-                self.noted.add(text)
-                log.warning("%s", text)
+            self.warn_once(f"{what}: {warning}")
+
+    def warn_once(self, text: str) -> None:
+        if text not in self.noted and len(self.noted) < MAX_TEXTS:
+            self.noted.add(text)
+            log.warning("%s", text)
 
     async def send(self, call: Call) -> Reply:
         """Sends a call until it succeeds, fails with an error that a retry cannot fix, or has used all attempts.

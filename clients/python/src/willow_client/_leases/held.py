@@ -19,6 +19,7 @@ from ..errors import RefusedError, WillowError
 from ..types import AcquireReply, ErrorCode, HoldGrant, LockGrant
 from .lease import CLOSED, Lease, lost
 from .new_leases import NewLeases
+from .overload import LimitedWork, Signal
 from .usage import with_usage
 
 Blocking = TypeVar("Blocking", bound="Held[Threads]")
@@ -87,8 +88,8 @@ class Held(Lease[R]):
         """Gives it back. The error is a `RefusedError` if it was lost before."""
         await self._release()
 
-    async def _leave(self) -> WillowError | None:
-        """Returns why the block was not protected until its end."""
+    async def _leave(self, error: BaseException | None) -> WillowError | None:
+        """Returns why the block was not protected until its end. `error` is what the block has raised."""
         loss = self._loss()
         # If this fails, the work was protected until its end all the same.
         with contextlib.suppress(WillowError):
@@ -99,8 +100,10 @@ class Held(Lease[R]):
         enter(self)
         return self
 
-    def __exit__(self: Held[Threads], kind: type[BaseException] | None, *_: object) -> None:
-        loss = run(self._leave())
+    def __exit__(
+        self: Held[Threads], kind: type[BaseException] | None, error: BaseException | None = None, *_: object
+    ) -> None:
+        loss = run(self._leave(error))
         if loss and kind is None:
             raise loss
 
@@ -125,7 +128,7 @@ class Held(Lease[R]):
                     await asyncio.sleep(0)
             # If other code has cancelled the task, too, it stays cancelled.
             is_cancelled = self._task.uncancel() > self._cancellings
-        loss = await self._leave()
+        loss = await self._leave(error)
         if loss and not is_cancelled and (kind is None or (is_interrupted and kind is asyncio.CancelledError)):
             raise loss
 
@@ -159,7 +162,7 @@ class Lock(Held[R]):
         await core.change("POST /v1/sessions/end", body={"session": self.session})
 
 
-class Hold(Held[R]):
+class Hold(Held[R], LimitedWork[R]):
     """A share of the limits that is yours."""
 
     def __init__(self, core: Core, grant: HoldGrant) -> None:
@@ -181,9 +184,24 @@ class Hold(Held[R]):
     def _heartbeats(self) -> list[Call]:
         return [Call("POST /v1/limiter/holds/heartbeat", body={"hold": self.id})]
 
+    async def _leave(self, error: BaseException | None) -> WillowError | None:
+        if isinstance(error, Signal):
+            # Otherwise, the release would count as a success.
+            self._signal = self._signal or error
+        return await super()._leave(error)
+
     async def _end(self, core: Core) -> None:
-        used = {"used": self._used} if self._used else {}
-        await core.change("POST /v1/limiter/holds/release", body={"hold": self.id, **used})
+        operation = "POST /v1/limiter/holds/release"
+        body = {"hold": self.id, **({"used": self._used} if self._used else {})}
+        if self._signal:
+            try:
+                await core.change(operation, body=body | self._signal._fields())
+                return
+            except RefusedError as error:
+                if error.code not in ("INVALID_FIELD", "CHANGE_PENDING"):
+                    raise
+                core.warn_once(f"the server has refused a signal, so no limit adapts; it may need an upgrade: {error}")
+        await core.change(operation, body=body)
 
 
 async def wait_for(wait: float, ended: ErrorCode, take: Callable[[float], Awaitable[H]]) -> H:

@@ -10,7 +10,7 @@ from ..errors import WillowError
 from ..types import Settlement
 from .drain import DrainTracker
 from .item import Item
-from .outcomes import Again, GiveUp, Release, Retry, Snooze
+from .outcomes import OUTCOMES, Again
 from .returns import result_error
 from .settlements import returned
 from .settling import Dequeued, PendingSettlement, Settler, parts
@@ -97,7 +97,7 @@ class BatchRun(Run[R]):
 
 def one_for_each(result: object, count: int) -> list[object]:
     """Returns the result of each item of a batch."""
-    if result is None or isinstance(result, Again | Retry | GiveUp | Release | Snooze):
+    if result is None or isinstance(result, (Again, *OUTCOMES)):
         return [result] * count
     if mistake := result_error(result):
         raise mistake

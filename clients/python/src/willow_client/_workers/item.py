@@ -8,7 +8,8 @@ from typing import Any
 
 from .._calls.core import Call, Core, log
 from .._calls.methods import R, both
-from .._leases.lease import CANCELLED, LONG_LEASE, Lease
+from .._leases.lease import CANCELLED, LONG_LEASE
+from .._leases.overload import LimitedWork
 from .._leases.usage import with_usage
 from .._transport.clock import now
 from ..errors import AttemptTimeoutError, LeaseLostError, RefusedError, refusal
@@ -22,7 +23,7 @@ MAX_CHECKPOINT = 64 * 1024
 """How many bytes of JSON a checkpoint can have."""
 
 
-class Item(Lease[R]):
+class Item(LimitedWork[R]):
     """An item that your function works on. The client renews its lease until the function returns."""
 
     def __init__(self, core: Core, queue: str, delivery: Delivery) -> None:

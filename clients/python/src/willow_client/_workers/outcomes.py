@@ -6,6 +6,7 @@ from collections.abc import Iterator
 from typing import Any
 
 from .._calls.core import log
+from .._leases.overload import Signal
 from .failures import is_duration
 
 TIMED_OUT = "timed out: the attempt exceeded its maximum runtime"
@@ -57,7 +58,7 @@ class Snooze(Exception):
         self.pause_key = pause_key
 
 
-OUTCOMES = (GiveUp, Snooze, Release, Retry)
+OUTCOMES = (GiveUp, Signal, Snooze, Release, Retry)
 """If an exception group has several of these, the first kind counts."""
 
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import Any
 
 from .._calls.methods import milliseconds
+from .._leases.overload import Signal
 from ..types import Settlement
 from .failures import (
     MAX_HISTORY_TRACEBACK,
@@ -17,7 +18,7 @@ from .failures import (
     truncated,
 )
 from .item import Item
-from .outcomes import TIMED_OUT, Again, GiveUp, Release, Retry, Snooze, unwrapped
+from .outcomes import OUTCOMES, TIMED_OUT, Again, GiveUp, Release, Retry, Snooze, unwrapped
 from .outputs import as_output
 from .returns import result_error
 from .settling import SettleContext, output_error
@@ -27,10 +28,12 @@ def returned(item: Item[Any], result: object, owner: SettleContext) -> Settlemen
     """Returns the settlement of an item whose function has returned this."""
     if item._snooze:
         return raised(item, item._snooze)
+    if isinstance(result, OUTCOMES):
+        return raised(item, result)
+    if item._signal:
+        return raised(item, item._signal)
     if result is None:
         return item._settlement("ack")
-    if isinstance(result, Retry | GiveUp | Release | Snooze):
-        return raised(item, result)
     if result is Again:
         return raised(item, TypeError("the function returned the class Again; write `return Again(…)`"))
     if mistake := result_error(result):
@@ -52,11 +55,15 @@ def returned(item: Item[Any], result: object, owner: SettleContext) -> Settlemen
 def raised(item: Item[Any], error: BaseException) -> Settlement:
     """Returns the settlement of an item whose function has raised this."""
     end, error = item._settlement("nack"), unwrapped(error)
+    if signal := error if isinstance(error, Signal) else item._signal:
+        end.update(signal._fields())
     # Read once, because the time can run out between two checks.
     is_lost = item.is_lost
     if item._has_timed_out:
         # The worker notices a timeout just before the server does. A release would let the item hang again for free.
         end["reason"] = TIMED_OUT
+    elif signal and (error is signal or not isinstance(error, OUTCOMES)):
+        end["action"] = "snooze"
     elif isinstance(error, Snooze):
         if error.pause_key is not None and error.pause_key not in item.key_values:
             keys = ", ".join(item.key_values)

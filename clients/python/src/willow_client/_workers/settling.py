@@ -11,6 +11,7 @@ from typing import Any, Protocol, cast
 from .._calls.batcher import chunked
 from .._calls.core import Core, log, random_id
 from .._calls.retries import is_definite_refusal
+from .._leases.overload import SIGNAL_FIELDS
 from .._policy import SETTLE_ITEM_BYTES, SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS
 from .._transport.clock import now
 from .._transport.event import Event
@@ -36,6 +37,9 @@ TOO_OLD = ("INVALID_FIELD", "CHANGE_PENDING")
 
 INVALID = (400, 403, 413, 422)
 """The statuses with which a server refuses a settlement although its lease may be valid."""
+
+SIGNAL_SNOOZE_MS = 1000
+"""The server's delay for a signal without `retry_after_ms`."""
 
 OUTPUT_ERROR = "_willow_result_error"
 """The only field of an output that stands for one that cannot be stored."""
@@ -95,6 +99,12 @@ class Settler:
         for pending, settlement, result in zip(batch, body["items"], reply["results"], strict=False):
             if "error" in result:
                 await self._note_refusal(settlement, pending.item, refusal(result["error"]))
+            elif result.get("signal_ignored"):
+                which = f"the adaptive limit {settlement['signal_rule']}" if "signal_rule" in settlement else ""
+                self._core.warn_once(
+                    f"a signal has only snoozed an item of the queue {self._queue}, which is not under "
+                    f"{which or 'any adaptive limit'}; give its limit adaptive=True"
+                )
         return [(delivery, sent) for delivery in reply.get("next", [])]
 
     async def _note_refusal(self, settlement: Settlement, item: Item[Any] | None, error: RefusedError) -> None:
@@ -150,7 +160,7 @@ def as_failure(settlement: Settlement, error: WillowError, item: Item[Any] | Non
 
 def size(settlement: Settlement) -> int:
     """Returns at least the bytes of a settlement in a request."""
-    is_small = settlement.keys().isdisjoint(("output", "reason", "used", "pause_key", *DIAGNOSTICS))
+    is_small = settlement.keys().isdisjoint(("output", "reason", "used", "pause_key", "signal", *DIAGNOSTICS))
     return SETTLE_ITEM_BYTES if is_small else len(json.dumps(settlement)) + 2
 
 
@@ -176,18 +186,26 @@ def without_logs(settlements: list[dict[str, Any]], error: WillowError) -> list[
 
 
 def for_older_server(settlements: list[dict[str, Any]], error: WillowError) -> list[dict[str, Any]] | None:
-    """Returns what to send instead if the server does not support diagnostics, usage or snoozing."""
+    """Returns what to send instead if the server does not support diagnostics, signals, usage or snoozing."""
     if not isinstance(error, RefusedError) or error.code not in TOO_OLD or field_of(error) == "output":
         return None
     plain = [without(settlement, *DIAGNOSTICS) for settlement in settlements]
     if plain != settlements:
         return plain
+    if any("signal" in settlement for settlement in settlements):
+        log.warning("the server has refused a signal, so no limit adapts; it may need an upgrade: %s", error)
+        return [without_signal(settlement) for settlement in settlements]
     plain = [without(settlement, "used", "pause_key") for settlement in settlements]
     plain = [end | {"action": "nack", "reason": "snoozed"} if end["action"] == "snooze" else end for end in plain]
     if plain == settlements:
         return None
     log.warning("usage is ignored and a snooze costs an attempt until you upgrade the server: %s", error)
     return plain
+
+
+def without_signal(settlement: dict[str, Any]) -> dict[str, Any]:
+    delay = {"delay_ms": settlement.get("retry_after_ms", SIGNAL_SNOOZE_MS)} if settlement["action"] == "snooze" else {}
+    return delay | without(settlement, *SIGNAL_FIELDS)
 
 
 def field_of(error: RefusedError) -> str:

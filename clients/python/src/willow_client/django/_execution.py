@@ -14,6 +14,7 @@ from asgiref.sync import sync_to_async
 from django.utils import timezone
 from pydantic import JsonValue
 
+from .._leases.overload import Signal
 from .._workers.failures import traceback_of
 from .._workers.outcomes import GiveUp, Release, Snooze
 from ..errors import LeaseLostError
@@ -94,7 +95,7 @@ class Call:
         return value
 
     def fail(self, error: Exception) -> None:
-        is_failure = not isinstance(error, Snooze | Release | LeaseLostError)
+        is_failure = not isinstance(error, Signal | Snooze | Release | LeaseLostError)
         if is_failure and (self._job.is_last_attempt or isinstance(error, GiveUp)):
             errors = [TaskError(exception_class_path=path_of(type(error)), traceback=traceback_of(error))]
             self._finish(status=Status.FAILED, errors=errors)

@@ -16,6 +16,7 @@ from multiprocessing.connection import Connection
 from typing import NoReturn
 
 from .._calls.wait_context import WaitContext, parse_holdings, using_context
+from .._leases.overload import Down, Overloaded
 from .._transport.clock import now
 from .._transport.runtime import run
 from .._workers import logs
@@ -142,6 +143,10 @@ def portable(error: BaseException) -> Exception:
     match error := unwrapped(error):
         case Decline():
             return Decline(error.reason, error.schema)
+        case Overloaded():
+            return Overloaded(error.retry_after, limit=error.limit)
+        case Down():
+            return Down(error.retry_after, limit=error.limit)
         case Snooze():
             return Snooze(error.seconds, pause_key=error.pause_key)
         case Retry() if is_duration(error.seconds):

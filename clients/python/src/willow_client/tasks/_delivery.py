@@ -185,7 +185,7 @@ class JobRun(Run[Asyncio]):
         end["reason"] = truncated(decline.reason)
         if decline.schema:
             end["input_schema"] = decline.schema
-        if (logged := (str(item.key_values["task"]), end["reason"])) not in self._declined:
+        if (logged := (str(item.key_values.get("task")), end["reason"])) not in self._declined:
             if len(self._declined) >= MAX_LOGGED_DECLINES:
                 self._declined.clear()
             self._declined.add(logged)
@@ -227,7 +227,7 @@ def log_outcome(item: Item[Any], end: Settlement, seconds: float) -> None:
     if not log.isEnabledFor(level) or "traceback" in end or end["action"] == "decline":
         return
     outcome = {"ack": "done", "nack": "failed", "snooze": "snoozed"}.get(end["action"], "interrupted")
-    reason = end.get("reason") or item._loss()
+    reason = end.get("reason") or end.get("signal") or item._loss()
     log.log(
         level,
         "%s after %.3f s%s [%s]",

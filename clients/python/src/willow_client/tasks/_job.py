@@ -12,6 +12,7 @@ from typing import Any, NoReturn
 
 from .._calls.core import log
 from .._explain import pairs
+from .._leases.overload import Down, Overloaded, Signal, checked
 from .._leases.usage import with_usage
 from .._workers.item import MAX_CHECKPOINT
 from .._workers.outcomes import OUTCOMES, GiveUp, Retry, Snooze, unwrapped
@@ -68,7 +69,7 @@ class Job:
         self._units: list[str] | None = None
         """The units of the task's cost functions, once the task is known."""
         self._outcome: Exception | None = None
-        """What `snooze`, `retry` or `give_up` has raised last."""
+        """What `snooze`, `retry`, `give_up` or a signal has raised last."""
         self.id = attempt.id
         self.task = attempt.task
         self.queue = attempt.queue
@@ -124,6 +125,22 @@ class Job:
         jobs of the queue with the same value of that key wait as long.
         """
         self._end(Snooze(to_seconds(duration, "duration"), pause_key=pause))
+
+    def overloaded(self, retry_after: Duration | None = None, *, limit: str | None = None) -> NoReturn:
+        """Snoozes the job, and lowers its adaptive limits: the downstream service has refused it for lack of capacity.
+
+        `retry_after` is the delay that the service has asked for. `limit` selects one shared limit or rule by its name.
+        """
+        self._end(Overloaded(None if retry_after is None else to_seconds(retry_after, "retry_after"), limit=limit))
+
+    def down(self, retry_after: Duration | None = None, *, limit: str | None = None) -> NoReturn:
+        """Like `overloaded`, for a service that is unavailable. Five of these in a row open the circuit breaker."""
+        self._end(Down(None if retry_after is None else to_seconds(retry_after, "retry_after"), limit=limit))
+
+    def signal(self, signal: Signal | None) -> None:
+        """Ends this attempt with the result of `signal_from`, as `overloaded` and `down` do. For `None`, it returns."""
+        if signal := checked(signal):
+            self._end(signal)
 
     def retry(self, delay: Duration, reason: str = "") -> NoReturn:
         """Fails this attempt, with a delay instead of the backoff."""

@@ -9,6 +9,8 @@ from ._durations import Duration, to_ms
 
 class Limit:
     _window_ms: int | None = None
+    _pace = False
+    _burst: int | None = None
 
     def __init__(
         self,
@@ -18,8 +20,9 @@ class Limit:
         cost: Callable[..., int] | None = None,
         unit: str | None = None,
         name: str | None = None,
+        adaptive: bool = False,
     ) -> None:
-        self._limit = count(limit, "limit")
+        self._limit, self._adaptive = count(limit, "limit"), adaptive
         self._per = sorted(set(names(per)))
         self._cost, self._name = cost, name
         self._unit = unit or name or ("cost" if cost else None)
@@ -38,6 +41,12 @@ class Limit:
             declared["unit"] = self._unit
         if self._name:
             declared["name"] = self._name
+        if self._adaptive:
+            declared["adaptive"] = True
+        if self._pace:
+            declared["pace"] = True
+        if self._burst:
+            declared["burst"] = self._burst
         return declared
 
     def _identity(self, queue: str, task: str) -> tuple[object, ...]:
@@ -51,11 +60,18 @@ class Concurrency(Limit):
     With `per`, each value of these keys has its own limit. With `cost`, a function of the task's arguments, the limit
     counts costs in `unit` instead of jobs. With a `name`, all tasks that declare the limit share it, in any
     queue and app.
+
+    With `adaptive`, `limit` is a ceiling. Each bucket finds its own limit below it, from `job.overloaded` and
+    `job.down`.
     """
 
 
 class Rate(Limit):
-    """At most `limit` jobs start within any `window`, across all workers. The options are those of `Concurrency`."""
+    """At most `limit` jobs start within any `window`, across all workers. The options are those of `Concurrency`.
+
+    `pace` spreads the starts evenly over the window. `burst` implies it, and lets so many start at once; the default is
+    1. An adaptive rate limit is always paced.
+    """
 
     def __init__(
         self,
@@ -66,8 +82,13 @@ class Rate(Limit):
         cost: Callable[..., int] | None = None,
         unit: str | None = None,
         name: str | None = None,
+        adaptive: bool = False,
+        pace: bool = False,
+        burst: int | None = None,
     ) -> None:
-        super().__init__(limit, per=per, cost=cost, unit=unit, name=name)
+        super().__init__(limit, per=per, cost=cost, unit=unit, name=name, adaptive=adaptive)
+        self._pace = pace or burst is not None
+        self._burst = None if burst is None else count(burst, "burst", minimum=1)
         self._window_ms = to_ms(window, "window")
         if not self._window_ms:
             raise ValueError("the window of a rate limit cannot be zero; give a longer one, or use Concurrency")

@@ -6,6 +6,7 @@ import sys
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING
 
+from .._leases.overload import Signal
 from .._workers.outcomes import Release, Snooze
 from ..errors import RefusedError
 from ._job import Decline, Job
@@ -88,7 +89,7 @@ def processing(jobs: Sequence[Job]) -> Iterator[None]:
 def note_end(span: "Span", error: BaseException) -> None:
     from opentelemetry.trace import StatusCode
 
-    if isinstance(error, Snooze | Release) or (isinstance(error, Decline) and error.schema is None):
+    if isinstance(error, Signal | Snooze | Release) or (isinstance(error, Decline) and error.schema is None):
         span.add_event(type(error).__name__.lower())
         return
     error = error.__cause__ if isinstance(error, Decline) and error.__cause__ else error
