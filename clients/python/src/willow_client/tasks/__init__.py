@@ -8,16 +8,19 @@ if find_spec("pydantic") is None:
 if [int(part) for part in import_module("pydantic").VERSION.split(".")[:2] if part.isdecimal()] < [2, 13]:
     raise ImportError('tasks need Pydantic 2.13 or later; run: pip install --upgrade "pydantic<3"', name="pydantic")
 
+from .._leases.overload import signal_from
 from .._workers.outcomes import GiveUp
 from ._app import App
 from ._codec import InvalidInputError, InvalidResultError
 from ._durations import Duration
 from ._failure import Failure
+from ._handler import Handler
 from ._handles import Handle, MapHandle, Progress, Status
 from ._job import Job, JobLogFilter, current_job
 from ._limits import Concurrency, Rate
 from ._map import Map, Merge
 from ._producer import NewJob
+from ._push import Response
 from ._task import AsyncTask, BatchTask, SyncTask, Task
 
 __all__ = [
@@ -29,6 +32,7 @@ __all__ = [
     "Failure",
     "GiveUp",
     "Handle",
+    "Handler",
     "InvalidInputError",
     "InvalidResultError",
     "Job",
@@ -39,8 +43,10 @@ __all__ = [
     "NewJob",
     "Progress",
     "Rate",
+    "Response",
     "Status",
     "SyncTask",
     "Task",
     "current_job",
+    "signal_from",
 ]

@@ -17,8 +17,9 @@ from ._connection import Connection
 from ._declaration import apply, declaration_of
 from ._durations import Duration, to_ms
 from ._execution import Wrapper
+from ._handler import Handler
 from ._job import Job
-from ._limits import count
+from ._limits import Limit, count
 from ._producer import NewJob
 from ._runner import Runner
 from ._settings import Middleware, TaskSettings, WorkerOptions, check_names
@@ -90,7 +91,7 @@ class App:
         self._tasks: dict[str, Task[..., Any]] = {}
         self._owners: dict[tuple[str, str], Task[..., Any]] = {}
         """The task that has each queue and name or alias."""
-        self._limits: dict[tuple[object, ...], int] = {}
+        self._limits: dict[tuple[object, ...], Limit] = {}
         self._middleware: list[Wrapper] = []
         self._enqueue_hooks: list[Callable[[NewJob], None]] = []
         self._runners: set[Runner] = set()
@@ -170,13 +171,15 @@ class App:
         if shared := sorted(owners.keys() & self._owners.keys()):
             other, name = self._owners[shared[0]], shared[0][1]
             raise ValueError(f"the tasks {other.name} and {task.name} both have the name {name}; remove that alias")
-        limits: dict[tuple[object, ...], int] = {}
+        limits: dict[tuple[object, ...], Limit] = {}
         for limit in task._limits:
             identity = limit._identity(task.queue, task.name)
-            if (known := limits.setdefault(identity, self._limits.get(identity, limit._limit))) != limit._limit:
+            known = limits.setdefault(identity, self._limits.get(identity, limit))
+            if known._declared() != limit._declared():
+                options = ", but differ in adaptive, pace or burst" if known._limit == limit._limit else ""
                 raise ValueError(
-                    f"the limits {known} and {limit._limit} of {limit._name or task.name} would be the same rule; "
-                    "declare one limit and share it, or give them different units"
+                    f"the limits {known._limit} and {limit._limit} of {limit._name or task.name} would be the same "
+                    f"rule{options}; declare one limit and share it, or give them different units"
                 )
         self._tasks[task.name] = task
         self._owners |= owners
@@ -217,6 +220,14 @@ class App:
     async def arun(self, **options: Unpack[WorkerOptions]) -> None:
         """Like `run`, in the running event loop. Cancelling it stops it gracefully."""
         await Runner(self, options).serve(self.async_client)
+
+    def handler(self, secrets: str | Sequence[str] | None = None, *, unsigned: bool = False) -> Handler:
+        """Returns an HTTP endpoint that runs the jobs which `willow item work QUEUE --url URL --tasks` posts.
+
+        `secrets` are those of that worker's `--secret-file`, and a request must be signed with one of them. With
+        `unsigned`, nothing is verified, so something else must authenticate the requests.
+        """
+        return Handler(self, secrets, unsigned)
 
     def stop(self) -> None:
         """Lets `run` and `arun` finish their running jobs, and return. Any thread can call this."""
