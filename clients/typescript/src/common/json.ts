@@ -2,8 +2,14 @@
 // different key values.
 
 /** Marks numbers in the text. It is random, so no data can look like it. */
-const mark = crypto.randomUUID();
-const marked = new RegExp(`"${mark}(-?\\d+)"`, "g");
+let mark: string;
+let marked: RegExp;
+
+/** Cloudflare Workers have no random numbers while a module loads. */
+function chooseMark(): void {
+  mark ??= crypto.randomUUID();
+  marked ??= new RegExp(`"${mark}(-?\\d+)"`, "g");
+}
 
 /** Numbers that need care: integers with 16 digits or more, and whole numbers with a point or an exponent. */
 const special = /\d{16}|\.0+\b|\de\+?\d+\s*[,}\]]/i;
@@ -23,6 +29,7 @@ export function stringify(value: unknown): string {
   } catch {
     // It may have a `bigint`. A replacer is several times slower, so only such values get one.
   }
+  chooseMark();
   const text = JSON.stringify(value, (_, part) => (typeof part === "bigint" ? `${mark}${part}` : part));
   return text.replace(marked, "$1");
 }
@@ -35,6 +42,7 @@ export function byteLength(text: string): number {
 /** Reads JSON. An integer that would be rounded becomes a `bigint`, and the key value `2.0` becomes `{ f64: 2 }`. */
 export function parse(text: string): any {
   if (!special.test(text)) return JSON.parse(text);
+  chooseMark();
   const careful = text.replace(token, (part, fraction?: string, exponent?: string) => {
     if (part.startsWith('"')) return part;
     const isSpecial = fraction || exponent ? Number.isInteger(Number(part)) : !Number.isSafeInteger(Number(part));

@@ -118,7 +118,8 @@ export class Core {
   private readonly transport: Transport;
   private readonly batcher: CallBatcher;
   private readonly retry: { attempts: number; firstDelay: number; maxDelay: number; patience: number };
-  private readonly randomName = crypto.randomUUID();
+  /** The name is chosen on first use, because Cloudflare Workers have no random numbers while a module loads. */
+  private readonly random: { name?: string } = {};
   private readonly queryCache = new Map<string, Query>();
   private readonly warnedQueries = new Set<string>();
   private readonly background = new Set<Promise<void>>();
@@ -407,7 +408,7 @@ export class Core {
     for (let at = 1; at < segments.length; at++) path += encodeURIComponent(call.path[at - 1]!) + segments[at];
     const space = this.space && isInSpace ? `/v1/spaces/${encodeURIComponent(this.space)}` : "";
     // The server keeps the request ids of each name apart.
-    const name = this.options.name ?? (call.hasOwnId ? undefined : this.randomName);
+    const name = this.options.name ?? (call.hasOwnId ? undefined : (this.random.name ??= crypto.randomUUID()));
     const within = call.within?.();
     const headers: Record<string, string> = {};
     if (body) headers["Content-Type"] = "application/json";
