@@ -67,6 +67,8 @@ interface LimitScope<Data> {
   cost?: (input: Data) => number;
   /** What the cost counts, such as `tokens`. The default is `name`, or else `cost`. */
   unit?: string;
+  /** Makes the limit a ceiling. Below it, each bucket follows `job.overloaded` and `job.down`. */
+  adaptive?: boolean;
 }
 
 export interface ConcurrencyLimit<Data = any> extends LimitScope<Data> {
@@ -74,12 +76,18 @@ export interface ConcurrencyLimit<Data = any> extends LimitScope<Data> {
   concurrency: number;
   rate?: never;
   window?: never;
+  pace?: never;
+  burst?: never;
 }
 
 export interface RateLimit<Data = any> extends LimitScope<Data> {
   /** How many jobs may start within any `window`, in all workers together. */
   rate: number;
   window: Duration;
+  /** Spreads the starts evenly over the window. An adaptive rate limit is always paced. */
+  pace?: boolean;
+  /** How many paced jobs may start at once. It implies `pace`. The default is 1. */
+  burst?: number;
   concurrency?: never;
 }
 
@@ -178,6 +186,17 @@ export interface NewJob {
   readonly input: unknown;
   /** The request, which a hook may change. */
   readonly item: NewItem;
+}
+
+export interface HandlerOptions {
+  /** The secrets of `--secret-file`, as `whsec_…`: a list, or a text with one in each line. Any of them may sign a request. */
+  secrets?: string | readonly (string | undefined)[] | undefined;
+  /** Accepts requests without a signature, in place of `secrets`. Anyone who reaches the handler can then run any task. */
+  unsigned?: boolean;
+  /** The largest request. The default is 32 MiB. */
+  maxBodyBytes?: number;
+  /** Whether to log a line for each completed job. The default is false. */
+  logJobs?: boolean;
 }
 
 export interface WorkOptions {

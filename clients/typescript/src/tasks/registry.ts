@@ -10,6 +10,7 @@ import { stackOf } from "../workers/failures.js";
 import { uncaptured } from "../workers/logs.js";
 import type { Definition } from "./definition.js";
 import type { Middleware } from "./job.js";
+import { settingsOf } from "./limits.js";
 import type { AppOptions, Logger, NewJob } from "./options.js";
 
 /** How many topics of warnings an app remembers. The reasons for invalid input can be endless. */
@@ -70,12 +71,11 @@ export class Registry {
     );
     if (taken) throw new TypeError(`the app has two tasks named ${taken}; rename one, or remove the alias`);
     const limits = [...others, task].flatMap(({ limits }) => limits);
-    for (const { label, declared } of task.limits) {
-      const other = limits.find((other) => other.label === label && other.declared.limit !== declared.limit);
+    for (const limit of task.limits) {
+      const [{ label }, settings] = [limit, settingsOf(limit)];
+      const other = limits.find((other) => other.label === label && settingsOf(other) !== settings);
       if (other)
-        throw new TypeError(
-          `the limit ${label} is declared as ${other.declared.limit} and as ${declared.limit}; use one value`,
-        );
+        throw new TypeError(`the limit ${label} is declared as ${settingsOf(other)} and as ${settings}; use one value`);
     }
     const handler = this.tasks.get(task.defaults.on_failure?.task ?? "");
     if (handler?.input.schema && handler.queue === task.defaults.on_failure!.queue)
@@ -148,7 +148,7 @@ export class Registry {
 export function explainOldServer(error: unknown): never {
   const isOld =
     hasCode(error, "ROUTE_NOT_FOUND") ||
-    (hasCode(error, "INVALID_FIELD") && /unknown field.{0,3}declared\b/.test(error.problem.detail));
+    (hasCode(error, "INVALID_FIELD") && /unknown field.{0,3}(declared|adaptive|pace|burst)\b/.test(error.problem.detail));
   if (isOld) (error as Error).message += "; tasks need a newer version of Willow, so upgrade the server first";
   throw error;
 }
