@@ -66,6 +66,8 @@ export interface CheckOptions extends CallOptions {
   amount?: Integer;
   /** What it counts under rules with a unit, such as `{ tokens: 1500 }`. */
   costs?: Costs;
+  /** The amount and the costs have happened: they count even beyond the limit. With `costs`, the default amount is 0. */
+  alreadyUsed?: boolean;
 }
 
 /**
@@ -237,8 +239,9 @@ export class Willow {
    * `rules.check` takes a separate amount and costs for each set.
    */
   check(keyValues: KeyValues | KeyValues[], options: CheckOptions = {}): Promise<CheckReply> {
-    const { amount, costs, signal } = options;
-    const entries = [keyValues].flat().map((pairs) => ({ key_values: pairs, amount, costs }));
+    const { amount, costs, alreadyUsed, signal } = options;
+    const already_used = alreadyUsed || undefined;
+    const entries = [keyValues].flat().map((pairs) => ({ key_values: pairs, amount, costs, already_used }));
     return this.rules.check({ entries }, { signal });
   }
 
@@ -247,7 +250,7 @@ export class Willow {
    *
    * If the function returns, the item is done. `Queue.result` has what it has returned, if this is JSON of at most
    * 1 MiB. If it throws, the item is tried again, or becomes a dead letter. See also `Again`, `Retry`, `GiveUp`,
-   * `Snooze` and `Release`. A returned error or generator never completes the item.
+   * `Snooze`, `Overloaded`, `Down` and `Release`. A returned error or generator never completes the item.
    */
   worker<T = any>(queue: string, work: (item: Item<T>) => unknown, options: WorkerOptions = {}): Worker<T> {
     return new Worker(this.core.with({ isUntraced: true }), queue, { work }, options);

@@ -30,5 +30,7 @@ export type { Enqueued, ResultOptions } from "./calls/results.js";
 export type { Duration } from "./common/time.js";
 export type * from "./common/types.js";
 export { outside, within, withinText } from "./leases/within.js";
-export { Again, GiveUp, Release, Retry, Snooze, type SnoozeOptions } from "./workers/outcomes.js";
+export { Again, Down, GiveUp, Overloaded, Release, Retry, Snooze } from "./common/outcomes.js";
+export type { SignalOptions, SnoozeOptions } from "./common/outcomes.js";
+export { signalFrom } from "./common/signals.js";
 export type { BatchOptions, Worker, WorkerOptions } from "./workers/worker.js";

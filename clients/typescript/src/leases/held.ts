@@ -1,8 +1,12 @@
 // Locks and holds that stay yours until you release them.
 
+import { hasCode } from "../common/codes.js";
 import { type Costs, mergeUsage } from "../common/costs.js";
 import { RefusedError } from "../common/errors.js";
 import { Instant } from "../common/instant.js";
+import { Down, Overloaded, type SignalOptions, SignalSnooze, unwrap } from "../common/outcomes.js";
+import { checkSignal, signalFields } from "../common/signals.js";
+import type { Duration } from "../common/time.js";
 import type { AcquireReply, ErrorCode, HoldGrant, KeyValues, LockGrant, RenewedReply, SessionId } from "../common/types.js";
 import type { HeldResource } from "../transport/context.js";
 import { type Core, withOwnOptions } from "../transport/core.js";
@@ -41,6 +45,9 @@ export abstract class Held extends Lease {
   /** Gives it back. */
   protected abstract end(): Promise<unknown>;
 
+  /** Gets what the work of `during` has returned or thrown, before the release. */
+  protected noteOutcome(_outcome: unknown): void {}
+
   override async begin(sent: Instant, left: number): Promise<void> {
     try {
       await super.begin(sent, left);
@@ -66,8 +73,12 @@ export abstract class Held extends Lease {
   async during<H extends Held, T>(this: H, work: (held: H) => T | Promise<T>): Promise<T> {
     try {
       const result = await within(this, () => work(this));
+      this.noteOutcome(result);
       this.check();
       return result;
+    } catch (error) {
+      this.noteOutcome(unwrap(error));
+      throw error;
     } finally {
       await this.leave();
     }
@@ -134,6 +145,7 @@ export class Lock extends Held {
 /** A share of the limits that is yours. The client renews its lease. */
 export class Hold extends Held {
   private used?: Costs;
+  private reported?: SignalSnooze;
 
   constructor(
     core: Core,
@@ -148,6 +160,25 @@ export class Hold extends Held {
     this.used = mergeUsage(this.used, used);
   }
 
+  /** Lowers the adaptive limits of the hold when it is released. A release without a signal counts as a success. */
+  overloaded(retryAfter?: Duration, options?: SignalOptions): void {
+    this.reported = new Overloaded(retryAfter, options);
+  }
+
+  /** Counts towards the circuit breakers of the hold's adaptive limits when it is released. */
+  down(retryAfter?: Duration, options?: SignalOptions): void {
+    this.reported = new Down(retryAfter, options);
+  }
+
+  /** Does what `overloaded` or `down` does, for a result of `signalFrom`. Without a signal, it does nothing. */
+  reportSignal(signal: Overloaded | Down | undefined): void {
+    this.reported = checkSignal(signal) ?? this.reported;
+  }
+
+  protected override noteOutcome(outcome: unknown): void {
+    if (outcome instanceof SignalSnooze) this.reported ??= outcome;
+  }
+
   protected describe(): Omit<HeldResource, "core"> {
     return { holdings: [`hold:${this.grant.id}`], counter: this.keyValues };
   }
@@ -156,7 +187,18 @@ export class Hold extends Held {
     return this.noteRenewal(await core.repeatable("POST /v1/limiter/holds/heartbeat", [], { hold: this.grant.id }, {}));
   }
 
-  protected end(): Promise<unknown> {
-    return this.core.change("POST /v1/limiter/holds/release", [], { hold: this.grant.id, used: this.used }, {});
+  protected async end(): Promise<unknown> {
+    const { core, grant, used, reported } = this;
+    const body = { hold: grant.id, used, ...(reported && signalFields(reported)) };
+    try {
+      return await core.change("POST /v1/limiter/holds/release", [], body, {});
+    } catch (error) {
+      if (!reported || !(hasCode(error, "CHANGE_PENDING") || (error instanceof RefusedError && error.problem.status === 400)))
+        throw error;
+      // Otherwise, the hold would block others until its lease ends.
+      core.warnThrottled(`a hold is released without its signal: ${error.message}`);
+      this.reported = undefined;
+      return this.end();
+    }
   }
 }

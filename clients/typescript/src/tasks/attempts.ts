@@ -1,9 +1,9 @@
 // What a worker does with the items of one slot: it finds their inputs, has them run, and logs how they have ended.
 
 import { NotDoneError, OutputError } from "../common/errors.js";
+import { Decline, GiveUp, Retry, SignalSnooze, Snooze } from "../common/outcomes.js";
 import { untraced } from "../transport/observers.js";
 import type { Item } from "../workers/item.js";
-import { Decline, GiveUp, Retry, Snooze } from "../workers/outcomes.js";
 import type { SlotHooks } from "../workers/worker.js";
 import type { Definition } from "./definition.js";
 import { type Call, executeAll } from "./execute.js";
@@ -74,6 +74,7 @@ function logEnd(registry: Registry, task: Definition, queue: string, item: Item,
   const { logger } = registry;
   if (error instanceof GiveUp) logger.warn(logLine(queue, item, `dead-lettered: ${error.message}`));
   else if (error instanceof Retry) logger.warn(logLine(queue, item, `failed: ${error.message}`));
+  else if (error instanceof SignalSnooze) logger.info(logLine(queue, item, `snoozed for ${error.delay} ms: ${error.message}`));
   else if (error instanceof Snooze) logger.info(logLine(queue, item, `snoozed for ${error.delay} ms`));
   else if (error instanceof Decline) {
     const fate = error.inputSchema ? "dead-lettered, unless another version may accept it" : "left to another version";

@@ -1,7 +1,7 @@
 // Joins the attempts of a batch in one call of the task. Each attempt has its own validation, span and middleware.
 
+import { GiveUp, Release } from "../common/outcomes.js";
 import { after } from "../common/time.js";
-import { GiveUp, Release } from "../workers/outcomes.js";
 import type { Definition } from "./definition.js";
 import { type Job, requestOf } from "./job.js";
 

@@ -1,7 +1,7 @@
 // Runs attempts in this process: input, middleware, function, result.
 
+import { Decline, GiveUp, isRequest, unwrap } from "../common/outcomes.js";
 import { resultError } from "../workers/failures.js";
-import { Decline, GiveUp, isRequest, unwrap } from "../workers/outcomes.js";
 import { Batch } from "./batch.js";
 import { InvalidDataError } from "./codec.js";
 import type { Definition } from "./definition.js";

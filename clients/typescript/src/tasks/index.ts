@@ -21,6 +21,7 @@ export type {
   EnqueueOptions,
   Failure,
   FindOptions,
+  HandlerOptions,
   Logger,
   NewJob,
   RateLimit,
@@ -33,4 +34,5 @@ export type { OutboxRow, Transaction } from "./outbox.js";
 export type { TextType } from "./restore.js";
 export { TimeSpan } from "./span.js";
 export { type DeclaredTask, PartialEnqueueError, type Task } from "./task.js";
-export { GiveUp } from "../workers/outcomes.js";
+export { Down, GiveUp, Overloaded, type SignalOptions } from "../common/outcomes.js";
+export { signalFrom } from "../common/signals.js";

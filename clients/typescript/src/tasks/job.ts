@@ -1,11 +1,12 @@
 // What a task can know and do during one attempt.
 
 import { type Costs, mergeUsage } from "../common/costs.js";
+import { Down, GiveUp, Overloaded, Retry, type SignalOptions, Snooze, type SnoozeOptions } from "../common/outcomes.js";
+import { checkSignal } from "../common/signals.js";
 import type { Delivery, Id, KeyValues } from "../common/types.js";
 import { describe, type Item } from "../workers/item.js";
-import { GiveUp, Retry, Snooze, type SnoozeOptions } from "../workers/outcomes.js";
 import type { Limit } from "./limits.js";
-import { type Duration, type Logger, toMs } from "./options.js";
+import { type Duration, type Logger, optionalMs, toMs } from "./options.js";
 
 /** What a job needs of its item. A child process and a unit test have stand-ins. */
 export interface Attempt extends Pick<Item, "signal" | "log" | "report" | "reportUsage" | "saveCheckpoint"> {
@@ -108,6 +109,22 @@ export class Job {
   /** Ends this attempt without counting it, by throwing a `Snooze`. The job runs again after the delay. */
   snooze(delay: Duration, options?: SnoozeOptions): never {
     return request(this, new Snooze(toMs("snooze", delay), options));
+  }
+
+  /** Like `snooze`, and lowers the adaptive limits of the job. The default delay is 1 s. */
+  overloaded(retryAfter?: Duration, options?: SignalOptions): never {
+    return request(this, new Overloaded(optionalMs("overloaded", retryAfter), options));
+  }
+
+  /** Like `snooze`, and counts towards the circuit breakers of the job's adaptive limits. */
+  down(retryAfter?: Duration, options?: SignalOptions): never {
+    return request(this, new Down(optionalMs("down", retryAfter), options));
+  }
+
+  /** Does what `overloaded` or `down` does, for a result of `signalFrom`. Without a signal, it returns. */
+  reportSignal(signal: Overloaded | Down | undefined): void {
+    const snooze = checkSignal(signal);
+    if (snooze) request(this, snooze);
   }
 
   /** Fails this attempt by throwing a `Retry`. The delay replaces the backoff. */

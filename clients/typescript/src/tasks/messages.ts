@@ -3,9 +3,9 @@
 
 import type { Costs } from "../common/costs.js";
 import * as errors from "../common/errors.js";
+import { Decline, Down, GiveUp, Overloaded, Release, Retry, SignalSnooze, Snooze } from "../common/outcomes.js";
 import { milliseconds } from "../common/time.js";
 import { maxTraceback, reasonOf, stackOf, typeOf } from "../workers/failures.js";
-import { Decline, GiveUp, Release, Retry, Snooze } from "../workers/outcomes.js";
 import type { Call } from "./execute.js";
 import type { Attempt } from "./job.js";
 
@@ -27,6 +27,7 @@ export type SentOutcome = { output: unknown } | { error: SentError };
 /** Errors lose their class between processes. */
 type SentError =
   | { type: "snooze"; delay: number; pauseKey?: string }
+  | { type: "signal"; signal: SignalSnooze["signal"]; retryAfter?: number; limit?: string }
   | { type: "retry"; delay: number; message: string }
   | { type: "decline"; message: string; inputSchema?: string }
   | { type: keyof typeof classes; message: string }
@@ -43,6 +44,8 @@ const classes = {
 
 export function packError(error: unknown): SentError {
   const message = reasonOf(error, false);
+  if (error instanceof SignalSnooze)
+    return { type: "signal", signal: error.signal, retryAfter: error.retryAfter, limit: error.limit };
   if (error instanceof Snooze) return { type: "snooze", delay: error.delay, pauseKey: error.pauseKey };
   if (error instanceof Retry) return { type: "retry", delay: milliseconds(error.delay), message };
   if (error instanceof Decline) return { type: "decline", message, inputSchema: error.inputSchema };
@@ -53,6 +56,7 @@ export function packError(error: unknown): SentError {
 }
 
 export function unpackError(sent: SentError): Error {
+  if (sent.type === "signal") return new (sent.signal === "down" ? Down : Overloaded)(sent.retryAfter, sent);
   if (sent.type === "snooze") return new Snooze(sent.delay, sent);
   if (sent.type === "retry") return new Retry(sent.delay, sent.message);
   if (sent.type === "decline") return new Decline(sent.message, sent.inputSchema);

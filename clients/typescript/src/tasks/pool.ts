@@ -4,9 +4,9 @@
 import type { ChildProcess } from "node:child_process";
 
 import { parse } from "../common/json.js";
+import { Release } from "../common/outcomes.js";
 import { after, onAbort } from "../common/time.js";
 import { Item } from "../workers/item.js";
-import { Release } from "../workers/outcomes.js";
 import type { SlotHooks } from "../workers/worker.js";
 import type { Executor } from "./attempts.js";
 import type { Definition } from "./definition.js";

@@ -1,9 +1,9 @@
 // Spans for producers and jobs, if the program has registered OpenTelemetry. Names follow its conventions for messaging.
 
 import { RefusedError } from "../common/errors.js";
+import { Decline, Snooze } from "../common/outcomes.js";
 import { openTelemetry } from "../transport/observers.js";
 import { typeOf } from "../workers/failures.js";
-import { Decline, Snooze } from "../workers/outcomes.js";
 import type { Definition } from "./definition.js";
 import type { Attempt } from "./job.js";
 

@@ -3,13 +3,14 @@
 import { type Costs, mergeUsage } from "../common/costs.js";
 import { refusal, RefusedError } from "../common/errors.js";
 import { stringify } from "../common/json.js";
+import { Down, Overloaded, type SignalOptions, Snooze, type SnoozeOptions } from "../common/outcomes.js";
+import { checkSignal } from "../common/signals.js";
 import type { Duration } from "../common/time.js";
 import type { Delivery, Id, KeyValues, Settlement, SettleReply, SettleResult } from "../common/types.js";
 import { cancellation, Lease } from "../leases/lease.js";
 import type { HeldResource } from "../transport/context.js";
 import type { Core } from "../transport/core.js";
 import { lineOf, type LogTail } from "./logs.js";
-import { Snooze, type SnoozeOptions } from "./outcomes.js";
 
 /** How many bytes of an error or of a progress the server keeps. */
 const maxReason = 256;
@@ -132,6 +133,21 @@ export class Item<T = any> extends Lease {
   /** Snoozes the item when your function ends, whatever it returns or throws. See `Snooze`. */
   snooze(delay: Duration, options?: SnoozeOptions): void {
     this.snoozed = new Snooze(delay, options);
+  }
+
+  /** Like `snooze`, and lowers the adaptive limits of the item. See `Overloaded`. */
+  overloaded(retryAfter?: Duration, options?: SignalOptions): void {
+    this.snoozed = new Overloaded(retryAfter, options);
+  }
+
+  /** Like `snooze`, and counts towards the circuit breakers of the item's adaptive limits. See `Down`. */
+  down(retryAfter?: Duration, options?: SignalOptions): void {
+    this.snoozed = new Down(retryAfter, options);
+  }
+
+  /** Does what `overloaded` or `down` does, for a result of `signalFrom`. Without a signal, it does nothing. */
+  reportSignal(signal: Overloaded | Down | undefined): void {
+    this.snoozed = checkSignal(signal) ?? this.snoozed;
   }
 
   /**

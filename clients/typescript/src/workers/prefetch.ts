@@ -142,7 +142,7 @@ export class Prefetcher {
   }
 
   private accept(part: PendingCompletion[], { results, next = [] }: SettleReply, sent: Instant): void {
-    const { taking, onLate, onEnd } = this.options;
+    const { queue, taking, onLate, onEnd, warnOnce } = this.options;
     const failures: PendingCompletion[] = [];
     for (const [index, one] of part.entries()) {
       const [{ item }, error] = [one, results[index]?.error];
@@ -151,6 +151,8 @@ export class Prefetcher {
         failures.push(failure);
         continue;
       }
+      if (results[index]?.signal_ignored)
+        warnOnce(`a signal in the queue ${queue} has only snoozed its item; make a limit adaptive, or check the option limit`);
       // If the work was told to stop, its result is not expected.
       if (error && !item.signal.aborted) onLate(item, error);
       onEnd(item);

@@ -3,6 +3,7 @@
 import { RefusedError, ReplyError, WillowError } from "../common/errors.js";
 import { Instant } from "../common/instant.js";
 import { byteLength, stringify } from "../common/json.js";
+import { defaultRetryAfter } from "../common/outcomes.js";
 import { settleItemBytes, settleMaxBytes, settleMaxItems } from "../common/policy.js";
 import { sleep } from "../common/time.js";
 import type { Delivery, DequeueRequest, Settlement, SettleReply, SettleRequest } from "../common/types.js";
@@ -24,6 +25,8 @@ export interface SettleContext {
   warnOfOutput: (error: unknown) => void;
   /** Reports a warning. It never throws. */
   warn: (message: string, error: unknown) => void;
+  /** The same, unless the worker has reported this message before. */
+  warnOnce: (message: string, error?: unknown) => void;
 }
 
 /** How the work on an item has ended. */
@@ -36,7 +39,7 @@ export interface Completion {
 
 /** Sends a call until a server answers, and also returns when it was sent last. */
 export async function settle(
-  { core, queue, request, prefetch }: SettleContext,
+  { core, queue, request, prefetch, warnOnce }: SettleContext,
   part: Completion[],
   wanted: number,
 ): Promise<{ reply: SettleReply; sent: Instant }> {
@@ -55,6 +58,11 @@ export async function settle(
       const plain = withoutLogs(body, error) ?? withoutDiagnostics(body, error) ?? withoutHints(body, error);
       if (plain) {
         body = plain;
+        continue;
+      }
+      if (isTooOld(error) && body.items.some(({ signal }) => signal)) {
+        warnOnce(`the server refuses signals, so items of the queue ${queue} are only snoozed`, error);
+        body = { ...body, items: body.items.map(withoutSignal) };
         continue;
       }
       // As long as a lease lasts, its result still counts when the server is back.
@@ -112,6 +120,12 @@ function withoutHints<B extends SettleRequest>(body: B, error: unknown): B | und
   return { ...body, items, next: body.next && { ...body.next, prefetch: undefined } };
 }
 
+/** Returns a plain snooze in place of one with a signal, so that an older server counts no attempt either. */
+function withoutSignal(given: Settlement): Settlement {
+  const { signal, retry_after_ms = defaultRetryAfter, signal_rule: _, ...end } = given;
+  return signal ? { ...end, delay_ms: retry_after_ms } : given;
+}
+
 /** Returns what to send after a call has failed, each in a call of its own. */
 export function fallbacks<E extends Completion>(context: SettleContext, part: E[], error: unknown): E[] {
   const { warnOfOutput, warn } = context;
@@ -155,8 +169,8 @@ export function split<E extends Completion>(ended: E[]): E[][] {
   const parts: E[][] = [];
   let bytes = Infinity;
   for (const one of ended) {
-    const { output, reason, used, progress, pause_key, logs } = one.end;
-    const isPlain = (output ?? reason ?? used ?? progress ?? pause_key ?? logs) === undefined;
+    const { output, reason, used, progress, pause_key, logs, signal } = one.end;
+    const isPlain = (output ?? reason ?? used ?? progress ?? pause_key ?? logs ?? signal) === undefined;
     const size = isPlain ? settleItemBytes : byteLength(stringify(one.end));
     if (bytes + size > settleMaxBytes || parts.at(-1)!.length === settleMaxItems) {
       parts.push([]);

@@ -2,19 +2,18 @@
 
 import { RefusedError, StoppingError, WillowError } from "../common/errors.js";
 import { Instant } from "../common/instant.js";
-import { byteLength, parse, stringify } from "../common/json.js";
 import { processName } from "../common/names.js";
 import { type Duration, LinkedController, milliseconds, onAbort, sleep } from "../common/time.js";
 import type { Delivery, DequeueReply, DequeueRequest, Problem, Query, Settlement } from "../common/types.js";
 import { Lease } from "../leases/lease.js";
 import { workingOn } from "../leases/within.js";
 import { type Core, withOwnOptions } from "../transport/core.js";
-import { isGeneratorFunction, maxTraceback, reasonOf, resultError, stackOf } from "./failures.js";
-import { describe, Item, truncated } from "./item.js";
+import { isGeneratorFunction } from "./failures.js";
+import { describe, Item } from "./item.js";
 import { captureConsole, checkKeepLogs, type KeepLogs, LogTail } from "./logs.js";
-import { Again, Decline, GiveUp, isRequest, Release, Retry, Snooze, unwrap } from "./outcomes.js";
 import { type Dequeued, Prefetcher } from "./prefetch.js";
-import { outputError, settlePause } from "./settling.js";
+import { Settlements } from "./settlements.js";
+import { settlePause } from "./settling.js";
 import { Watch } from "./watch.js";
 
 /** How long a worker waits for an item in the same position in the wait queue, in ms. Servers of all versions allow this. */
@@ -28,9 +27,6 @@ const maxPause = 5000;
 
 /** How long work may ignore its signal after the grace period, in ms. */
 const stopDelay = 1000;
-
-/** How many bytes of JSON a function can return for the producer. */
-const maxOutput = 1024 * 1024;
 
 /** The options of a worker. Those of a dequeue, such as `query`, are options, too. */
 export interface WorkerOptions extends Omit<
@@ -136,10 +132,11 @@ export class Worker<T> {
   private readonly grace: number;
   private readonly keepLogs: KeepLogs;
   private readonly request: DequeueRequest;
+  private readonly settlements: Settlements;
   /** Is aborted when the query changes. */
   private queryChange = new AbortController();
-  /** Whether the worker has already warned that the function returns something that cannot be stored. */
-  private hasWarnedOfOutput = false;
+  /** The warnings that are given only once. */
+  private readonly warnings = new Set<string>();
 
   constructor(
     private readonly core: Core,
@@ -157,6 +154,7 @@ export class Worker<T> {
     this.keepLogs = checkKeepLogs("keepLogs", keepLogs);
     const lease_ms = lease === undefined ? undefined : milliseconds(lease);
     this.request = { ...request, ...handler.batch, consumer, lease_ms };
+    this.settlements = new Settlements(queue, core.warn);
   }
 
   /**
@@ -256,8 +254,12 @@ export class Worker<T> {
       const what = problem.code === "OUT_OF_BOUNDS" ? "was refused" : "came too late";
       warn(`the result of the item ${item.id} ${what} (${describe(queue, item.delivery)})`, problem);
     };
-    const warnOfOutput = (error: unknown) => guarded(() => this.warnOfOutput(error));
-    const settling = { core, queue, request, prefetch, warnOfOutput, warn };
+    const warnOfOutput = (error: unknown) => guarded(() => this.settlements.warnOfOutput(error));
+    const warnOnce = (message: string, error?: unknown) => {
+      if (!this.warnings.has(message)) warn(message, error);
+      this.warnings.add(message);
+    };
+    const settling = { core, queue, request, prefetch, warnOfOutput, warn, warnOnce };
     const prefetcher = new Prefetcher({ ...settling, concurrency, isBatch: !!this.handler.batch, taking, onLate, onEnd });
     return { items, abandon, onEnd, prefetcher, watch: new Watch(core, queue) };
   }
@@ -413,80 +415,9 @@ export class Worker<T> {
       abandon.set(item, () => reject(item.signal.reason));
       work.then(resolve, reject);
     }).then(
-      (result) => this.conclude(item, result, false),
-      (error) => this.conclude(item, error, true),
+      (result) => this.settlements.conclude(item, result, false),
+      (error) => this.settlements.conclude(item, error, true),
     );
-  }
-
-  private conclude(item: Item<T>, outcome: unknown, isThrown: boolean): Settlement {
-    const { used, progress, snoozed } = Item.notesOf(item);
-    try {
-      const override = Lease.timeoutOf(item) ?? snoozed;
-      if (override || isThrown || isRequest(outcome)) throw override ?? outcome;
-      if (outcome === Again) throw new TypeError("the function returned the class Again; write `return new Again(…)`");
-      const invalid = resultError(outcome);
-      if (invalid) throw invalid;
-      const end: Settlement = { item: item.id, lease_token: item.delivery.lease_token, action: "ack", used };
-      if (outcome instanceof Again) end.again_in_ms = milliseconds(outcome.delay);
-      else end.output = this.outputOf(outcome);
-      return end;
-    } catch (error) {
-      return { ...this.actionFor(item, unwrap(error)), used, progress };
-    }
-  }
-
-  private actionFor(item: Item<T>, error: unknown): Settlement {
-    const end = { item: item.id, lease_token: item.delivery.lease_token };
-    const timeout = Lease.timeoutOf(item);
-    if (timeout) {
-      this.core.warn(`the work on the item ${item.id} has timed out (${describe(this.queue, item.delivery)})`);
-      // A release could arrive just before the server's own timeout, and the attempt would not count.
-      return { ...end, action: "nack", reason: timeout.message };
-    }
-    if (error instanceof Snooze) {
-      const { delay, pauseKey } = error;
-      const lacksKey = pauseKey !== undefined && !Object.hasOwn(item.keyValues, pauseKey);
-      if (lacksKey) this.core.warn(`the item ${item.id} has no key "${pauseKey}", so it is snoozed without a pause; check pauseKey`);
-      return { ...end, action: "snooze", delay_ms: delay, pause_key: lacksKey ? undefined : pauseKey };
-    }
-    if (error instanceof Decline) return { ...end, action: "decline", reason: truncated(error.message), input_schema: error.inputSchema };
-    // If it was interrupted, this is not a failure.
-    if (error instanceof Release || item.signal.aborted) return { ...end, action: "release" };
-    const delay = error instanceof Retry ? milliseconds(error.delay) : undefined;
-    const givesUp = error instanceof GiveUp || undefined;
-    const isUnexpected = delay === undefined && !givesUp;
-    if (isUnexpected) this.core.warn(`the work on the item ${item.id} has failed (${describe(this.queue, item.delivery)})`, error);
-    return {
-      ...end,
-      action: "nack",
-      reason: truncated(reasonOf(error, isUnexpected)),
-      output: isUnexpected ? stackOf(error) : undefined,
-      traceback: isUnexpected ? stackOf(error, maxTraceback) : undefined,
-      delay_ms: delay,
-      give_up: givesUp,
-    };
-  }
-
-  /** Returns what the function has returned, or else why the server cannot keep it. */
-  private outputOf(result: unknown): unknown {
-    if (result === undefined) return undefined;
-    try {
-      // In a list, everything has a text.
-      const text = stringify([result]);
-      const size = byteLength(text) - 2;
-      if (size > maxOutput) throw new RangeError(`it has ${size} bytes, and at most ${maxOutput} are possible`);
-      // The function may have kept it, and change it later.
-      return parse(`{"output":${text}}`).output[0];
-    } catch (error) {
-      this.warnOfOutput(error);
-      return outputError(error);
-    }
-  }
-
-  private warnOfOutput(error: unknown): void {
-    const message = `cannot store the output of the worker of the queue ${this.queue}`;
-    if (!this.hasWarnedOfOutput) this.core.warn(message, error);
-    this.hasWarnedOfOutput = true;
   }
 }
 

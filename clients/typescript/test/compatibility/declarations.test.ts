@@ -15,7 +15,7 @@ const edits: [what: string, from: string | RegExp, to: string, broken?: string][
   ["an export is gone", "within, withinText }", "within }", "withinText"],
   ["a value is exported only as a type", "export { Again,", "export { type Again,", "Again"],
   ["a method is gone", /runUntilEmpty\(.*/, "", "Worker"],
-  ["a parameter accepts less", "reportUsage(used: Costs): void;\n    protected", "reportUsage(used: { a: 1 }): void; protected", "Hold"],
+  ["a parameter accepts less", /(sent with the release.*\s*reportUsage\(used: )Costs/, "$1{ a: 1 }", "Hold"],
   ["a parameter has become required", "page(): ", "page(size: number): ", "Results"],
   ["an optional parameter is gone", "retry(delay: Duration, reason?: string)", "retry(delay: Duration)", "Job"],
   ["a constructor accepts less", "constructor(delay: Duration, reason?", "constructor(delay: number, reason?", "Retry"],
