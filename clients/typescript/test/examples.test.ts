@@ -103,7 +103,8 @@ test("the README is a program", async () => {
 });
 
 test("TASKS.md is a program", async () => {
-  const numbers = (await start("tasks.js").ended).filter((line) => /^\d+$/.test(line));
+  const variables = { WILLOW_PUSH_SECRET: `whsec_${btoa("a".repeat(32))}` };
+  const numbers = (await start("tasks.js", variables).ended).filter((line) => /^\d+$/.test(line));
   assert.deepEqual(numbers, ["2", "4"]);
 });
 

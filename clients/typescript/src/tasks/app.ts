@@ -10,11 +10,13 @@ import {
   type ApplyOptions,
   type AppOptions,
   type BatchSettings,
+  type HandlerOptions,
   type NewJob,
   refuseUnknown,
   type TaskSettings,
   type WorkOptions,
 } from "./options.js";
+import { newHandler } from "./push/handler.js";
 import { Registry } from "./registry.js";
 import { Runner, runnerKey } from "./runner.js";
 import { type DeclaredTask, newTask } from "./task.js";
@@ -128,5 +130,13 @@ export class App {
   /** Runs jobs in this process until the signal is aborted, and then lets the running ones finish. */
   work(options: WorkOptions = {}): Promise<void> {
     return work(this.registry, options);
+  }
+
+  /**
+   * Returns a function that runs the jobs which `willow item work --url … --tasks` posts to it, for serverless platforms.
+   * `toNodeHandler` adapts it to `node:http`, Express and Cloud Functions.
+   */
+  handler(options: HandlerOptions = {}): (request: Request) => Promise<Response> {
+    return newHandler(this.registry, options);
   }
 }

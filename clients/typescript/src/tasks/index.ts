@@ -31,6 +31,7 @@ export type {
 } from "./options.js";
 export type { JobHandle, JobHandleWithLogs } from "./handle.js";
 export type { OutboxRow, Transaction } from "./outbox.js";
+export { type NodeRequest, type NodeResponse, toNodeHandler } from "./push/node.js";
 export type { TextType } from "./restore.js";
 export { TimeSpan } from "./span.js";
 export { type DeclaredTask, PartialEnqueueError, type Task } from "./task.js";
