@@ -1,7 +1,12 @@
 // The driver of the TypeScript task layer. It also runs with the released client, so it passes only the given settings.
 
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { createInterface } from "node:readline";
 import { setTimeout as sleep } from "node:timers/promises";
+// A named import of what the released client lacks would fail.
+import * as tasks from "willow-client/tasks";
 import { App, type DeclaredTask, type Failure, GiveUp, type Job } from "willow-client/tasks";
 import { z } from "zod";
 
@@ -43,6 +48,16 @@ async function act(input: Json, job: Job): Promise<string> {
     case "swallow snooze":
       await (async () => job.snooze("1h"))().catch(() => {});
       break;
+    case "overloaded":
+      return job.overloaded("1h");
+    case "down":
+      return job.down("1h", { limit: "partner api" });
+    case "swallow overloaded":
+      await (async () => job.overloaded("1h"))().catch(() => {});
+      break;
+    case "use":
+      job.used({ tokens: 2000 });
+      break;
     case "snooze in group":
       return Promise.any([(async () => job.snooze("1h"))()]);
     case "give up in group":
@@ -67,8 +82,11 @@ function withoutUndefined(object: Json): any {
 
 function settingsOf(spec: Json): { name: string } {
   const duration = (ms?: number) => ms && `${ms}ms`;
-  const limitOf = ({ limit, per_ms, ...scope }: Json) =>
-    per_ms ? { rate: limit, window: duration(per_ms), ...scope } : { concurrency: limit, ...scope };
+  const limitOf = ({ limit, per_ms, cost, ...scope }: Json) => ({
+    ...(per_ms ? { rate: limit, window: duration(per_ms) } : { concurrency: limit }),
+    ...(cost && { cost: ({ n }: Json) => n, unit: "tokens" }),
+    ...scope,
+  });
   return withoutUndefined({
     name: spec.name,
     queue: spec.queue,
@@ -127,6 +145,11 @@ async function execute(command: Json): Promise<unknown> {
       return app.declaration();
     case "apply":
       return app.apply({ dryRun: command.dry_run });
+    case "handler": {
+      const server = createServer(tasks.toNodeHandler(app.handler({ secrets: command.secrets })));
+      await once(server.listen(0, "127.0.0.1"), "listening");
+      return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+    }
     case "enqueue":
       return (await task.enqueue(hasValues ? fromDescription(command.input) : command.input)).id;
     case "enqueue_many":
