@@ -14,6 +14,11 @@ class Limit(TypedDict):
     """Makes it a rate limit."""
     per: NotRequired[str]
     name: NotRequired[str]
+    adaptive: NotRequired[bool]
+    pace: NotRequired[bool]
+    burst: NotRequired[int]
+    cost: NotRequired[bool]
+    """The limit counts the input's `n`, in the unit `tokens`."""
 
 
 class Task(TypedDict, total=False):

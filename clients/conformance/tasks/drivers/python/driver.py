@@ -11,6 +11,7 @@ import threading
 import time
 from collections.abc import Callable
 from typing import Any
+from wsgiref.simple_server import make_server
 
 from pydantic import BaseModel, create_model
 from values import Values, describe, from_description
@@ -64,6 +65,15 @@ def act(job: Job, input: Json) -> str:
                 raise BaseExceptionGroup("several calls", [error]) from None
         case "give up in group":
             raise BaseExceptionGroup("several calls", [GiveUp("it is hopeless")])
+        case "overloaded":
+            job.overloaded("1h")
+        case "swallow overloaded":
+            with contextlib.suppress(BaseException):
+                job.overloaded("1h")
+        case "down":
+            job.down("1h", limit="partner api")
+        case "use":
+            job.used(tokens=2000)
     return str(input["n"])
 
 
@@ -167,7 +177,9 @@ FUNCTIONS: dict[str, Callable[[Json], Callable[..., object]]] = {
 
 
 def limit_of(spec: Json) -> Concurrency | Rate:
-    scope = {key: spec[key] for key in ("per", "name") if key in spec}
+    scope: Json = {key: spec[key] for key in ("per", "name", "adaptive", "pace", "burst") if key in spec}
+    if spec.get("cost"):
+        scope |= {"cost": lambda input: input.n, "unit": "tokens"}
     return (
         Rate(spec["limit"], f"{spec['per_ms']}ms", **scope) if "per_ms" in spec else Concurrency(spec["limit"], **scope)
     )
@@ -195,6 +207,10 @@ def execute(command: Json) -> object:
             return app.declaration()
         case "apply":
             return app.apply(dry_run=command["dry_run"])
+        case "handler":
+            server = make_server("127.0.0.1", 0, app.handler(command["secrets"]).wsgi)
+            threading.Thread(target=server.serve_forever, daemon=True).start()
+            return f"http://127.0.0.1:{server.server_port}"
         case "enqueue":
             return task.enqueue(**encoders[task.name](command["input"])).id
         case "enqueue_many":
