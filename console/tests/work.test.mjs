@@ -175,18 +175,25 @@ test('a list that is held still does not change', async () => {
   await page.close()
 })
 
-test('a step back leads to the same place', async () => {
-  const page = await open('#/queues/builds/items', { viewport: { width: 1280, height: 300 } })
-  const link = page.locator('td a[href*="/item/"]').last()
+test('a step back leads to the same place, even if the rows grow afterwards', async () => {
+  const page = await open('#/cluster', { viewport: { width: 1280, height: 300 } })
+  // Estimates make the rows higher. They arrive only after the step back.
+  let release
+  const released = new Promise((resolve) => (release = resolve))
+  await page.route('**/items/when*', (route) => released.then(() => route.continue()))
+  await page.goto(`${server.url}/#/queues/builds/items`)
+  const link = page.locator('td:first-child a[href*="/item/"]').last()
   await link.scrollIntoViewIfNeeded()
-  await link.evaluate((link) => link.addEventListener('click', () => (window.left = scrollY)))
+  await link.evaluate((link) => link.addEventListener('click', () => (window.left = { top: scrollY, hash: link.hash, offset: link.getBoundingClientRect().top })))
   await link.click()
-  const top = await page.evaluate(() => window.left)
-  assert.ok(top > 0)
+  assert.ok(await page.evaluate(() => window.left.top > 0))
   await page.getByText('Why is it not running?').waitFor()
   assert.equal(await page.evaluate(() => scrollY), 0)
+  const isBack = () => document.activeElement.hash === window.left.hash && Math.abs(document.activeElement.getBoundingClientRect().top - window.left.offset) < 5
   await page.goBack()
-  await page.waitForFunction((top) => Math.abs(scrollY - top) < 5, top)
-  assert.match(await page.evaluate(() => document.activeElement.hash), /item/)
+  await page.waitForFunction(isBack)
+  release()
+  await page.locator('.when').first().waitFor()
+  await page.waitForFunction(isBack)
   await page.close()
 })

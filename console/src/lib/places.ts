@@ -2,12 +2,24 @@
 
 interface Place {
   top: number
-  /** The address of the link that had the focus. */
-  link: string
+  /** The link that had the focus: its address, which of the links with that address it is, and its distance from the top of the window. */
+  link: { hash: string; index: number; offset: number } | undefined
 }
 
 /** How long the link may take to appear, in ms. It may be gone. */
 const PATIENCE = 3000
+/** How long the parts of a screen may take to arrive, in ms. */
+const SETTLING = 20_000
+/** The reader takes over with these events. */
+const INPUTS = ['wheel', 'keydown', 'pointerdown']
+
+const linksTo = (main: HTMLElement, hash: string) => [...main.querySelectorAll('a')].filter((link) => link.hash === hash)
+
+function focusedLink(main: HTMLElement): Place['link'] {
+  const link = document.activeElement
+  if (!(link instanceof HTMLAnchorElement) || !main.contains(link)) return undefined
+  return { hash: link.hash, index: linksTo(main, link.hash).indexOf(link), offset: link.getBoundingClientRect().top }
+}
 
 /** After a step back, shows the same place, with the focus on the same link. Any other step begins at the top of `main`. */
 export function keepPlaces(main: HTMLElement): () => void {
@@ -16,14 +28,10 @@ export function keepPlaces(main: HTMLElement): () => void {
   let end = () => {}
   history.scrollRestoration = 'manual'
 
-  const note = () => {
-    const focused = document.activeElement
-    places.set(here, { top: scrollY, link: focused instanceof HTMLAnchorElement ? focused.hash : '' })
-  }
   function move(event: PopStateEvent) {
     end()
     if (location.hash === here) return
-    note()
+    places.set(here, { top: scrollY, link: focusedLink(main) })
     const [from, isBack] = [here, event.state?.isKnown === true]
     here = location.hash
     history.replaceState({ isKnown: true }, '')
@@ -42,34 +50,38 @@ export function keepPlaces(main: HTMLElement): () => void {
 const screenOf = (hash: string) => hash.split('?')[0]
 const pageOf = (hash: string) => new URLSearchParams(hash.split('?')[1]).get('page')
 
-/** Waits until the screen is long enough. Returns how to give this up. */
+/** Holds the place while the screen grows. Its rows may get another height than they had, so the link is the anchor. Returns how to end this. */
 function restore(main: HTMLElement, { top, link }: Place): () => void {
-  let needsLink = link !== ''
-  const end = () => {
-    sizes.disconnect()
-    clearTimeout(timer)
-    removeEventListener('wheel', end)
-    removeEventListener('keydown', end)
-    removeEventListener('pointerdown', end)
+  let needsLink = link !== undefined
+  let focused: HTMLElement | undefined
+  let held: { top: number; height: number } | undefined
+  function hold() {
+    const links = link ? linksTo(main, link.hash) : []
+    const found = link && (links[link.index] ?? links[0])
+    if (needsLink && !found) return
+    if (focused !== (found ?? main)) (focused = found ?? main).focus({ preventScroll: true })
+    scrollTo(0, found ? scrollY + found.getBoundingClientRect().top - link.offset : top)
+    held = { top: scrollY, height: main.offsetHeight }
   }
-  const go = () => {
-    const found = link ? [...main.querySelectorAll('a')].find(({ hash }) => hash === link) : undefined
-    if ((needsLink && !found) || document.documentElement.scrollHeight < top + innerHeight) return
-    ;(found ?? main).focus({ preventScroll: true })
-    scrollTo(0, top)
-    end()
-  }
-  const sizes = new ResizeObserver(go)
-  const timer = setTimeout(() => {
-    needsLink = false
+  const sizes = new ResizeObserver(hold)
+  const timers = [
+    setTimeout(() => {
+      needsLink = false
+      hold()
+    }, PATIENCE),
     // If the list has not come yet, it goes on to wait.
-    if (main.querySelector('[aria-busy]')) return
-    scrollTo(0, top)
-    end()
-  }, PATIENCE)
-  addEventListener('wheel', end, { passive: true })
-  addEventListener('keydown', end)
-  addEventListener('pointerdown', end)
+    setTimeout(() => main.querySelector('[aria-busy]') || end(), SETTLING),
+  ]
+  const listeners = new AbortController()
+  function end() {
+    sizes.disconnect()
+    listeners.abort()
+    timers.forEach(clearTimeout)
+  }
+  const options = { passive: true, signal: listeners.signal }
+  for (const input of INPUTS) addEventListener(input, end, options)
+  // A scroll bar or a screen reader scrolls without those events.
+  addEventListener('scroll', () => held?.height === main.offsetHeight && held.top !== scrollY && end(), options)
   sizes.observe(main)
   return end
 }
