@@ -5,7 +5,7 @@
 import { join } from 'node:path'
 import { fillIn, launch, openPage } from './tests/browser.mjs'
 import { fillIncident } from './tests/incident.mjs'
-import { addCircle, fillCompany, fillFleet, fillPipeline } from './tests/scenes.mjs'
+import { addCircle, fillAdaptive, fillCompany, fillFleet, fillPipeline } from './tests/scenes.mjs'
 import { call, start, startEmpty, until } from './tests/servers.mjs'
 
 const [folder, pattern = ''] = process.argv.slice(2)
@@ -17,6 +17,7 @@ const ENDED = 40
 const first = async (url, path, query = {}) => (await call(url, `/v1${path}/query`, query)).items[0]
 const blocked = async (url) => `#/queues/builds/item/${(await first(url, '/queues/builds/items', { where: { os: { eq: 'windows' }, branch: { eq: 'fix-typo' } } })).id}`
 const retried = async (url) => `#/queues/checks/item/${(await until('a check is tried again', () => first(url, '/queues/checks/history', { where: { _willow_attempt: { eq: 2 } } }))).item}`
+const waiting = async (url, queue, where) => `#/queues/${queue}/item/${(await first(url, `/queues/${queue}/items`, { where: { ...where, _willow_state: { eq: 'waiting' } } })).id}`
 const form = (button, fields) => (page) => fillIn(page, page.getByRole('button', { name: button }).first(), fields)
 /** The ids of the items of the pipeline, or of the fleet. */
 let ids
@@ -74,6 +75,16 @@ const SCREENS = {
     ['unserved-job', async (url) => `#/queues/tasks/item/${(await first(url, '/queues/tasks/items', { where: { task: { eq: 'thumbnail' } } })).id}`],
     ['map', '#/item-groups/map=7 task=summarize'],
   ],
+  adaptive: [
+    ['adaptive', '#/limits/partner'],
+    ['breaker', ''],
+    ['adaptive-rules', '#/limits?q=host = "hooks.globex.example"'],
+    ['waits-for-breaker', (url) => waiting(url, 'webhooks', { host: { eq: 'hooks.globex.example' } })],
+    ['waits-for-lowered', (url) => waiting(url, 'webhooks', { host: { eq: 'api.acme.example' } })],
+    ['waits-for-pace', (url) => waiting(url, 'mails')],
+    ['reset-limit', '#/limits/partner', form('Reset limit')],
+    ['change-pace', '#/limits/mail', form('Change the limit')],
+  ],
   incident: [
     ['incident', ''],
     ['failures', '#/failures'],
@@ -108,7 +119,7 @@ const SCREENS = {
 }
 /** The screens in the documents, with their sizes. */
 const IN_DOCS = {
-  'traceback': [1280, 900], 'metrics': [1280, 1110], 'workers': [1280, 850],
+  'traceback': [1280, 900], 'metrics': [1280, 1110], 'workers': [1280, 850], 'adaptive': [1280, 620],
   'item-group': [1280, 700], 'overview': [1280, 915], 'timeline': [1280, 590], 'item': [1160, 560], 'limits': [1160, 560], 'what-if': [1280, 615],
 }
 
@@ -118,6 +129,7 @@ const SERVERS = {
   circle: [startEmpty, addCircle],
   pipeline: [startEmpty, async (url) => (ids = await fillPipeline(url))],
   fleet: [startEmpty, async (url) => (ids = await fillFleet(url))],
+  adaptive: [startEmpty, fillAdaptive],
   // The charts need real time: this takes five minutes.
   incident: [startEmpty, (url) => fillIncident(url, { rounds: 110, successes: 45, round_ms: 2500 })],
   dev: [() => start('dev', '--listen', '127.0.0.1:0'), (url) => until('work has ended', async () => (await call(url, '/v1/queues/checks/history/query', { limit: ENDED })).items.length === ENDED)],

@@ -14,6 +14,39 @@ export async function addQueue(url, name, number = 0, pairs = () => ({ kind: 'an
   return path
 }
 
+/** An adaptive rule `partner`, and a queue `webhooks` with calls to these hosts. Returns how to run those of one host. */
+export async function addPartner(url, hosts, { limit = 40, items = 100 } = {}) {
+  await call(url, '/v1/limiter/rules', { name: 'partner', key_values: { host: ANY }, limit, adaptive: true })
+  const path = await addQueue(url, 'webhooks')
+  const add = (host, number) => call(url, `${path}/items/batch`, { items: times(number, () => ({ key_values: { host } })) })
+  for (const host of hosts) await add(host, items)
+  /** Starts up to `most` items, and settles each as `outcome` says: with a signal, or else as a success, which a new item replaces. */
+  return async function round(host, most, outcome = () => undefined) {
+    const query = { where: { host: { eq: host } } }
+    const { items } = await call(url, `${path}/dequeue`, { consumer: 'sender-1', lease_ms: HOUR, query, max_items: most })
+    const signals = items.map((_, index) => outcome(index, items.length))
+    const settlements = items.map(({ item, lease_token }, index) => ({ item, lease_token, action: signals[index] ? 'snooze' : 'ack', ...signals[index] }))
+    if (items.length) await call(url, `${path}/settle`, { items: settlements })
+    const done = signals.filter((signal) => !signal).length
+    if (done) await add(host, done)
+  }
+}
+
+/** For pictures: one host whose capacity changes and which has an outage, one that stays down, and a paced rule. This takes 40 seconds. */
+export async function fillAdaptive(url) {
+  const round = await addPartner(url, ['api.acme.example', 'hooks.globex.example'])
+  // A service refuses sooner than it answers.
+  const upTo = (capacity) => (index, started) => (index < started - capacity ? { signal: 'overloaded' } : undefined)
+  const down = () => ({ signal: 'down' })
+  for (const [ms, outcome] of [[10_000, upTo(24)], [8000, upTo(12)], [8000, down], [14_000, upTo(24)]]) {
+    for (const end = Date.now() + ms; Date.now() < end; await new Promise((resolve) => setTimeout(resolve, 100))) await round('api.acme.example', 40, outcome)
+    await round('hooks.globex.example', 40, outcome === down ? () => ({ signal: 'down', retry_after_ms: 600_000 }) : upTo(9))
+  }
+  await call(url, '/v1/queues/webhooks/dequeue', { consumer: 'sender-1', lease_ms: HOUR, max_items: 40 })
+  await call(url, '/v1/limiter/rules', { name: 'mail', key_values: { team: ANY }, limit: 100, per_ms: 24 * HOUR, burst: 3 })
+  await call(url, `${await addQueue(url, 'mails', 20, () => ({ team: 'billing' }))}/dequeue`, { lease_ms: HOUR, max_items: 20 })
+}
+
 /** A program that has a lock, or waits for it until the server stops. */
 export async function lock(url, owner, key_values, wait_ms) {
   const { session } = await call(url, '/v1/sessions', { owner, ttl_ms: HOUR })

@@ -6,6 +6,7 @@ import { inWords, isAny, pairsText, pairWords, pattern, QUEUE, WAITING } from '.
 import { command } from '../lib/shell'
 import { amount, count, inWindow, periodStart, plain } from '../lib/text'
 import { stepOf } from '../lib/what-if'
+import { ADAPTIVE, BURST, flowControlOf, flowOptions, flowRequest, flowText, PACE } from './flow-control'
 
 type Limit = Rule['limit']
 type Counted = Pick<Rule, 'key_values' | 'each' | 'per_ms' | 'unit'>
@@ -52,7 +53,32 @@ function changing(rule: Rule, override: Override | undefined, value: Limit, afte
   }
 }
 
-export const changeLimit = (rule: Rule, after: After, override?: Override, limit = (override ?? rule).limit) => ask(changing(rule, override, limit, after))
+/** Changes the limit of a rule, and whether it adapts and paces. */
+function changingRule(rule: Rule, value: Limit, after: After): Question {
+  const { name, key_values, mode, revision } = rule
+  const hasWindow = Boolean(inWindow(rule))
+  const flowOf = (inputs: string[]) => flowControlOf(hasWindow, ...inputs)
+  const request = (limit: string, flow: string[]) => ({ mode, limit: limitOf(limit), ...flowRequest(flowOf(flow), rule) })
+  return {
+    ...changing(rule, undefined, value, after),
+    fields: [
+      { ...LIMIT, value: String(value) },
+      { ...ADAPTIVE, value: rule.adaptive ? 'yes' : '', isAsked: () => !(WAITING in key_values) },
+      { ...PACE, value: rule.pace ? 'yes' : '', isAsked: (_limit, adaptive) => hasWindow && !adaptive },
+      { ...BURST, value: (rule.burst ?? 1) > 1 ? String(rule.burst) : '', isAsked: (_limit, adaptive, pace) => hasWindow && Boolean(adaptive || pace) },
+    ],
+    effect: (limit, ...flow) =>
+      (request(limit, flow).limit === rule.limit ? `Allows ${allowed(rule.limit, rule)} for ${inWords(key_values)}.` : instead(rule, key_values, limit, rule.limit)) + flowText(hasWindow, flowOf(flow)),
+    command: (limit, ...flow) => command('rule update', [name], { limit: limit || '…', ...flowOptions(flowOf(flow), rule) }),
+    run: async (limit, ...flow) => {
+      const note = await changeHere('PUT', pathOf(rule), request(limit, flow), { revision })
+      return `${name} now allows ${allowed(limitOf(limit), rule)}.${flowText(hasWindow, flowOf(flow))}${note}`
+    },
+  }
+}
+
+export const changeLimit = (rule: Rule, after: After, override?: Override, limit = (override ?? rule).limit) =>
+  ask(override ? changing(rule, override, limit, after) : changingRule(rule, limit, after))
 
 export function deleteRule(rule: Rule, after: After) {
   ask({
@@ -151,7 +177,7 @@ export const allowMore = (full: Bucket, after: After) => askAfter(raising(full, 
 /** A chain does not say whether its limit comes from an override. The list of limits does. */
 export function allowMoreOf(awaited: NonNullable<ChainLink['limit']>, after: After) {
   const where = Object.fromEntries(Object.entries({ ...awaited.key_values, _willow_rule: awaited.rule_name }).map(([key, eq]) => [key, { eq }]))
-  const isIt = ({ key_values, limit }: Bucket) => limit === awaited.limit && pairsText(key_values) === pairsText(awaited.key_values)
+  const isIt = ({ key_values, limit, adaptive }: Bucket) => [limit, adaptive?.limit].includes(awaited.limit) && pairsText(key_values) === pairsText(awaited.key_values)
   askAfter(read<Page<Bucket>>('/limiter/buckets/query', { where }).then(({ items }) => raising(items.find(isIt) ?? awaited, after)))
 }
 

@@ -1,8 +1,10 @@
 <!-- The one button that helps against a cause, and the questions that its history can answer. -->
 <script lang="ts">
+  import { resetBucket } from '../actions/adaptive'
   import { allowMore } from '../actions/limits'
   import { forceRelease } from '../actions/locks'
   import { endPause, removeTaints, resumeQueue, startWorker } from '../actions/queues'
+  import { isLowered } from '../adaptive/adaptive'
   import { read, type Cause, type HistoryEntry, type Page, type Query } from '../lib/api'
   import type { After } from '../lib/ask.svelte'
   import { otherPairs } from '../lib/common'
@@ -30,7 +32,8 @@
   const resume = () => (query ? endPause(queue, query as Query, after) : resumeQueue(queue, after))
 </script>
 
-{#if limit}<Act needs="limits.manage" class="help" onclick={() => allowMore(limit, after)}>Raise limit …</Act>
+{#if limit && isLowered(limit)}<Act needs="limits.manage" class="help" onclick={() => resetBucket(limit, after)}>Reset limit …</Act>
+{:else if limit}<Act needs="limits.manage" class="help" onclick={() => allowMore(limit, after)}>Raise limit …</Act>
 {:else if lock}<Act needs="locks.force" class="help" onclick={() => forceRelease(lock, after)}>Force release …</Act>
 {:else if kind === 'pause'}<Act needs="queues.manage" {queue} class="help" onclick={resume}>Resume …</Act>
 {:else if kind === 'taints'}<Act needs="queues.manage" {queue} class="help" onclick={() => removeTaints(queue, taints, after)}>Remove it …</Act>
@@ -40,7 +43,8 @@
 {#if hasPast.value}
   <p>
     <a href={route.to(['queues', queue, 'items'], { q: held })} title="Estimated start times of these items in {queue}">When?</a>
-    <a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if {limit?.unit ? 'more' : 'one more'}?</a>
+    <!-- A higher ceiling changes nothing while the limit is below it. -->
+    {#if !(limit && isLowered(limit))}<a href={route.to(['what-if'], limit ? { rule: limit.rule_name, override: limit.override } : { queue })}>What if {limit?.unit ? 'more' : 'one more'}?</a>{/if}
   </p>
 {/if}
 

@@ -1,5 +1,8 @@
 <!-- A cause in two lines: what it is, and how it stands. -->
 <script lang="ts">
+  import { currentLimit, isBreakerOpen } from '../adaptive/adaptive'
+  import Adapted from '../adaptive/Adapted.svelte'
+  import Paced from '../adaptive/Paced.svelte'
   import type { Cause, Query, RegisteredWorker } from '../lib/api'
   import { otherPairs } from '../lib/common'
   import { QUEUE } from '../lib/pairs'
@@ -24,9 +27,13 @@
     <a href={route.to(['limits', limit.rule])}>{limit.rule_name}</a>
     {#if Object.keys(pairs).length}<Pairs {pairs} most={PAIRS} />{/if}
   </div>
-  <p>
-    {#if limit.limit === 0}This limit allows nothing{:else}{count(limit.used)} of {limit.limit === 'unlimited' ? 'any number' : amount(Number(limit.limit), limit.unit)} in use{inWindow(limit) && ` ${inWindow(limit)}`}{/if}{#if limit.override_name}, by the override {limit.override_name}{/if}
-  </p>
+  {#if !isBreakerOpen(limit)}
+    <p>
+      {#if limit.limit === 0}This limit allows nothing{:else}{count(limit.used)} of {limit.limit === 'unlimited' ? 'any number' : amount(Number(currentLimit(limit)), limit.unit)} in use{inWindow(limit) && ` ${inWindow(limit)}`}{/if}{#if limit.override_name}, by the override {limit.override_name}{/if}
+      <Paced of={limit} />
+    </p>
+  {/if}
+  {#if limit.adaptive}<p><Adapted of={limit} /></p>{/if}
 {:else if lock}
   {@const names = lock.waiters.map(({ owner }) => visible(owner ?? 'unnamed client'))}
   <div><a href={route.to(['locks', lock.id])}>A lock</a> <Pairs pairs={lock.key_values} most={PAIRS} /></div>

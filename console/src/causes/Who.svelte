@@ -1,6 +1,7 @@
 <!-- Who has what the others wait for, and since when. -->
 <script lang="ts">
   import { startWorker } from '../actions/queues'
+  import { isStopped } from '../adaptive/adaptive'
   import type { Cause } from '../lib/api'
   import { holderName } from '../lib/holders'
   import { route } from '../lib/route.svelte'
@@ -31,7 +32,7 @@
       <li>{#if href}<a {href}>{name}</a>{:else if isNamed}<b>{name}</b>{:else}<i>{name}</i>{/if}{#if ms !== undefined}{' '}<span>for {duration(ms)}</span>{/if}{#if more && index === named.length - 1}<span>,</span>{' '}<span>{more}</span>{/if}</li>
     {/each}
   </ul>
-{:else if limit?.used && inWindow(limit)}
+{:else if limit?.used && inWindow(limit) && !isStopped(limit)}
   <p>Capacity returns as the window advances</p>
 {:else if kind === 'no_worker' && in_flight}
   <p><a href={route.to(['queues', queue, 'items'], { q: '@state = "in_flight"' })}>{many(in_flight, 'item in flight', 'items in flight')}</a></p>

@@ -8,6 +8,7 @@ import { route } from './route.svelte'
 type Schemas = components['schemas']
 export type AccessList = Schemas['AccessList']
 export type Activity = Schemas['Activity']
+export type AdaptiveLimit = Schemas['AdaptiveLimit']
 export type App = Schemas['App']
 export type AppList = Schemas['AppList']
 export type ApplyReply = Schemas['ApplyReply']

@@ -75,7 +75,7 @@ export function rulesBy(rules: Rule[], queue: string): Map<string, Rule> {
   return found
 }
 
-/** How many places this value has. */
+/** How many places this value has. For an adaptive limit, this is the ceiling, because earlier work ran under other limits. */
 function placesOf(value: string, key: string, rule: Rule | undefined, buckets: Bucket[]): number | undefined {
   const bucket = buckets.find((bucket) => bucket.rule === rule?.id && plain(bucket.key_values[key] ?? '') === value)
   const limit = bucket ? bucket.limit : rule?.overrides ? undefined : rule?.limit

@@ -1,5 +1,8 @@
 <!-- How full limits are. Those that hold back most come first. -->
 <script lang="ts">
+  import { currentLimit, isBreakerOpen } from '../adaptive/adaptive'
+  import Adapted from '../adaptive/Adapted.svelte'
+  import Paced from '../adaptive/Paced.svelte'
   import { read, type Bucket, type Cause, type Overview, type Page } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { pairsText, QUEUE } from '../lib/pairs'
@@ -41,7 +44,7 @@
     return route.to(['limits'], { q: queryOf(others), queue: queue === undefined ? isolated_queue : plain(queue), costs: unit && `${unit}=1` })
   }
   /** Checks never wait, so an exhausted rate limit refuses requests even if it holds nothing back. */
-  const isInTheWay = (bucket: Bucket) => Boolean(bucket.held_back || (inWindow(bucket) && bucket.used >= Number(bucket.limit)))
+  const isInTheWay = (bucket: Bucket) => Boolean(bucket.held_back || isBreakerOpen(bucket) || (inWindow(bucket) && bucket.used >= Number(currentLimit(bucket))))
   const shown = $derived(given ? tightest(given.fullest_limits, given.causes) : buckets.value)
 </script>
 
@@ -57,8 +60,10 @@
           {#if bucket.isolated_queue}<span class="quiet">in the isolated queue {bucket.isolated_queue}</span>{/if}
           {#if inWindow(bucket)}<span class="quiet">{inWindow(bucket)}</span>{/if}
           {#if !rule && bucket.mode === 'shadow'}<span class="pill">shadow</span>{/if}
+          {#if !rule && bucket.held_back}<Paced of={bucket} />{/if}
+          <Adapted of={bucket} />
         </span>
-        <LimitBar used={bucket.used} limit={bucket.limit} unit={bucket.unit} users={users(bucket)} isInTheWay={isInTheWay(bucket)} />
+        <LimitBar used={bucket.used} limit={currentLimit(bucket)} unit={bucket.unit} users={users(bucket)} isInTheWay={isInTheWay(bucket)} />
         <span class="back bad">{bucket.held_back ? `holds back ${count(bucket.held_back)}` : ''}</span>
       </li>
     {/each}

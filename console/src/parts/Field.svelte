@@ -14,7 +14,7 @@
   {#if of.choices}
     <select {...common} bind:value>{#each of.choices as [choice, label] (choice)}<option value={choice}>{visible(label)}</option>{/each}</select>
   {:else if of.kind === 'box'}
-    <input {...common} type="checkbox" onchange={(event) => (value = event.currentTarget.checked ? 'yes' : '')} />
+    <input {...common} type="checkbox" checked={Boolean(value)} onchange={(event) => (value = event.currentTarget.checked ? 'yes' : '')} />
   {:else if of.kind === 'lines'}
     <textarea {...common} {...asText} rows="2" bind:value></textarea>
   {:else}

@@ -1,9 +1,10 @@
 <!-- Why work is not running: each reason leads to its cause. -->
 <script lang="ts">
+  import { isBreakerOpen, isStopped } from '../adaptive/adaptive'
   import { progressText } from '../item-group/group'
   import GroupLink from '../item-group/GroupLink.svelte'
   import Progress from '../item-group/Progress.svelte'
-  import type { ChannelExplanation } from '../lib/api'
+  import type { Blocking, ChannelExplanation } from '../lib/api'
   import { route } from '../lib/route.svelte'
   import { count, duration, taintText } from '../lib/text'
   import Limited from './Limited.svelte'
@@ -14,6 +15,12 @@
   /** `isFirst`: the page is about the first item of the channel, whose costs the explanation has. */
   let { of, queue, hasAhead = true, isFirst = true }: { of: ChannelExplanation; queue: string; hasAhead?: boolean; isFirst?: boolean } = $props()
   const reasons = $derived(of.reasons.filter(({ reason }) => !(of.unserved && reason === 'no_consumer_matches')))
+
+  function headline(limits: Blocking[]): string {
+    if (limits.some(isBreakerOpen)) return 'A circuit breaker is open.'
+    if (limits.some(isStopped)) return 'A limit is paused.'
+    return limits.length && limits.every(({ paced }) => paced) ? 'It is paced.' : 'A limit is full.'
+  }
 </script>
 
 {#if of.eligible && !of.reasons.length && !of.unserved}
@@ -24,7 +31,7 @@
   {#each reasons as reason (reason)}
     <li>
       {#if reason.reason === 'limited'}
-        <strong>A limit is full.</strong> <Limited by={reason.denied_by} who={isFirst ? 'It' : 'An item ahead of it'} />
+        <strong class:bad={reason.denied_by.some(isBreakerOpen)}>{headline(reason.denied_by)}</strong> <Limited by={reason.denied_by} who={isFirst ? 'It' : 'An item ahead of it'} />
       {:else if reason.reason === 'paused'}
         <strong>It is paused.</strong>
         {#if of.pause_ends_in_ms !== undefined}It resumes in {duration(of.pause_ends_in_ms)}.{/if}

@@ -20,6 +20,7 @@
 </script>
 
 <script lang="ts">
+  import { isBreakerOpen } from '../adaptive/adaptive'
   import { live } from '../lib/live.svelte'
   import { duration, taintText, visible } from '../lib/text'
 
@@ -44,8 +45,11 @@
   type Reason = ChannelExplanation['reasons'][number]
   function inWords(reason: Reason): string | undefined {
     if (reason.reason === 'limited') {
+      const broken = reason.denied_by.find(isBreakerOpen)
+      if (broken) return `the open breaker of ${broken.rule_name}`
       // The amount is left out, because it is that of the first item of the channel.
-      const { unit, rule_name = '' } = reason.denied_by[0] ?? {}
+      const { unit, paced, rule_name = '' } = reason.denied_by[0] ?? {}
+      if (paced) return `the pace of limit ${rule_name}`
       return `${unit ? `${unit} of ` : ''}limit ${rule_name}`
     }
     if (reason.reason === 'paused' && known?.pause_ends_in_ms) return `a pause that ends within ${duration(known.pause_ends_in_ms)}`

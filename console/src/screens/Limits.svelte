@@ -2,6 +2,10 @@
 <script lang="ts">
   import { allowed, changeLimit, countedBy, deleteRule } from '../actions/limits'
   import { createRule } from '../actions/new-rule'
+  import { currentLimit, liveBreakers } from '../adaptive/adaptive'
+  import Adapted from '../adaptive/Adapted.svelte'
+  import Breakers from '../adaptive/Breakers.svelte'
+  import Options from '../adaptive/Options.svelte'
   import { parseQuery, read, type Explanation, type Page, type Queue, type Rule } from '../lib/api'
   import { costsOf, ifGiven } from '../lib/inputs'
   import { live } from '../lib/live.svelte'
@@ -26,6 +30,7 @@
       read<Page<Rule>>('/limiter/rules/query', { order_by: [{ key: '_willow_limiter_rule_name' }], count: true, page_token }, signal)
   })
   const queues = live(() => async (signal) => (await read<Page<Queue>>('/queues/query', { limit: 1000 }, signal)).items.map(({ name }) => name), 60_000)
+  const breakers = liveBreakers()
   const isAsked = $derived(Boolean(route.param('q') || route.param('queue')))
   const trial = live(() => {
     const [text = '', queue, costs, extra, most] = ['q', 'queue', 'costs', 'rule', 'most'].map((name) => route.param(name))
@@ -45,6 +50,7 @@
 
 <div class="stack">
   <h1>Limits</h1>
+  <Breakers of={breakers.value} after={breakers.again} />
   <section class="card stack">
     <div><h2>Would this pass?</h2>
       <QueryBar label="Key values of the work" verb="Check" example={'repo = "willow" and branch = "main"'} facets="/limiter/counters/query/facets" error={trial.error} /></div>
@@ -75,8 +81,9 @@
                 <li>
                   <span>{rule.name}{#if limit.override_name}{' '}<span class="quiet">by its override {limit.override_name}</span>{/if}
                     {#if inWindow(limit)}<small class="quiet">{inWindow(limit)}</small>{/if}
-                    {#if rule.mode === 'shadow'}<span class="pill">shadow</span>{/if}</span>
-                  <LimitBar used={limit.used} limit={limit.limit} unit={limit.unit} isInTheWay={!limit.allowed} />
+                    {#if rule.mode === 'shadow'}<span class="pill">shadow</span>{/if}
+                    {#if limit.allowed || rule.mode === 'shadow'}<Adapted of={limit} />{/if}</span>
+                  <LimitBar used={limit.used} limit={currentLimit(limit)} unit={limit.unit} isInTheWay={!limit.allowed} />
                 </li>
               {/each}
             {/each}
@@ -96,6 +103,7 @@
           {#each rules.value.items as rule (rule.id)}
             <tr>
               <td class="name"><a href={route.to(['limits', rule.id])}>{rule.name}</a> {#if rule.mode === 'shadow'}<span class="pill" title="It denies nothing, and counts what it would deny">shadow: would have denied {count(rule.shadow_denials)}</span>{/if}
+                <Options {rule} />
                 {#if rule.declared}<div><small><RuleOwner {rule} /></small></div>{/if}</td>
               <td>{#if Object.keys(countedBy(rule)).length}<Pairs pairs={countedBy(rule)} />{/if} {#if rule.shared}<span class="pill">across all queues</span>{/if}</td>
               <td class="number">{allowed(rule.limit, rule)}</td>

@@ -2,6 +2,8 @@
 <script lang="ts">
   import { untrack } from 'svelte'
   import { createQueue } from '../actions/settings'
+  import { breakersText, liveBreakers } from '../adaptive/adaptive'
+  import Breakers from '../adaptive/Breakers.svelte'
   import Causes from '../causes/Causes.svelte'
   import Circles from '../chain/Circles.svelte'
   import { groupsIn, readFailures, totalIn } from '../failures/failures'
@@ -41,6 +43,7 @@
     return (signal) => read<Page<Queue>>('/queues/query', { order_by, limit: QUEUES }, signal)
   })
   const registered = liveIfAvailable<WorkerList>('/workers', 3000)
+  const breakers = liveBreakers()
   const apps = liveIfAvailable<AppList>('/apps', 10_000)
   const { workers = [], unserved = [] } = $derived(registered.value ?? ({} as Partial<WorkerList>))
   /** An operator's change is deliberate, and needs no warning. */
@@ -67,11 +70,12 @@
   }, backingOff(10_000))
   const newDeadLetters = $derived(totalIn(failures.value, 'dead'))
   const hasFailures = $derived(deaths + retries + newDeadLetters > 0)
-  /** Whether it is known that nothing has failed lately. */
+  /** Whether it is known that nothing has failed lately, and that no breaker is open. */
   const isHealthy = $derived.by(() => {
     const found = failures.value
     const isComplete = !failures.error && found?.signs === signs && !found.examined.some(({ trouble }) => trouble) && !found.skipped
-    return !hasFailures && !unserved.length && !problems.length && !missing_queues && (all ? isComplete : !is_restricted)
+    const areBreakersClosed = !breakers.error && breakers.value?.items.length === 0
+    return !hasFailures && areBreakersClosed && !unserved.length && !problems.length && !missing_queues && (all ? isComplete : !is_restricted)
   })
   const alarm = $derived.by(() => {
     const since = Math.min(...groupsIn(failures.value, 'dead').map(({ firstAt }) => firstAt ?? Infinity))
@@ -81,6 +85,7 @@
     const share = failed / (failed + inLast(FAILING.minutes, 'done'))
     return failed >= FAILING.attempts && share >= FAILING.share ? `${Math.round(share * 100)}% of attempts have failed in the last ${FAILING.minutes} minutes.` : ''
   })
+  const headline = $derived(alarm || (breakers.value?.items.length ? `${breakersText(breakers.value)}.` : ''))
   const discarded = $derived((failures.value?.queues ?? []).reduce((sum, { records }) => sum + (records?.discarded_dead_letters ?? 0), 0))
 
   const hasLimits = $derived(Boolean(overview.value?.fullest_limits.length) || causes.some(({ limit }) => limit))
@@ -93,7 +98,7 @@
     [workers.length, workers.length === 1 ? 'worker' : 'workers', route.to(['workers'])],
     [locks?.held, locks?.held === 1 ? 'lock held' : 'locks held', route.to(['locks'])],
   ])
-  const again = () => [overview, queues, failures, registered].forEach(({ again }) => again())
+  const again = () => [overview, queues, failures, registered, breakers].forEach(({ again }) => again())
 </script>
 
 {#snippet summary()}<Summary of={failures.value} {deaths} {retries} sinceMs={HOUR} />{/snippet}
@@ -101,7 +106,7 @@
 <div class="stack">
   <Welcome />
   <div class="spread">
-    <h1 class:bad={alarm}>{overview.value ? alarm || waitingText : 'Overview'}</h1>
+    <h1 class:bad={headline}>{overview.value ? headline || waitingText : 'Overview'}</h1>
     <ul class="totals">
       {#each totals as [number, name, href] (name)}
         {#if number}<li><a {href}><b>{count(number)}</b> {name}</a></li>{/if}
@@ -110,13 +115,15 @@
   </div>
   <Trouble of={overview} />
   {#if failures.error && !overview.error}<Trouble of={failures} />{/if}
+  {#if breakers.error && !overview.error}<Trouble of={breakers} />{/if}
+  <Breakers of={breakers.value} hasTitle={Boolean(alarm)} after={again} />
   {#if alarm}{@render summary()}{/if}
   <Unserved of={unserved} most={LISTED} />
   <Problems of={problems} most={LISTED} />
   <Circles found={overview.value?.deadlocks} after={again} />
   {#if overview.value}
-    <section class="card" aria-label="Bottlenecks" hidden={Boolean(alarm) && !waiting && !missing_queues && !is_restricted}>
-      {#if alarm && waiting}<h2>{waitingText}</h2>{/if}
+    <section class="card" aria-label="Bottlenecks" hidden={Boolean(headline) && !waiting && !missing_queues && !is_restricted}>
+      {#if headline && waiting}<h2>{waitingText}</h2>{/if}
       {#if causes.length}
         <Causes {causes} {workers} after={again} />
       {:else if !waiting}

@@ -2,6 +2,8 @@
 <script lang="ts">
   import { MANAGE_APPS, resetApp } from '../actions/apps'
   import { allowed, changeLimit, countedBy, createOverride, createShare, deleteOverride, deleteRule } from '../actions/limits'
+  import AdaptedBuckets from '../adaptive/AdaptedBuckets.svelte'
+  import Options from '../adaptive/Options.svelte'
   import { read, type Override, type Page, type Rule } from '../lib/api'
   import { live } from '../lib/live.svelte'
   import { route } from '../lib/route.svelte'
@@ -43,12 +45,14 @@
   <Trouble of={rule} />
   {#if rule.value}
     <p>
-      Allows <b>{allowed(rule.value.limit, rule.value)}</b> {#if Object.keys(countedBy(rule.value)).length}for each <Pairs pairs={countedBy(rule.value)} />{/if}
+      Allows {rule.value.adaptive ? 'up to' : ''} <b>{allowed(rule.value.limit, rule.value)}</b> {#if Object.keys(countedBy(rule.value)).length}for each <Pairs pairs={countedBy(rule.value)} />{/if}
+      <Options rule={rule.value} />
       {#if rule.value.shared}<span class="pill">across all queues</span>{/if}
       {#if rule.value.mode === 'shadow'}<span class="pill">shadow mode: would have denied {count(rule.value.shadow_denials)}</span>{/if}
     </p>
     {#if rule.value.declared}<p><RuleOwner rule={rule.value} /></p>{/if}
     {#if rule.value.each}<p class="quiet">{periodStart(rule.value)}</p>{/if}
+    {#if rule.value.adaptive}<AdaptedBuckets rule={rule.value} />{/if}
     <section class="card"><h2>Usage</h2><Buckets rule={rule.value.name} /></section>
     <section class="card">
       <div class="spread"><h2>Overrides: different limits for subsets</h2><Act needs="limits.manage" onclick={() => createOverride(rule.value!, overrides.again)}>New override …</Act></div>
