@@ -28,8 +28,9 @@ jobs:
           - cargo build --package willow && cargo xtask kubernetes
           - cargo build --package willow && cargo xtask keycloak
           - cargo build --package willow && cargo xtask tasks --seeds 50
-          # Only checks that the benchmark programs work.
+          # These only check that the benchmark programs work.
           - cargo build --package willow && cargo xtask bench clients --willow target/debug/willow --rounds 1 --count 100
+          - cargo build --package willow && cargo xtask bench push --willow target/debug/willow --items 1000
           # Without the variable, this includes the test that compiles an API server of Kubernetes.
           - env -u CI ./run test go controllers
     steps:

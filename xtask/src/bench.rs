@@ -1,6 +1,9 @@
 //! Benchmarks. Each prints a table. Record the table in docs/operating/benchmarks.md, with the machine and the command.
 
+mod adaptive;
 mod clients;
+mod push;
+mod rig;
 
 use clap::Subcommand;
 use xshell::{Shell, cmd};
@@ -16,6 +19,10 @@ const OTHERS: &str = "Of a whole server: access, backlog, backlog-cluster, bad-n
 pub(crate) enum Bench {
     /// Compare the client libraries with Dramatiq, Celery, BullMQ, asynq and River. Installs them, Redis and PostgreSQL
     Clients(clients::Arguments),
+    /// Adaptive limits in front of an nginx whose capacity changes, compared with the best fixed limit. Gets nginx from Debian
+    Adaptive(adaptive::Arguments),
+    /// Push delivery to nginx: its throughput, and losses when a worker and the leader are killed. Gets nginx from Debian
+    Push(push::Arguments),
     /// Compare with etcd, Redis and beanstalkd. Installs them from Debian's packages
     Peers {
         /// Passed on: --seconds, --rounds, --clients, --only
@@ -87,6 +94,8 @@ pub(crate) enum Bench {
 pub(crate) fn run(sh: &Shell, bench: Bench) -> anyhow::Result<()> {
     match bench {
         Bench::Clients(arguments) => clients::run(sh, &arguments),
+        Bench::Adaptive(arguments) => adaptive::run(sh, &arguments),
+        Bench::Push(arguments) => push::run(sh, &arguments),
         Bench::Peers { arguments } => {
             setup::peers(sh)?;
             whole_server(sh, &["--features", "willow-bench/peers"], "peers", &arguments)

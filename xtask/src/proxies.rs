@@ -12,7 +12,7 @@ mod caller;
 mod failures;
 mod gateways;
 mod outcome;
-mod programs;
+pub(crate) mod programs;
 mod proxy;
 mod settings;
 mod situations;

@@ -1,4 +1,4 @@
-//! The programs of the proxies, out of Debian's packages. Nothing is installed, so no service starts.
+//! The programs of proxies and receivers, out of Debian's packages. Nothing is installed, so no service starts.
 
 use std::{
     fs,
@@ -17,20 +17,25 @@ const PACKAGES: [&str; 5] = ["haproxy", "nginx", "apache2-bin", "caddy", "curl"]
 
 /// Programs that end when this task ends, however it ends.
 #[derive(Debug)]
-pub(super) struct Programs {
+pub(crate) struct Programs {
     folder: PathBuf,
 }
 
 impl Programs {
-    /// Gets the packages that are missing, with those that they need.
+    /// The proxies.
     pub(super) fn get(sh: &Shell) -> anyhow::Result<Self> {
-        let folder = sh.current_dir().join(FOLDER);
+        Self::unpack(sh, FOLDER, &PACKAGES)
+    }
+
+    /// Gets the packages that are missing, with those that they need.
+    pub(crate) fn unpack(sh: &Shell, folder: &str, packages: &[&str]) -> anyhow::Result<Self> {
+        let folder = sh.current_dir().join(folder);
         let archives = folder.join("archives");
         sh.create_dir(archives.join("partial"))?;
         let is_complete = folder.join("complete");
         if !is_complete.exists() {
-            eprintln!("getting HAProxy, nginx, Apache and Caddy from Debian's packages");
-            setup::download(sh, &archives, &PACKAGES)?;
+            eprintln!("getting from Debian: {}", packages.join(" "));
+            setup::download(sh, &archives, packages)?;
             for package in
                 sh.read_dir(&archives)?.iter().filter(|file| file.extension().is_some_and(|end| end == "deb"))
             {
@@ -43,13 +48,13 @@ impl Programs {
     }
 
     /// The path of a file in the packages. Some may be installed already.
-    pub(super) fn file(&self, path: &str) -> PathBuf {
+    pub(crate) fn file(&self, path: &str) -> PathBuf {
         let extracted = self.folder.join(path);
         if extracted.exists() { extracted } else { Path::new("/").join(path) }
     }
 
     /// A program that starts the one at this path. The new one gets a SIGTERM when the thread that has started it ends.
-    pub(super) fn starter(&self, program: &Path) -> anyhow::Result<PathBuf> {
+    pub(crate) fn starter(&self, program: &Path) -> anyhow::Result<PathBuf> {
         let name = program.file_name().context("a program has a name")?;
         let starter = self.folder.join("start").join(name);
         fs::create_dir_all(self.folder.join("start"))?;
