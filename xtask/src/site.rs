@@ -11,6 +11,7 @@ mod installed;
 mod markdown;
 mod programs;
 mod readers;
+mod receivers;
 mod shell;
 mod steps;
 
@@ -45,15 +46,36 @@ const PATIENCE: Duration = Duration::from_secs(60);
 /// Builds the site, and runs the examples of its pages.
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
     browse(sh, &build(sh)?)?;
-    let files: Vec<_> = read_pages(sh)?.into_keys().collect();
+    read(sh, &files(sh, false)?)
+}
+
+/// The lane `push`: runs the examples of the pages with receivers.
+pub(crate) fn test_receivers(sh: &Shell) -> anyhow::Result<()> {
+    let files = files(sh, true)?;
+    ensure!(!files.is_empty(), "no page is marked for the lane `push`");
     read(sh, &files)
+}
+
+/// The pages with receivers, or all others.
+fn files(sh: &Shell, has_receivers: bool) -> anyhow::Result<Vec<PathBuf>> {
+    let mut files = Vec::new();
+    for file in read_pages(sh)?.into_keys() {
+        if receivers::are_on(&sh.read_file(&file)?) == has_receivers {
+            files.push(file);
+        }
+    }
+    Ok(files)
 }
 
 /// Runs the examples of these pages.
 pub(crate) fn read(sh: &Shell, files: &[PathBuf]) -> anyhow::Result<()> {
     let debug = sh.current_dir().join(demo::target(sh)).join("debug");
-    let pages: Vec<_> =
-        files.iter().map(|file| Ok((file.clone(), sh.read_file(file)?))).collect::<anyhow::Result<_>>()?;
+    let mut pages = Vec::new();
+    for file in files {
+        let text = sh.read_file(file)?;
+        let text = if receivers::are_on(&text) { receivers::prepare(sh, &text)? } else { Some(text) };
+        pages.extend(text.map(|text| (file.clone(), text)));
+    }
     let willow = demo::willow(sh)?;
     let packages = installed::Packages::build(sh, &willow, &pages)?;
     readers::read(&programs::Programs::new(sh, &debug, &pages)?, packages.as_ref(), &willow, &pages)

@@ -43,7 +43,7 @@ impl Arguments {
 /// `clients` and `console` have installed. Clippy comes late, because other commands of Cargo wait while it runs.
 const SIDE_BY_SIDE: [&[Lane]; 3] = [
     &[Lane::Clients, Lane::Docs],
-    &[Lane::Console, Lane::Process, Lane::Go, Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies],
+    &[Lane::Console, Lane::Process, Lane::Go, Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies, Lane::Push],
     &[Lane::Sim, Lane::Lints, Lane::Tasks],
 ];
 
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn the_two_calls_of_ci_leave_out_only_the_integrations() {
         let mut left_out = Arguments { lanes: vec![], all: false, except: vec![] }.chosen();
-        left_out.extend([Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies]);
+        left_out.extend([Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies, Lane::Push]);
         let names: Vec<String> = left_out.iter().map(|lane| lane.name()).collect();
         let calls = format!("./run test\n./run test --all --except {}\n", names.join(","));
         assert!(include_str!("../../.ci/run").ends_with(&calls));

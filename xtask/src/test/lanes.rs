@@ -65,8 +65,10 @@ pub(crate) enum Lane {
     Java,
     /// The Helm charts, alerts, dashboard and runbook. Needs Go
     Deploy,
-    /// Limits at nginx, Caddy and Traefik, and over Envoy's protocol. Needs apt, micromamba and Python
+    /// Limits at nginx, Caddy, Traefik and Envoy. Needs apt, micromamba and Python
     Proxies,
+    /// The guide to push delivery, with receivers in PHP and workerd. Needs apt and Node.js
+    Push,
 }
 
 impl Lane {
@@ -109,6 +111,7 @@ impl Lane {
             Self::Java => java::test(sh),
             Self::Deploy => deploy::test(sh),
             Self::Proxies => proxies::test(sh),
+            Self::Push => site::test_receivers(sh),
         }
     }
 }
