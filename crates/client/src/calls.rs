@@ -7,7 +7,7 @@ use willow_api::{
     queue, space,
 };
 
-use crate::{Client, Error, Events, Pages, transport::Call};
+use crate::{Client, Error, Events, Pages, SignalReport, transport::Call};
 
 /// Declares a handle for a group of calls.
 macro_rules! handle {
@@ -302,6 +302,8 @@ impl Rules {
     change! {
         /// Adds a rule.
         create POST (self) "/v1/limiter/rules".into(), limiter::CreateRuleRequest => limiter::Rule;
+        /// Returns one bucket of an adaptive rule, or all of them, to the configured limit, and closes their circuit breakers.
+        reset POST (self, rule: &str) format!("/v1/limiter/rules/{}/reset", segment(rule)), limiter::ResetRuleRequest => limiter::Rule;
     }
 
     /// Changes a rule. With `revision`, only if the rule still has this revision.
@@ -438,14 +440,31 @@ impl Holds {
     /// # Errors
     /// See [`Error`].
     pub async fn release_with_usage(&self, hold: Id, used: Costs) -> Result<limiter::ReleaseHoldReply, Error> {
-        let request = limiter::ReleaseHoldRequest {
-            hold,
-            used,
-            request_id: None,
-            retry_after_ms: None,
-            signal: None,
-            signal_rule: None,
-        };
+        self.release_with(hold, None, used).await
+    }
+
+    /// The same, and reports that a downstream service is overloaded or down.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn release_with_signal(
+        &self,
+        hold: Id,
+        report: SignalReport,
+        used: Costs,
+    ) -> Result<limiter::ReleaseHoldReply, Error> {
+        self.release_with(hold, Some(report), used).await
+    }
+
+    async fn release_with(
+        &self,
+        hold: Id,
+        report: Option<SignalReport>,
+        used: Costs,
+    ) -> Result<limiter::ReleaseHoldReply, Error> {
+        let retry_after_ms = report.as_ref().and_then(SignalReport::retry_after_ms);
+        let (signal, signal_rule) = report.map_or((None, None), |report| (Some(report.signal), report.rule));
+        let request = limiter::ReleaseHoldRequest { hold, used, request_id: None, signal, retry_after_ms, signal_rule };
         self.client.change(Call::new(Method::POST, "/v1/limiter/holds/release".into()).json(&request)?, None).await
     }
 }

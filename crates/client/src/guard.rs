@@ -25,7 +25,7 @@ use willow_api::{
 };
 
 use crate::{
-    Client, Error, Items,
+    Client, Error, Items, SignalReport,
     cancel::ReleaseOnDrop,
     clock::{Moment, millis, sleep_until, timeout_at},
     lease::{Lease, Renewed, may_succeed_later, pause},
@@ -340,6 +340,16 @@ impl HoldGuard {
         self.client.holds().release_with_usage(self.id, used).await
     }
 
+    /// Releases the hold with its usage, and reports that a downstream service is overloaded or down. For adaptive limits, any other
+    /// release is a success.
+    ///
+    /// # Errors
+    /// As [`HoldGuard::release`].
+    pub async fn release_with_signal(self, report: SignalReport, used: Costs) -> Result<ReleaseHoldReply, Error> {
+        self.end.disarm();
+        self.client.holds().release_with_signal(self.id, report, used).await
+    }
+
     /// Its hold, for [`within`](crate::within()).
     #[must_use]
     pub fn holdings(&self) -> Vec<Holding> {
@@ -555,7 +565,7 @@ impl Drop for DeliveryGuard {
         if self.is_cancelled() && !self.is_ending.load(Ordering::Relaxed) {
             let (items, release) = (Arc::clone(&self.items), self.settlement(SettleAction::Release));
             self.items.client.in_background(async move {
-                if !release.used.is_empty() {
+                if !release.used.is_empty() || release.signal.is_some() {
                     return items.settle_one(release).await.map(drop);
                 }
                 let request = LeaseRequest { lease_token: release.lease_token, request_id: None };

@@ -47,6 +47,7 @@ mod os;
 mod pages;
 mod policy;
 mod retry;
+mod signal;
 mod stop_signal;
 mod tls;
 mod token;
@@ -80,6 +81,7 @@ pub use log_tail::LogTail;
 pub use os::is_signal_ignored;
 pub use pages::Pages;
 pub use retry::RetryPolicy;
+pub use signal::{SignalReport, parse_retry_after};
 pub use stop_signal::stop_signal;
 pub use tls::{ClientCertificate, Pem};
 /// For connections of our own programs to other servers.

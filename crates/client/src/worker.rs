@@ -25,7 +25,7 @@ use willow_api::{
 use willow_model::limits::TRACEBACK_BYTES;
 
 use crate::{
-    DeliveryGuard, Error, Items, Token,
+    DeliveryGuard, Error, Items, SignalReport, Token,
     cancel::{CancelOnDrop, ReleaseOnDrop},
     clock::Moment,
     clock::millis,
@@ -72,6 +72,17 @@ pub enum WorkEnd {
         /// A key of the item, such as `tenant`. All items of the queue with the same value are paused that long, too.
         pause_key: Option<String>,
     },
+    /// A downstream service is overloaded or down. Adaptive limits react to this, and the item is snoozed for the `retry_after`
+    /// of the report, or 1 s. This does not count as an attempt.
+    Signal(SignalReport),
+    /// This version of the worker cannot run the job, which waits for another one. This does not count as an attempt.
+    Declined {
+        /// Why it cannot run the job, for people.
+        reason: String,
+        /// Set if the input is invalid for a task with this schema. Unless another version may accept the job, it becomes a dead
+        /// letter.
+        input_schema: Option<String>,
+    },
 }
 
 /// An item that a worker works on. Its lease is renewed until the function ends to which [`Worker::run`] gives it.
@@ -86,11 +97,15 @@ pub struct Worker {
     /// How many items `run` may hold besides those that it works on.
     prefetch: usize,
     grace: Duration,
+    /// Whether `run` returns when there is no more work.
+    until_empty: bool,
     next: Option<Next>,
     /// The last call for an item, if its response may have been lost.
     unresolved: Option<CancelOnDrop>,
     /// Whether it has said that its query may be misspelt.
     is_noted: AtomicBool,
+    /// Whether it has said that no adaptive limit applies to its signals.
+    is_signal_noted: AtomicBool,
 }
 
 /// An item that has come, but whose work has not started. If this is dropped, the item goes back to the queue.
@@ -116,9 +131,11 @@ impl Items {
             request,
             prefetch: 0,
             grace: GRACE,
+            until_empty: false,
             next: None,
             unresolved: None,
             is_noted: false.into(),
+            is_signal_noted: false.into(),
         }
     }
 }
@@ -139,6 +156,13 @@ impl Worker {
     #[must_use]
     pub fn grace(self, grace: Duration) -> Self {
         Self { grace, ..self }
+    }
+
+    /// Lets [`Worker::run`] return when no item is available and none of its work is running. It does not wait for items that
+    /// are delayed, or held back by a limit.
+    #[must_use]
+    pub fn until_empty(self) -> Self {
+        Self { until_empty: true, ..self }
     }
 
     /// The next item, whose lease is renewed until you end the work on it. `None` if there was none within the `wait_ms` of
@@ -309,6 +333,10 @@ fn settlement(work: &DeliveryGuard, end: WorkEnd) -> Settlement {
         WorkEnd::Returned => with(SettleAction::Release),
         WorkEnd::Snooze { delay, pause_key } => {
             Settlement { delay_ms: Some(millis(delay)), pause_key, ..with(SettleAction::Snooze) }
+        }
+        WorkEnd::Signal(report) => report.added_to(with(SettleAction::Snooze)),
+        WorkEnd::Declined { reason, input_schema } => {
+            Settlement { reason: Some(shortened(reason)), input_schema, ..with(SettleAction::Decline) }
         }
     }
 }

@@ -28,4 +28,14 @@ impl Client {
             CheckEntry { key_values: key_values.into(), amount: None, costs: Costs::new(), already_used: false };
         self.check(&CheckRequest { entries: vec![entry], request_id: None }).await
     }
+
+    /// Counts usage that has already happened, such as the tokens of a response, even beyond the limits. Rules without a unit count
+    /// 1 if `used` is empty, and otherwise nothing.
+    ///
+    /// # Errors
+    /// See [`Error`].
+    pub async fn record_usage(&self, key_values: KeyValues, used: Costs) -> Result<CheckReply, Error> {
+        let entry = CheckEntry { key_values: key_values.into(), amount: None, costs: used, already_used: true };
+        self.check(&CheckRequest { entries: vec![entry], request_id: None }).await
+    }
 }

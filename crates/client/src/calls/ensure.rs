@@ -71,8 +71,9 @@ impl Queues {
 }
 
 impl Rules {
-    /// Adds a rule. If there is one with these key values already that has the same name or the same window, it gets this name, limit
-    /// and mode, and a warning is logged if this renames it. A shadow rule is added beside an enforced rule of another name.
+    /// Adds a rule. If there is one with these key values already that has the same name or the same window, it gets this name, limit,
+    /// mode, `adaptive`, `pace` and `burst`, and a warning is logged if this renames it. A shadow rule is added beside
+    /// an enforced rule of another name.
     ///
     /// # Errors
     /// See [`Error`]. `ALREADY_EXISTS` if the rule with this name has other key values, another unit or another anchor date.
@@ -104,7 +105,13 @@ impl Rules {
             let beside = limiter::CreateRuleRequest { beside: Some(true), ..request.clone() };
             return Box::pin(self.ensure(&beside)).await;
         }
-        if is_same_window && (&request.name, request.limit, mode) == (&existing.name, existing.limit, existing.mode) {
+        // Only what differs is sent, because older servers reject these fields.
+        let is_paced = request.pace || request.burst.is_some();
+        let adaptive = Some(request.adaptive).filter(|adaptive| *adaptive != existing.adaptive);
+        let pace = Some(is_paced).filter(|pace| *pace != existing.pace);
+        let burst = Some(request.burst.unwrap_or(1)).filter(|burst| is_paced && *burst != existing.burst.unwrap_or(1));
+        let is_same = (&request.name, request.limit, mode) == (&existing.name, existing.limit, existing.mode);
+        if is_same_window && is_same && (adaptive, pace, burst) == (None, None, None) {
             return Ok(existing);
         }
         if request.name != existing.name {
@@ -122,9 +129,9 @@ impl Rules {
             anchor_date: None,
             mode,
             request_id: None,
-            adaptive: None,
-            burst: None,
-            pace: None,
+            adaptive,
+            pace,
+            burst,
         };
         self.update(&existing.id.to_string(), &change, None).await
     }

@@ -1,4 +1,4 @@
-//! What the work on an item reports: progress, checkpoints, usage, logs, and the details of a failure.
+//! What the work on an item reports: progress, checkpoints, usage, signals, logs, and the details of a failure.
 
 use std::{
     sync::{MutexGuard, PoisonError},
@@ -13,7 +13,7 @@ use willow_api::{
 use willow_model::limits::{COST_MAX, TRACEBACK_BYTES, UNIT_BYTES, UNITS};
 
 use super::{DeliveryGuard, millis};
-use crate::{Error, LogTail};
+use crate::{Error, LogTail, SignalReport};
 
 /// What is sent when the delivery is settled.
 #[derive(Debug, Default)]
@@ -25,6 +25,7 @@ pub(super) struct Report {
     logs: LogTail,
     /// Whether the logs are sent with an ack, too.
     keeps_logs: bool,
+    signal: Option<SignalReport>,
 }
 
 impl DeliveryGuard {
@@ -107,19 +108,37 @@ impl DeliveryGuard {
             .await
     }
 
+    /// Reports that a downstream service is overloaded or down, and returns the item to the queue for the `retry_after` of the
+    /// report, or 1 s. This does not count as an attempt. The result has `signal_ignored` if no adaptive limit applies.
+    ///
+    /// # Errors
+    /// As [`DeliveryGuard::ack`].
+    pub async fn signal(self, report: SignalReport) -> Result<SettleResult, Error> {
+        self.settle(report.added_to(self.settlement(SettleAction::Snooze))).await
+    }
+
+    /// Adds a signal to the outcome of this attempt, for work that completes or fails although a service was overloaded or down.
+    pub fn set_signal(&self, report: SignalReport) {
+        self.pending().signal = Some(report);
+    }
+
     /// A settlement that ends the delivery, with all that the work has reported.
     pub(crate) fn settlement(&self, action: SettleAction) -> Settlement {
-        let Report { used, output, traceback, logs, keeps_logs } = std::mem::take(&mut *self.pending());
+        let Report { used, output, traceback, logs, keeps_logs, signal } = std::mem::take(&mut *self.pending());
         let sends_logs = action == SettleAction::Nack || action == SettleAction::Ack && keeps_logs;
         let logs = (sends_logs && !logs.is_empty()).then(|| logs.text());
-        let plain = Settlement { used, logs, ..Settlement::new(self.delivery.item, self.delivery.lease_token, action) };
+        let mut plain =
+            Settlement { used, logs, ..Settlement::new(self.delivery.item, self.delivery.lease_token, action) };
+        if let Some(signal) = signal.filter(|_| action != SettleAction::Decline) {
+            plain = signal.added_to(plain);
+        }
         if action == SettleAction::Nack { Settlement { output, traceback, ..plain } } else { plain }
     }
 
     /// Whether there is something to report that only the call `settle` accepts.
     pub(super) fn has_report(&self) -> bool {
         let report = self.pending();
-        !report.used.is_empty() || report.traceback.is_some() || !report.logs.is_empty()
+        !report.used.is_empty() || report.traceback.is_some() || !report.logs.is_empty() || report.signal.is_some()
     }
 
     pub(super) async fn settle(&self, settlement: Settlement) -> Result<SettleResult, Error> {

@@ -47,6 +47,8 @@ const INSTANT_WORK: Duration = Duration::from_micros(100);
 /// The result of a call.
 enum Response {
     Dequeued(Result<Option<Fetched>, Error>),
+    /// With `until_empty`: a dequeue has found nothing, and the worker had no other item or call.
+    Drained,
     Settled {
         fetched: Fetched,
         credits: usize,
@@ -89,6 +91,8 @@ pub(super) struct Slots {
     send_at: Instant,
     calls: JoinSet<Response>,
     waiting: usize,
+    /// With `until_empty`: whether the last dequeue has found nothing. Then only one is sent at a time.
+    is_empty: bool,
     renewing: usize,
     settling: usize,
     settling_credits: usize,
@@ -114,6 +118,7 @@ impl Slots {
             send_at: Instant::now(),
             calls: JoinSet::new(),
             waiting: 0,
+            is_empty: false,
             renewing: 0,
             settling: 0,
             settling_credits: 0,
@@ -277,12 +282,17 @@ impl Slots {
     }
 
     fn wait_for_items(&mut self) {
-        while self.waiting < MAX_WAITING && self.used_credits() < self.slots {
+        let most = if self.is_empty { 1 } else { MAX_WAITING };
+        while self.waiting < most && self.used_credits() < self.slots {
+            let is_last = self.is_empty && self.used_credits() == 0;
             let (worker, stop) = (Arc::clone(&self.worker), self.signals.stop.clone());
             self.waiting += 1;
             // If the waiting call is dropped, it gives back what it gets.
             self.calls.spawn(async move {
-                Response::Dequeued(stop.run_until_cancelled(worker.wait_for_item()).await.transpose())
+                match stop.run_until_cancelled(worker.wait_for_item_or_none(worker.until_empty)).await.transpose() {
+                    Ok(Some(fetched)) if is_last && fetched.deliveries.is_empty() => Response::Drained,
+                    fetched => Response::Dequeued(fetched),
+                }
             });
         }
     }
@@ -292,6 +302,7 @@ impl Slots {
             Response::Dequeued(fetched) => {
                 self.waiting -= 1;
                 match fetched {
+                    Ok(Some(fetched)) if fetched.deliveries.is_empty() => self.is_empty = true,
                     Ok(Some(fetched)) => self.add_prefetched(fetched),
                     Err(error) if self.result.is_ok() => {
                         self.result = Err(error);
@@ -299,6 +310,10 @@ impl Slots {
                     }
                     Ok(None) | Err(_) => {}
                 }
+            }
+            Response::Drained => {
+                self.waiting -= 1;
+                self.signals.stop.cancel();
             }
             Response::Settled { fetched, credits } => {
                 self.settling -= 1;
@@ -318,6 +333,7 @@ impl Slots {
 
     fn add_prefetched(&mut self, Fetched { deliveries, sent }: Fetched) {
         let now = Instant::now();
+        self.is_empty &= deliveries.is_empty();
         self.prefetched.extend(deliveries.into_iter().map(|delivery| {
             // Its lease is not renewed while it is prefetched.
             let until = now + PREFETCH_HOLD.min(Duration::from_millis(delivery.expires_in_ms) / 3);
@@ -329,6 +345,11 @@ impl Slots {
 impl Worker {
     /// Waits until there is an item, however long no server can be reached.
     pub(super) async fn wait_for_item(&self) -> Result<Fetched, Error> {
+        self.wait_for_item_or_none(false).await
+    }
+
+    /// With `may_be_none`, it also returns after a dequeue that has found nothing.
+    async fn wait_for_item_or_none(&self, may_be_none: bool) -> Result<Fetched, Error> {
         loop {
             let (call, sent) = (self.items.dequeue_call(&self.request)?, Moment::now());
             let go_on = |error: &Error| {
@@ -337,7 +358,7 @@ impl Worker {
             };
             let reply: DequeueReply = self.send_until_response(call, LONGEST_PAUSE, go_on, |_| None).await?;
             self.note_misspelt(&reply);
-            if !reply.items.is_empty() {
+            if may_be_none || !reply.items.is_empty() {
                 return Ok(Fetched { deliveries: reply.items, sent });
             }
         }

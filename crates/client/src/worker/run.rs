@@ -15,6 +15,8 @@ use crate::{Client, Error};
 /// How long a worker waits for an item in one call. It is less than a lease, so that a frozen worker costs an item only one
 /// attempt.
 pub(super) const WAIT_MS: u64 = 20_000;
+/// The same with [`Worker::until_empty`], which must notice soon that there is no item.
+const SHORT_WAIT_MS: u64 = 100;
 /// How long after the grace period a worker still tries to release its items.
 const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -50,8 +52,10 @@ impl Worker {
         R: Future<Output = Result<WorkEnd, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let request = DequeueRequest { wait_ms: Some(WAIT_MS), ..self.request };
+        let wait_ms = Some(if self.until_empty { SHORT_WAIT_MS } else { WAIT_MS });
+        let request = DequeueRequest { wait_ms, ..self.request };
         let (worker, signals) = (self.items.worker(request).prefetch(self.prefetch), Signals::default());
+        let worker = Self { until_empty: self.until_empty, ..worker };
         let task = tokio::spawn(Slots::new(worker, concurrency.max(1), signals.clone(), spawner(work)).run());
         supervise(task, signals, self.items.client.clone(), self.grace, stop).await
     }

@@ -1,6 +1,9 @@
 //! Shared settle requests: one call settles several items, and fetches the next ones.
 
-use std::{mem, sync::Arc};
+use std::{
+    mem,
+    sync::{Arc, atomic::Ordering},
+};
 
 use futures_util::future::join_all;
 use willow_api::{
@@ -15,6 +18,9 @@ use crate::{
     policy::{SETTLE_ITEM_BYTES, SETTLE_MAX_BYTES, SETTLE_MAX_ITEMS},
 };
 
+/// The server's default for a snooze with a signal but no `retry_after_ms`.
+const SIGNAL_SNOOZE_MS: u64 = 1000;
+
 /// A finished item that is not settled yet.
 pub(super) struct Finished {
     pub(super) settlement: Settlement,
@@ -25,10 +31,11 @@ pub(super) struct Finished {
 impl Finished {
     /// About how long its JSON is, at most.
     fn bytes(&self) -> usize {
-        let Settlement { output, reason, traceback, logs, pause_key, used, .. } = &self.settlement;
+        let Settlement { output, reason, traceback, logs, pause_key, signal_rule, input_schema, used, .. } =
+            &self.settlement;
         let output = output.as_ref().map_or(0, |output| output.get().len());
-        let text: usize =
-            [reason, traceback, logs, pause_key].into_iter().flatten().chain(used.keys()).map(String::len).sum();
+        let texts = [reason, traceback, logs, pause_key, signal_rule, input_schema];
+        let text: usize = texts.into_iter().flatten().chain(used.keys()).map(String::len).sum();
         // JSON may need six bytes to escape one, and an amount has up to 20 digits.
         SETTLE_ITEM_BYTES + output + 6 * text + 24 * used.len()
     }
@@ -99,6 +106,11 @@ impl Worker {
                 *result = failed;
             }
         }
+        if let Some(ignored) = reply.results.iter().find(|result| result.signal_ignored)
+            && !self.is_signal_noted.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(item = %ignored.item, "a signal only snoozes its item, because no adaptive limit applies");
+        }
         Ok(reply)
     }
 
@@ -135,7 +147,10 @@ impl Worker {
         loop {
             let call = self.items.settle_call(request)?;
             // The request id stays: the server ignores the hints when it recognizes a retry, and an attempt may have succeeded.
-            let plain = |error: &Error| remove_hints(request, error).then(|| self.items.settle_call(request).ok())?;
+            let plain = |error: &Error| {
+                let is_changed = remove_signals(request, error) || remove_hints(request, error);
+                is_changed.then(|| self.items.settle_call(request).ok())?
+            };
             let reply = self.send_until_response(call, PAUSE, |_| is_valid(), plain).await;
             match (reply, &mut request.items[..]) {
                 // The work is done all the same.
@@ -164,6 +179,25 @@ pub(super) async fn release(items: Items, unstarted: Settlement) -> Result<(), E
         Err(error) if remove_hints(&mut request, &error) => items.settle(&request).await.map(drop),
         reply => reply.map(drop),
     }
+}
+
+/// Clears signals that an older server, or a cluster during an upgrade, has rejected, so that their snoozes still cost no attempt.
+/// Returns whether the request has changed.
+fn remove_signals(request: &mut SettleRequest, error: &Error) -> bool {
+    let Error::Refused(problem) = error else { return false };
+    let is_signal = problem.facts.field.as_ref().is_some_and(|field| field.ends_with("signal"));
+    let is_too_old = problem.code == ErrorCode::ChangePending || problem.code == ErrorCode::InvalidField && is_signal;
+    if !is_too_old || request.items.iter().all(|settlement| settlement.signal.is_none()) {
+        return false;
+    }
+    tracing::warn!(reason = problem.detail, "items are settled without their signals, because the server is too old");
+    for settlement in request.items.iter_mut().filter(|settlement| settlement.signal.is_some()) {
+        if settlement.action == SettleAction::Snooze {
+            settlement.delay_ms.get_or_insert(settlement.retry_after_ms.unwrap_or(SIGNAL_SNOOZE_MS));
+        }
+        (settlement.signal, settlement.retry_after_ms, settlement.signal_rule) = (None, None, None);
+    }
+    true
 }
 
 /// Clears `unstarted`, `traceback` and `next.prefetch`, if an older server, or a cluster during an upgrade, may have rejected
@@ -218,6 +252,20 @@ fn is_about_usage(problem: &Problem) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_server_that_refuses_a_signal_still_gets_the_snooze() {
+        let json = r#"{"items": [{"item": "0190163d-8694-739b-aea5-966c26f8ad97", "lease_token": "23-9f3a1c07",
+                                  "action": "snooze", "signal": "down", "retry_after_ms": 5000}]}"#;
+        let mut request: SettleRequest = serde_json::from_str(json).unwrap();
+        let mut after = |field| {
+            let error = Error::Refused(Box::new(Problem::new(ErrorCode::InvalidField, "").at(field)));
+            (remove_signals(&mut request, &error), request.items[0].retry_after_ms, request.items[0].delay_ms)
+        };
+        assert_eq!(after("items[0].signal_rule"), (false, Some(5000), None));
+        assert_eq!(after("items[0].signal"), (true, None, Some(5000)));
+        assert_eq!(after("items[0].signal"), (false, None, Some(5000)));
+    }
 
     #[test]
     fn a_server_that_refuses_logs_still_gets_the_traceback() {
