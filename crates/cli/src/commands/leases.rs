@@ -1,10 +1,10 @@
-//! Keeps a command within the leases of what it holds: it has ended before the first of them does.
+//! Keeps a command, or a request, within the leases of what it holds: it has ended before the first of them does.
 
 use std::time::Duration;
 
 use futures_util::future::{select_all, try_join_all};
 use rustix::process::Signal;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 use willow_client::Lease;
 
 use crate::exec::{
@@ -97,6 +97,14 @@ impl Leases<'_> {
                     }
                 }
             }
+        }
+    }
+
+    /// Resolves when work that stops at once has to stop: when a command would be killed, or when a lease is lost.
+    pub(crate) async fn ending(&self) {
+        let mut lease_end = self.valid_until();
+        while let Some(end) = lease_end {
+            lease_end = timeout_at(end - self.margin(end) / 2, self.renewed(end)).await.ok().flatten();
         }
     }
 

@@ -59,7 +59,7 @@ pub(crate) enum Verb {
     Import(Box<Import>),
     /// Dequeue items under a lease
     Dequeue(Box<Dequeue>),
-    /// Run a worker: dequeue items and run a command for each; its exit code decides whether the item is completed
+    /// Run a worker: dequeue items, and run a command for each or POST it to a URL; the exit code or status decides the outcome
     Work(Box<crate::commands::queues::work::Arguments>),
     /// Borrow a resource from a pool, such as a test phone, for a command; it is returned when the command exits
     Borrow(Box<crate::commands::queues::borrow::Arguments>),

@@ -1,4 +1,4 @@
-//! `willow item work`: takes items, and runs a command for each.
+//! `willow item work`: takes items, and runs a command for each. With `--url`, [`push`] posts them instead.
 //!
 //! ```text
 //!  take ─► the command, with the data on stdin ─► exit code 0: ack, others: nack ─► the same call brings the next item
@@ -12,6 +12,7 @@
 //! stops the commands, and returns their items. Other signals reach the commands.
 
 mod attempt;
+mod push;
 pub(super) mod report;
 
 use std::{
@@ -57,7 +58,11 @@ const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_secs(1);
 /// How many signals may wait until the commands have got them.
 const SIGNALS: usize = 16;
+const TIMED_OUT: &str = "timed out: the attempt exceeded its maximum runtime";
 
+const USAGE: &str = "\
+willow item work [OPTIONS] <QUEUE> -- <COMMAND>...
+       willow item work [OPTIONS] <QUEUE> --url <URL>";
 const MORE: &str = "\
 The command can call:
   willow item report --used tokens=212              report its actual usage
@@ -67,17 +72,18 @@ The command can call:
 With --batch, standard input has one delivery per line, as JSON. The exit code decides the outcome of
 the items for which the command reports none:
   willow item report --item ID --result JSON
-  willow item report --item ID --error REASON";
+  willow item report --item ID --error REASON
+With --url, 2xx completes the item, 429 and 503 snooze it, and any other status fails the attempt.";
 
 /// Arguments of `item work`.
 #[derive(clap::Args)]
-#[command(override_usage = "willow item work [OPTIONS] <QUEUE> -- <COMMAND>...", after_help = MORE)]
+#[command(override_usage = USAGE, after_help = MORE)]
 pub(crate) struct Arguments {
     /// Queue name
     queue: String,
     #[command(flatten)]
     which: Which,
-    /// Number of slots: how many commands run concurrently
+    /// Number of slots: how many commands or requests run concurrently
     #[arg(long, short = 'c', default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=1000))]
     concurrency: u16,
     /// Run the command once for up to this many items
@@ -89,20 +95,20 @@ pub(crate) struct Arguments {
     /// All items of a batch have the same value for this key
     #[arg(long, value_name = "KEY", requires = "batch")]
     batch_key: Option<String>,
-    /// Lease of each item. If renewal fails, the command is stopped before the lease expires
+    /// Lease of each item. If renewal fails, the command or request is stopped before the lease expires
     #[arg(long, value_parser = duration)]
     lease: Option<Duration>,
     /// Non-retryable exit codes, such as 65 or 1-255, separated by commas; the item is dead-lettered immediately
     #[arg(long, value_name = "CODES", value_delimiter = ',', value_parser = codes)]
     give_up_on: Vec<RangeInclusive<u8>>,
-    /// Grace period: how long running commands may continue after SIGTERM or Ctrl-C. Then they are stopped, and their
+    /// Grace period: how long commands or requests may continue after SIGTERM or Ctrl-C. Then they are stopped, and their
     /// items are released without counting an attempt [default: unlimited]
     #[arg(long, value_parser = duration)]
     grace: Option<Duration>,
     /// For which attempts the last 64 KiB of stdout and stderr are stored; `willow item logs` prints them
     #[arg(long, value_enum, value_name = "ATTEMPTS", default_value = "failed")]
     keep_logs: Logs,
-    /// Exit when no item is available and no command is running
+    /// Exit when no item is available and no command or request is running
     #[arg(long)]
     until_empty: bool,
     /// Worker name, visible to other clients [default: user@host:pid]
@@ -110,8 +116,10 @@ pub(crate) struct Arguments {
     consumer: Option<String>,
     /// Command and its arguments. It receives the item's data on standard input, and the rest as WILLOW_… variables.
     /// What it writes to the file $WILLOW_OUTPUT is the result
-    #[arg(last = true, required = true)]
+    #[arg(last = true, required_unless_present = "url")]
     command: Vec<OsString>,
+    #[command(flatten)]
+    push: push::Arguments,
 }
 
 /// Which attempts have logs.
@@ -176,7 +184,7 @@ impl Count {
 
 /// `willow item work`
 pub(crate) async fn run(client: &Client, arguments: Arguments) -> Result<(), Failure> {
-    // The commands have processes of their own. So one thread is enough for what remains.
+    // Commands have processes of their own, and requests have tasks on all threads. So one thread is enough for what remains.
     LocalSet::new().run_until(work(client, arguments)).await
 }
 
@@ -192,16 +200,22 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         consumer: Some(consumer.clone().unwrap_or_else(|| owner(std::process::id()))),
         ..which.request()?
     };
+    let (phase, phases) = watch::channel(Phase::Working);
+    let push = push::Push::new(arguments.push, &queue, phases.clone())?;
     if !query.filter.is_all() {
         // The server may be away now. The workers say so, and wait for it.
         let _only_a_note = note_misspelt_query(client, &queue, &query).await;
     }
-    let (phase, phases) = watch::channel(Phase::Working);
-    let (active, _) = watch::channel(concurrency);
     // Ctrl-Z and the end of the terminal have their usual effect.
     let heeded = PASSED_ON.iter().copied().filter(|signal| ![Signal::TSTP, Signal::HUP, Signal::QUIT].contains(signal));
-    let mut signals = Signals::listen(&heeded.collect::<Vec<_>>())?;
+    let signals = Signals::listen(&heeded.collect::<Vec<_>>())?;
     let (passed_on, _) = broadcast::channel(SIGNALS);
+    let mut running = JoinSet::new();
+    if let Some(push) = push {
+        running.spawn_local(push.run(client.clone(), request, concurrency, until_empty));
+        return supervise(client, running, (signals, passed_on), phase, grace, "requests").await;
+    }
+    let (active, _) = watch::channel(concurrency);
     let work = Arc::new(Work {
         client: client.clone(),
         queue,
@@ -216,8 +230,6 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
         signals: passed_on.clone(),
         active,
     });
-    let mut overdue = pin!(stop_after(grace, phase.clone()));
-    let mut running = JoinSet::new();
     for _ in 0..concurrency {
         let work = Arc::clone(&work);
         running.spawn_local(async move {
@@ -225,6 +237,19 @@ async fn work(client: &Client, arguments: Arguments) -> Result<(), Failure> {
             (work.repeat(&mut count).await, count)
         });
     }
+    supervise(client, running, (signals, passed_on), phase, grace, "commands").await
+}
+
+/// Waits for the tasks that do the work, and handles signals meanwhile. `noun` names what these tasks run.
+async fn supervise(
+    client: &Client,
+    mut running: JoinSet<(Result<(), Failure>, Count)>,
+    (mut signals, passed_on): (Signals, broadcast::Sender<Signal>),
+    phase: watch::Sender<Phase>,
+    grace: Option<Duration>,
+    noun: &str,
+) -> Result<(), Failure> {
+    let mut overdue = pin!(stop_after(grace, phase.clone(), noun));
     let (mut count, mut failure, mut last_signal) = (Count::default(), None, None);
     loop {
         tokio::select! {
@@ -269,13 +294,13 @@ fn advance(phase: &watch::Sender<Phase>, to: Phase) {
     phase.send_modify(|phase| *phase = to.max(*phase));
 }
 
-/// Stops the commands when the worker has been finishing for this long. It resolves when the worker must exit in any case.
-async fn stop_after(grace: Option<Duration>, phase: watch::Sender<Phase>) -> anyhow::Error {
+/// Stops the work when the worker has been finishing for this long. It resolves when the worker must exit in any case.
+async fn stop_after(grace: Option<Duration>, phase: watch::Sender<Phase>, noun: &str) -> anyhow::Error {
     let Some(grace) = grace else { return std::future::pending().await };
     // The sender is ours, so this cannot fail.
     drop(phase.subscribe().wait_for(|phase| *phase > Phase::Working).await);
     sleep(grace).await;
-    eprintln!("the grace period has ended: stopping the commands, and releasing their items");
+    eprintln!("the grace period has ended: stopping the {noun}, and releasing their items");
     advance(&phase, Phase::Stopping);
     sleep(KILL_DELAY).await;
     advance(&phase, Phase::Killing);
@@ -343,7 +368,7 @@ impl Work {
             }
         }
         for settled in worker.finish(ends, is_last).await {
-            let SettleResult { item, status, error, .. } = match settled {
+            let SettleResult { item, status, error, signal_ignored, .. } = match settled {
                 Ok(settled) => settled,
                 Err(error) => {
                     result = Err(error);
@@ -358,6 +383,9 @@ impl Work {
                 Some(error) => eprintln!("note: item {item}: {error}"),
                 None => {}
             }
+            if signal_ignored {
+                report::note_ignored_signal();
+            }
             if status == Some(SettleStatus::DeadLetter) {
                 eprintln!("item {item} is dead-lettered and will not be retried");
             }
@@ -369,10 +397,14 @@ impl Work {
     /// How an outcome counts. It is printed unless it is a success.
     fn record(&self, Delivery { item, key_values, attempt, .. }: &Delivery, outcome: &Outcome) -> Count {
         let reason = match outcome {
-            Outcome::Lost | Outcome::Ended(WorkEnd::Returned) => return Count::default(),
+            Outcome::Lost | Outcome::Ended(WorkEnd::Returned | WorkEnd::Declined { .. }) => return Count::default(),
             Outcome::Ended(WorkEnd::Done | WorkEnd::DoneWith(_) | WorkEnd::Again(_)) => return Count::DONE,
             Outcome::Ended(WorkEnd::Snooze { delay, .. }) => {
                 eprintln!("item {item} ({key_values}) is snoozed for {}", human_ms(ms(*delay)));
+                return Count::default();
+            }
+            Outcome::Ended(WorkEnd::Signal(report)) => {
+                eprintln!("item {item} ({key_values}) is snoozed: its service is {}", report.signal.as_str());
                 return Count::default();
             }
             Outcome::TimedOut => "timed out",
@@ -420,6 +452,10 @@ impl Work {
             self.client.settled().await;
         }
     }
+}
+
+fn failed(reason: String) -> WorkEnd {
+    WorkEnd::Failed { delay: None, reason: Some(reason) }
 }
 
 /// What a run of the command means for one item.

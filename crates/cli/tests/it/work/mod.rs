@@ -2,6 +2,7 @@
 
 mod partitioned;
 mod pipeline;
+mod push;
 mod run;
 mod rust;
 pub(crate) mod scripts;

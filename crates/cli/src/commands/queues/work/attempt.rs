@@ -15,7 +15,7 @@ use tokio::{io::AsyncWriteExt as _, net::unix::pipe, process::Command, time::tim
 use willow_api::item::Delivery;
 use willow_client::{Item, WorkEnd};
 
-use super::{Logs, Outcome, Phase, SAME_SIGNAL, Work, report};
+use super::{Logs, Outcome, Phase, SAME_SIGNAL, TIMED_OUT, Work, failed, report};
 use crate::{
     args::WORKER,
     commands::{
@@ -35,7 +35,6 @@ use crate::{
 
 /// Most bytes of a command's stderr in the reason for a failure, which can have 256 bytes in all.
 const STDERR_BYTES: usize = 230;
-const TIMED_OUT: &str = "timed out: the attempt exceeded its maximum runtime";
 
 impl Work {
     /// Runs the command, and returns an outcome for each item.
@@ -261,10 +260,6 @@ fn failure_details(delivery: &Delivery) -> [(&'static str, Option<String>); 6] {
         ("WILLOW_FAILURE_DEATH", text("death")),
         ("WILLOW_FAILURE_ATTEMPTS", text("attempts")),
     ]
-}
-
-fn failed(reason: String) -> WorkEnd {
-    WorkEnd::Failed { delay: None, reason: Some(reason) }
 }
 
 /// Names the signal that has ended a command.

@@ -1,10 +1,10 @@
 //! What a command tells its worker besides its exit code: JSON lines, appended to the file `$WILLOW_REPORT`.
 
-use std::{fs::OpenOptions, io::Write as _, path::Path, time::Duration};
+use std::{fs::OpenOptions, io::Write as _, path::Path, sync::Once, time::Duration};
 
 use serde::{Deserialize, Deserializer, Serialize};
-use willow_api::{Costs, Id, item::RawJson};
-use willow_client::{Item, WorkEnd};
+use willow_api::{Costs, Id, item::RawJson, limiter::Signal};
+use willow_client::{Item, SignalReport, WorkEnd};
 use willow_model::limits::{OUTPUT_BYTES, UNITS, WEIGHT_UNIT};
 
 use crate::{
@@ -29,6 +29,13 @@ pub(crate) struct Report {
     pub(crate) give_up: bool,
     pub(crate) snooze_ms: Option<u64>,
     pub(crate) pause_key: Option<String>,
+    /// Without another outcome in the same line, it snoozes the item.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) signal: Option<Signal>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) retry_after_ms: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) signal_rule: Option<String>,
 }
 
 fn even_null<'de, D: Deserializer<'de>>(json: D) -> Result<Option<RawJson>, D::Error> {
@@ -65,6 +72,14 @@ impl Report {
                 eprintln!("note: item {} has no cost in {unit:?}; check the unit of --used", delivery.item);
             }
             item.report_usage(unit, *amount);
+        }
+        if let Some(signal) = self.signal {
+            let retry_after = self.retry_after_ms.map(Duration::from_millis);
+            let report = SignalReport { signal, retry_after, rule: self.signal_rule.clone() };
+            if self.snooze_ms.is_none() && self.output.is_none() && self.error.is_none() {
+                return Some(WorkEnd::Signal(report));
+            }
+            item.set_signal(report);
         }
         if let Some(ms) = self.snooze_ms {
             let mut pause_key = self.pause_key.clone();
@@ -103,6 +118,14 @@ pub(super) fn read(file: &Path, items: &[Item], ends: &mut [Option<WorkEnd>]) ->
     Ok(())
 }
 
+/// Says once that a signal has changed no limit.
+pub(crate) fn note_ignored_signal() {
+    static NOTED: Once = Once::new();
+    NOTED.call_once(|| {
+        eprintln!("note: a signal only snoozes its item, because no adaptive limit applies; see `willow rule list`");
+    });
+}
+
 /// What the command has written to `$WILLOW_OUTPUT`, if anything.
 pub(super) fn output(file: &Path) -> Result<Option<RawJson>, Failure> {
     // The command may have put another file in its place, or removed it.
@@ -117,7 +140,7 @@ pub(crate) fn json_or_text(text: &str) -> Result<RawJson, Failure> {
 }
 
 /// If a result is larger than Willow keeps, the producer is told so.
-fn bounded(json: RawJson) -> RawJson {
+pub(super) fn bounded(json: RawJson) -> RawJson {
     let bytes = json.get().len();
     if bytes <= OUTPUT_BYTES {
         return json;
