@@ -53,6 +53,7 @@ storage: {class: fast}
 service: {type: LoadBalancer, annotations: {example.com/internal: "true"}}`,
 	"another issuer":   "certificates: {from: cert-manager, issuer: {kind: ClusterIssuer, name: company-ca}}",
 	"the usual values": usualValues,
+	"push workers":     pushValues("https://app.example/jobs"),
 	"zones by label":   "{zones: {from: podLabel}}",
 	"a trial":          "{spread: preferred, updates: manual, networkPolicy: {enabled: false}}",
 }

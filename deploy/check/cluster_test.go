@@ -28,6 +28,7 @@ func TestNodesOfTheChart(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Run("alerts and dashboard use only metrics that exist", func(t *testing.T) { metricsExist(t, r) })
+	t.Run("a push worker of the chart delivers", func(t *testing.T) { pushWorkerDelivers(t, r) })
 
 	if status, err := r.exec("willow-0", "cluster", "status", "--output", "json"); err != nil ||
 		!strings.Contains(status, `"north"`) || !strings.Contains(status, `"south"`) || !strings.Contains(status, `"west"`) {
@@ -82,10 +83,11 @@ func scrape(r *release) map[string]bool {
 	return exists
 }
 
-// metricsExist looks for each metric in a scrape. Those of queues and attempts exist only after a job has run, and those of workers
-// while one is registered.
+// metricsExist looks for each metric in a scrape. Those of queues and attempts exist only after a job has run, those of workers
+// while one is registered, and those of adaptive limits while there is such a rule.
 func metricsExist(t *testing.T, r *release) {
-	for _, command := range []string{"queue create builds", "item enqueue builds task=compile", "item work builds --until-empty -- /bin/true"} {
+	for _, command := range []string{"rule create partner host=example --limit 10 --adaptive",
+		"queue create builds", "item enqueue builds task=compile", "item work builds --until-empty -- /bin/true"} {
 		_, err := r.exec("willow-1", strings.Fields(command)...)
 		r.must(err)
 	}
@@ -93,7 +95,10 @@ func metricsExist(t *testing.T, r *release) {
 		"tasks": [{"queue": "builds", "task": "compile"}], "declaration": {"tasks": [{"queue": "builds", "name": "compile"}]}}`)
 	// A scrape reads the node's own replica, which may lag.
 	exists := scrape(r)
-	for began := time.Now(); !(exists["willow_attempts_total"] && exists["willow_queue_unserved_jobs"]) && time.Since(began) < patience; exists = scrape(r) {
+	isComplete := func() bool {
+		return exists["willow_attempts_total"] && exists["willow_queue_unserved_jobs"] && exists["willow_adaptive_ceiling"]
+	}
+	for began := time.Now(); !isComplete() && time.Since(began) < patience; exists = scrape(r) {
 		time.Sleep(100 * time.Millisecond)
 	}
 	used := 0

@@ -117,6 +117,10 @@ networkPolicy:
   # Who reaches the port for clients, as `from` of a NetworkPolicy. By default, everybody does.
   clients: []
 
+# Workers that post the items of a queue to a URL (docs/reference/push.md), by name. For example:
+# {mail: {queue: mail, url: "http://app.shop.svc/jobs", tokenSecret: mail-token, signingSecret: mail-signing}}
+push: {}
+
 monitoring:
   # A ServiceMonitor for the Prometheus Operator.
   serviceMonitor: false

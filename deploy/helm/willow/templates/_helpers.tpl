@@ -82,7 +82,7 @@ securityContext:
 {{- join "," $addresses -}}
 {{- end }}
 
-{{/* By these variables, commands in a pod reach the cluster as its first administrator. */}}
+{{/* By these variables, commands in a pod reach the cluster, with the token that the pod has in /access. */}}
 {{- define "willow.connection" -}}
 - name: WILLOW_SERVER
   value: {{ include "willow.addresses" (list . "https://" 7070) | quote }}
@@ -95,6 +95,12 @@ securityContext:
 {{/* The labels of the pod that updates the nodes. It is no node, so it must not have those of `willow.selector`. */}}
 {{- define "willow.updates" -}}
 app.kubernetes.io/name: willow-updates
+app.kubernetes.io/instance: {{ .Release.Name }}
+{{- end }}
+
+{{/* The labels that the pods of all push workers have. */}}
+{{- define "willow.push" -}}
+app.kubernetes.io/name: willow-push
 app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end }}
 

@@ -72,6 +72,11 @@ spec:
     - podSelector:
         matchLabels:
           {{- include "willow.updates" $ | nindent 10 }}
+    {{- if $.Values.push }}
+    - podSelector:
+        matchLabels:
+          {{- include "willow.push" $ | nindent 10 }}
+    {{- end }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
 {{- end }}
