@@ -4,6 +4,7 @@ pub(crate) mod costs;
 pub(crate) mod groups;
 pub(crate) mod lock_mode;
 pub(crate) mod on_failure;
+pub(crate) mod signal;
 pub(crate) mod time;
 
 use std::{sync::OnceLock, time::Duration};

@@ -1,5 +1,6 @@
 //! Prints responses: as tables for people, or as JSON or CSV for programs.
 
+pub(crate) mod adaptive;
 pub(crate) mod cells;
 mod columns;
 pub(crate) mod export;
@@ -196,7 +197,8 @@ pub(crate) fn table_of(items: &[impl Serialize], columns: Columns) -> String {
 fn erased_table(items: &[&Response<'_>], columns: Columns) -> String {
     let rows: Vec<Value> = items.iter().filter_map(|item| with_exact_data(*item).ok()).collect();
     let columns = present(columns, &rows);
-    let cells = |row: &Value| columns.iter().map(|path| cell(path, at(row, path))).collect::<Vec<String>>();
+    let text = |row: &Value, path: &str| adaptive::limit_cell(row, path).unwrap_or_else(|| cell(path, at(row, path)));
+    let cells = |row: &Value| columns.iter().map(|path| text(row, path)).collect::<Vec<String>>();
     let cells: Vec<Vec<String>> = rows.iter().map(cells).collect();
     let has_cells = |column: &usize| cells.iter().any(|row| row[*column] != "-");
     // An empty list has its headings, except for where a row is stored.

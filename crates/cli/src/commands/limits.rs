@@ -1,5 +1,6 @@
 //! The commands for rules, shares, counters and buckets.
 
+mod adaptive;
 pub(crate) mod bucket;
 mod check;
 pub(crate) mod counter;

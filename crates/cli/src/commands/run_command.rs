@@ -25,9 +25,12 @@ use willow_api::{
     Costs, ErrorCode, Id, KeyValues,
     item::{Delivery, SettleAction, SettleRequest, Settlement},
     keys::{LeaseToken, SessionId},
+    limiter::ReleaseHoldReply,
     lock::Grant,
 };
-use willow_client::{Client, DeliveryGuard, Error, HoldGuard, HoldOptions, Lease, LockGuard, LockOptions};
+use willow_client::{
+    Client, DeliveryGuard, Error, HoldGuard, HoldOptions, Lease, LockGuard, LockOptions, SignalReport,
+};
 use willow_model::{Holding, ValueRef};
 
 use super::{
@@ -43,7 +46,7 @@ use crate::{
         duration,
         groups::Also,
         lock_mode::Mode,
-        owner,
+        owner, signal,
     },
     connection::TRACEPARENT,
     exec::{
@@ -74,10 +77,14 @@ pub(crate) struct LockArguments {
     run: Arguments,
 }
 
+const HOLD_REPORTS: &str = "\
+With --cost, the command can report its usage: echo tokens=212 > $WILLOW_HOLD_USED
+It can signal adaptive limits, with an optional delay and rule: echo overloaded 30s > $WILLOW_HOLD_SIGNAL";
+
 /// Arguments of `hold run`.
 #[derive(clap::Args)]
 #[command(override_usage = "willow hold run [OPTIONS] <KEY=VALUE>... -- <COMMAND>...")]
-#[command(after_help = "With --cost, the command can report its usage: echo tokens=212 > $WILLOW_HOLD_USED")]
+#[command(after_help = HOLD_REPORTS)]
 pub(crate) struct HoldArguments {
     /// How much the command counts against the limits
     #[arg(long, default_value_t = 1)]
@@ -147,22 +154,66 @@ fn is_conflict(error: &Error) -> bool {
     matches!(error.code(), Some(ErrorCode::LockHeld | ErrorCode::LimitReached))
 }
 
-/// The amounts that the command of a hold has written, such as `tokens=212`.
-fn usage(file: &NamedTempFile) -> Costs {
-    let read = |word| {
-        costs::amount(word)
-            .inspect_err(|error| eprintln!("note: {word:?} in $WILLOW_HOLD_USED is ignored: {error}"))
-            .ok()
-    };
-    let text = std::fs::read_to_string(file.path()).unwrap_or_default();
-    text.split_whitespace().filter_map(read).collect()
+/// The files in which the command of a hold reports.
+pub(crate) struct HoldReports {
+    /// Only a hold with costs has one.
+    used: Option<NamedTempFile>,
+    /// `None` if no temporary file can be created, which must not stop a command that never signals.
+    signal: Option<NamedTempFile>,
+}
+
+impl HoldReports {
+    fn create(has_costs: bool) -> anyhow::Result<Self> {
+        Ok(Self { used: has_costs.then(NamedTempFile::new).transpose()?, signal: NamedTempFile::new().ok() })
+    }
+
+    fn environment(&self) -> impl Iterator<Item = (String, String)> {
+        let files = [("WILLOW_HOLD_USED", &self.used), ("WILLOW_HOLD_SIGNAL", &self.signal)];
+        files
+            .into_iter()
+            .filter_map(|(name, file)| Some((name.to_owned(), file.as_ref()?.path().display().to_string())))
+    }
+
+    /// The amounts that the command has written, such as `tokens=212`.
+    fn used(&self) -> Costs {
+        let read = |word| {
+            costs::amount(word)
+                .inspect_err(|error| eprintln!("note: {word:?} in $WILLOW_HOLD_USED is ignored: {error}"))
+                .ok()
+        };
+        let text = contents(self.used.as_ref());
+        text.split_whitespace().filter_map(read).collect()
+    }
+
+    /// The last signal that the command has written, such as `overloaded 30s`.
+    fn signal(&self) -> Option<SignalReport> {
+        let text = contents(self.signal.as_ref());
+        let line = text.trim_end().lines().next_back()?;
+        let note = |error: &String| eprintln!("note: {line:?} in $WILLOW_HOLD_SIGNAL is ignored: {error}");
+        signal::parse_line(line).inspect_err(note).ok()?
+    }
+}
+
+fn contents(file: Option<&NamedTempFile>) -> String {
+    file.and_then(|file| std::fs::read_to_string(file.path()).ok()).unwrap_or_default()
+}
+
+pub(crate) async fn release_hold(
+    client: &Client,
+    hold: Id,
+    signal: Option<SignalReport>,
+    used: Costs,
+) -> Result<ReleaseHoldReply, Error> {
+    match signal {
+        Some(report) => client.holds().release_with_signal(hold, report, used).await,
+        None => client.holds().release_with_usage(hold, used).await,
+    }
 }
 
 /// What we keep while the command runs.
 pub(crate) enum Guard {
     Lock(LockGuard),
-    /// With costs, it has a file in which the command reports its usage.
-    Hold(HoldGuard, Option<NamedTempFile>),
+    Hold(HoldGuard, HoldReports),
     /// An item of this queue, which goes back to it.
     Item(Box<DeliveryGuard>, String),
 }
@@ -188,15 +239,21 @@ impl Guard {
     async fn release(self, client: &Client) -> Result<(), Error> {
         let latest = Instant::now() + RESTART;
         let give_up = self.lease().valid_until().map_or(latest, |lease_end| lease_end.min(latest));
-        let used = if let Self::Hold(_, Some(file)) = &self { usage(file) } else { Costs::new() };
+        let (signal, used) = match &self {
+            Self::Hold(_, reports) => (reports.signal(), reports.used()),
+            _ => (None, Costs::new()),
+        };
         let held = match &self {
             Self::Lock(lock) => Held::Session(lock.session()),
-            Self::Hold(hold, _) => Held::Hold(hold.id(), used.clone()),
+            Self::Hold(hold, _) => Held::Hold(hold.id(), signal.clone(), used.clone()),
             Self::Item(item, queue) => Held::Item(queue.clone(), item.delivery().item, item.delivery().lease_token),
         };
         let mut released = match self {
             Self::Lock(lock) => lock.release().await,
-            Self::Hold(hold, _) => hold.release_with_usage(used).await.map(drop),
+            Self::Hold(hold, _) => match signal {
+                Some(report) => hold.release_with_signal(report, used).await.map(drop),
+                None => hold.release_with_usage(used).await.map(drop),
+            },
             Self::Item(..) => held.give_back(client).await,
         };
         while matches!(released, Err(Error::Connection(_) | Error::TimedOut)) && Instant::now() < give_up {
@@ -216,9 +273,9 @@ impl Guard {
     fn environment(&self) -> Vec<(String, String)> {
         let lock = match self {
             Self::Lock(lock) => lock,
-            Self::Hold(hold, usage) => {
-                let usage = usage.iter().map(|file| ("WILLOW_HOLD_USED".to_owned(), file.path().display().to_string()));
-                return usage
+            Self::Hold(hold, reports) => {
+                return reports
+                    .environment()
                     .chain([("WILLOW_HOLD_ID".to_owned(), hold.id().to_string()), within(&hold.holdings())])
                     .collect();
             }
@@ -261,7 +318,7 @@ pub(crate) fn item_env(queue: &str, delivery: &Delivery) -> Vec<(String, String)
 /// The ids by which something can be given back.
 enum Held {
     Session(SessionId),
-    Hold(Id, Costs),
+    Hold(Id, Option<SignalReport>, Costs),
     Item(String, Id, LeaseToken),
 }
 
@@ -269,7 +326,9 @@ impl Held {
     async fn give_back(&self, client: &Client) -> Result<(), Error> {
         let (queue, item, token) = match self {
             Self::Session(session) => return client.sessions().end(*session).await.map(drop),
-            Self::Hold(hold, used) => return client.holds().release_with_usage(*hold, used.clone()).await.map(drop),
+            Self::Hold(hold, signal, used) => {
+                return release_hold(client, *hold, signal.clone(), used.clone()).await.map(drop);
+            }
             Self::Item(queue, item, token) => (queue, *item, *token),
         };
         // Not `release`: this one also forgets earlier borrowers that have crashed, and lets the others have their turn.
@@ -323,7 +382,7 @@ pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Resu
     let owner = named.unwrap_or_else(|| owner(std::process::id()));
     let options =
         HoldOptions { amount, costs: costs.clone(), ttl: arguments.ttl, wait: arguments.wait, owner: Some(owner) };
-    let usage = (!options.costs.is_empty()).then(NamedTempFile::new).transpose().map_err(anyhow::Error::from)?;
+    let reports = HoldReports::create(!options.costs.is_empty())?;
     let hold = async |wait| client.hold_with(key_values.clone(), HoldOptions { wait, ..options.clone() }).await;
     let limits = async || match arguments.quiet {
         true => Ok(String::new()),
@@ -335,7 +394,7 @@ pub(crate) async fn with_hold(client: &Client, arguments: HoldArguments) -> Resu
         lookalikes::note_unlimited(client, &key_values).await;
     }
     outer.add_hold(&hold, key_values, amount, costs);
-    run(client, Guard::Hold(hold, usage), (arguments.ttl, &arguments.command), signals, &outer).await
+    run(client, Guard::Hold(hold, reports), (arguments.ttl, &arguments.command), signals, &outer).await
 }
 
 /// The signals for a command that does not run yet. Until then, Ctrl-Z has its usual effect, and the others that do not end a

@@ -20,6 +20,7 @@ pub(crate) const BLOCKING: Columns = &[
     "limit",
     "?unit",
     "each|per_ms",
+    "?paced",
     "waiting",
     "retry_after_ms",
 ];
@@ -34,6 +35,9 @@ pub(crate) const RULES: Columns = &[
     "each|per_ms",
     "time_zone",
     "?anchor_date",
+    "?adaptive",
+    "?pace",
+    "?burst",
     "mode",
     "state",
     "overrides",
@@ -53,6 +57,7 @@ pub(crate) const BUCKETS: Columns = &[
     "limit",
     "?unit",
     "each|per_ms",
+    "?paced",
     "waiting",
     "held_back",
     "key_values",
@@ -60,9 +65,11 @@ pub(crate) const BUCKETS: Columns = &[
     "override_name",
     "isolated_queue",
     "mode",
+    "?current_limit",
+    "?breaker",
 ];
 pub(crate) const FULLEST: Columns =
-    &["fullness", "used", "limit", "?unit", "each|per_ms", "held_back", "key_values", "rule_name"];
+    &["fullness", "used", "limit", "?unit", "each|per_ms", "?paced", "held_back", "key_values", "rule_name"];
 pub(crate) const HOLDS: Columns = &["key_values", "amount", "?costs", "owner", "expires_in_ms", "ttl_ms"];
 pub(crate) const SESSIONS: Columns = &["owner", "locks", "waiting", "expires_in_ms"];
 pub(crate) const CONSUMERS: Columns = &["consumer", "query", "max_items", "waits_ms", "ends_in_ms"];

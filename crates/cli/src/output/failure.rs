@@ -5,7 +5,7 @@ use std::{ffi::OsString, io::ErrorKind, process::ExitCode};
 use willow_api::{ErrorCode, Problem};
 use willow_client::{BackupError, Error};
 
-use super::terms;
+use super::{adaptive::breaker_advice, terms};
 use crate::{output, quote};
 
 /// Why a command has failed.
@@ -174,6 +174,11 @@ fn explain(problem: &Problem) -> String {
         for bucket in in_use.filter_map(|limit| limit.bucket.as_ref()) {
             text += &format!("\n  to see who uses it: willow limit explain {}", quote::arguments(bucket));
         }
+        for advice in
+            denied_by.iter().filter_map(|it| breaker_advice(&it.rule_name, it.bucket.as_ref(), it.adaptive.as_ref()))
+        {
+            text += &format!("\n  {advice}");
+        }
     }
     if let Some(before @ 1..) = facts.position.map(|position| position.saturating_sub(1)) {
         text += &format!("\n  waiting before you: {before}");
@@ -184,7 +189,9 @@ fn explain(problem: &Problem) -> String {
     if let Some(retry_after_ms) = facts.retry_after_ms {
         let time = output::human_ms(retry_after_ms);
         let has_leases = facts.denied_by.iter().flatten().any(|limit| !limit.has_window());
+        let is_adaptive = facts.denied_by.iter().flatten().any(|limit| limit.adaptive.is_some());
         text += &match problem.status {
+            409 if is_adaptive => format!("\n  retry in: {time}"),
             409 if facts.denied_by.is_some() && !has_leases => format!("\n  there is capacity again in {time}"),
             409 if problem.code != ErrorCode::SpaceDeleting => format!("\n  free in {time}, unless a lease is renewed"),
             _ => format!("\n  retry in: {time}"),

@@ -67,12 +67,15 @@ pub(crate) fn option(field: &str) -> String {
         | "consumer" | "reason" | "by" | "request_id" | "guarantee" | "if_failed" | "max_runtime_ms"
         | "keep_results_ms" | "keep_ms" | "for_ms" | "batch_wait_ms" | "batch_key" | "pause_key" | "unit"
         | "keep_records_ms" | "max_record_bytes" | "metric_keys" | "anchor_date" | "group_index"
-        | "on_failure" | "total" | "used") => {
+        | "on_failure" | "total" | "used" | "adaptive" | "pace" | "burst" | "signal" | "signal_rule"
+        | "retry_after_ms") => {
             format!("--{}", field.strip_suffix("_ms").unwrap_or(field).replace('_', "-"))
         }
         "entries" => "the number of sets of key values".to_owned(),
         "costs" | "entries[0].costs" => "--cost".to_owned(),
         "items[0].used" => "--used".to_owned(),
+        "items[0].signal" => "--signal".to_owned(),
+        "items[0].signal_rule" => "--signal-rule".to_owned(),
         "items[0].pause_key" => "--pause-key".to_owned(),
         "items[0].checkpoint" => "the checkpoint".to_owned(),
         "on_failure.task" => "--on-failure-task".to_owned(),

@@ -1,6 +1,7 @@
 //! Tests of the `willow` program, as real processes. They are one binary, which links once.
 
 mod access;
+mod adaptive;
 mod apps;
 mod backlog;
 mod chaos;

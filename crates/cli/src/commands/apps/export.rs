@@ -176,6 +176,9 @@ impl Export {
                 mode,
                 unit,
                 anchor_date,
+                adaptive: rule.adaptive,
+                pace: rule.pace,
+                burst: rule.burst,
                 ..plain
             });
         }

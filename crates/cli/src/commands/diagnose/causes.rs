@@ -49,11 +49,15 @@ fn list(texts: &[String]) -> Option<String> {
     (!texts.is_empty()).then(|| texts.join(", "))
 }
 
-fn full(Bucket { rule_name, key_values, used, limit, unit, .. }: &Bucket) -> String {
+fn full(Bucket { rule_name, key_values, used, limit, unit, adaptive, paced, .. }: &Bucket) -> String {
     let unit = unit.as_ref().map(|unit| format!(" {unit}")).unwrap_or_default();
     let values = if *key_values == KeyValues::none() { String::new() } else { format!(" {key_values}") };
+    if let (Limit::At(ceiling), Some(adaptive)) = (limit, adaptive) {
+        return format!("{rule_name}{values} is at {}", adaptive.describe(*ceiling));
+    }
     match limit {
         Limit::At(0) => format!("{rule_name}{values} allows nothing"),
+        Limit::At(limit) if used < limit && *paced => format!("{rule_name}{values} is paced, {used}/{limit}{unit}"),
         Limit::At(limit) if used < limit => format!("{rule_name}{values} lacks capacity, {used}/{limit}{unit}"),
         Limit::At(limit) => format!("{rule_name}{values} is full, {used}/{limit}{unit}"),
         Limit::Unlimited => format!("{rule_name}{values}"),

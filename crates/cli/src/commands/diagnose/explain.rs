@@ -12,8 +12,8 @@ use willow_client::Client;
 
 use crate::{
     output::{
-        self, Columns, EXPLAINED_ITEM, Format, Output, channels, failure::Failure, group_progress, human_count,
-        human_ms,
+        self, Columns, EXPLAINED_ITEM, Format, Output, adaptive::breaker_advice, channels, failure::Failure,
+        group_progress, human_count, human_ms,
     },
     quote::{quoted, word},
 };
@@ -245,24 +245,26 @@ pub(in crate::commands) fn ahead(ahead: ItemsAhead) -> String {
 
 /// A limit, and who uses it.
 fn limit(blocking: &Blocking) -> Vec<String> {
-    std::iter::once(shortage(blocking)).chain(holders(blocking)).collect()
+    std::iter::once(shortage(blocking)).chain(details(blocking)).collect()
 }
 
-/// Who uses these limits, one on each line.
+/// The [`details`] of these limits.
 pub(crate) fn holders_of(limits: &[Blocking]) -> String {
     let lines = |limit: &Blocking| {
         let name = limit.rule_name.clone();
-        holders(limit).into_iter().map(move |holder| format!("\n{name}: {}", holder.trim_start()))
+        details(limit).into_iter().map(move |line| format!("\n{name}: {}", line.trim_start()))
     };
     limits.iter().flat_map(lines).collect()
 }
 
-/// Who uses a limit, one on each line.
-fn holders(blocking: &Blocking) -> Vec<String> {
+/// Who uses a limit, one on each line, and how its circuit breaker closes.
+fn details(blocking: &Blocking) -> Vec<String> {
     let shown = blocking.holders.iter().map(|holder| holder.amount).sum();
     let rest = blocking.used.checked_sub(shown).filter(|rest| *rest > 0 && shown > 0);
     let lines = blocking.holders.iter().map(|of| format!("  {}", holder(of)));
-    lines.chain(rest.map(|rest| format!("  {rest} more are used by others"))).collect()
+    let advice = breaker_advice(&blocking.rule_name, blocking.bucket.as_ref(), blocking.adaptive.as_ref());
+    let rest = rest.map(|rest| format!("{rest} more are used by others"));
+    lines.chain(rest.into_iter().chain(advice).map(|line| format!("  {line}"))).collect()
 }
 
 fn holder(holder: &LimitHolder) -> String {
@@ -291,6 +293,9 @@ fn shortage(blocking: &Blocking) -> String {
     let hint = blocking.never_fits().map(|hint| format!("; {hint}")).unwrap_or_default();
     let length = each.map(|period| period.as_str().to_owned()).or_else(|| per_ms.map(human_ms));
     let window = length.map(|length| format!(" per {length}")).unwrap_or_default();
+    if let Some(throttled) = throttled(blocking, &window) {
+        return format!("{name}{bucket}: {throttled}{line}{hint}");
+    }
     let free_in = retry_after_ms
         .filter(|_| blocking.has_window())
         .map(|after_ms| format!(", capacity in {}", human_ms(after_ms)));
@@ -307,6 +312,24 @@ fn shortage(blocking: &Blocking) -> String {
         return format!("{name}{bucket}: {need} (limit {limit}{window}{lent}){line}{hint}");
     }
     format!("{name}{bucket}: {used} used{lent}, {requested} more needed, limit {limit}{window}{free_in}{line}{hint}")
+}
+
+/// Why an adaptive or paced limit holds work back below its configured value. `window` is such as ` per 1m`.
+fn throttled(blocking: &Blocking, window: &str) -> Option<String> {
+    let Blocking { used, requested, limit, paced, retry_after_ms, .. } = *blocking;
+    let adaptive = blocking.adaptive.as_ref().filter(|it| it.limit < limit || it.resumes_in_ms.is_some());
+    let state = match adaptive {
+        Some(adaptive) => format!("the adaptive limit{window} is at {}", adaptive.describe(limit)),
+        None if paced => format!("limit {}{window}", blocking.with_unit(limit)),
+        None => return None,
+    };
+    let (used, due_in) = (blocking.with_unit(used), retry_after_ms.filter(|_| blocking.has_window()).map(human_ms));
+    Some(match due_in {
+        _ if adaptive.is_some_and(|it| it.limit == 0 || it.resumes_in_ms.is_some()) => state,
+        Some(time) if paced => format!("paced, the next start is due in {time}; {used} used, {state}"),
+        Some(time) => format!("{used} used, {requested} more needed, {state}, capacity in {time}"),
+        None => format!("{used} used, {requested} more needed, {state}"),
+    })
 }
 
 /// Prints an item, and why it is not in flight.

@@ -122,13 +122,20 @@ async fn print(
         _ if item.weight > 1 => format!("{}, with the weight {},", item.key_values, item.weight),
         _ => item.key_values.to_string(),
     };
-    output.line(&text(&who, &chain))?;
+    let lines = text(&who, &chain);
+    // Successes or time lift such a limit, so the lack of a holder explains nothing.
+    let is_throttled = |reason: &Reason| matches!(reason, Reason::Limited { denied_by } if denied_by.iter().any(|it| it.is_throttled().is_some()));
+    let mut reasons = explanation.iter().flat_map(|it| &it.channel).flat_map(|channel| &channel.reasons);
+    let omits_end = chain.end == ChainEnd::Nobody && chain.links.len() == 1 && reasons.any(is_throttled);
+    output.line(lines.rsplit_once('\n').filter(|_| omits_end).map_or(lines.as_str(), |(start, _)| start))?;
     explain::note_declined(item);
     // The chain has one limit. If it has no holder, only the explanation says why it has no capacity.
     let has_holder = chain.links.first().is_some_and(|link| link.party.is_some());
     let is_news = |reason: &&Reason| match reason {
         Reason::Limited { denied_by } => {
-            denied_by.len() > 1 || !has_holder || denied_by.iter().any(|limit| limit.unit.is_some())
+            denied_by.len() > 1
+                || !has_holder
+                || denied_by.iter().any(|it| it.unit.is_some() || it.adaptive.is_some() || it.paced)
         }
         Reason::NoConsumerMatches { .. } => false,
         _ => true,

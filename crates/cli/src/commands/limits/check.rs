@@ -40,25 +40,25 @@ pub(crate) struct Arguments {
     key_values: Vec<String>,
     #[command(flatten)]
     also: AlsoChecked,
-    /// Amount to count under rules without a unit; 0 counts nothing there, and passes if 1 would
-    #[arg(long, default_value_t = 1)]
-    amount: u64,
+    /// Amount to count under rules without a unit; 0 counts nothing there, and passes if 1 would [default: 1; with
+    /// --already-used and --cost, 0]
+    #[arg(long)]
+    amount: Option<u64>,
     #[command(flatten)]
     cost: Cost,
+    /// The amount and costs have already been used: count them even beyond the limits, and refuse nothing
+    #[arg(long)]
+    already_used: bool,
     /// Idempotency key, such as a UUID: a retry with the same id is counted only once
     #[arg(long)]
     request_id: Option<String>,
 }
 
 pub(super) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
-    let Arguments { key_values, also, amount, cost, request_id } = arguments;
+    let Arguments { key_values, also, amount, cost, already_used, request_id } = arguments;
     let (sets, mut costs) = (also.with(&key_values)?, cost.amounts()?);
-    let entry = |set: &KeyValues| CheckEntry {
-        key_values: set.clone().into(),
-        amount: Some(amount),
-        costs: costs.clone(),
-        already_used: false,
-    };
+    let entry =
+        |set: &KeyValues| CheckEntry { key_values: set.clone().into(), amount, costs: costs.clone(), already_used };
     let reply = client.check(&CheckRequest { entries: sets.iter().map(entry).collect(), request_id }).await?;
     match output.format() {
         Format::Table if reply.limits.is_empty() => {}

@@ -19,6 +19,7 @@ use crate::{
         self, QueryArguments,
         costs::{Cost, Used},
         duration, ms,
+        signal::SignalOptions,
     },
     commands::{interrupt, run_command},
     output::{COUNTERS, HOLDS, Output, failure::Failure},
@@ -106,6 +107,8 @@ pub(crate) enum HoldVerb {
         hold: Id,
         #[command(flatten)]
         used: Used,
+        #[command(flatten)]
+        signal: SignalOptions,
     },
 }
 
@@ -243,8 +246,8 @@ pub(crate) async fn run_hold(client: &Client, verb: HoldVerb, output: &Output) -
             let request = HeartbeatHoldRequest { hold, ttl_ms: ttl.map(ms), request_id: None };
             output.one(&client.holds().heartbeat(&request).await?)
         }
-        HoldVerb::Release { hold, used } => {
-            output.one(&client.holds().release_with_usage(hold, used.amounts()?).await?)
+        HoldVerb::Release { hold, used, signal } => {
+            output.one(&run_command::release_hold(client, hold, signal.report(), used.amounts()?).await?)
         }
     }
 }

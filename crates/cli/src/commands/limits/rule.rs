@@ -13,7 +13,10 @@ use willow_client::{Client, Error, Pages};
 use willow_model::{Origin, fields, reserved::QUEUE_WAITING};
 use willow_query::Query;
 
-use super::isolated::{note_isolated_queues, show_changed_override, show_rule};
+use super::{
+    adaptive::{self, FlowControl, FlowControlChange},
+    isolated::{note_isolated_queues, show_changed_override, show_rule},
+};
 use crate::commands::{
     apps::owner,
     as_many_keys,
@@ -47,6 +50,10 @@ To limit a whole queue:
   willow rule create ten-tests _willow_queue_name=tests --limit 10
 To set a rate limit:
   willow rule create mail 'team=*' --limit 100 --per 1m
+To spread its starts evenly, one every 600ms:
+  willow rule create mail 'team=*' --limit 100 --per 1m --pace
+To find the capacity of each host from the signals of workers, up to 200:
+  willow rule create partner 'host=*' --limit 200 --adaptive
 To limit what items declare with --cost tokens=1500:
   willow rule create tokens 'tenant=*' --unit tokens --limit 90000 --per 1m
 To give each customer a monthly quota:
@@ -165,6 +172,8 @@ pub(crate) enum Verb {
         /// Time zone in which a calendar day, week or month starts, such as Europe/Berlin [default: UTC]
         #[arg(long, requires = "per")]
         time_zone: Option<String>,
+        #[command(flatten)]
+        flow_control: FlowControl,
         /// Whether the rule rejects requests
         #[arg(long, value_enum, default_value = "enforce")]
         mode: Mode,
@@ -181,29 +190,10 @@ pub(crate) enum Verb {
         #[command(flatten)]
         which: Which,
     },
-    /// Update the limit, window, mode or name of a rule
-    Update {
-        #[command(flatten)]
-        which: Which,
-        /// New limit
-        #[arg(long, value_parser = limit, required_unless_present_any = ["per", "time_zone", "mode", "name"])]
-        limit: Option<Limit>,
-        /// New rate limit window, such as 1m or month; 0s removes the window
-        #[arg(long, visible_alias = "each", value_name = "WINDOW", value_parser = window)]
-        per: Option<Window>,
-        /// New time zone of the day, week or month, such as Europe/Berlin
-        #[arg(long)]
-        time_zone: Option<String>,
-        /// Whether the rule rejects requests
-        #[arg(long, value_enum)]
-        mode: Option<Mode>,
-        /// New name
-        #[arg(long)]
-        name: Option<String>,
-        /// Apply only if it has this revision (optimistic concurrency)
-        #[arg(long)]
-        if_match: Option<u64>,
-    },
+    /// Update the limit, window, pacing, mode or name of a rule, or make it adaptive
+    Update(Update),
+    /// Return the buckets of an adaptive rule to the configured limit, and close their circuit breakers
+    Reset(adaptive::Reset),
     /// Delete a rule and its overrides
     Delete {
         #[command(flatten)]
@@ -217,6 +207,36 @@ pub(crate) enum Verb {
     Query(QueryArguments),
     /// Show the keys of rules, and the most frequent values of each key
     Keys(KeysArguments),
+}
+
+/// The options of `rule update` that make `--limit` optional.
+const OTHER_CHANGES: [&str; 9] =
+    ["per", "time_zone", "mode", "name", "adaptive", "no_adaptive", "pace", "no_pace", "burst"];
+
+#[derive(clap::Args)]
+pub(crate) struct Update {
+    #[command(flatten)]
+    which: Which,
+    /// New limit
+    #[arg(long, value_parser = limit, required_unless_present_any = OTHER_CHANGES)]
+    limit: Option<Limit>,
+    /// New rate limit window, such as 1m or month; 0s removes the window
+    #[arg(long, visible_alias = "each", value_name = "WINDOW", value_parser = window)]
+    per: Option<Window>,
+    /// New time zone of the day, week or month, such as Europe/Berlin
+    #[arg(long)]
+    time_zone: Option<String>,
+    #[command(flatten)]
+    flow_control: FlowControlChange,
+    /// Whether the rule rejects requests
+    #[arg(long, value_enum)]
+    mode: Option<Mode>,
+    /// New name
+    #[arg(long)]
+    name: Option<String>,
+    /// Apply only if it has this revision (optimistic concurrency)
+    #[arg(long)]
+    if_match: Option<u64>,
 }
 
 #[derive(Subcommand)]
@@ -313,6 +333,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             unit,
             anchor_date,
             time_zone,
+            flow_control,
             mode,
             if_missing,
             beside,
@@ -336,38 +357,41 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 mode: Some(mode.into()),
                 ..request
             };
-            create(client, request, if_missing, output).await
+            create(client, flow_control.added_to(request), if_missing, output).await
         }
         Verb::Get { which } => show_rule(&rules.get(&which.rule(client).await?).await?, output),
-        Verb::Update { which, limit, per, time_zone, mode, name, if_match } => {
-            let rule = which.rule(client).await?;
-            // The API replaces both limit and mode. So the one that does not change comes from the rule, at this
-            // revision.
-            let now = rules.get(&rule).await?;
-            let (limit, mode) = (limit.unwrap_or(now.limit), mode.map_or(now.mode, Into::into));
-            let (per_ms, each) = per.map_or_else(|| (None, now.each.filter(|_| time_zone.is_some())), Window::parts);
-            let request = UpdateRuleRequest {
-                name,
-                key_values: None,
-                limit,
-                per_ms,
-                each,
-                time_zone,
-                mode,
-                unit: None,
-                anchor_date: None,
-                request_id: None,
-                adaptive: None,
-                burst: None,
-                pace: None,
-            };
-            let revision = if_match.map_or(now.revision, Revision);
-            show_rule(&rules.update(&rule, &request, Some(revision)).await?, output)
-        }
+        Verb::Update(arguments) => update(client, arguments, output).await,
+        Verb::Reset(arguments) => adaptive::reset(client, arguments, output).await,
         Verb::Delete { which, if_match } => delete(client, &which.rule(client).await?, if_match.map(Revision)).await,
         Verb::Keys(keys) => keys.show(async |request| rules.facets(request).await, output).await,
         Verb::Query(query) => list(client, &query, output).await,
     }
+}
+
+async fn update(client: &Client, arguments: Update, output: &Output) -> Result<(), Failure> {
+    let Update { which, limit, per, time_zone, flow_control, mode, name, if_match } = arguments;
+    let (rules, rule) = (client.rules(), which.rule(client).await?);
+    // The API replaces both limit and mode. So the one that does not change comes from the rule, at this revision.
+    let now = rules.get(&rule).await?;
+    let (limit, mode) = (limit.unwrap_or(now.limit), mode.map_or(now.mode, Into::into));
+    let (per_ms, each) = per.map_or_else(|| (None, now.each.filter(|_| time_zone.is_some())), Window::parts);
+    let request = UpdateRuleRequest {
+        name,
+        key_values: None,
+        limit,
+        per_ms,
+        each,
+        time_zone,
+        mode,
+        unit: None,
+        anchor_date: None,
+        request_id: None,
+        adaptive: flow_control.adaptive(),
+        pace: flow_control.pace(),
+        burst: flow_control.burst,
+    };
+    let revision = if_match.map_or(now.revision, Revision);
+    show_rule(&rules.update(&rule, &request, Some(revision)).await?, output)
 }
 
 async fn list(client: &Client, query: &QueryArguments, output: &Output) -> Result<(), Failure> {

@@ -12,14 +12,14 @@ use willow_api::{
     keys::LeaseToken,
     queue::Position,
 };
-use willow_client::{Client, Items};
+use willow_client::{Client, Items, SignalReport};
 
 use super::{
     find_item::find_live,
-    work::report::{Report, json_or_text, variable},
+    work::report::{Report, json_or_text, note_ignored_signal, variable},
 };
 use crate::{
-    args::{costs::Used, duration, ms, stdin_or},
+    args::{costs::Used, duration, ms, signal::SignalOptions, stdin_or},
     output::{Output, failure::Failure},
 };
 
@@ -35,14 +35,15 @@ pub(crate) enum Verb {
         /// JSON or text, at most 64 KiB; `-` reads standard input
         state: String,
     },
-    /// Report usage or an outcome from a command run by `willow item work`; it takes effect when the command exits
+    /// Report usage, a signal or an outcome from a command run by `willow item work`; it takes effect when the command exits. A
+    /// signal without --result or --error snoozes the item
     #[command(arg_required_else_help = true)]
     Report {
         /// In a batch: the id of the item [default: each item]
         #[arg(long)]
         item: Option<Id>,
         #[command(flatten)]
-        used: Used,
+        reported: Reported,
         /// Complete the item with this JSON or text, regardless of the exit code; `-` reads standard input
         #[arg(long)]
         result: Option<String>,
@@ -58,7 +59,7 @@ pub(crate) enum Verb {
         #[command(flatten)]
         delivered: Delivered,
         #[command(flatten)]
-        used: Used,
+        reported: Reported,
     },
     /// Report an item as failed; it is retried or dead-lettered
     Nack {
@@ -74,14 +75,14 @@ pub(crate) enum Verb {
         #[arg(long)]
         reason: Option<String>,
         #[command(flatten)]
-        used: Used,
+        reported: Reported,
     },
     /// Return an item to the queue without counting an attempt
     Release {
         #[command(flatten)]
         delivered: Delivered,
         #[command(flatten)]
-        used: Used,
+        reported: Reported,
     },
     /// Return an item to the queue for a delay without counting an attempt, for example after a 429
     Snooze(Snooze),
@@ -93,6 +94,38 @@ pub(crate) enum Verb {
         #[arg(long, value_parser = duration)]
         lease: Option<Duration>,
     },
+}
+
+/// What any outcome can have.
+#[derive(clap::Args)]
+pub(crate) struct Reported {
+    #[command(flatten)]
+    used: Used,
+    #[command(flatten)]
+    signal: SignalOptions,
+}
+
+impl Reported {
+    /// A settlement with the usage and the signal.
+    fn settlement(self, item: Id, lease_token: LeaseToken, action: SettleAction) -> Result<Settlement, Failure> {
+        let plain = Settlement { used: self.used.amounts()?, ..Settlement::new(item, lease_token, action) };
+        Ok(match self.signal.report() {
+            Some(report) => report.added_to(plain),
+            None => plain,
+        })
+    }
+
+    /// The same as a report to the worker that runs this command.
+    fn report(self, item: Option<Id>) -> Result<Report, Failure> {
+        let report = Report { item, used: self.used.amounts()?, ..Report::default() };
+        let Some(SignalReport { signal, retry_after, rule }) = self.signal.report() else { return Ok(report) };
+        Ok(Report { signal: Some(signal), retry_after_ms: retry_after.map(ms), signal_rule: rule, ..report })
+    }
+}
+
+/// Whether the calls `ack`, `nack` and `release` suffice, which older servers have, too.
+fn is_plain(settlement: &Settlement) -> bool {
+    settlement.used.is_empty() && settlement.signal.is_none()
 }
 
 #[derive(clap::Args)]
@@ -119,46 +152,48 @@ impl Delivered {
 }
 
 #[derive(clap::Args)]
-#[command(override_usage = "willow item snooze [OPTIONS] --for <DURATION> [<QUEUE> <KEY=VALUE>... <LEASE_TOKEN>]")]
+#[command(
+    override_usage = "willow item snooze [OPTIONS] <--for <DURATION>|--signal <SIGNAL>> [<QUEUE> <KEY=VALUE>... <LEASE_TOKEN>]"
+)]
 pub(crate) struct Snooze {
     /// Queue, item and lease token, as for `ack`. Omit them in a command of `willow item work`: its item is then snoozed when
     /// it exits
     delivery: Vec<String>,
-    /// Delay until the item is delivered again
-    #[arg(long = "for", value_name = "DURATION", value_parser = duration)]
-    delay: Duration,
+    /// Delay until the item is delivered again [default with --signal: --retry-after, or 1s]
+    #[arg(long = "for", value_name = "DURATION", value_parser = duration, required_unless_present = "signal")]
+    delay: Option<Duration>,
     /// Also pause all items with the same value for this key, such as tenant
-    #[arg(long, value_name = "KEY")]
+    #[arg(long, value_name = "KEY", requires = "delay")]
     pause_key: Option<String>,
     /// In a batch: only the item with this id
     #[arg(long, conflicts_with = "delivery")]
     item: Option<Id>,
     #[command(flatten)]
-    used: Used,
+    reported: Reported,
 }
 
 pub(super) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     match verb {
         Verb::Progress { text } => extend_current(client, Some(text), None).await,
         Verb::Checkpoint { state } => extend_current(client, None, Some(json_or_text(&stdin_or(&state)?)?)).await,
-        Verb::Report { item, used, result, error, give_up } => {
+        Verb::Report { item, reported, result, error, give_up } => {
             let output = result.map(|result| json_or_text(&stdin_or(&result)?)).transpose()?;
-            Report { item, used: used.amounts()?, output, error, give_up, ..Report::default() }.append()
+            Report { output, error, give_up, ..reported.report(item)? }.append()
         }
         Verb::Snooze(arguments) => snooze(client, arguments).await,
-        Verb::Ack { delivered, used } => end(client, &delivered, SettleAction::Ack, &used).await,
-        Verb::Release { delivered, used } => end(client, &delivered, SettleAction::Release, &used).await,
-        Verb::Nack { delivered, delay, front, reason, used } => {
+        Verb::Ack { delivered, reported } => end(client, &delivered, SettleAction::Ack, reported).await,
+        Verb::Release { delivered, reported } => end(client, &delivered, SettleAction::Release, reported).await,
+        Verb::Nack { delivered, delay, front, reason, reported } => {
             let (items, id) = delivered.find(client).await?;
-            let (lease_token, delay_ms, used) = (delivered.lease_token, delay.map(ms), used.amounts()?);
+            let (lease_token, delay_ms) = (delivered.lease_token, delay.map(ms));
+            let nack = reported.settlement(id, lease_token, SettleAction::Nack)?;
             let position = front.then_some(Position::Front);
-            if used.is_empty() {
+            if is_plain(&nack) {
                 return output.one(
                     &items.nack(id, &NackRequest { lease_token, delay_ms, position, reason, request_id: None }).await?,
                 );
             }
-            let nack = Settlement::new(id, lease_token, SettleAction::Nack);
-            output.one(&items.settle_one(Settlement { delay_ms, position, reason, used, ..nack }).await?)
+            output.one(&items.settle_one(Settlement { delay_ms, position, reason, ..nack }).await?)
         }
         Verb::Extend { delivered, lease } => {
             let request =
@@ -170,10 +205,11 @@ pub(super) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
 }
 
 /// Acknowledges or releases an item.
-async fn end(client: &Client, delivered: &Delivered, action: SettleAction, used: &Used) -> Result<(), Failure> {
-    let ((items, id), used) = (delivered.find(client).await?, used.amounts()?);
-    if !used.is_empty() {
-        items.settle_one(Settlement { used, ..Settlement::new(id, delivered.lease_token, action) }).await?;
+async fn end(client: &Client, delivered: &Delivered, action: SettleAction, reported: Reported) -> Result<(), Failure> {
+    let (items, id) = delivered.find(client).await?;
+    let settlement = reported.settlement(id, delivered.lease_token, action)?;
+    if !is_plain(&settlement) {
+        items.settle_one(settlement).await?;
     } else if action == SettleAction::Ack {
         items.ack(id, &delivered.request()).await?;
     } else {
@@ -182,10 +218,10 @@ async fn end(client: &Client, delivered: &Delivered, action: SettleAction, used:
     Ok(())
 }
 
-async fn snooze(client: &Client, Snooze { delivery, delay, pause_key, item, used }: Snooze) -> Result<(), Failure> {
-    let (delay_ms, used) = (Some(ms(delay)), used.amounts()?);
+async fn snooze(client: &Client, Snooze { delivery, delay, pause_key, item, reported }: Snooze) -> Result<(), Failure> {
+    let delay_ms = delay.map(ms);
     let (queue, item, token) = match &*delivery {
-        [] => return Report { item, used, snooze_ms: delay_ms, pause_key, ..Report::default() }.append(),
+        [] => return Report { snooze_ms: delay_ms, pause_key, ..reported.report(item)? }.append(),
         [queue, item @ .., token] if !item.is_empty() => {
             (queue, item, token.parse::<LeaseToken>().map_err(Failure::usage)?)
         }
@@ -193,10 +229,13 @@ async fn snooze(client: &Client, Snooze { delivery, delay, pause_key, item, used
     };
     let id = find_live(client, queue, item, &[ItemState::InFlight]).await?;
     let wants_pause = pause_key.is_some();
-    let snooze = Settlement { delay_ms, pause_key, used, ..Settlement::new(id, token, SettleAction::Snooze) };
-    let SettleResult { paused, .. } = client.queue(queue).items().settle_one(snooze).await?;
+    let snooze = Settlement { delay_ms, pause_key, ..reported.settlement(id, token, SettleAction::Snooze)? };
+    let SettleResult { paused, signal_ignored, .. } = client.queue(queue).items().settle_one(snooze).await?;
     if wants_pause && paused == Some(false) {
         eprintln!("note: only this item is snoozed, because it lacks that key or the queue has too many pauses");
+    }
+    if signal_ignored {
+        note_ignored_signal();
     }
     Ok(())
 }
