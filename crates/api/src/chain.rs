@@ -86,7 +86,7 @@ pub struct AwaitedLimit {
     pub key_values: KeyValues,
     /// What counts there now.
     pub used: u64,
-    /// What is allowed.
+    /// What is allowed. For an adaptive rule, this is the current limit.
     pub limit: u64,
     /// True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -151,6 +151,7 @@ pub const RULES: Fields = Fields {
         ("per_ms", Takes::Number),
         ("mode", Takes::OneOf(&["enforce", "shadow"])),
         ("unit", Takes::Text),
+        ("adaptive", Takes::Bool),
         ("revision", Takes::Number),
     ],
 };

@@ -68,4 +68,7 @@ pub struct Bucket {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub adaptive: Option<AdaptiveLimit>,
+    /// Its rule spreads starts evenly, so work can wait although the window has capacity.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub paced: bool,
 }

@@ -32,7 +32,6 @@ mod transfer;
 pub(crate) use crate::types::{costs::Demand, limit::split_declared_limit};
 pub(crate) use admission::claim::Claim;
 pub(crate) use admission::claim::Denied;
-pub(crate) use admission::flow::EndingWork;
 pub(crate) use admission::loans::BlockedWork;
 pub use admission::loans::{BucketUsage, GetLoans, GlobalBucket, LoanReport, SetLoans};
 pub(crate) use admission::preemption::NextItem;
@@ -64,7 +63,7 @@ pub use reads::{
 };
 pub(crate) use rules::copy::RuleCopy;
 pub use state::calendar::{CalendarPeriod, Zone};
-pub(crate) use state::window::Charge;
+pub(crate) use state::window::{Charge, EndingWork};
 
 pub use crate::{
     ids::Selector,

@@ -218,6 +218,7 @@ pub(crate) fn bucket(view: core::BucketView) -> Bucket {
         unit: view.unit.as_deref().map(str::to_owned),
         isolated_queue: owned(view.isolated_queue),
         adaptive: adaptive(view.adaptive),
+        paced: view.is_paced,
     }
 }
 

@@ -56,7 +56,7 @@ const LIMITS: usize = 5;
 
 /// The limits that hold back most, and then the fullest. Those that refuse nothing are left out.
 static FULLEST: LazyLock<Query> = LazyLock::new(|| {
-    let query = r#"@used >= 1 and @mode = "enforce" order by @held_back desc, @fullness desc missing exclude"#;
+    let query = r#"(@used >= 1 or @current_limit = 0) and @mode = "enforce" order by @held_back desc, @fullness desc missing exclude"#;
     format!("{query} limit {LIMITS}").parse().expect("the query is well-formed")
 });
 
@@ -177,7 +177,10 @@ async fn causes(
 
 /// The limits among the causes come first. A bucket alone does not know of channels that no worker has asked for yet.
 fn tightest(causes: &[Cause], fullest: impl Iterator<Item = Bucket>) -> Vec<Bucket> {
-    let in_the_way = causes.iter().filter_map(|cause| cause.limit.as_ref()).filter(|limit| limit.used > 0);
+    let in_the_way = causes
+        .iter()
+        .filter_map(|cause| cause.limit.as_ref())
+        .filter(|limit| limit.used > 0 || limit.adaptive.is_some());
     let mut limits: Vec<Bucket> = in_the_way.cloned().collect();
     for limit in fullest {
         let is_same = |other: &Bucket| {

@@ -1,12 +1,12 @@
 //! Connects [throttles](crate::limiter::state::throttle) to admission, and tells them how work has ended.
 
-use willow_model::{KeyValues, Revision};
+use willow_model::KeyValues;
 
 use super::denial::clamp;
 use crate::{
     Context,
     limiter::{
-        Demand, Error, Limiter,
+        EndingWork, Error, Limiter,
         state::{
             bucket::{Bucket, pairs, values_of},
             rows::{BucketStarts, Counter, LimitRef, is_for_waiting},
@@ -20,16 +20,6 @@ use crate::{
         flow::{AdaptiveView, Feedback, FlowControl, Signal},
     },
 };
-
-/// An item or a hold that ends. Its counter still counts it.
-#[derive(Debug)]
-pub(crate) struct EndingWork {
-    pub(crate) counter: KeyValues,
-    /// The time and the revision at which it started.
-    pub(crate) started: (u64, Revision),
-    pub(crate) demand: Demand,
-    pub(crate) is_hold: bool,
-}
 
 /// Refuses flow control that this rule cannot have.
 pub(in crate::limiter) fn check_flow(
@@ -102,6 +92,22 @@ impl Limiter {
     ) -> Option<u64> {
         let (terms, throttle) = self.throttle(limit, &self.flow_values(limit, key_values)?)?;
         Some(throttle?.opens_ms(terms, now_ms)? - now_ms)
+    }
+
+    /// The same, after a check has added so much.
+    pub(in crate::limiter) fn ms_until_open_after(
+        &self,
+        limit: LimitRef,
+        key_values: &KeyValues,
+        added: u64,
+        now_ms: u64,
+    ) -> Option<u64> {
+        let (terms, throttle) = self.throttle(limit, &self.flow_values(limit, key_values)?)?;
+        let mut throttle = throttle.cloned().unwrap_or_default();
+        if added > 0 {
+            throttle.note_start(terms, added, false, now_ms);
+        }
+        Some(throttle.opens_ms(terms, now_ms)? - now_ms)
     }
 
     fn flow_values(&self, limit: LimitRef, key_values: &KeyValues) -> Option<Vec<u8>> {
@@ -210,7 +216,7 @@ impl Limiter {
         for adaptive @ (bucket, terms, _) in self.adaptive_buckets(work, cx) {
             let Bucket { limit, values, .. } = self.buckets.get(bucket);
             let (limit, key) = (*limit, self.row_key(*limit, values));
-            let has_memory = self.starts.adaptations() < limits::ADAPTED_BUCKETS
+            let has_memory = self.starts.adapted().len() < limits::ADAPTED_BUCKETS
                 || self.adapted_row(bucket, terms, cx.now_ms).is_some();
             let is_addressed = feedback.is_for(&self.rule_set.rule(self.rule_set.rule_of(limit)).name);
             let Some(key) = key.filter(|_| has_memory && is_addressed) else { continue };

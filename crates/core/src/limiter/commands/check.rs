@@ -252,6 +252,11 @@ impl Limiter {
                 if let LimitRef::Override(slot) = applied.limit { Some(self.rule_set.override_(slot)) } else { None };
             let added = decision.added_to(bucket);
             let oldest_ms = self.starts.by_key(&bucket.key.id).and_then(|row| row.starts.next_end_ms(window, now_ms));
+            let window_ms =
+                oldest_ms.or_else(|| (added > 0).then(|| window.end_ms(now_ms))).map_or(0, |at_ms| at_ms - now_ms);
+            let headroom =
+                terms.headroom(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added));
+            let open_ms = self.ms_until_open_after(applied.limit, key_values, added, now_ms);
             Some(CheckedLimit {
                 rule: (rule.id, rule.name.clone()),
                 override_: override_.map(|it| (it.id, it.name.clone())),
@@ -260,12 +265,9 @@ impl Limiter {
                 unit: rule.unit.clone(),
                 entries,
                 requested: applied.requested,
-                remaining: terms
-                    .headroom(self.used(applied) + self.withheld_from(applied.limit, key_values) + u128::from(added))
-                    .min(applied.allowance.saturating_sub(added)),
-                reset_ms: oldest_ms
-                    .or_else(|| (added > 0).then(|| window.end_ms(now_ms)))
-                    .map_or(0, |at_ms| at_ms - now_ms),
+                remaining: headroom.min(applied.allowance.saturating_sub(added)),
+                // If only its throttle holds the bucket back, capacity returns with the next start that is due.
+                reset_ms: open_ms.map_or(window_ms, |ms| if headroom == 0 { ms.max(window_ms) } else { ms }),
                 retry_after_ms: (status == CheckStatus::Exceeded)
                     .then(|| self.ms_until_capacity(applied, terms, key_values, now_ms))
                     .flatten(),

@@ -33,6 +33,8 @@ pub(crate) struct LimitNeed {
     limit: LimitRef,
     /// The key values of the request that needs it.
     key_values: KeyValues,
+    /// The current limit.
+    most: u64,
     used: u64,
     requested: u64,
     /// The request would fit, if no other one went first.
@@ -56,13 +58,13 @@ impl Limiter {
 
     fn needs(&self, target: &Target, age: WaiterId) -> Vec<Need<LimitNeed>> {
         let blocking = target.limits.iter().filter(|applied| !self.allows(target, **applied, age));
-        blocking.map(|applied| self.need(*applied, &target.key_values, age)).collect()
+        blocking.map(|applied| self.need(*applied, target, age)).collect()
     }
 
-    fn need(&self, applied: AppliedLimit, key_values: &KeyValues, age: WaiterId) -> Need<LimitNeed> {
+    fn need(&self, applied: AppliedLimit, target: &Target, age: WaiterId) -> Need<LimitNeed> {
         let (limit, used, amount) = (applied.limit, self.used(applied), applied.requested);
         let terms = self.rule_set.terms(limit);
-        let is_reserved = terms.fits(used, amount);
+        let is_reserved = terms.fits(used, amount) && applied.allowance > 0;
         // Under a window, time makes capacity available. Under shares, borrowers must give it back, and the wait queue has
         // another order.
         let is_plain = applied.begun.is_none() && !self.rule_set.has_shares(self.rule_set.rule_of(limit));
@@ -75,7 +77,10 @@ impl Limiter {
         let need = LimitNeed {
             number: applied.bucket.map(|bucket| BucketNumber(bucket.index())),
             limit,
-            key_values: key_values.clone(),
+            key_values: target.key_values.clone(),
+            most: self
+                .adaptive_view_of(limit, &target.key_values, target.now_ms)
+                .map_or_else(|| terms.headroom(0), |it| it.limit),
             used: u64::try_from(used).unwrap_or(u64::MAX),
             is_reserved,
             requested: applied.requested,
@@ -144,7 +149,7 @@ impl Limiter {
             rule_name: rule.name.clone(),
             key_values: self.values_of_need(need),
             used: need.used,
-            limit: self.rule_set.terms(need.limit).headroom(0),
+            limit: need.most,
         }
     }
 

@@ -4,7 +4,7 @@ use std::borrow::Cow;
 
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Kind, Origin, ValueRef, fields, reserved};
-use willow_query::{Direction, Filter, Missing, OrderBy, Query};
+use willow_query::{Direction, Filter, Missing, Op, OrderBy, Query};
 
 use crate::{
     answer::{Answer, Answered, Lookup},
@@ -26,6 +26,9 @@ use crate::{
     table::Slot,
     types::limit::{Limit, flow::AdaptiveView},
 };
+
+/// Slots of which the adapted rows are looked up together.
+const BLOCK: usize = 16;
 
 /// Reads a page of the buckets that count something, have adapted, or that a request waits for. Without another order, the fullest come first.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -79,6 +82,9 @@ pub struct BucketView {
     /// Set if the bucket has adapted. `limit` is then its ceiling.
     #[serde(rename = "+22 adaptive")]
     pub adaptive: Option<Box<AdaptiveView>>,
+    /// Whether its rule spreads starts evenly.
+    #[serde(rename = "+22 is_paced")]
+    pub is_paced: bool,
 }
 
 impl BucketView {
@@ -185,6 +191,21 @@ impl QueryBuckets {
             (self.of_rules.is_all() || self.of_rules.matches(&|key: &str| rule.key_values.get(key)))
                 && (rule.limit.per_ms().is_none() || rate_limits.matches(&|key: &str| row.value(key)))
         };
+        if needs_adaptation(&self.query.filter) {
+            let slots =
+                |block: usize| limiter.starts.adapted().range(Slot::at(block * BLOCK)..Slot::at((block + 1) * BLOCK));
+            let adapted = ScannedRows {
+                scope: b"buckets",
+                end: limiter.starts.adapted().last().map_or(0, |last| last.index() / BLOCK + 1),
+                rows: |block, now_ms| {
+                    slots(block)
+                        .flat_map(move |slot| limiter.rows_of_starts(*slot, true, queues, now_ms))
+                        .filter(is_shown)
+                },
+                cost: |block| 1 + slots(block).map(|slot| limiter.cost_of_bucket(2 * slot.index() + 1)).sum::<usize>(),
+            };
+            return adapted.read(&self.ordered(), page, lookup);
+        }
         let buckets = ScannedRows {
             scope: b"buckets",
             end: 2 * limiter.buckets.end().max(limiter.starts.end().index()),
@@ -192,6 +213,17 @@ impl QueryBuckets {
             cost: |number| limiter.cost_of_bucket(number),
         };
         buckets.read(&self.ordered(), page, lookup)
+    }
+}
+
+/// Whether only buckets that have adapted can match. Metrics ask for these, so the others are not scanned.
+fn needs_adaptation(filter: &Filter) -> bool {
+    match filter {
+        Filter::And(parts) => parts.iter().any(needs_adaptation),
+        Filter::Term { key, op } => {
+            matches!(fields::field(key.as_str()), Some("current_limit" | "breaker")) && *op != Op::Exists(false)
+        }
+        Filter::Or(_) | Filter::Not(_) => false,
     }
 }
 
@@ -212,7 +244,7 @@ impl Limiter {
         let (bucket, begun) = if number.is_multiple_of(2) {
             (self.bucket_row(Slot::at(number / 2), queues, now_ms), Vec::new())
         } else {
-            (None, self.rows_without_bucket(Slot::at(number / 2), queues, now_ms))
+            (None, self.rows_of_starts(Slot::at(number / 2), false, queues, now_ms))
         };
         bucket.into_iter().chain(begun).filter(|row| row.used > 0 || row.waiting > 0 || row.adaptive.is_some())
     }
@@ -278,10 +310,11 @@ impl Limiter {
         })
     }
 
-    /// The limits that count what has started, as far as they have no bucket.
-    fn rows_without_bucket<'a>(
+    /// The limits that count what has started. Those that have a bucket are left out, unless it is `with_buckets`.
+    fn rows_of_starts<'a>(
         &'a self,
         slot: Slot<BucketStarts>,
+        with_buckets: bool,
         queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> Vec<BucketRow<'a>> {
@@ -301,8 +334,10 @@ impl Limiter {
             let mut values = Vec::new();
             values_of(self.rule_set.pattern(limit), &pairs, &mut values);
             let is_counted_here = self.row_key(limit, &values).is_some_and(|key| key.id == row.id);
-            let is_shown =
-                is_counted_here && self.rule_set.is_in_force(limit) && self.buckets.find(limit, &values).is_none();
+            if let Some(bucket) = self.buckets.find(limit, &values) {
+                return (with_buckets && is_counted_here).then(|| self.bucket_row(bucket, queues, now_ms)).flatten();
+            }
+            let is_shown = is_counted_here && self.rule_set.is_in_force(limit);
             let adaptive = self.adaptive_view((limit, &values), false, now_ms);
             let (terms, values) = (self.rule_set.terms(limit), Cow::Owned(values));
             let long_values = Some(key_values);
@@ -408,6 +443,7 @@ impl ScannedRow for BucketRow<'_> {
             held_back: self.held_back(),
             isolated_queue: None,
             unit: rule.unit.clone(),
+            is_paced: self.terms.limit.per_ms().is_some() && rules.flow_terms(self.limit).is_some(),
             adaptive: self.limiter.adaptive_view((self.limit, &self.values), true, self.now_ms).map(Box::new),
         }
     }

@@ -73,6 +73,7 @@ impl Limiter {
         let rule = self.rule_set.rule(Slot::of_doc(doc));
         match field {
             "unit" => rule.unit.as_deref().map(ValueRef::String),
+            "adaptive" => Some(ValueRef::Bool(rule.flow.is_adaptive)),
             "mode" => Some(ValueRef::String(rule.mode.as_str())),
             "revision" => Some(ValueRef::U64(rule.revision.0)),
             _ => field_of_limit(rule.limit, field),

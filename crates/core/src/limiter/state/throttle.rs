@@ -116,6 +116,19 @@ impl Throttle {
         self.adaptation.iter_mut().for_each(|it| it.note_start(will_report, now_ms));
     }
 
+    /// So much runs in the bucket now.
+    pub(in crate::limiter) fn note_running(&mut self, running: u64) {
+        self.adaptation.iter_mut().for_each(|it| it.note_running(running));
+    }
+
+    /// Work waits in the bucket, in which so much is `running`.
+    pub(in crate::limiter) fn note_backlog(&mut self, terms: FlowTerms, running: u64, now: Mark) {
+        if self.allowance(terms, running, now.0) == 0 {
+            self.rate(terms, now.0).into_iter().for_each(|rate| self.pace.note_backlog(rate, now.0));
+            self.adaptation.iter_mut().for_each(|it| it.note_held_back(now));
+        }
+    }
+
     /// Later starts wait for this amount.
     pub(in crate::limiter) fn charge(&mut self, terms: FlowTerms, amount: u64, now_ms: u64) {
         self.catch_up(terms, now_ms);

@@ -24,6 +24,7 @@ use super::{
     bucket::{Bucket, are_short, bucket_of, pairs, values_of},
     rows::{BucketStarts, Counter, LimitRef, Rule},
     starts::{Starts, Window},
+    throttle::Mark,
 };
 use crate::{
     Context, Feature,
@@ -54,6 +55,16 @@ pub(crate) struct Charge<'a> {
     pub(crate) at_ms: u64,
     pub(crate) at: Revision,
     pub(crate) demand: Demand,
+}
+
+/// An item or a hold that ends. Its counter still counts it.
+#[derive(Debug)]
+pub(crate) struct EndingWork {
+    pub(crate) counter: KeyValues,
+    /// The time and the revision at which it started.
+    pub(crate) started: (u64, Revision),
+    pub(crate) demand: Demand,
+    pub(crate) is_hold: bool,
 }
 
 impl Limiter {
@@ -143,8 +154,12 @@ impl Limiter {
             if let Some(terms) = self.rule_set.flow_terms(limit).filter(|_| self.needed(limit, demand) > 0)
                 && let Some(row) = self.starts.slot(&key.id)
             {
-                self.starts
-                    .change_row(row, |row| row.throttle_mut(terms).note_start(terms, amount, is_held, cx.now_ms));
+                let mut buckets = self.counters.buckets_of(counter).iter().map(|bucket| self.buckets.get(*bucket));
+                let running = buckets.find(|bucket| bucket.limit == limit).map_or(0, |bucket| bucket.used);
+                self.starts.change_row(row, |row| {
+                    row.throttle_mut(terms).note_start(terms, amount, is_held, cx.now_ms);
+                    row.throttle_mut(terms).note_running(u64::try_from(running).unwrap_or(u64::MAX));
+                });
             }
         }
         keys.iter().map(|(key, ..)| key.id).collect()
@@ -322,7 +337,11 @@ impl Limiter {
         let Some(slot) = self.row_key(limit, &values).and_then(|key| self.starts.slot(&key.id)) else { return };
         let window = self.starts.get(slot).and_then(|row| self.window_of(row, cx.now_ms));
         let (bucket, throttled_ms) = ((of.limit, of.values.clone()), self.throttle_due_ms(of, cx.now_ms));
+        let (terms, running) = (self.rule_set.flow_terms(limit), u64::try_from(of.used).unwrap_or(u64::MAX));
         self.starts.change_row(slot, |row| {
+            terms
+                .into_iter()
+                .for_each(|terms| row.throttle_mut(terms).note_backlog(terms, running, Mark(cx.now_ms, cx.revision())));
             let next_end_ms = window.and_then(|window| row.starts.next_end_ms(window, cx.now_ms));
             let Some(next_ms) = next_end_ms.into_iter().chain(throttled_ms).min() else { return };
             if !row.awaited_by.contains(&bucket) {

@@ -1,6 +1,9 @@
 //! The usage of all rate limits of a space, and how much memory it takes.
 
-use std::{collections::BTreeMap, ops::Deref};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Deref,
+};
 
 use willow_model::Revision;
 
@@ -21,8 +24,8 @@ pub(in crate::limiter) struct WindowTable {
     rows: Table<BucketStarts>,
     /// Derived.
     bytes: u64,
-    /// Derived: the number of rows with an adaptation.
-    adaptations: usize,
+    /// Derived: the rows with an adaptation.
+    adapted: BTreeSet<Slot<BucketStarts>>,
     /// Derived: the number of rows with each `rule` and `since`.
     counts: BTreeMap<(Slot<Rule>, Revision), u32>,
 }
@@ -34,8 +37,8 @@ fn bytes_of(row: &BucketStarts) -> u64 {
         + row.key_values.as_ref().map_or(0, |values| values.as_bytes().len() as u64)
 }
 
-fn adaptations_of(row: &BucketStarts) -> usize {
-    row.throttle.as_ref().is_some_and(|it| it.has_adaptation()).into()
+fn has_adaptation(row: &BucketStarts) -> bool {
+    row.throttle.as_ref().is_some_and(|it| it.has_adaptation())
 }
 
 impl Deref for WindowTable {
@@ -51,8 +54,8 @@ impl WindowTable {
         self.bytes
     }
 
-    pub(in crate::limiter) const fn adaptations(&self) -> usize {
-        self.adaptations
+    pub(in crate::limiter) const fn adapted(&self) -> &BTreeSet<Slot<BucketStarts>> {
+        &self.adapted
     }
 
     /// The number of rows of a rule and its overrides, in the window that it has had `since` this revision.
@@ -62,7 +65,7 @@ impl WindowTable {
 
     pub(in crate::limiter) fn insert(&mut self, row: BucketStarts) -> Slot<BucketStarts> {
         self.bytes += bytes_of(&row);
-        self.adaptations += adaptations_of(&row);
+        self.adapted.extend(has_adaptation(&row).then(|| self.rows.vacant()));
         *self.counts.entry((row.rule, row.since)).or_default() += 1;
         self.rows.insert(row)
     }
@@ -71,7 +74,7 @@ impl WindowTable {
         let row = self.rows.remove(slot)?;
         self.rows.shrink_around(slot);
         self.bytes -= bytes_of(&row);
-        self.adaptations -= adaptations_of(&row);
+        self.adapted.remove(&slot);
         match self.counts.get_mut(&(row.rule, row.since)) {
             Some(count) if *count > 1 => *count -= 1,
             _ => drop(self.counts.remove(&(row.rule, row.since))),
@@ -87,10 +90,14 @@ impl WindowTable {
     ) -> T {
         let row = self.rows.get_mut(slot).expect("its slot was just found");
         self.bytes -= bytes_of(row);
-        self.adaptations -= adaptations_of(row);
+        let had_adaptation = has_adaptation(row);
         let result = change(row);
         self.bytes += bytes_of(row);
-        self.adaptations += adaptations_of(row);
+        match (had_adaptation, has_adaptation(row)) {
+            (false, true) => _ = self.adapted.insert(slot),
+            (true, false) => _ = self.adapted.remove(&slot),
+            _ => {}
+        }
         result
     }
 
@@ -109,7 +116,7 @@ impl WindowTable {
 
     pub(in crate::limiter) fn rebuild(&mut self) {
         self.bytes = self.rows.iter().map(|(_, row)| bytes_of(row)).sum();
-        self.adaptations = self.rows.iter().map(|(_, row)| adaptations_of(row)).sum();
+        self.adapted = self.rows.iter().filter(|(_, row)| has_adaptation(row)).map(|(slot, _)| slot).collect();
         self.counts.clear();
         for (_, row) in self.rows.iter() {
             *self.counts.entry((row.rule, row.since)).or_default() += 1;

@@ -3,6 +3,7 @@
 pub(in crate::queue) mod item_list;
 mod notes;
 mod purge;
+mod search;
 
 use std::{collections::BTreeMap, num::NonZeroI64, sync::Arc};
 
@@ -12,6 +13,7 @@ use willow_query::Query;
 
 pub(in crate::queue) use self::notes::{ItemNotes, Membership};
 pub(in crate::queue) use self::purge::{ArchivePosition, PurgePosition, PurgeRow, PurgedList, RedrivePass};
+pub(in crate::queue) use self::search::{BackgroundSearch, ConsumerSweep};
 use super::{
     positions::{FRONT_OF_QUEUE_END, front_of_priorities, inverse, is_before_priorities, oversized},
     receipts::Receipts,
@@ -86,43 +88,7 @@ pub(crate) struct QueueRow {
     pub(in crate::queue) recount_from: Option<u64>,
 }
 
-/// A search for all waiting consumers, by age. See [`crate::queue::dispatch::background_search`].
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub(in crate::queue) struct ConsumerSweep {
-    /// The next consumer.
-    pub(in crate::queue) next: WaiterId,
-    /// The last consumer.
-    pub(in crate::queue) until: WaiterId,
-    /// More channels became available meanwhile: afterwards, the sweep starts again.
-    pub(in crate::queue) repeat: bool,
-    /// Set if the sweep is only because of this open set. It ends when the set is closed again.
-    pub(in crate::queue) open_set: Option<BlockedBy>,
-}
-
-/// A search for one waiting consumer that takes more time than a log entry has.
-#[derive(Debug, Serialize, Deserialize)]
-pub(in crate::queue) struct BackgroundSearch {
-    /// The consumer: the oldest of those that want the same.
-    pub(in crate::queue) waiter: WaiterId,
-    pub(in crate::queue) queue: Slot<QueueRow>,
-    /// Rows looked at so far.
-    pub(in crate::queue) rows: u64,
-    /// The progress of the search.
-    pub(in crate::queue) scan: Option<Box<ChannelScan>>,
-    /// More channels became available meanwhile: afterwards, the search starts again.
-    pub(in crate::queue) repeat: bool,
-    /// Set if the search is only because of this open set. It ends when the set is closed again.
-    pub(in crate::queue) open_set: Option<BlockedBy>,
-}
-
 tagged!(QueueRow: Queue, Channel: Channel, Item: Item, Consumer: Consumer, LostDeliveries: LostDeliveries);
-
-impl Row for BackgroundSearch {
-    type Key = WaiterId;
-    fn key(&self) -> WaiterId {
-        self.waiter
-    }
-}
 
 /// A pause.
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -56,10 +56,12 @@ pub struct Feedback {
 }
 
 impl Feedback {
-    /// The rules of a shared limit begin with its name.
+    /// The rule of a declared limit is named after its queue, if it has one, then after the limit or its task, and then after its kind.
     pub(crate) fn is_for(&self, rule: &str) -> bool {
-        let has_name = |name| rule.strip_prefix(name).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
-        self.rule.as_deref().is_none_or(has_name)
+        let stems = [".concurrency", ".rate-"].into_iter().filter_map(|kind| Some(rule.rsplit_once(kind)?.0));
+        let ends_with =
+            |stem: &str, name| stem.strip_suffix(name).is_some_and(|it: &str| it.is_empty() || it.ends_with('.'));
+        self.rule.as_deref().is_none_or(|name| name == rule || stems.clone().any(|stem| ends_with(stem, name)))
     }
 }
 

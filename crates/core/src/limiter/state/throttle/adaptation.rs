@@ -1,7 +1,7 @@
 //! The control law of an adaptive bucket, and its circuit breaker.
 //!
 //! ```text
-//!   limit   peak ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄╱│┄┄┄┄┄┄┄    a decrease takes 10 %, or half if it is the first or the third in a row
+//!   limit   peak ┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄┄╱│┄┄┄┄┄┄┄    a decrease takes 10 %, or half if it is the first or the fourth in a row
 //!               │    ___──────────╯ │  __──     each round then closes half of the distance to the peak, waits below it,
 //!               │_──╯               │─╯         and adds half of the distance beyond it
 //!
@@ -92,10 +92,14 @@ pub(in crate::limiter) struct Adaptation {
     peak: u64,
     /// The last decrease, or change of the breaker.
     changed: Mark,
+    /// The most that has run at once since then. A refusal may be reported after the successes beside it.
+    most_running: u64,
     /// Decreases without a success in between.
     decreases: u8,
     /// What ran at the last decrease, and has not been refused since: an upper bound of the capacity.
     unrefused: u64,
+    /// When it last held work back.
+    held_back: Mark,
     /// The amount of the successes since the limit last changed.
     succeeded: u64,
     downs: u8,
@@ -109,7 +113,7 @@ shift_fields! {
     Breaker { opened_ms: log_time, failed_probes: count, is_probing }
     Point { at_ms: log_time, limit: count }
     Adaptation {
-        lowered_to: count, lowered_ms: log_time, peak: count, changed, decreases, unrefused: count, succeeded: count,
+        lowered_to: count, lowered_ms: log_time, peak: count, changed, most_running: count, held_back, decreases, unrefused: count, succeeded: count,
         downs, breaker, paused_until_ms: log_time, active_ms: log_time, history,
     }
 }
@@ -157,14 +161,23 @@ impl Adaptation {
         }
     }
 
-    /// Work has succeeded. The limit grows only if it `holds_back` other work.
+    pub(super) fn note_running(&mut self, running: u64) {
+        self.most_running = self.most_running.max(running);
+    }
+
+    pub(super) fn note_held_back(&mut self, now: Mark) {
+        self.held_back = now;
+    }
+
+    /// Work has succeeded. The limit grows only if it `holds_back` other work, or has done so while this one ran.
     pub(in crate::limiter) fn succeeded(&mut self, load: Load, holds_back: bool, now: Mark) {
-        self.active_ms = now.0;
+        // Refusals return much sooner than successes, so older work must end a series of decreases, too.
+        (self.active_ms, self.decreases) = (now.0, 0);
         if load.started < self.changed || self.close_breaker(load, now) {
             return;
         }
-        (self.downs, self.decreases) = (0, 0);
-        let Some(limit) = self.lowered_to.filter(|_| holds_back) else { return };
+        self.downs = 0;
+        let Some(limit) = self.lowered_to.filter(|_| holds_back || self.held_back >= load.started) else { return };
         self.succeeded = self.succeeded.saturating_add(load.amount);
         let round =
             load.per_ms.map_or(limit, |per_ms| scaled(limit, ROUND_MS, per_ms).max(load.amount.saturating_mul(2)));
@@ -193,13 +206,15 @@ impl Adaptation {
     }
 
     fn decrease(&mut self, load: Load, now: Mark) {
-        let mut level = self.limit(load.ceiling).min(load.level);
+        let most_running = std::mem::take(&mut self.most_running);
+        let reached = if load.per_ms.is_some() { load.level } else { load.level.max(most_running) };
+        let mut level = self.limit(load.ceiling).min(reached);
         if self.decreases > 0 && load.per_ms.is_none() {
             level = level.min(self.unrefused.saturating_add(load.amount));
         }
-        let is_far_off = self.peak == 0 || self.decreases >= 2;
+        let is_far_off = self.peak == 0 || self.decreases >= 3;
         let lowered = if is_far_off { level / 2 } else { scaled(level, 9, 10) };
-        (self.peak, self.unrefused) = (level.max(1), load.level.saturating_sub(load.amount));
+        (self.peak, self.unrefused) = (level.max(1), reached.saturating_sub(load.amount));
         (self.decreases, self.downs) = (self.decreases.saturating_add(1), 0);
         (self.changed, self.lowered_ms) = (now, now.0);
         self.set_limit(lowered.max(load.amount).min(self.limit(load.ceiling)), load.ceiling, now.0);
@@ -247,7 +262,7 @@ impl Adaptation {
         if self.breaker.take().is_none() {
             return false;
         }
-        (self.changed, self.decreases) = (now, 0);
+        (self.changed, self.decreases, self.most_running) = (now, 0, 0);
         let start = if load.per_ms.is_some() { self.limit(load.ceiling) / 16 } else { 0 };
         self.set_limit(start.max(load.amount), load.ceiling, now.0);
         true

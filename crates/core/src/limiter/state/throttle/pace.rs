@@ -4,8 +4,12 @@ use serde::{Deserialize, Serialize};
 
 use crate::time_shift::shift_fields;
 
-/// A start that is late by at most this many ms does not delay the next. Otherwise, each round trip would cost throughput.
-const SLACK_MS: u128 = 20;
+/// A start that is late by at most this many ms does not delay the next. Otherwise, each round trip would cost throughput. Only a
+/// bucket in which work has waited gets all of it.
+const SLACK_MS: u128 = 100;
+const IDLE_SLACK_MS: u128 = 20;
+/// How long work counts as waiting after the pace has let it start, in ms.
+const BACKLOG_MS: u64 = 1_000;
 
 /// `limit` in `per_ms`, and at most `burst` at once.
 #[derive(Clone, Copy, Debug)]
@@ -33,11 +37,6 @@ impl Rate {
     fn threshold(self) -> u128 {
         u128::from(self.burst.saturating_sub(1)) * self.per_unit() + self.slack()
     }
-
-    /// An idle bucket is not late, unless its starts are due more often than anybody could take them one by one.
-    fn without_idle_slack(self, level: u128) -> u128 {
-        if level == 0 && self.per_unit() >= self.slack() { self.slack() } else { level }
-    }
 }
 
 /// The level of the bucket at a time.
@@ -45,9 +44,11 @@ impl Rate {
 pub(super) struct Pace {
     level: u128,
     at_ms: u64,
+    /// Until then, work counts as waiting.
+    backlog_until_ms: u64,
 }
 
-shift_fields!(Pace { level, at_ms: log_time });
+shift_fields!(Pace { level, at_ms: log_time, backlog_until_ms: log_time });
 
 impl Pace {
     fn level_at(self, rate: Rate, now_ms: u64) -> u128 {
@@ -55,12 +56,34 @@ impl Pace {
     }
 
     pub(super) fn drain(&mut self, rate: Rate, now_ms: u64) {
-        *self = Self { level: self.level_at(rate, now_ms), at_ms: self.at_ms.max(now_ms) };
+        (self.level, self.at_ms) = (self.level_at(rate, now_ms), self.at_ms.max(now_ms));
+    }
+
+    /// The level on which the next start builds. One that is later than the slack begins afresh, unless starts are due more often than
+    /// anybody could take them one by one.
+    fn level_for_start(self, rate: Rate, now_ms: u64) -> u128 {
+        let slack = rate.drain() * if self.has_backlog(now_ms) { SLACK_MS } else { IDLE_SLACK_MS };
+        match (self.level_at(rate, now_ms), rate.slack() - slack) {
+            (level, least) if level > least => level,
+            (_, least) if rate.per_unit() < slack => least,
+            _ => rate.slack(),
+        }
+    }
+
+    /// Work waits for the next start.
+    pub(super) fn note_backlog(&mut self, rate: Rate, now_ms: u64) {
+        if self.opens_ms(rate) > now_ms {
+            self.backlog_until_ms = self.opens_ms(rate).saturating_add(BACKLOG_MS);
+        }
+    }
+
+    const fn has_backlog(self, now_ms: u64) -> bool {
+        now_ms < self.backlog_until_ms
     }
 
     /// Call [`Pace::drain`] first. Like the window, the pace forgets any amount after `per_ms`.
     pub(super) fn charge(&mut self, rate: Rate, amount: u64) {
-        let level = rate.without_idle_slack(self.level) + u128::from(amount) * rate.per_unit();
+        let level = self.level_for_start(rate, self.at_ms) + u128::from(amount) * rate.per_unit();
         self.level = level.min(rate.threshold() + rate.per_unit() * rate.drain());
     }
 
@@ -70,7 +93,7 @@ impl Pace {
 
     /// How many starts of amount 1 are due.
     pub(super) fn allowance(self, rate: Rate, now_ms: u64) -> u64 {
-        let free = rate.threshold().checked_sub(rate.without_idle_slack(self.level_at(rate, now_ms)));
+        let free = rate.threshold().checked_sub(self.level_for_start(rate, now_ms));
         free.map_or(0, |free| u64::try_from(free / rate.per_unit() + 1).unwrap_or(u64::MAX))
     }
 
@@ -96,6 +119,7 @@ mod tests {
                 pace.charge(rate, 1);
                 starts.push(now_ms);
             }
+            pace.note_backlog(rate, now_ms);
             assert!(pace.opens_ms(rate) > now_ms && pace.allowance(rate, pace.opens_ms(rate)) > 0);
         }
         starts
@@ -111,7 +135,7 @@ mod tests {
     #[test]
     fn a_caller_with_a_round_trip_gets_the_whole_rate() {
         for limit in [7, 90, 10_000] {
-            let count = starts(Rate { limit, per_ms: 1000, burst: 1 }, 13, 10_000).len() as u64;
+            let count = starts(Rate { limit, per_ms: 1000, burst: 1 }, 73, 10_002).len() as u64;
             assert!(count.abs_diff(10 * limit) <= 1 + limit / 50, "{count} starts at {limit} per second");
         }
     }
