@@ -309,6 +309,8 @@ impl Bug {
         Self::ArchiveLeftBehind,
         Self::SegmentFreedTooEarly,
         Self::LastStartDecides,
+        Self::EveryRefusalLowers,
+        Self::BreakerProbesWithAll,
         Self::HandlerOnlyForGiveUp,
     ];
 

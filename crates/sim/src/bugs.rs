@@ -93,6 +93,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::SegmentFreedTooEarly => &["one record for each item"],
         Bug::LastStartDecides => &["declarations are in force"],
         Bug::HandlerOnlyForGiveUp => &["one handler for each dead letter"],
+        Bug::EveryRefusalLowers | Bug::BreakerProbesWithAll => &["limits adapt and pace"],
         // These are not in `Bug::ALL`.
         Bug::TornTailAccepted
         | Bug::AppliedEntryOverwritten
@@ -116,8 +117,6 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::TokensRestartAfterTransfer
         | Bug::DraftMissesChanges
         | Bug::ExcessUsageIgnored
-        | Bug::EveryRefusalLowers
-        | Bug::BreakerProbesWithAll
         | Bug::HeartbeatOutlivesTimeout
         | Bug::GroupEndsUnsealed
         | Bug::SnoozeLosesPosition

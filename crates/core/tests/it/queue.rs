@@ -1,5 +1,6 @@
 //! The work queue.
 
+mod adaptive;
 mod backlog;
 mod behaviour;
 mod costs;

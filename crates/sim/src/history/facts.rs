@@ -82,6 +82,8 @@ pub enum Property {
     FailureHandlers,
     /// A map has one merge, which runs after all members, and is cancelled and retried with them.
     Maps,
+    /// An adaptive bucket follows its signals, with one probe at a time, and a paced one spreads its starts.
+    FlowControl,
 }
 
 impl Property {
@@ -103,6 +105,7 @@ impl Property {
             Self::Declarations => "declarations are in force",
             Self::Versions => "versions meet without harm",
             Self::FailureHandlers => "one handler for each dead letter",
+            Self::FlowControl => "limits adapt and pace",
             Self::Maps => "one merge for each map",
         }
     }

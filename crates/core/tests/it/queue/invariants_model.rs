@@ -17,6 +17,7 @@
 //! - **Limits.** No item or increment is admitted that a concurrency limit, an override or a rate limit has no capacity for.
 //! - **Capacity.** A concurrency limit counts exactly the items in flight, the holds and the counters.
 //! - **Quota.** A rate limit counts exactly the work that has started, with its reported usage in place of its estimate.
+//! - **Adaptive limits, pacing.** Nothing starts while the current limit is in use, or before its pace allows it.
 //! - **Preemption.** Work is asked to stop only while the share has something that waits.
 //! - **Prefetch.** No item is prefetched for its last attempt.
 //! - **Crashes.** A worker never has two items whose leases have expired if one of them is on its last attempt.
@@ -32,6 +33,7 @@
 mod batches;
 mod combinations;
 mod features;
+mod flow;
 mod groups;
 mod limits;
 mod operators;

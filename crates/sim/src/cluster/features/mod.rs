@@ -1,10 +1,11 @@
-//! Probes of item groups, results, costs, checks, dead letters, apps, failure handlers and maps. They run beside the other clients of
-//! a space, while it moves or gets partitions.
+//! Probes of item groups, results, costs, checks, dead letters, apps, failure handlers, maps and flow control. They run beside the other
+//! clients of a space, while it moves or gets partitions.
 
 mod apps;
 pub(super) mod dead_letters;
 mod failure_handlers;
 mod fan_out;
+mod flow_control;
 mod maps;
 pub(super) mod quotas;
 mod worker;
@@ -35,8 +36,9 @@ pub(super) async fn run(world: World, recorder: Recorder, seed: u64, healed_us: 
         Box::pin(quotas::costs(&quotas, rng(3), healed_us, calm_us)),
         Box::pin(dead_letters::run(Client::new(&world, Property::Records), rng(4), records_us, healed_us)),
     );
-    let (verdicts, of_tasks) = join(verdicts, of_tasks(&world, seed, healed_us, calm_us)).await;
-    for verdict in <[_; 4]>::from(verdicts).into_iter().chain(of_tasks) {
+    let (tasks, flow) = (of_tasks(&world, seed, healed_us, calm_us), of_flow_control(&world, seed, healed_us, calm_us));
+    let (verdicts, tasks, flow) = join3(verdicts, tasks, flow).await;
+    for verdict in <[_; 4]>::from(verdicts).into_iter().chain(tasks).chain(flow) {
         client::record(&recorder, verdict);
     }
 }
@@ -53,6 +55,15 @@ async fn of_tasks(world: &World, seed: u64, healed_us: Micros, calm_us: Micros) 
         Box::pin(maps::run(client(Property::Maps), rng(seed, 7), healed_us)),
     );
     <[_; 3]>::from(verdicts.await).into()
+}
+
+async fn of_flow_control(world: &World, seed: u64, healed_us: Micros, calm_us: Micros) -> Vec<Verdict> {
+    if !lifecycle::has_version(world, Feature::FlowControl.since(), calm_us).await {
+        return Vec::new();
+    }
+    let client = Client::new(world, Property::FlowControl);
+    let adaptive = Box::pin(flow_control::adaptive(&client, rng(seed, 9), healed_us));
+    <[_; 2]>::from(join(adaptive, Box::pin(flow_control::paced(&client, rng(seed, 10), healed_us))).await).into()
 }
 
 /// The probe for the space in which a queue gets isolated. `ends_us` are `healed_us` and `calm_us` of [`run`].

@@ -63,6 +63,8 @@ features! {
     CrossQueue "dependencies across queues" "had to wait for an item of the other queue",
     Checkpoint "checkpoints" "was delivered with the checkpoint of an earlier attempt",
     Batch "batches" "was collected for a batch",
+    Adaptive "adaptive limits" "sent a signal to such a limit, or was withheld from a worker by it",
+    Pace "pacing" "was withheld from a worker by the pace",
 }
 
 /// Two features, in the order of [`Feature::ALL`].

@@ -39,6 +39,7 @@ impl Model {
                 drop(self.bench.apply(update_override("share", Limit::Unlimited, Some(amount))))
             }
             LimitOp::Tokens(limit) => self.set_tokens(limit),
+            LimitOp::Flow(op) => self.act_on_flow(op),
             LimitOp::Backlog(limit) => {
                 self.limits.backlog = limit;
                 self.bench.set_limit("backlog", limit);
@@ -51,7 +52,7 @@ impl Model {
                     unit: None,
                 });
                 let start = Start { delivery: None, channel, at_ms: self.now_ms(), amount, tokens: 0 };
-                self.limits.rate_starts.retain(|start| start.channel != channel);
+                self.limits.rate_starts.iter_mut().filter(|it| it.channel == channel).for_each(|it| it.amount = 0);
                 self.limits.rate_starts.extend(self.limits.rate.map(|_| start));
             }
             LimitOp::Increment { channel, is_hold, waits } => {
@@ -222,7 +223,11 @@ impl Model {
             (Feature::SecondQueue, (1..=self.in_flight_beside(number, Some(1 - channel.queue))).contains(&excess)),
             (Feature::RateLimit, limits.rate.is_some_and(|rate| limits.begun(number, self.now_ms()) + weight > rate)),
         ];
-        blocking.into_iter().filter_map(|(feature, blocks)| blocks.then_some(feature)).collect()
+        blocking
+            .into_iter()
+            .filter_map(|(feature, blocks)| blocks.then_some(feature))
+            .chain(self.throttling(number))
+            .collect()
     }
 
     /// Work has been asked to stop.
@@ -235,10 +240,11 @@ impl Model {
         Ok(())
     }
 
-    pub(super) fn check_limits(&mut self) -> Checked {
-        let now_ms = self.now_ms();
+    pub(super) fn check_limits(&mut self, since_ms: u64) -> Checked {
+        let (now_ms, admitted) = (self.now_ms(), std::mem::take(&mut self.limits.admitted));
+        self.check_flow(&admitted, since_ms)?;
         self.limits.holds.retain(|(.., expires_ms)| *expires_ms > now_ms);
-        for Start { channel, tokens, .. } in std::mem::take(&mut self.limits.admitted) {
+        for Start { channel, tokens, .. } in admitted {
             let (used, limit) = (self.tokens_used(channel), self.limits.tokens);
             ensure!(tokens == 0 || used <= limit, "limits: {used} of {limit} tokens are used in channel {channel}");
             let (used, limit) = (self.used_beside(channel), self.limits.concurrency_of(channel));

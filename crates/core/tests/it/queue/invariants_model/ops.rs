@@ -3,6 +3,8 @@
 //! Every run can have every operation. A run also has a *focus*: features that it uses much more often, so that rare ones meet
 //! (swarm testing).
 
+use super::flow::FlowOp;
+use willow_core::limiter::{Feedback, Signal};
 use willow_core::queue::{GroupChange, ItemChange, PauseKind, Report, RescheduleTo, Settling, SnoozePause};
 use willow_model::{Key, limits::WEIGHT_UNIT};
 use willow_query::Filter;
@@ -186,6 +188,7 @@ pub(super) enum LimitOp {
     Override(Option<u64>),
     Guarantee(u64),
     Tokens(u64),
+    Flow(FlowOp),
     Backlog(u64),
     SetBegun { channel: usize, amount: u64 },
     Increment { channel: usize, is_hold: bool, waits: bool },
@@ -212,6 +215,8 @@ fn draw_with(mut dice: Dice<'_>, count: usize) -> Vec<Op> {
             F::RateLimit => Some(LimitOp::Rate(Some(1))),
             F::Override => Some(LimitOp::Override(Some(dice.below(2)))),
             F::Backlog => Some(LimitOp::Backlog(2)),
+            F::Adaptive if dice.is_newest => Some(LimitOp::Flow(FlowOp::Adapt)),
+            F::Pace if dice.is_newest => Some(LimitOp::Flow(FlowOp::Pace(true))),
             _ => None,
         });
     }
@@ -255,6 +260,10 @@ impl<'a> Dice<'a> {
 
     fn is_focus(&self, features: &[F]) -> bool {
         features.iter().any(|feature| self.focus.contains(feature))
+    }
+
+    fn has_flow_control(&self) -> bool {
+        self.is_newest && self.is_focus(&[F::Adaptive, F::Pace])
     }
 
     fn has_any(&self, features: &[F]) -> bool {
@@ -389,7 +398,12 @@ impl<'a> Dice<'a> {
         let tokens = self.chance(15, &[F::Usage]).then(|| (TOKENS, self.below(8)));
         let weight = self.chance(5, &[F::Usage]).then(|| (WEIGHT_UNIT, self.below(3)));
         let checkpoint = self.chance(15, &[F::Checkpoint]).then(|| self.below(1000).to_string().as_bytes().into());
-        let report = Report { used: tokens.into_iter().chain(weight).collect(), checkpoint, ..Report::default() };
+        let feedback = (self.has_flow_control() && self.chance(5, &[F::Adaptive])).then(|| {
+            let signal = self.one_of(&[Signal::Overloaded, Signal::Down, Signal::Down]);
+            Box::new(Feedback { signal, retry_after_ms: self.chance(20, &[]).then_some(300), rule: None })
+        });
+        let report =
+            Report { used: tokens.into_iter().chain(weight).collect(), checkpoint, feedback, ..Report::default() };
         (report != Report::default()).then(|| report.into())
     }
 
@@ -487,6 +501,14 @@ impl<'a> Dice<'a> {
             (2, &[F::TimedPause], |dice| Op::PauseFor(dice.channel(), 1 + dice.below(900))),
             (2 * u64::from(self.is_newest), &[], |dice| Op::PauseSchedule(dice.channel(), dice.chance(60, &[]))),
             (2 * u64::from(self.is_newest), &[], |dice| Op::Limits(LimitOp::Tokens(dice.below(9)))),
+            (3 * u64::from(self.has_flow_control()), &[], |dice| {
+                Op::Limits(LimitOp::Flow(dice.one_of(&[
+                    FlowOp::Adapt,
+                    FlowOp::Reset,
+                    FlowOp::Pace(true),
+                    FlowOp::Pace(false),
+                ])))
+            }),
             (if self.is_focus(&[F::Isolation]) { 12 } else { 2 }, &[], |_| Op::Isolate),
             (1, &[], |_| Op::NewLeader),
             (8, &[], |dice| Op::Limits(dice.change_of_rule())),

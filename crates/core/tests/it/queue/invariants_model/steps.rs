@@ -9,6 +9,7 @@ use willow_query::Filter;
 
 use super::{
     features::Feature,
+    flow::FlowOp,
     ops::{CHANNELS, Channel, LimitOp, Op, Take, TakeMode, TakeOrder},
     state::{Checked, Model, QUEUES, Running, ensure, is_queued, may_wait, selector, uses_capacity},
     usage::WINDOW_MS,
@@ -107,7 +108,7 @@ impl Model {
         let orphans =
             self.ids(|item, _| uses_capacity(item) && !is_running(item.id) && !self.collected.contains_key(&item.id));
         ensure!(orphans.is_empty(), "leases: no worker has {orphans:?}");
-        self.check_limits()?;
+        self.check_limits(since_ms)?;
         let waiting = self.waiting.values().filter(|(_, is_connected)| *is_connected).map(|(take, _)| *take);
         let idle: Vec<Take> = waiting.chain(std::mem::take(&mut self.unserved)).collect();
         idle.into_iter().try_for_each(|take| self.check_idle(take))
@@ -233,6 +234,9 @@ impl Model {
         }
         for group in 0..self.groups.len() {
             self.step(&Op::Group(group, GroupChange::Seal { total: None }))?;
+        }
+        for op in [FlowOp::Reset, FlowOp::Pace(false)] {
+            self.step(&Op::Limits(LimitOp::Flow(op)))?;
         }
         self.work_off()?;
         let could_run = self.ids(|item, channel| {

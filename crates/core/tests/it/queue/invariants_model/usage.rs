@@ -41,6 +41,7 @@ pub(super) struct Limits {
     pub(super) waiting: BTreeMap<WaiterId, usize>,
     /// What this step has admitted.
     pub(super) admitted: Vec<Start>,
+    pub(super) flow: super::flow::Flow,
 }
 
 #[derive(Clone, Copy)]
@@ -112,6 +113,7 @@ impl Limits {
             counters: [0; CHANNELS],
             waiting: BTreeMap::new(),
             admitted: vec![],
+            flow: Default::default(),
         }
     }
 
@@ -152,15 +154,24 @@ impl Limits {
         self.rate_starts.iter_mut().chain(&mut self.quota_starts).filter(move |start| start.delivery == delivery)
     }
 
-    /// Returns whether the usage differs from the estimate.
-    pub(super) fn correct(&mut self, item: Id, used: &Costs) -> bool {
-        let mut differs = false;
-        for start in self.starts_of(Some(item)) {
-            let used = (used.get(WEIGHT_UNIT).unwrap_or(start.amount), used.get(TOKENS).unwrap_or(start.tokens));
-            differs |= used != (start.amount, start.tokens);
-            (start.amount, start.tokens) = used;
+    /// Returns whether the usage differs from the estimate. What a start has used beyond that counts now if it has left a window.
+    pub(super) fn correct(&mut self, item: Id, used: &Costs, now_ms: u64) -> bool {
+        let Some(own) = self.quota_starts.iter_mut().find(|start| start.delivery == Some(item)) else { return false };
+        let estimate = *own;
+        (own.amount, own.tokens) =
+            (used.get(WEIGHT_UNIT).unwrap_or(own.amount), used.get(TOKENS).unwrap_or(own.tokens));
+        let (Start { amount, tokens, .. }, has_left) = (*own, estimate.at_ms + WINDOW_MS <= now_ms);
+        let excess = Start { delivery: None, at_ms: now_ms, amount: 0, tokens: 0, ..estimate };
+        self.quota_starts
+            .extend(has_left.then_some(Start { tokens: tokens.saturating_sub(estimate.tokens), ..excess }));
+        match self.rate_starts.iter_mut().find(|start| start.delivery == Some(item) && !has_left) {
+            Some(start) => start.amount = (start.amount + amount).saturating_sub(estimate.amount),
+            None => self
+                .rate_starts
+                .extend(self.rate.map(|_| Start { amount: amount.saturating_sub(estimate.amount), ..excess })),
         }
-        differs
+        self.flow.paced_until_ms[estimate.channel] *= u64::from(amount >= estimate.amount);
+        (amount, tokens) != (estimate.amount, estimate.tokens)
     }
 
     pub(super) fn start(&mut self, start: Start) {
@@ -171,6 +182,7 @@ impl Limits {
     }
 
     pub(super) fn refund(&mut self, delivery: Id) {
+        self.flow.paced_until_ms = [0; CHANNELS];
         self.rate_starts.retain(|start| start.delivery != Some(delivery));
         self.quota_starts.retain(|start| start.delivery != Some(delivery));
     }

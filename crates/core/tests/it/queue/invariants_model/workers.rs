@@ -137,11 +137,13 @@ impl Model {
             let paused = self.queues[channel.queue].paused.entry(channel.number).or_default();
             *paused = until_ms.max(*paused);
         }
-        let Some(Report { used, checkpoint, .. }) = report else { return };
+        let (Some(Report { used, checkpoint, feedback, .. }), now_ms) = (report, self.now_ms()) else { return };
+        let has_ended = !matches!(how, Settling::Extend { .. } | Settling::ReleaseUnstarted);
+        self.mark(Feature::Adaptive, (has_ended && feedback.is_some() && self.limits.flow.is_adaptive).then_some(id));
         if checkpoint.is_some() {
             self.known_mut(id).checkpoint.clone_from(checkpoint);
         }
-        if !matches!(how, Settling::Extend { .. } | Settling::ReleaseUnstarted) && self.limits.correct(id, used) {
+        if has_ended && self.limits.correct(id, used, now_ms) {
             self.mark(Feature::Usage, [id]);
         }
     }
