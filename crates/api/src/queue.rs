@@ -349,6 +349,7 @@ pub struct Queue {
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub startable: Option<u64>,
     /// `startable` plus the items in flight: how many worker slots the queue can keep busy now. Autoscale on this number.
+    /// It is at least 1 for one to two minutes after an item has started, so that short jobs do not go unnoticed.
     /// Present whenever `startable` is.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]

@@ -17,7 +17,7 @@ use willow_api::{Consistency, Id};
 use willow_core::{
     SpaceNumber,
     limiter::Selector,
-    queue::{CountStartable, Counts, QueueView},
+    queue::{Activity, CountStartable, Counts, GetActivity, QueueView},
 };
 use willow_model::Revision;
 
@@ -37,6 +37,8 @@ const TTL_MAX: Duration = Duration::from_secs(if cfg!(test) { 3600 } else { 15 }
 /// How long a scrape waits for its counts, and how many run at once.
 const SCRAPE_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 60 } else { 2 });
 const MAX_CONCURRENT: usize = 16;
+/// A queue is busy if an item has started in the current minute of its activity, or in the one before.
+const BUSY_MINUTES: usize = 2;
 
 /// What is known of a queue before the count.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +47,7 @@ pub(crate) struct Backlog {
     queue: Id,
     settings: (Revision, bool),
     counts: Counts,
+    has_idle_workers: bool,
 }
 
 /// See the fields of [`willow_api::queue::Queue`].
@@ -57,15 +60,41 @@ pub(crate) struct Runnable {
     oldest_ms: u64,
 }
 
+impl Runnable {
+    /// Short jobs start and end between two polls of an autoscaler, so a busy queue needs a slot even if it is empty now.
+    /// `None` if that depends on an activity that is not known.
+    fn at_least_one_if_busy(self, activity: Option<&Activity>) -> Option<Self> {
+        if self.total > 0 {
+            return Some(self);
+        }
+        let is_busy = activity?.minutes.iter().rev().take(BUSY_MINUTES).any(|minute| minute.started > 0);
+        Some(Self { total: is_busy.into(), ..self })
+    }
+}
+
 impl Backlog {
     /// A client that may see the view may also see the count.
     pub(crate) const fn of(space: SpaceNumber, view: &QueueView) -> Self {
-        Self { space, queue: view.id, settings: (view.revision, view.pauses.is_empty()), counts: view.counts }
+        let settings = (view.revision, view.pauses.is_empty());
+        Self { space, queue: view.id, settings, counts: view.counts, has_idle_workers: view.consumers_waiting > 0 }
     }
 
     /// `None` if the count fails, for example because it needs a node of an older version. An autoscaler must not see 0 then.
-    pub(crate) async fn runnable(self, app: &App, consistency: Consistency) -> Option<Runnable> {
-        self.count(app, consistency, MAX_ROWS).await
+    pub(crate) async fn runnable(
+        self,
+        app: &App,
+        consistency: Consistency,
+        activity: Option<&Activity>,
+    ) -> Option<Runnable> {
+        self.count(app, consistency, MAX_ROWS).await?.at_least_one_if_busy(activity)
+    }
+
+    async fn runnable_for_scrape(self, app: &App, max_rows: usize) -> Option<Runnable> {
+        let runnable = self.count(app, Consistency::Stale, max_rows).await?;
+        let read = GetActivity { queue: Selector::Id(self.queue) };
+        let activity =
+            if runnable.total == 0 { app.read(self.space, read, Consistency::Stale).await.ok() } else { None };
+        runnable.at_least_one_if_busy(activity.as_ref())
     }
 
     async fn count(self, app: &App, consistency: Consistency, max_rows: usize) -> Option<Runnable> {
@@ -118,10 +147,14 @@ impl Series {
     }
 }
 
-/// Keeps the queues with the most items that wait or are in flight.
+/// Keeps the queues with the most items that wait or are in flight. Of the empty ones, those with workers may be busy.
 pub(super) fn limit_cardinality(all: &mut Vec<Series>) {
     all.sort_by_key(|Series { backlog, .. }| {
-        (Reverse(backlog.counts.waiting + backlog.counts.in_flight), backlog.space, backlog.queue)
+        (
+            Reverse((backlog.counts.waiting + backlog.counts.in_flight, backlog.has_idle_workers)),
+            backlog.space,
+            backlog.queue,
+        )
     });
     all.truncate(MAX_SERIES);
 }
@@ -134,7 +167,7 @@ pub(super) async fn count_all(app: &App, all: &mut Vec<Series>) {
     let max_rows = MAX_ROWS.min(SCRAPE_ROWS / with_items.max(1));
     let deadline = tokio::time::Instant::now() + SCRAPE_TIMEOUT;
     let count = |(at, backlog): (usize, Backlog)| async move {
-        (at, tokio::time::timeout_at(deadline, backlog.count(app, Consistency::Stale, max_rows)).await)
+        (at, tokio::time::timeout_at(deadline, backlog.runnable_for_scrape(app, max_rows)).await)
     };
     let mut answers = stream::iter(backlogs.into_iter().enumerate()).map(count).buffer_unordered(MAX_CONCURRENT);
     while let Some((at, answer)) = answers.next().await {
@@ -149,7 +182,8 @@ pub(super) fn encode(encoder: &mut DescriptorEncoder<'_>, all: &[Series]) -> fmt
         values.try_for_each(|(labels, value)| ConstGauge::new(value).encode(family.encode_family(labels)?))
     };
     gauges("queue_startable_items", "Items of one queue that could start now", |it| it.startable)?;
-    gauges("queue_runnable_items", "Items of one queue that are in flight or could start now", |it| it.total)?;
+    let help = "Items of one queue that are in flight or could start now; at least 1 after a recent start";
+    gauges("queue_runnable_items", help, |it| it.total)?;
     gauges("queue_startable_is_estimate", "1 if the startable items are an estimate", |it| it.is_estimate.into())?;
     let help = "How long the oldest item of one queue that could start now has been due";
     let mut family =

@@ -36,9 +36,9 @@ async fn queue_reply(app: &InSpace, status: StatusCode, view: QueueView, consist
     let queue = Selector::Id(view.id);
     let taints = app.read(GetQueryTaints { queue: queue.clone(), within: Filter::all() }, consistency).await;
     let query_taints = taints.unwrap_or_default().into_iter().map(to::query_taints).collect();
-    let activity = app.read(GetActivity { queue }, consistency).await;
-    let history_bytes = activity.ok().map(|activity| activity.history_bytes);
-    let runnable = Backlog::of(app.number(), &view).runnable(app, consistency).await;
+    let activity = app.read(GetActivity { queue }, consistency).await.ok();
+    let history_bytes = activity.as_ref().map(|activity| activity.history_bytes);
+    let runnable = Backlog::of(app.number(), &view).runnable(app, consistency, activity.as_ref()).await;
     let queue = Queue {
         history_bytes,
         query_taints,

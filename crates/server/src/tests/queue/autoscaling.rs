@@ -107,6 +107,38 @@ async fn partitions_share_the_capacity_of_a_global_limit() {
     }
 }
 
+/// A job that starts and ends between two polls.
+async fn run_short_job(server: &Harness, tenant: u32) {
+    server.post("/v1/queues/q/items", &json!({"key_values": {"tenant": tenant}})).await.ok(201);
+    let delivery = server.post("/v1/queues/q/dequeue", &json!({})).await.ok(200)["items"][0].take();
+    let path = format!("/v1/queues/q/items/{}/ack", delivery["item"].as_str().unwrap());
+    server.post(&path, &json!({"lease_token": delivery["lease_token"]})).await.ok(200);
+}
+
+#[tokio::test]
+async fn a_queue_with_short_jobs_is_runnable_until_it_is_idle() {
+    for layout in ["plain", "isolated", "partitioned"] {
+        let (mut server, space) = (Harness::start().await, if layout == "partitioned" { "shop" } else { "default" });
+        if layout == "partitioned" {
+            server.enter_shop().await;
+            server.partition("tenant", 4).await;
+        }
+        server.post("/v1/queues", &json!({"name": "q"})).await.ok(201);
+        if layout == "isolated" && *PLACEMENT == Placement::Default {
+            isolate(&server.faults.node, "q").await;
+        }
+        assert_eq!(numbers(&server, space).await, [0, 0, 0], "{layout}");
+        for tenant in 0..4 {
+            run_short_job(&server, tenant).await;
+            assert_eq!(numbers(&server, space).await, [0, 1, 0], "{layout}");
+            server.clock.advance(59_000);
+            assert_eq!(numbers(&server, space).await, [0, 1, 0], "{layout}");
+            server.clock.advance(61_000);
+            assert_eq!(numbers(&server, space).await, [0, 0, 0], "{layout}");
+        }
+    }
+}
+
 #[tokio::test]
 async fn an_expensive_count_is_cached_and_says_so() {
     let server = Harness::start().await;
