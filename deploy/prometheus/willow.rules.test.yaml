@@ -390,3 +390,30 @@ tests:
           Jobs in the queue mail of the space default that no live worker can run: 12.
         runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowJobsUnserved.md
   - {alertname: WillowJobsUnserved, eval_time: 32m, exp_alerts: []}
+
+- name: breakers of one rule stay open, but not in a short outage or on a stalled replica
+  interval: 1m
+  input_series:
+  - series: 'willow_adaptive_breakers_open{job="willow", instance="n0", space="default", rule="partner"}'
+    values: 0x4 2x25 0x10
+  - series: 'willow_adaptive_breakers_open{job="willow", instance="n1", space="default", rule="partner"}'
+    values: 0x4 2x25 0x10
+  - series: 'willow_adaptive_breakers_open{job="willow", instance="n0", space="default", rule="brief"}'
+    values: 0x10 1x10 0x20
+  - series: 'willow_adaptive_breakers_open{job="willow", instance="n0", space="default", rule="stalled"}'
+    values: 0x40
+  - series: 'willow_adaptive_breakers_open{job="willow", instance="n1", space="default", rule="stalled"}'
+    values: 0x40
+  - series: 'willow_adaptive_breakers_open{job="willow", instance="n2", space="default", rule="stalled"}'
+    values: 1x40
+  alert_rule_test:
+  - {alertname: WillowBreakerOpen, eval_time: 19m, exp_alerts: []}
+  - alertname: WillowBreakerOpen
+    eval_time: 21m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, space: default, rule: partner}
+      exp_annotations:
+        summary: >-
+          Open circuit breakers of the rule partner in the space default: 2.
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBreakerOpen.md
+  - {alertname: WillowBreakerOpen, eval_time: 32m, exp_alerts: []}

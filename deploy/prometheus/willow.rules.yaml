@@ -1,7 +1,7 @@
 # Alerts for Willow. The job in Prometheus must have the name `willow`. Each alert has a page in docs/runbook.
 #
 # `critical`: wake somebody. `warning`: look at it today. The thresholds of WillowItemsWait, WillowWorkersBehind,
-# WillowJobsUnserved, WillowFailureRateHigh and WillowCallersDenied depend on how you use Willow.
+# WillowJobsUnserved, WillowFailureRateHigh, WillowBreakerOpen and WillowCallersDenied depend on how you use Willow.
 groups:
 - name: willow
   # With a scrape every 15 s, an outage pages within two minutes. `cargo xtask alerts` tests this.
@@ -270,3 +270,12 @@ groups:
       summary: >-
         Jobs in the queue {{ $labels.queue }} of the space {{ $labels.space }} that no live worker can run: {{ $value | humanize }}.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowJobsUnserved.md
+  # A breaker that nothing uses expires after 10 minutes, so this one holds work back.
+  - alert: WillowBreakerOpen
+    expr: quantile by (job, namespace, space, rule) (0.5, willow_adaptive_breakers_open) >= 1
+    for: 15m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Open circuit breakers of the rule {{ $labels.rule }} in the space {{ $labels.space }}: {{ $value | humanize }}.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBreakerOpen.md

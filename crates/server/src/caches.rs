@@ -18,6 +18,8 @@ const QUEUES: usize = 100;
 const OVERVIEWS: usize = 200;
 /// Counts of startable items that are cached at the same time, each with about 200 bytes.
 const COUNTS: usize = 10_000;
+/// Spaces whose adaptive rules are cached at the same time, each with up to 100 rules of about 100 bytes.
+const SPACES: usize = 10_000;
 
 /// The newest forecasts.
 #[derive(Debug)]
@@ -68,4 +70,24 @@ pub(crate) struct CachedStartable {
     /// The revision of the queue, and whether it had no pauses. A change invalidates the count.
     pub(crate) settings: (Revision, bool),
     pub(crate) until: Instant,
+}
+
+/// The adaptive rules of each space, for metrics.
+pub(crate) type AdaptiveRules = KeyedCache<SpaceNumber, CachedAdaptiveRules, SPACES>;
+
+#[derive(Debug)]
+pub(crate) struct CachedAdaptiveRules {
+    pub(crate) rules: Vec<AdaptiveRule>,
+    pub(crate) until: Instant,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct AdaptiveRule {
+    pub(crate) name: Box<str>,
+    /// Its buckets below their ceiling, and those of them whose circuit breaker is not closed.
+    pub(crate) lowered: u64,
+    pub(crate) open: u64,
+    /// The current limit and the ceiling of the lowest of them. If there is none, both are the rule's limit.
+    pub(crate) lowest: u64,
+    pub(crate) ceiling: u64,
 }

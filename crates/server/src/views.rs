@@ -1,5 +1,6 @@
 //! Responses that take more than one read: chains, event streams, forecasts, lists of queues, overviews and metrics.
 
+mod adaptive_metrics;
 pub(crate) mod chains;
 mod data_usage;
 pub(crate) mod follow;

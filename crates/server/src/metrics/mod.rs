@@ -2,6 +2,7 @@
 //! would create a new time series.
 
 pub(crate) mod checks;
+mod signals;
 
 use std::{
     sync::OnceLock,
@@ -66,6 +67,7 @@ pub(crate) struct Metrics {
     pub(crate) requests_refused: Counter,
     pub(crate) audit_lost: Counter,
     pub(crate) checks: checks::CheckCounters,
+    pub(crate) signals: signals::SignalCounters,
     certificate_ends: Family<CertificateLabels, Gauge>,
     pub(crate) started: SystemTime,
 }
@@ -111,7 +113,6 @@ impl Metrics {
             "http_connections_timed_out",
             "Connections closed because a client was too slow to send its headers or to read a response",
         );
-        let audit_lost = counter(&mut registry, "audit_lost", "Entries that could not be written to the audit log");
         let certificate_ends = Family::default();
         registry.register_with_unit(
             "certificate_end_timestamp",
@@ -128,7 +129,9 @@ impl Metrics {
                 "http_short_way_requests",
                 "Plain requests served without hyper",
             ),
+            audit_lost: counter(&mut registry, "audit_lost", "Entries that could not be written to the audit log"),
             checks: checks::CheckCounters::register(&mut registry),
+            signals: signals::SignalCounters::register(&mut registry),
             registry,
             requests,
             durations,
@@ -139,7 +142,6 @@ impl Metrics {
             connections_refused: refused,
             connections_timed_out: timed_out,
             requests_refused: shed,
-            audit_lost,
             certificate_ends,
             started: SystemTime::now(),
         }

@@ -128,6 +128,7 @@ pub(crate) async fn release_hold(app: Allowed<LimitsUse>, body: Body<ReleaseHold
     let ReleaseHoldRequest { hold, used, signal, retry_after_ms, signal_rule, request_id: _ } = body.value;
     let feedback = convert::limiter::feedback(signal, retry_after_ms, signal_rule, "")?;
     let amount = app.propose(ReleaseHold { hold, used: convert::costs(used), feedback }, body.caller).await?;
+    signal.into_iter().for_each(|signal| app.metrics.signals.count(signal));
     Ok(reply::json(&ReleaseHoldReply { amount }))
 }
 

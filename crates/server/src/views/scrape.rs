@@ -24,6 +24,7 @@ use willow_core::{
 use willow_node::{Availability, GroupHealth, GroupReport, Histogram, NodeReport, Role, Stats, Survey, Unavailable};
 
 use super::{
+    adaptive_metrics,
     data_usage::{self, DataUsage},
     record_metrics::{self, QueueRecords},
     startable::{self, Backlog, Series},
@@ -42,7 +43,7 @@ const OTHER_NODES: Duration = Duration::from_secs(4);
 const MAX_CONCURRENT: usize = 64;
 
 /// All metrics as OpenMetrics text.
-pub(crate) async fn scrape(app: &App) -> Result<String, Failure> {
+pub(crate) async fn scrape(app: &Arc<App>) -> Result<String, Failure> {
     let outage = app.backend.outage();
     let queues = async { if outage.is_none() { queue_totals(app).await.map(Some) } else { Ok(None) } };
     let (queues, survey) = tokio::join!(queues, app.backend.survey());
@@ -89,6 +90,7 @@ struct QueueTotals {
     records: Vec<QueueRecords>,
     of_windows: Vec<DataUsage>,
     workers: WorkerMetrics,
+    adaptive: Vec<adaptive_metrics::Series>,
 }
 
 impl QueueTotals {
@@ -111,6 +113,7 @@ impl QueueTotals {
         self.records.extend(other.records);
         self.of_windows.extend(other.of_windows);
         self.workers.add(other.workers);
+        self.adaptive.extend(other.adaptive);
     }
 }
 
@@ -121,7 +124,7 @@ struct Isolated {
 }
 
 /// The totals of all spaces. An isolated queue counts in its own space, but keeps its labels.
-async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
+async fn queue_totals(app: &Arc<App>) -> Result<QueueTotals, Failure> {
     let mut totals = totals_of_space(app, SpaceNumber::DEFAULT, "default".into(), None).await?;
     let spaces = app.backend.spaces(Consistency::Stale).await.map_err(refusal::read_error)?;
     let isolated = |queue: &QueueOfSpace| {
@@ -149,11 +152,12 @@ async fn queue_totals(app: &App) -> Result<QueueTotals, Failure> {
     record_metrics::limit_cardinality(&mut totals.records);
     startable::count_all(app, &mut totals.startable).await;
     data_usage::limit_cardinality(&mut totals.of_windows);
+    adaptive_metrics::limit_cardinality(&mut totals.adaptive);
     Ok(totals)
 }
 
 async fn totals_of_space(
-    app: &App,
+    app: &Arc<App>,
     space: SpaceNumber,
     name: Box<str>,
     isolated: Option<Isolated>,
@@ -164,6 +168,7 @@ async fn totals_of_space(
     let windows =
         DataUsage { bytes: view.window_bytes, max_bytes: Some(app.window_bound().max_bytes), ..usage.clone() };
     let mut totals = QueueTotals { of_spaces: vec![usage], of_windows: vec![windows], ..QueueTotals::default() };
+    totals.adaptive = adaptive_metrics::of_space(app, space, &name).await;
     if isolated.is_none() {
         totals.workers = WorkerMetrics::of_space(app, space, &name).await;
     }
@@ -316,6 +321,7 @@ impl Moment {
         startable::encode(out.0, &queues.startable)?;
         record_metrics::encode(out.0, &queues.records)?;
         queues.workers.encode(out.0)?;
+        adaptive_metrics::encode(out.0, &queues.adaptive)?;
         data_usage::encode(out.0, "queue", "one queue", &queues.of_queues)?;
         data_usage::encode(out.0, "space", "one space", &queues.of_spaces)?;
         data_usage::encode(out.0, "window", "the rate limit windows of one space", &queues.of_windows)?;

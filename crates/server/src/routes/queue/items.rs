@@ -329,6 +329,10 @@ pub(crate) async fn settle_items(
             Err(Failure(error)) => answers.extend(part.iter().map(|_| Err(error.clone()))),
         }
     }
+    let accepted = settlements.iter().zip(&answers).filter(|(_, answer)| answer.is_ok());
+    for feedback in accepted.filter_map(|(of, _)| of.report.as_ref()?.feedback.as_ref()) {
+        app.metrics.signals.count(feedback.signal);
+    }
     let results = settlements
         .iter()
         .zip(answers)
