@@ -229,7 +229,7 @@ type AwaitedItem struct {
 type AwaitedLimit struct {
 	// The values for which it counts.
 	KeyValues KV `json:"key_values"`
-	// What is allowed.
+	// What is allowed. For an adaptive rule, this is the current limit.
 	Limit uint64 `json:"limit"`
 	// The id of the rule.
 	Rule ID `json:"rule"`
@@ -369,6 +369,8 @@ type Bucket struct {
 	Unit string `json:"unit,omitzero"`
 	// What the bucket has learned, if its rule is adaptive and it has had signals. limit is then only the ceiling.
 	Adaptive *AdaptiveLimit `json:"adaptive,omitzero"`
+	// Its rule spreads starts evenly, so work can wait although the window has capacity.
+	Paced bool `json:"paced,omitzero"`
 }
 
 // BulkOperation is the progress of a bulk command that continues in the background. A queue remembers its last 32.
@@ -3438,7 +3440,8 @@ type QueueInfo struct {
 	// How long it keeps the data and results of finished items, in ms.
 	KeepResults *Millis `json:"keep_results_ms,omitzero"`
 	// startable plus the items in flight: how many worker slots the queue can keep busy now. Autoscale on this number.
-	// Present whenever startable is.
+	// It is at least 1 for one to two minutes after an item has started, so that short jobs do not go unnoticed. Present
+	// whenever startable is.
 	Runnable *uint64 `json:"runnable,omitzero"`
 	// How many items could start now if there were enough workers, given limits and pauses. Only in the response to
 	// calls on a single queue. Absent if it cannot be counted, as may happen during a rolling upgrade.

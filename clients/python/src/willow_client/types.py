@@ -282,7 +282,7 @@ class AwaitedLimit(TypedDict):
     """The values for which it counts."""
 
     limit: int
-    """What is allowed."""
+    """What is allowed. For an adaptive rule, this is the current limit."""
 
     reserved: NotRequired[bool]
     """True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request."""
@@ -452,6 +452,9 @@ class Bucket(TypedDict):
 
     override_name: NotRequired[str]
     """The override's name."""
+
+    paced: NotRequired[bool]
+    """Its rule spreads starts evenly, so work can wait although the window has capacity."""
 
     per_ms: NotRequired[int]
     """The length of the window, in ms, if the rule has one."""
@@ -4805,7 +4808,8 @@ class QueueInfo(TypedDict):
 
     runnable: NotRequired[int]
     """`startable` plus the items in flight: how many worker slots the queue can keep busy now. Autoscale on this number.
-    Present whenever `startable` is.
+    It is at least 1 for one to two minutes after an item has started, so that short jobs do not go unnoticed. Present
+    whenever `startable` is.
     """
 
     space: NotRequired[str]

@@ -214,7 +214,7 @@ export interface AwaitedItem {
 export interface AwaitedLimit {
   /** The values for which it counts. */
   key_values: KeyValues;
-  /** What is allowed. */
+  /** What is allowed. For an adaptive rule, this is the current limit. */
   limit: Integer;
   /** True if the waiter would fit, but the free capacity is reserved for an earlier or more urgent request. */
   reserved?: boolean;
@@ -348,6 +348,8 @@ export interface Bucket {
   override?: Id;
   /** The override's name. */
   override_name?: string;
+  /** Its rule spreads starts evenly, so work can wait although the window has capacity. */
+  paced?: boolean;
   /** The length of the window, in ms, if the rule has one. */
   per_ms?: number;
   /** The id of the rule. */
@@ -3852,7 +3854,8 @@ export interface QueueInfo {
   revision: number;
   /**
    * `startable` plus the items in flight: how many worker slots the queue can keep busy now. Autoscale on this
-   * number. Present whenever `startable` is.
+   * number. It is at least 1 for one to two minutes after an item has started, so that short jobs do not go
+   * unnoticed. Present whenever `startable` is.
    */
   runnable?: number;
   /**

@@ -10,6 +10,11 @@ pub(super) fn complete(operation: &mut Value) {
     operation["parameters"] = json!([
         option("_status", "The status of a refusal: 429, the default, or 403 for nginx.", integer()),
         option("_amount", "What the request counts under rules without a unit. The default is 1.", integer()),
+        option(
+            "_used",
+            "Whether the amount and costs have happened, and count even beyond the limit.",
+            json!({"type": "boolean"})
+        ),
         option("_request_id", "An id that the proxy generates, so that its retry counts once.", text()),
         option("_request_id_header", "The name of a header with such an id.", text()),
     ]);

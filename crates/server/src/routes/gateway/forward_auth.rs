@@ -46,8 +46,8 @@ struct Refusal;
 pub(crate) async fn forward_auth(app: Allowed<LimitsCheck>, Subrequest(parsed, caller): Subrequest) -> HandlerResult {
     let (entries, request_id) = match parsed {
         Parsed::Check { entry, request_id } => (vec![entry], request_id),
-        Parsed::BadHeader(name) => {
-            let detail = format!("the header {name} is missing, empty or repeated; send it with one value");
+        Parsed::BadHeader { name, expected } => {
+            let detail = format!("the header {name} is missing, repeated or invalid; send it with {expected}");
             let mut response = Failure::from(Problem::new(ErrorCode::InvalidParameter, detail)).into_response();
             response.extensions_mut().insert(Refusal);
             return Ok(response);

@@ -15,6 +15,8 @@ const RATE_LIMIT_POLICY: HeaderName = HeaderName::from_static("ratelimit-policy"
 const POLICIES: usize = 3;
 /// The longest wait if there is no memory for a bucket. Any other bucket may expire long before this window would end.
 const MEMORY_RETRY_MS: u64 = 10_000;
+/// The wait while a circuit breaker has a probe running, which may end at any time.
+const PROBE_RETRY_MS: u64 = 1000;
 /// The largest integer of a structured field (RFC 9651, 3.3.1).
 const INTEGER_MAX: u64 = 999_999_999_999_999;
 
@@ -35,7 +37,8 @@ pub(super) fn enforced(reply: &CheckReply) -> Vec<Enforced<'_>> {
         reply.limits.iter().filter(|limit| !limit.shadow && (!limit.partial || limit.refuses())).map(|limit| {
             let (remaining, reset_ms) = match limit.status {
                 CheckStatus::Ok | CheckStatus::Untracked => (limit.remaining, limit.reset_ms),
-                CheckStatus::Exceeded => (limit.remaining, limit.retry_after_ms.unwrap_or(limit.per_ms)),
+                CheckStatus::Exceeded if limit.requested > limit.limit => (limit.remaining, limit.per_ms),
+                CheckStatus::Exceeded => (limit.remaining, limit.retry_after_ms.unwrap_or(PROBE_RETRY_MS)),
                 CheckStatus::MemoryFull => (0, limit.per_ms.min(MEMORY_RETRY_MS)),
             };
             Enforced { limit, refuses: limit.refuses(), remaining, reset_ms }

@@ -7,23 +7,23 @@ use willow_api::{ErrorCode, Problem};
 use willow_core::limiter::{CheckEntry, Costs};
 use willow_model::{
     KeyValues, Origin, Value, ValueType,
-    limits::{KEY_BYTES, PAIRS, UNITS},
+    limits::{COST_MAX, KEY_BYTES, PAIRS, UNITS},
     text,
 };
 
 use super::values;
 use crate::reply::Failure;
 
-/// Each key with a default, all costs, and the other options.
-const PARAMETERS: usize = 2 * PAIRS + UNITS + 3;
+/// Each key and each cost with a default, and the other options.
+const PARAMETERS: usize = 2 * (PAIRS + UNITS) + 4;
 
 /// What the URL and the headers that it names ask for.
 #[derive(Debug)]
 pub(super) enum Parsed {
     /// The request id is empty if there is none.
     Check { entry: CheckEntry, request_id: Vec<u8> },
-    /// This header is missing, or has conflicting values.
-    BadHeader(HeaderName),
+    /// This header is missing, has conflicting values, or does not have the expected content.
+    BadHeader { name: HeaderName, expected: &'static str },
 }
 
 /// Whether the URL asks for 403 as the status of a refusal.
@@ -37,7 +37,8 @@ pub(super) fn parse(query: &str, headers: &HeaderMap) -> Result<Parsed, Failure>
         all: &all,
         headers,
         pairs: Vec::new(),
-        amount: 1,
+        amount: None,
+        is_used: false,
         costs: Vec::new(),
         request_id: None,
         bad_header: None,
@@ -50,16 +51,18 @@ pub(super) fn parse(query: &str, headers: &HeaderMap) -> Result<Parsed, Failure>
         };
         parsed.map_err(|reason| invalid(name, &reason))?;
     }
-    let Parser { pairs, amount, costs, request_id, bad_header, .. } = parser;
+    let Parser { pairs, amount, is_used, costs, request_id, bad_header, .. } = parser;
     if pairs.is_empty() {
         return Err(invalid("query", "it has no key values; add one, as in ?tenant=7 or ?_header.tenant=X-Tenant"));
     }
     let key_values = KeyValues::collect(Origin::User, pairs).map_err(|error| invalid("query", &error.to_string()))?;
     let costs = Costs::from_iter(costs);
     costs.check().map_err(|bounds| invalid("_cost", &bounds))?;
+    // The check before the request has counted the request itself.
+    let amount = amount.unwrap_or_else(|| (!is_used || costs.is_empty()).into());
     let (entry, request_id) =
-        (CheckEntry { key_values, amount, costs, is_used: false }, request_id.unwrap_or_default().to_vec());
-    Ok(bad_header.map_or(Parsed::Check { entry, request_id }, Parsed::BadHeader))
+        (CheckEntry { key_values, amount, costs, is_used }, request_id.unwrap_or_default().to_vec());
+    Ok(bad_header.map_or(Parsed::Check { entry, request_id }, |(name, expected)| Parsed::BadHeader { name, expected }))
 }
 
 /// What is wrong with a parameter, and how to fix it.
@@ -69,10 +72,11 @@ struct Parser<'a> {
     all: &'a [(Cow<'a, str>, Cow<'a, str>)],
     headers: &'a HeaderMap,
     pairs: Vec<(&'a str, Value)>,
-    amount: u64,
+    amount: Option<u64>,
+    is_used: bool,
     costs: Vec<(&'a str, u64)>,
     request_id: Option<&'a [u8]>,
-    bad_header: Option<HeaderName>,
+    bad_header: Option<(HeaderName, &'static str)>,
 }
 
 impl<'a> Parser<'a> {
@@ -87,8 +91,13 @@ impl<'a> Parser<'a> {
             ("_default", Some(_)) => return Err("no _header has this key; add one, and put any type there".into()),
             ("_status", None) if matches!(text, "403" | "429") => {}
             ("_status", None) => return Err("it must be 429 or 403".into()),
-            ("_amount", None) => self.amount = number(text)?,
-            ("_cost", Some(unit)) => self.costs.push((unit, number(text)?)),
+            ("_amount", None) => self.amount = Some(number(text)?),
+            ("_cost", Some(unit)) => {
+                let (amount, is_default) = (cost(text)?, self.options("_cost_header.").any(|(it, _)| it == unit));
+                self.costs.extend((!is_default).then_some((unit, amount)));
+            }
+            ("_cost_header", Some(unit)) => self.cost_from_header(unit, header_name(text)?),
+            ("_used", None) => self.is_used = text.parse().map_err(|_| "it must be true or false")?,
             ("_request_id" | "_request_id_header", None) if self.request_id.is_some() => {
                 return Err("give either _request_id or _request_id_header".into());
             }
@@ -98,7 +107,8 @@ impl<'a> Parser<'a> {
             }
             _ => {
                 return Err("there is no such option, and keys cannot start with _; the options are _header.KEY, \
-                    _default.KEY, _status, _amount, _cost.UNIT, _request_id and _request_id_header"
+                    _default.KEY, _status, _amount, _cost.UNIT, _cost_header.UNIT, _used, _request_id and \
+                    _request_id_header"
                     .into());
             }
         }
@@ -114,7 +124,7 @@ impl<'a> Parser<'a> {
                 literal(text, value_type).unwrap_or_else(|_| values::value(text.as_bytes(), value_type))
             }
             (Some([]) | None, _) => {
-                self.bad_header = Some(name);
+                self.bad_header = Some((name, "one value"));
                 // A placeholder, so that an invalid URL is reported whatever the headers are.
                 Value::Bool(false)
             }
@@ -122,6 +132,18 @@ impl<'a> Parser<'a> {
         };
         self.pairs.push((key, value));
         Ok(())
+    }
+
+    /// `_cost.UNIT` is the default. If it is invalid, that parameter reports the error.
+    fn cost_from_header(&mut self, unit: &'a str, name: HeaderName) {
+        let amount = match self.header(&name) {
+            Some([]) => self.options("_cost.").find(|(it, _)| *it == unit).and_then(|(_, text)| cost(text).ok()),
+            digits => digits.and_then(capped_cost),
+        };
+        if amount.is_none() {
+            self.bad_header = Some((name, "one non-negative integer"));
+        }
+        self.costs.push((unit, amount.unwrap_or(0)));
     }
 
     /// The parameters with this prefix, without it.
@@ -168,6 +190,16 @@ fn header_name(text: &str) -> Result<HeaderName, Reason> {
 
 fn number(text: &str) -> Result<u64, Reason> {
     text.parse().map_err(|_| "it must be a non-negative integer".into())
+}
+
+fn cost(text: &str) -> Result<u64, Reason> {
+    let cost = text.parse().ok().filter(|cost| *cost <= COST_MAX);
+    cost.ok_or_else(|| format!("it must be an integer from 0 to {COST_MAX}").into())
+}
+
+/// A cost in a header. No number is too large, because usage must not escape by its size.
+fn capped_cost(digits: &[u8]) -> Option<u64> {
+    digits.iter().try_fold(0, |cost, byte| Some(COST_MAX.min(cost * 10 + u64::from(char::from(*byte).to_digit(10)?))))
 }
 
 fn invalid(name: &str, reason: &str) -> Failure {

@@ -11,8 +11,9 @@ endpoints! { "limiter"
     /// Forward-auth for nginx, Caddy and Traefik: counts one request under all its rate limits, and responds with 200, or
     /// with 429 and `Retry-After`. Each query parameter is a key value, typed as on the command line: `?tenant=7`.
     /// Options start with `_`. `_header.tenant=X-Tenant` takes a value from a header, `_default.tenant=anonymous` applies
-    /// if that header is missing, and `_cost.tokens=50` is a cost. Headers that the URL does not name have no effect,
-    /// except for `Authorization`. Programs use `POST` instead.
+    /// if that header is missing, and `_cost.tokens=50` is a cost. `_cost_header.tokens=X-Tokens` takes it from a header,
+    /// and `_used=true` reports usage that has happened. Headers that the URL does not name have no effect, except for
+    /// `Authorization`. Programs use `POST` instead.
     get "/v1/limiter/check" forward_auth::forward_auth {
         allowed: LimitsCheck, effect: Changes, time: Short, reply: ForwardAuth, batched: false,
         parameters: [], body: [],

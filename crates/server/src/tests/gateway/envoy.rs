@@ -15,7 +15,7 @@ use tonic::{Code as Grpc, Status};
 use willow_api::ErrorCode;
 use willow_node::{ProposeError, Unavailable};
 
-use super::{forward, remaining, rule, with_limit};
+use super::{forward, remaining, rule, used, with_limit};
 use crate::{
     routes::gateway::envoy::messages::{Code, Descriptor, Entry, RateLimitRequest, RateLimitResponse, Unit},
     tests::{
@@ -110,6 +110,41 @@ async fn hits_are_amounts_or_costs() {
     assert_eq!(statuses(&server, &hits).await[3], (Code::OverLimit, 400));
 }
 
+fn with_hits(descriptors: &[&str], hits: u64) -> RateLimitRequest {
+    let mut request = request(descriptors);
+    request.descriptors.iter_mut().for_each(|descriptor| descriptor.hits_addend = Some(hits));
+    request
+}
+
+#[tokio::test]
+async fn a_budget_that_is_charged_after_the_response_refuses_once_it_is_spent() {
+    for (estimate, cost, expected) in [(0, 600, (2, 1200)), (1, 300, (4, 1204)), (0, 500, (2, 1000))] {
+        let (server, mut passed) = (Harness::start().await, 0);
+        rule(&server, "tokens", &["tenant"], 1000, json!({"unit": "tokens"})).await;
+        let (check, report) = (["tenant=7 _unit=tokens"], ["tenant=7 _unit=tokens _used=true"]);
+        for _ in 0..20 {
+            if statuses(&server, &with_hits(&check, estimate)).await[0].0 == Code::Ok {
+                assert_eq!(statuses(&server, &with_hits(&report, cost)).await[0].0, Code::Ok);
+                passed += 1;
+            }
+        }
+        assert_eq!((passed, used(&server, "tokens").await), expected);
+        server.clock.advance(120_000);
+        assert_eq!(statuses(&server, &with_hits(&check, 0)).await, [(Code::Ok, 1000)]);
+    }
+}
+
+#[tokio::test]
+async fn usage_counts_once_although_another_descriptor_is_refused() {
+    let server = with_limit(2).await;
+    rule(&server, "users", &["user"], 2, json!({})).await;
+    let both = with_hits(&["tenant=7 _used=true _request_id=a", "user=ann _used=false"], 3);
+    for _ in 0..2 {
+        assert_eq!(statuses(&server, &both).await, [(Code::Ok, 0), (Code::OverLimit, 2)]);
+    }
+    assert_eq!((used(&server, "tenants").await, used(&server, "users").await), (3, 0));
+}
+
 #[tokio::test]
 async fn descriptors_of_istio_and_envoy_gateway_are_counted() {
     let server = with_limit(1).await;
@@ -140,7 +175,8 @@ async fn failures_have_grpc_statuses() {
     no_domain.domain.clear();
     (overridden.descriptors[0].limit, refund.descriptors[0].is_negative_hits) = (Some(()), true);
     let others = [&[][..], &["a=1"; 65], &["_a=1"], &["=1"], &["_unit=?"], &[&"a=1 ".repeat(32)]].map(request);
-    for invalid in [no_domain, overridden, refund].iter().chain(&others) {
+    let reports = ["a=1 _used=yes", "a=1 _used=", "a=1 _used=true _used=false"].map(|it| request(&[it]));
+    for invalid in [no_domain, overridden, refund].iter().chain(&others).chain(&reports) {
         assert_eq!(call(&server, &[], invalid).await.err(), Some(Grpc::InvalidArgument), "{invalid:?}");
     }
     for (metadata, code) in [

@@ -7,9 +7,9 @@ use tokio::{
 };
 use willow_api::ErrorCode;
 
-use super::{forward, remaining, rule, with_limit};
+use super::{forward, remaining, rule, used, with_limit};
 use crate::tests::{
-    harness::{PATIENCE, POLL_INTERVAL},
+    harness::{Harness, PATIENCE, POLL_INTERVAL},
     security::access::Guarded,
 };
 
@@ -55,6 +55,53 @@ async fn headers_list_enforced_rules_with_escaped_names() {
 }
 
 #[tokio::test]
+async fn a_budget_that_is_charged_after_the_response_refuses_once_it_is_spent() {
+    let server = with_limit(100).await;
+    rule(&server, "tokens", &["tenant"], 1000, json!({"unit": "tokens"})).await;
+    for (id, left) in [("a", 400), ("b", 0)] {
+        assert_eq!(forward(&server, &format!("tenant=7&_cost.tokens=0&_request_id={id}"), &[]).await.status, 200);
+        let report = format!("tenant=7&_used=true&_cost_header.tokens=X-Tokens&_request_id={id}");
+        for _retry in 0..2 {
+            let reply = forward(&server, &report, &[("x-tokens", "600")]).await;
+            assert_eq!((reply.status.as_u16(), reply.header("retry-after")), (200, ""));
+            assert!(reply.header("ratelimit").contains(&format!(r#""tokens";r={left};"#)));
+        }
+    }
+    let refused = forward(&server, "tenant=7&_cost.tokens=0", &[]).await;
+    assert_eq!((refused.status.as_u16(), refused.header("retry-after")), (429, "60"));
+    assert_eq!((used(&server, "tokens").await, used(&server, "tenants").await), (1200, 2));
+    for (query, requests) in [("_used=true", 3), ("_used=true&_cost.tokens=1&_amount=200", 203)] {
+        assert_eq!(forward(&server, &format!("tenant=7&{query}"), &[]).await.status, 200);
+        assert_eq!(used(&server, "tenants").await, requests);
+    }
+}
+
+#[tokio::test]
+async fn a_cost_in_a_header_is_counted_or_refused() {
+    const QUERY: &str = "tenant=7&_cost_header.tokens=X-Tokens&_status=403";
+    let server = Harness::start().await;
+    rule(&server, "tokens", &["tenant"], 1000, json!({"unit": "tokens"})).await;
+    for (default, values, error, total) in [
+        ("", &["007"][..], "", 7),
+        ("&_cost.tokens=1", &["20"], "", 27),
+        ("&_cost.tokens=100", &[], "", 127),
+        ("&_cost.tokens=100", &[""], "", 227),
+        ("", &[], "INVALID_PARAMETER", 227),
+        ("&_cost.tokens=1", &["-1"], "INVALID_PARAMETER", 227),
+        ("&_cost.tokens=1", &["1.5"], "INVALID_PARAMETER", 227),
+        ("&_cost.tokens=1", &["1", "2"], "INVALID_PARAMETER", 227),
+        ("", &["99999999999999999999999"], "LIMIT_REACHED", 227),
+        ("&_used=true", &["99999999999999999999999"], "", 1_000_000_000_227),
+    ] {
+        let headers: Vec<_> = values.iter().map(|value| ("x-tokens", *value)).collect();
+        let reply = forward(&server, &format!("{QUERY}{default}"), &headers).await;
+        let status = if error.is_empty() { 200 } else { 403 };
+        assert_eq!((reply.status.as_u16(), reply.header("willow-error")), (status, error), "{default} {values:?}");
+        assert_eq!(used(&server, "tokens").await, total, "{default} {values:?}");
+    }
+}
+
+#[tokio::test]
 async fn values_share_their_buckets_with_the_api() {
     let server = with_limit(1).await;
     for (query, header, value) in [
@@ -88,7 +135,9 @@ async fn a_missing_header_is_a_refusal_and_an_invalid_url_is_an_error() {
     }
     let invalid = "a=1&a=secret a=secret&_header.a=b _a=secret _header._a=b _header.a=authorization _header.a= a:any=* \
         a:u8=secret a:text=secret a=1&_default.a=secret a=1&_amount=-1 a=1&_cost.weight=1 a=1&_status=200 =secret _amount=1 \
-        a=1&_request_id=secret&_request_id_header=b metadata.a=secret";
+        a=1&_request_id=secret&_request_id_header=b metadata.a=secret a=1&_used=secret a=1&_cost_header.b= \
+        a=1&_cost_header.b=authorization a=1&_cost_header.weight=b a=1&_cost_header.b=c&_cost.b=secret \
+        a=1&_cost_header.b=c&_cost.b=1000000000001";
     for query in invalid.split(' ') {
         let problem = forward(&server, &format!("{query}&_status=403"), &[]).await.problem(ErrorCode::InvalidParameter);
         assert!(!problem.detail.contains("secret"), "{problem}");

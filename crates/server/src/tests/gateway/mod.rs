@@ -1,6 +1,7 @@
 //! Forward-auth and Envoy's rate limit service.
 
 pub(super) mod envoy;
+mod flow_control;
 mod forward_auth;
 
 use http::Method;
@@ -32,4 +33,11 @@ async fn forward(server: &Harness, query: &str, headers: &[(&str, &str)]) -> Rep
 async fn remaining(server: &Harness, key_values: Value) -> Value {
     let check = json!({"entries": [{"key_values": key_values, "amount": 0}]});
     server.post("/v1/limiter/check", &check).await.ok(200)["remaining"].take()
+}
+
+/// What the bucket of a rule counts, even beyond its limit.
+async fn used(server: &Harness, rule: &str) -> u64 {
+    let buckets = server.post("/v1/limiter/buckets/query", &json!({})).await.ok(200);
+    let of_rule = buckets["items"].as_array().unwrap().iter().filter(|bucket| bucket["rule_name"] == rule);
+    of_rule.map(|bucket| bucket["used"].as_u64().unwrap()).sum()
 }

@@ -15,6 +15,7 @@ use crate::{reply::Failure, routes::gateway::values};
 
 const REQUEST_ID: &str = "_request_id";
 const UNIT: &str = "_unit";
+const USED: &str = "_used";
 
 #[derive(Debug, Default)]
 pub(super) struct Converted<'a> {
@@ -57,15 +58,19 @@ fn check_entry(descriptor: &Descriptor, domain: &Value, hits: u64) -> Result<Che
     if descriptor.is_negative_hits {
         return Err("is_negative_hits is not supported, because checks cannot be refunded; remove it".into());
     }
-    let (mut pairs, mut costs) = (vec![("domain".to_owned(), domain.clone())], Costs::NONE);
+    let (mut pairs, mut costs, mut is_used) = (vec![("domain".to_owned(), domain.clone())], Costs::NONE, None);
     for Entry { key, value } in &descriptor.entries {
         match key.as_str() {
             REQUEST_ID => {}
             UNIT if costs.is_empty() => costs = Costs::from_iter([(String::from_utf8_lossy(value), hits)]),
             UNIT => return Err(format!("{UNIT} is repeated; send one descriptor for each unit")),
+            USED if is_used.is_none() && (value == "true" || value == "false") => is_used = Some(value == "true"),
+            USED => return Err(format!("send {USED} once, with the value true or false")),
             _ if key.starts_with('_') => {
                 let key = values::shortened(key, KEY_BYTES);
-                return Err(format!("the key {key:?} is reserved; only {REQUEST_ID} and {UNIT} may start with _"));
+                return Err(format!(
+                    "the key {key:?} is reserved; only {REQUEST_ID}, {UNIT} and {USED} may start with _"
+                ));
             }
             _ if pairs.len() == PAIRS => return Err(format!("too many entries; send at most {}", PAIRS - 1)),
             _ => {
@@ -76,7 +81,12 @@ fn check_entry(descriptor: &Descriptor, domain: &Value, hits: u64) -> Result<Che
     }
     costs.check().map_err(|bounds| format!("{UNIT}: {bounds}"))?;
     let key_values = KeyValues::user(pairs).map_err(|error| error.to_string())?;
-    Ok(CheckEntry { key_values, amount: if costs.is_empty() { hits } else { 0 }, costs, is_used: false })
+    Ok(CheckEntry {
+        key_values,
+        amount: if costs.is_empty() { hits } else { 0 },
+        costs,
+        is_used: is_used.unwrap_or(false),
+    })
 }
 
 /// A descriptor is a list, and key values are a set. So a repeated key becomes `key.2`, `key.3` and so on.
