@@ -33,8 +33,8 @@ pub(super) struct Options {
     /// Only the gateways of docs/guides/gateways.md: all, or those named
     #[arg(long, value_enum, num_args = 0.., value_name = "GATEWAY", conflicts_with = "proxies")]
     pub(super) gateways: Option<Vec<Kind>>,
-    /// Also test this Envoy program. Debian and conda-forge have none
-    #[arg(long, value_name = "PATH", required_if_eq("gateways", "envoy"), conflicts_with = "proxies")]
+    /// Another Envoy program than the one from PyPI
+    #[arg(long, value_name = "PATH", conflicts_with = "proxies")]
     envoy: Option<PathBuf>,
     /// Requests in each load test of a gateway. The limit is half of this
     #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u32).range(200..))]
@@ -106,6 +106,12 @@ impl Test<'_> {
             run("huge headers, fail open", &open, &mut node, scenarios::huge_headers)?;
             run("own answers", &gateway, &mut node, scenarios::own_answers)?;
             run("own answers, fail open", &open, &mut node, scenarios::own_answers)?;
+            // The others cannot call Willow after the response.
+            if matches!(self.kind, Kind::Nginx | Kind::Envoy) {
+                let charging = &Gateway::start(self, &node, Variant::Usage)?;
+                run("usage after the response", charging, &mut node, scenarios::usage)?;
+                run("own answers, with usage", charging, &mut node, scenarios::own_answers)?;
+            }
             node.revoke_token()?;
             run("invalid token", &gateway, &mut node, scenarios::invalid_token)?;
             run("invalid token, fail open", &open, &mut node, scenarios::invalid_token)?;

@@ -88,8 +88,8 @@ impl Caller {
     }
 }
 
-/// Counts requests, and responds to each with a copy of its head and body. `/status/500` gets that status. It runs
-/// until the task ends.
+/// Counts requests, and responds to each with a copy of its head and body. `/status/500` gets that status, and
+/// `/tokens/600` that header `X-Tokens`. It runs until the task ends.
 pub(super) struct Application {
     pub(super) address: SocketAddr,
     received: Arc<AtomicU32>,
@@ -120,7 +120,9 @@ fn echo(mut stream: BufReader<TcpStream>, received: &AtomicU32) -> anyhow::Resul
         received.fetch_add(1, SeqCst);
         let status = head.strip_prefix("GET /status/").and_then(|rest| rest.get(..3)).unwrap_or("200");
         let length = head.len() + body.len();
-        let response = format!("HTTP/1.1 {status} Echo\r\nContent-Length: {length}\r\n\r\n{head}{body}");
+        let tokens = head.split(' ').nth(1).and_then(|target| target.strip_prefix("/tokens/"));
+        let usage = tokens.map(|tokens| format!("X-Tokens: {tokens}\r\n")).unwrap_or_default();
+        let response = format!("HTTP/1.1 {status} Echo\r\n{usage}Content-Length: {length}\r\n\r\n{head}{body}");
         stream.get_mut().write_all(response.as_bytes())?;
     }
 }

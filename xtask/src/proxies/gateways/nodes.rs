@@ -87,6 +87,30 @@ impl Nodes {
         self.command(&format!("rule create {tenant} domain=api tenant={tenant} --limit {limit} --per 24h")).map(drop)
     }
 
+    /// Creates a rule with this name, and a budget of tokens for the tenant.
+    pub(super) fn budget(&self, rule: &str, tenant: &str, tokens: u32) -> anyhow::Result<()> {
+        let line = format!("rule create {rule} domain=api tenant={tenant} --limit {tokens} --per 24h --unit tokens");
+        self.command(&line).map(drop)
+    }
+
+    /// Waits until the bucket of a rule counts exactly this much. Proxies may report usage after they have responded.
+    pub(super) fn wait_until_used(&self, rule: &str, expected: u64) -> anyhow::Result<()> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let buckets = self.command(&format!("bucket list @rule=\"{rule}\" --output json"))?;
+            let used = serde_json::from_str::<Value>(&buckets)?["items"][0]["used"].as_u64().unwrap_or(0);
+            if used == expected {
+                return Ok(());
+            }
+            ensure!(used < expected && Instant::now() < deadline, "{rule} counts {used} instead of {expected}");
+            sleep(Duration::from_millis(100));
+        }
+    }
+
+    pub(super) fn delete_rule(&self, rule: &str) -> anyhow::Result<()> {
+        self.command(&format!("rule delete {rule}")).map(drop)
+    }
+
     pub(super) fn revoke_token(&self) -> anyhow::Result<()> {
         self.command("access revoke gateway").map(drop)
     }

@@ -11,6 +11,7 @@ pub(super) enum Variant {
     Plain,
     FailOpen,
     Tls,
+    Usage,
 }
 
 /// The names and contents of the files in the section with this heading.
@@ -19,6 +20,7 @@ pub(super) fn files<'a>(page: &'a str, heading: &str, variant: Variant) -> anyho
         Variant::Plain => Vec::new(),
         Variant::FailOpen => blocks(page, "When Willow is unavailable")?,
         Variant::Tls => blocks(page, "TLS")?,
+        Variant::Usage => blocks(page, "Charge usage after the response")?,
     };
     let file = |(name, text): (&'a str, &str)| match diffs.iter().find(|(changed, _)| *changed == name) {
         Some((_, diff)) => Ok((name, patch(text, diff)?)),
@@ -62,6 +64,9 @@ mod tests {
             for variant in [Variant::FailOpen, Variant::Tls] {
                 assert_ne!(files(&page, name, variant).unwrap(), files(&page, name, Variant::Plain).unwrap());
             }
+            let reports_usage =
+                files(&page, name, Variant::Usage).unwrap() != files(&page, name, Variant::Plain).unwrap();
+            assert_eq!(reports_usage, ["nginx", "Envoy"].contains(&name));
             assert_eq!(cell(&page, "Willow is down, failing open", name), Some("forwarded"));
         }
     }

@@ -133,6 +133,33 @@ pub(super) fn no_tenant(gateway: &Gateway<'_>, nodes: &mut Nodes) -> anyhow::Res
     Ok("counted as anonymous".into())
 }
 
+/// Twenty requests of 600 tokens each, under a budget of 1,000. Neither a report nor a refusal counts as a request.
+pub(super) fn usage(gateway: &Gateway<'_>, nodes: &mut Nodes) -> anyhow::Result<String> {
+    let tenant = &nodes.new_tenant(100)?;
+    nodes.budget("tokens", tenant, 1000)?;
+    let get = Request { line: "GET /tokens/600", headers: &["X-Tokens: 1"], ..Request::get(tenant) };
+    expect(gateway, Request { line: "GET /free", ..get }, "200")?;
+    for (request, used) in [(get, 600), (Request { line: "POST /tokens/600", body: "prompt", ..get }, 1200)] {
+        let response = expect(gateway, request, "200")?;
+        ensure!(response.header("x-tokens") == Some("600"), "the response was changed: {response:?}");
+        nodes.wait_until_used("tokens", used)?;
+    }
+    for _ in 2..20 {
+        let refused = expect(gateway, get, "429")?;
+        let is_spent = refused.header("ratelimit").is_some_and(|value| value.starts_with("\"tokens\";r=0;"));
+        ensure!(is_spent && refused.header("retry-after").is_some(), "{refused:?}");
+    }
+    nodes.wait_until_used("tokens", 1200)?;
+    nodes.wait_until_used(tenant, 3)?;
+    // The limit on anonymous requests is used up by now.
+    nodes.delete_rule("anonymous")?;
+    nodes.budget("anonymous-tokens", "anonymous", 600)?;
+    expect(gateway, Request { tenant: None, ..get }, "200")?;
+    nodes.wait_until_used("anonymous-tokens", 600)?;
+    expect(gateway, Request { tenant: None, ..get }, "429")?;
+    Ok("2 of 20 passed, 1200 tokens counted".into())
+}
+
 /// A check that fails because of the caller's headers must not look like an outage.
 pub(super) fn huge_headers(gateway: &Gateway<'_>, nodes: &mut Nodes) -> anyhow::Result<String> {
     let tenant = nodes.new_tenant(2)?;
