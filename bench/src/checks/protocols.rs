@@ -65,7 +65,7 @@ pub(super) async fn through_client(
 ) -> anyhow::Result<Decision> {
     let entry = |value| {
         let key_values = key_values(&format!("{key}={value}"))?.into();
-        Ok(CheckEntry { key_values, amount: None, costs: Default::default() })
+        Ok(CheckEntry { key_values, amount: None, costs: Default::default(), already_used: false })
     };
     let entries = values.into_iter().map(entry).collect::<anyhow::Result<_>>()?;
     let reply = client.check(&CheckRequest { entries, request_id: None }).await?;

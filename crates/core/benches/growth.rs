@@ -88,6 +88,7 @@ fn create_rule() -> Command {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     };
     Command::from(rule)
 }

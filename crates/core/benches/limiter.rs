@@ -100,6 +100,7 @@ fn rule(name: String, key_values: KeyValues) -> limiter::Command {
         unit: None,
         owner: None,
         spans_queues: false,
+        flow: Default::default(),
     })
 }
 
@@ -260,7 +261,7 @@ fn million() {
     let tenth = KeyValues::pattern([("service", Value::Any), ("region", Value::from("eu"))]).unwrap();
     in_steps("an override for all of them", &mut machine, override_("service".into(), "eu".into(), tenth));
     let (rule, if_match) = (Selector::Name("service".into()), None);
-    in_steps("its end", &mut machine, limiter::Command::DeleteRule(DeleteRule { rule, if_match }));
+    in_steps("its end", &mut machine, limiter::Command::DeleteRule(DeleteRule { rule, if_match, successor: None }));
     apply(&mut machine, increment(&job(5, 7)));
     let begin = Instant::now();
     let mut reader = machine.snapshot_begin();

@@ -114,6 +114,7 @@ impl Bench {
             unit: None,
             owner: None,
             spans_queues: false,
+            flow: Default::default(),
         };
         self.apply(Command::from(rule));
     }

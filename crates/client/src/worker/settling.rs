@@ -193,7 +193,7 @@ fn remove_signals(request: &mut SettleRequest, error: &Error) -> bool {
     tracing::warn!(reason = problem.detail, "items are settled without their signals, because the server is too old");
     for settlement in request.items.iter_mut().filter(|settlement| settlement.signal.is_some()) {
         if settlement.action == SettleAction::Snooze {
-            settlement.delay_ms.get_or_insert(settlement.retry_after_ms.unwrap_or(SIGNAL_SNOOZE_MS));
+            settlement.delay_ms = settlement.delay_ms.or(settlement.retry_after_ms).or(Some(SIGNAL_SNOOZE_MS));
         }
         (settlement.signal, settlement.retry_after_ms, settlement.signal_rule) = (None, None, None);
     }

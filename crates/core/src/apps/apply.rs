@@ -223,7 +223,7 @@ pub(super) fn unauthorized(app: &App, version: &str) -> crate::types::app::Decla
 /// Whether a caller who may manage what it declares may also manage what this would replace.
 fn covers(declaration: &AppDeclaration, app: &App) -> bool {
     let queues: BTreeSet<_> = declaration.queue_names().collect();
-    let has_shared = |it: &AppDeclaration| it.has_shared_limits() && !it.shares_per_queue;
+    let has_shared = |it: &AppDeclaration| it.tasks.iter().flat_map(|it| &it.limits).any(|limit| limit.name.is_some());
     app.in_force().all(|(_, old)| {
         old.queue_names().all(|queue| queues.contains(queue))
             && old.rules.iter().all(|old| declaration.rules.iter().any(|new| new.key_values == old.key_values))

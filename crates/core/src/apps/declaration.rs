@@ -34,9 +34,6 @@ pub struct AppDeclaration {
     pub rules: Vec<CreateRule>,
     /// Its schedules.
     pub schedules: Vec<DeclaredSchedule>,
-    /// Its sender may manage only the limits of its queues, so each of these counts a shared limit for itself.
-    #[serde(rename = "+22 shares_per_queue")]
-    pub shares_per_queue: bool,
 }
 
 /// A queue with settings.
@@ -171,12 +168,6 @@ impl AppDeclaration {
     #[must_use]
     pub fn limit_count(&self) -> usize {
         self.rules.len() + self.tasks.iter().map(|task| task.limits.len()).sum::<usize>()
-    }
-
-    /// Whether a limit of its tasks has a name.
-    #[must_use]
-    pub fn has_shared_limits(&self) -> bool {
-        self.tasks.iter().flat_map(|task| &task.limits).any(|limit| limit.name.is_some())
     }
 
     /// The number of its parts.

@@ -90,9 +90,8 @@ impl<'a> Desired<'a> {
             let schema = task.schema.clone().unwrap_or_default();
             index.get(&task.name).into_iter().for_each(|at| _ = schemas.entry(*at).or_default().insert(schema.clone()));
         }
-        for (at, (version, task)) in &tasks {
-            let per_queue = version.declaration.as_ref().is_some_and(|it| it.shares_per_queue);
-            self.add_task(app, (task, per_queue), &app.lineages[*at], schemas.remove(at).unwrap_or_default());
+        for (at, (_, task)) in &tasks {
+            self.add_task(app, task, &app.lineages[*at], schemas.remove(at).unwrap_or_default());
         }
         for (version, declaration) in app.in_force() {
             let decides = |name: TaskName| {
@@ -151,27 +150,17 @@ impl<'a> Desired<'a> {
     fn add_task(
         &mut self,
         app: &'a App,
-        (task, shares_per_queue): (&'a DeclaredTask, bool),
+        task: &'a DeclaredTask,
         lineage: &'a Lineage,
         live_schemas: BTreeSet<Box<str>>,
     ) {
         let mut costs = BTreeSet::new();
         for limit in &task.limits {
-            let in_queue = limit.name.as_deref().filter(|_| shares_per_queue);
-            let Some(rule) = rule_of(task, lineage, limit, shares_per_queue) else { continue };
+            let Some(rule) = rule_of(task, lineage, limit) else { continue };
             costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone() }));
-            if let Some(shared) = in_queue {
-                let detail = format!(
-                    "the shared limit {shared} counts only the jobs of the queue {}, because the app {} was declared without \
-                     limits.manage for the whole space; to count all queues, apply it with a token that has this",
-                    task.name.queue, app.name
-                );
-                self.problems.push(problem(&[&app.name], Problem::Unauthorized, detail));
-            }
             let queues = lineage.names.iter().map(|name| &*name.queue).collect();
             let renamed = (limit.name.is_none() && rule.spans_queues).then_some((limit, &lineage.names[..]));
-            let shared = (limit.name.is_some() && in_queue.is_none()).then_some(limit);
-            self.add_rule(WantedRule { app, rule, queues, shared, renamed });
+            self.add_rule(WantedRule { app, rule, queues, shared: limit.name.is_some().then_some(limit), renamed });
         }
         let mut costs: Vec<_> = costs.into_iter().collect();
         costs.dedup_by(|later, first| later.unit == first.unit);
@@ -281,18 +270,10 @@ pub(super) fn pattern(queue: Value, task: Option<&str>, limit: &DeclaredLimit) -
 
 /// A rule matches one value of `task` in one queue. So a limit of several tasks, or of a task with several names, counts a unit that
 /// only their jobs have. `None` if it has too many keys, which the server refuses.
-fn rule_of(
-    task: &DeclaredTask,
-    lineage: &Lineage,
-    limit: &DeclaredLimit,
-    shares_per_queue: bool,
-) -> Option<CreateRule> {
+fn rule_of(task: &DeclaredTask, lineage: &Lineage, limit: &DeclaredLimit) -> Option<CreateRule> {
     let TaskName { queue, task: name } = &task.name;
     let stated = limit.unit.as_deref().filter(|unit| Some(*unit) != limit.name.as_deref());
     let (owner, unit) = match (&limit.name, &lineage.names[..]) {
-        (Some(shared), _) if shares_per_queue => {
-            (format!("{queue}.{shared}"), Some(limit.unit.as_deref().unwrap_or(shared).to_owned()))
-        }
         (Some(shared), _) => {
             (shared.to_string(), Some(stated.map_or_else(|| shared.to_string(), |it| format!("{shared}/{it}"))))
         }
@@ -306,13 +287,13 @@ fn rule_of(
     let keys: Vec<&str> = limit.per.iter().map(|key| key.as_str()).collect();
     let per = (!keys.is_empty()).then(|| format!("per-{}", keys.join("-")));
     let parts: Vec<&str> = [Some(&*owner), Some(&*kind), stated, per.as_deref()].into_iter().flatten().collect();
-    let spans_queues = unit.is_some() && !(shares_per_queue && limit.name.is_some());
+    let spans_queues = unit.is_some();
     Some(CreateRule {
         name: valid_name(parts.join(".")),
         key_values: if spans_queues {
             pattern(Value::Any, None, limit)
         } else {
-            pattern((&**queue).into(), unit.is_none().then_some(name), limit)
+            pattern((&**queue).into(), Some(name), limit)
         }?,
         limit: Limit::new(Some(limit.limit), limit.per_ms),
         mode: RuleMode::Enforce,

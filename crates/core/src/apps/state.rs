@@ -210,7 +210,6 @@ impl App {
         version.workers += u32::from(by_worker);
         version.is_applied = version.workers == 0;
         version.is_authorized |= is_authorized;
-        version.declaration.take_if(|old| is_authorized && old.shares_per_queue && !declaration.shares_per_queue);
         version.declaration.get_or_insert_with(|| Arc::clone(declaration));
         self.versions.insert(at.unwrap_or(self.versions.len()), version);
         self.update_versions();

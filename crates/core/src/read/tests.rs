@@ -103,14 +103,8 @@ fn machine() -> Machine {
         costs: Default::default(),
     };
     let locks = vec![LockRequest { key_values: kv("a=1"), mode: Mode::Exclusive }];
-    let acquire = Acquire {
-        locks,
-        session: None,
-        ttl_ms: Some(1000),
-        wait_ms: 0,
-        owner: Some("me".into()),
-        within: Box::default(),
-    };
+    let (ttl_ms, owner) = (Some(1000), Some("me".into()));
+    let acquire = Acquire { locks, session: None, ttl_ms, wait_ms: 0, owner, within: Box::default() };
     let queue = CreateQueue { name: "q".into(), key_values: None, config: queue_config() };
     let item = NewItem::new(kv("job=a"), b"data"[..].into(), "text/plain");
     let timetable = Timetable {
@@ -157,7 +151,6 @@ fn app() -> ApplyDeclaration {
         tasks: vec![],
         rules: vec![],
         schedules: vec![],
-        shares_per_queue: false,
     };
     ApplyDeclaration { declaration: declaration.into(), rights: Rights::All, only_queue: None }
 }

@@ -39,7 +39,6 @@ pub(crate) fn declaration(mut declaration: Declaration, now_ms: u64) -> Result<c
         tasks: each("tasks", declaration.tasks, declared_task)?,
         rules: each("rules", declaration.rules, |rule| declared_rule(rule, now_ms))?,
         schedules: each("schedules", declaration.schedules, |schedule| declared_schedule(schedule, now_ms))?,
-        shares_per_queue: false,
     })
 }
 

@@ -32,13 +32,10 @@ const POLL: Duration = Duration::from_millis(20);
 
 /// A declaration, and what the caller may do with it.
 pub(super) fn declaration(app: &InSpace, declaration: Declaration) -> Result<(Arc<AppDeclaration>, Rights), Failure> {
-    let mut declaration =
+    let declaration =
         to::declaration(declaration, app.backend.wall_clock_ms()).map_err(|it| it.inside("declaration."))?;
     let [queues, limits] = [Permission::QueuesManage, Permission::LimitsManage].map(|may| app.scope_of(may));
-    // Released task layers share a limit within a queue, and their grants must keep working.
-    declaration.shares_per_queue = !limits.is_all() && declaration.has_shared_limits();
     let rights = visibility::rights(&declaration, &queues, &limits);
-    declaration.shares_per_queue &= rights == Rights::Declared;
     Ok((Arc::new(declaration), rights))
 }
 

@@ -9,7 +9,7 @@ use willow_core::{
     limiter::Selector,
     queue::{FailureHandler, TASK_KEY},
 };
-use willow_model::{KeyValues, Origin, reserved::QUEUE_NAME};
+use willow_model::{KeyValues, Origin, Value, reserved::QUEUE_NAME};
 
 use super::{Restrict, RestrictRead, Visibility, refused};
 use crate::reply::Failure;
@@ -20,12 +20,12 @@ pub(crate) fn rights(declaration: &AppDeclaration, queues: &Scope, limits: &Scop
         return Rights::All;
     }
     let may_limit = |task: &willow_core::apps::DeclaredTask| {
-        let pairs = [(QUEUE_NAME, &*task.name.queue), (TASK_KEY, &*task.name.task)];
-        let owns =
-            |pairs: &[_]| KeyValues::collect(Origin::Pattern, pairs.to_vec()).is_ok_and(|it| limits.contains(&it));
-        task.limits.iter().all(|limit| match limit.name {
-            Some(_) => limits.is_all() || declaration.shares_per_queue && owns(&pairs[..1]),
-            None => owns(&pairs),
+        task.limits.iter().all(|limit| {
+            let per = limit.per.iter().filter(|key| limit.name.is_some() || key.as_str() != TASK_KEY);
+            let own = limit.name.is_none().then(|| (TASK_KEY, Value::from(&*task.name.task)));
+            // A grant cannot name the queue of a rule, so it covers a shared limit in all queues or in none.
+            let pairs = per.map(|key| (key.as_str(), Value::Any)).chain(own).chain([(QUEUE_NAME, Value::Any)]);
+            KeyValues::collect(Origin::Pattern, pairs).is_ok_and(|pattern| limits.contains(&pattern))
         })
     };
     let may_manage = !queues.is_nothing()

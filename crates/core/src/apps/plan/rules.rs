@@ -51,10 +51,7 @@ impl Planner<'_> {
             if !is_here {
                 continue;
             }
-            let mut per_queue = self.rules_for_one_queue(wanted);
-            // Another app shares the limit within that queue.
-            per_queue
-                .retain(|(rule, _)| !all.contains_key(&rule.name) || !self.world.version.has(Feature::CarriedLimits));
+            let per_queue = self.rules_for_one_queue(wanted);
             let existing = self.find_rule(&wanted.rule, all);
             for (rule, stored) in &per_queue {
                 kept.insert(stored.id);
@@ -132,8 +129,10 @@ impl Planner<'_> {
             self.plan.rows +=
                 8 * names.len() + rules.iter().map(|it| it.overrides.min(MOVED_OVERRIDES) as usize).sum::<usize>();
             // One that is no longer declared has passed its usage on already.
-            let has_usage =
-                |rule: &&RuleView| limit.per_ms.is_some() && rule.owner.as_ref().is_none_or(|it| it.declared.is_some());
+            let has_usage = |rule: &&RuleView| {
+                (limit.per_ms.is_some() || rule.flow.is_adaptive)
+                    && rule.owner.as_ref().is_none_or(|it| it.declared.is_some())
+            };
             self.successors.extend(rules.iter().filter(has_usage).map(|rule| (rule.id, wanted.rule.name.clone())));
         }
         rules

@@ -69,7 +69,8 @@ impl Limiter {
     /// How much flow control lets start in a bucket in which so much is `running`.
     pub(in crate::limiter) fn allowance(&self, limit: LimitRef, values: &[u8], running: u128, now_ms: u64) -> u64 {
         let Some((terms, throttle)) = self.throttle(limit, values) else { return u64::MAX };
-        throttle.unwrap_or(&Throttle::default()).allowance(terms, clamp(running), now_ms)
+        let new = Throttle::default();
+        throttle.unwrap_or(&new).allowance(terms, clamp(running), now_ms)
     }
 
     pub(in crate::limiter) fn is_throttled(&self, bucket: &Bucket, now_ms: u64) -> bool {
@@ -90,7 +91,12 @@ impl Limiter {
         key_values: &KeyValues,
         now_ms: u64,
     ) -> Option<u64> {
-        let (terms, throttle) = self.throttle(limit, &self.flow_values(limit, key_values)?)?;
+        self.bucket_opens_in_ms(limit, &self.flow_values(limit, key_values)?, now_ms)
+    }
+
+    /// The same for the values of a bucket.
+    pub(in crate::limiter) fn bucket_opens_in_ms(&self, limit: LimitRef, values: &[u8], now_ms: u64) -> Option<u64> {
+        let (terms, throttle) = self.throttle(limit, values)?;
         Some(throttle?.opens_ms(terms, now_ms)? - now_ms)
     }
 

@@ -85,6 +85,9 @@ pub struct BucketView {
     /// Whether its rule spreads starts evenly.
     #[serde(rename = "+22 is_paced")]
     pub is_paced: bool,
+    /// When its pace or its pause lets work start again, in ms.
+    #[serde(rename = "+22 opens_in_ms")]
+    pub opens_in_ms: Option<u64>,
 }
 
 impl BucketView {
@@ -443,6 +446,7 @@ impl ScannedRow for BucketRow<'_> {
             held_back: self.held_back(),
             isolated_queue: None,
             unit: rule.unit.clone(),
+            opens_in_ms: self.limiter.bucket_opens_in_ms(self.limit, &self.values, self.now_ms),
             is_paced: self.terms.limit.per_ms().is_some() && rules.flow_terms(self.limit).is_some(),
             adaptive: self.limiter.adaptive_view((self.limit, &self.values), true, self.now_ms).map(Box::new),
         }

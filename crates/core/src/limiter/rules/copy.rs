@@ -42,13 +42,8 @@ impl RuleCopy {
                 let rule = |rule: Rule| {
                     // Its counters are counted anew. So it is complete at once.
                     let is_kept = !is_ending(rule.stage) && can_count(&rule.key_values, &self.queue);
-                    is_kept.then_some(Rule {
-                        stage: Stage::Active,
-                        caller: None,
-                        recheck: None,
-                        succession: None,
-                        ..rule
-                    })
+                    let (stage, caller, recheck, succession) = (Stage::Active, None, None, None);
+                    is_kept.then_some(Rule { stage, caller, recheck, succession, ..rule })
                 };
                 let copied = to.rule_set.rules.add_copy(row, rule)?;
                 self.rules.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));

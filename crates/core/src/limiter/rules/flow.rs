@@ -34,7 +34,8 @@ impl RuleSet {
 
     /// Makes all throttles of a rule void.
     pub(in crate::limiter) fn start_generation(&mut self, slot: Slot<Rule>, cx: &mut Context) {
-        let generation = self.defined_at.unwrap_or(cx.next_revision());
+        let own = cx.next_revision();
+        let generation = self.defined_at.unwrap_or(own);
         self.rules.get_mut(slot).into_iter().for_each(|rule| rule.generation = generation);
     }
 }

@@ -1,4 +1,5 @@
-//! Copies the usage of a rate limit to the rule that takes its place, in steps. Otherwise, a renamed task would get a fresh window.
+//! Copies the usage and the throttles of a rule to the one that takes its place, in steps. Otherwise, a renamed task would get a fresh
+//! window, and a closed circuit breaker.
 
 use crate::{
     Context,
@@ -47,14 +48,30 @@ impl Limiter {
     }
 
     fn copy_starts(&mut self, row: &BucketStarts, successor: Slot<Rule>, cx: &mut Context) {
-        let Some((key_values, window)) = row.key_values.as_ref().zip(self.window_of(row, cx.now_ms)) else { return };
-        let (starts, limits) = (row.starts.current(window, cx.now_ms), self.target(key_values, cx.now_ms).limits);
+        let starts = self.window_of(row, cx.now_ms).map(|window| row.starts.current(window, cx.now_ms));
+        let throttle = row.throttle.clone().filter(|it| it.generation == self.rule_set.rule(row.rule).generation);
+        let Some(key_values) = row.key_values.as_ref().filter(|_| starts.is_some() || throttle.is_some()) else {
+            return;
+        };
+        let limits = self.target(key_values, cx.now_ms).limits;
         cx.work.spend((1 + limits.len()) * limits::STARTS_COST);
         let limit = limits.iter().map(|applied| applied.limit).find(|limit| self.rule_set.rule_of(*limit) == successor);
         let (Some(limit), mut values) = (limit, Vec::new()) else { return };
         values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
-        let Some((key, window)) = self.starts_key(limit, &values, cx.now_ms) else { return };
-        let slot = self.starts_row(key, Some(window), (limit, key_values), cx);
-        self.starts.change(slot, |own| own.add_all(&starts, 0, window, cx.now_ms));
+        let Some(key) = self.row_key(limit, &values) else { return };
+        let window = self.rule_set.window(successor, key.anchor, cx.now_ms).map(|(_, window)| window);
+        let [old, new] = [row.rule, successor].map(|rule| self.rule_set.rule(rule));
+        let generation = (old.flow.is_adaptive == new.flow.is_adaptive).then_some(new.generation);
+        let slot = self.starts_row(key, window, (limit, key_values), cx);
+        self.starts.change_row(slot, |own| {
+            starts
+                .zip(window)
+                .into_iter()
+                .for_each(|(starts, window)| own.starts.add_all(&starts, 0, window, cx.now_ms));
+            if let (None, Some(mut throttle), Some(generation)) = (&own.throttle, throttle, generation) {
+                throttle.generation = generation;
+                own.throttle = Some(throttle);
+            }
+        });
     }
 }

@@ -253,7 +253,8 @@ impl Limiter {
 
     /// `None` if no rule is adaptive.
     pub(in crate::limiter) fn ending_hold(&self, hold: &Hold) -> Option<EndingWork> {
-        let started = hold.charged.as_ref().map_or((hold.since_ms.unwrap_or(0), Revision(0)), |it| (it.at_ms, it.at));
+        let uncharged = (hold.since_ms.unwrap_or(0), Revision(0));
+        let started = hold.charged.as_ref().map_or(uncharged, |it| (it.at_ms, it.at));
         let counter = self.adapts().then(|| self.counters.row(hold.counter).key_values.clone())?;
         Some(EndingWork { counter, started, demand: hold.demand(), is_hold: true })
     }

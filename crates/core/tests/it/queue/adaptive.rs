@@ -39,7 +39,7 @@ fn rule(limit: Limit, flow: FlowControl) -> CreateRule {
 
 fn bench_with(rule: CreateRule, items: usize) -> Bench {
     let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
+    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("no node is older");
     bench.logged.call(rule);
     (0..items).for_each(|number| _ = bench.enqueue(item("host=a", &number.to_string())));
     bench
@@ -60,7 +60,11 @@ impl Bench {
     }
 
     fn settle_with(&mut self, settlement: Settlement) -> Settled {
-        self.logged.call(Settle { queue: q(), settlements: vec![settlement], next: None }).results.remove(0).unwrap()
+        self.logged
+            .call(Settle { queue: q(), settlements: vec![settlement], next: None })
+            .results
+            .remove(0)
+            .expect("its lease is valid")
     }
 
     fn signal(&mut self, deliveries: &[Delivery], signal: Signal) {
@@ -68,7 +72,7 @@ impl Bench {
     }
 
     fn adapted(&mut self) -> Option<AdaptiveView> {
-        let query = r#"host = "a" and @current_limit >= 0"#.parse().unwrap();
+        let query = r#"host = "a" and @current_limit >= 0"#.parse().expect("a query");
         self.logged.read(QueryBuckets { query, of_rules: Filter::all() }).items.pop()?.adaptive.map(|view| *view)
     }
 

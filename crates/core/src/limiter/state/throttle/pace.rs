@@ -51,8 +51,13 @@ pub(super) struct Pace {
 shift_fields!(Pace { level, at_ms: log_time, backlog_until_ms: log_time });
 
 impl Pace {
+    /// Like the window, the pace forgets any amount after `per_ms`, also if its rate has fallen since.
+    fn bounded_level(self, rate: Rate) -> u128 {
+        self.level.min(rate.threshold() + rate.per_unit() * rate.drain())
+    }
+
     fn level_at(self, rate: Rate, now_ms: u64) -> u128 {
-        self.level.saturating_sub(u128::from(now_ms.saturating_sub(self.at_ms)) * rate.drain())
+        self.bounded_level(rate).saturating_sub(u128::from(now_ms.saturating_sub(self.at_ms)) * rate.drain())
     }
 
     pub(super) fn drain(&mut self, rate: Rate, now_ms: u64) {
@@ -81,10 +86,10 @@ impl Pace {
         now_ms < self.backlog_until_ms
     }
 
-    /// Call [`Pace::drain`] first. Like the window, the pace forgets any amount after `per_ms`.
+    /// Call [`Pace::drain`] first.
     pub(super) fn charge(&mut self, rate: Rate, amount: u64) {
-        let level = self.level_for_start(rate, self.at_ms) + u128::from(amount) * rate.per_unit();
-        self.level = level.min(rate.threshold() + rate.per_unit() * rate.drain());
+        self.level = self.level_for_start(rate, self.at_ms) + u128::from(amount) * rate.per_unit();
+        self.level = self.bounded_level(rate);
     }
 
     pub(super) fn refund(&mut self, amount: u64, per_ms: u64) {
@@ -99,7 +104,7 @@ impl Pace {
 
     /// When the next start is due.
     pub(super) fn opens_ms(self, rate: Rate) -> u64 {
-        match self.level.saturating_sub(rate.threshold()).div_ceil(rate.drain()) {
+        match self.bounded_level(rate).saturating_sub(rate.threshold()).div_ceil(rate.drain()) {
             0 => 0,
             wait_ms => self.at_ms.saturating_add(u64::try_from(wait_ms).unwrap_or(u64::MAX)),
         }
@@ -130,6 +135,14 @@ mod tests {
         let rate = Rate { limit: 100, per_ms: 60_000, burst: 1 };
         assert_eq!(starts(rate, 1, 2000), [0, 600, 1200, 1800]);
         assert_eq!(starts(Rate { burst: 3, ..rate }, 1, 1300), [0, 0, 0, 600, 1200]);
+    }
+
+    #[test]
+    fn a_start_delays_the_next_by_at_most_a_window_after_the_rate_has_fallen() {
+        let (mut pace, rate) = (Pace::default(), Rate { limit: 100_000, per_ms: 2000, burst: 1 });
+        pace.charge(rate, 90_000);
+        let lower = Rate { limit: 100, ..rate };
+        assert_eq!((pace.opens_ms(lower), pace.allowance(lower, 1999), pace.allowance(lower, 2000)), (2000, 0, 1));
     }
 
     #[test]

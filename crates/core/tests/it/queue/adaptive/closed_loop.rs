@@ -46,7 +46,7 @@ impl Loop {
             if self.bench.view().counts.waiting < 2 * SLOTS as u64 {
                 self.bench.try_enqueue(vec![item("host=a", ""); 2 * SLOTS]);
             }
-            let free = u32::try_from(SLOTS - self.calls.len()).unwrap();
+            let free = u32::try_from(SLOTS - self.calls.len()).expect("there are few slots");
             let request = (free > 0).then(|| Dequeue { lease_ms: Some(HOUR_MS), ..dequeue("", free, 0) });
             for delivery in request.map(|request| self.bench.take(request)).unwrap_or_default() {
                 let signal = self.call(capacity);

@@ -296,28 +296,38 @@ async fn a_renamed_task_keeps_what_its_limits_have_counted() {
 }
 
 #[tokio::test]
-async fn a_worker_with_a_grant_for_one_queue_shares_a_limit_within_it() {
+async fn a_renamed_task_keeps_the_pause_of_its_adaptive_limit() {
+    let (jobs, limits) = (Jobs::start(&[]).await, json!([{"limit": 3, "adaptive": true}]));
+    jobs.apply(&json!({"tasks": [{"name": "old", "queue": "q", "limits": limits}]})).await;
+    jobs.add_job("old", json!({})).await;
+    jobs.settle(&jobs.next("q").await, json!({"action": "snooze", "signal": "down", "retry_after_ms": 60_000})).await;
+    jobs.apply(&json!({"tasks": [{"name": "new", "queue": "q", "aliases": ["old"], "limits": limits}]})).await;
+    jobs.add_job("new", json!({})).await;
+    assert_eq!(jobs.take("q").await.len(), 0);
+    jobs.post("limiter/rules/q.new.all-names.concurrency/reset", json!({})).await;
+    assert_eq!(jobs.take("q").await.len(), 1);
+}
+
+#[tokio::test]
+async fn a_worker_declares_the_limits_that_its_grant_lets_it_create() {
     let guarded = Guarded::start().await;
     let grants = json!([
         {"allow": ["items.take", "queues.manage"], "queues": ["q"]},
-        {"allow": ["limits.manage"], "where": "_willow_queue_name = \"q\""},
+        {"allow": ["limits.manage"], "where": "tenant exists"},
     ]);
     let identity = guarded.post(&guarded.admin, IDENTITIES, json!({"name": "worker", "grants": grants})).await.ok(201);
-    let worker = identity["token"].as_str().unwrap().to_owned();
-    let task = |name| json!({"name": name, "queue": "q", "limits": [{"limit": 2, "name": "api", "unit": "api"}]});
-    let declaration = json!({"tasks": [task("a"), task("b")]});
-    let request = json!({"name": "w", "slots": 1, "tasks": [], "declaration": declaration});
-    let reply = guarded.server.call_as(&worker, http::Method::PUT, &worker_path(1), &request).await.ok(200);
-    assert!(actions(&reply).contains(&"create rule q.api.concurrency".to_owned()), "{reply}");
-    assert!(reply["problems"][0]["detail"].as_str().unwrap().contains("only the jobs of the queue q"), "{reply}");
-    for task in ["a", "b"].repeat(2) {
-        guarded.post(&guarded.admin, "/v1/queues/q/items", json!({"key_values": {"task": task}})).await.ok(200);
+    let register = async |number, per: &[&str]| {
+        let limits = json!([{"limit": 2, "name": "api", "per": per}, {"limit": 5, "per": per}]);
+        let declaration = json!({"tasks": [{"name": "send", "queue": "q", "limits": limits}]});
+        let request = json!({"name": "w", "slots": 1, "tasks": [], "declaration": declaration});
+        let token = identity["token"].as_str().unwrap();
+        guarded.server.call_as(token, http::Method::PUT, &worker_path(number), &request).await
+    };
+    let reply = register(1, &["tenant"]).await.ok(200);
+    for rule in ["api.concurrency.per-tenant", "q.send.concurrency.per-tenant"] {
+        assert!(actions(&reply).contains(&format!("create rule {rule}")), "{reply}");
     }
-    let taken = guarded.post(&worker, "/v1/queues/q/dequeue", json!({"max_items": 9})).await.ok(200);
-    assert_eq!(taken["items"].as_array().unwrap().len(), 2);
-
-    let reply = guarded.post(&guarded.admin, "/v1/apps/apply", json!({"declaration": declaration})).await.ok(200);
-    assert_eq!(reply["problems"], json!([]), "the same version counts across queues once that is authorized");
+    register(2, &[]).await.problem(ErrorCode::Forbidden);
 }
 
 #[tokio::test]

@@ -115,7 +115,6 @@ pub(super) fn declaration(version: usize, reports: &str) -> AppDeclaration {
         tasks,
         rules: Vec::new(),
         schedules,
-        shares_per_queue: false,
     }
 }
 
