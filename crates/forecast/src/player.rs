@@ -234,6 +234,9 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
             self.stage.fill_windows(workload);
         }
         windows.iter().for_each(|rule| self.stage.add_pacing(rule));
+        if is_future {
+            self.stage.add_pending_delays(workload);
+        }
         others.iter().for_each(|rule| drop(self.stage.add_rule(rule)));
     }
 

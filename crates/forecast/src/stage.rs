@@ -16,8 +16,9 @@ use willow_core::{
 use willow_model::{
     Key, KeyValues,
     limits::{PAGE_LIMIT, WEIGHT_UNIT},
+    reserved::QUEUE_NAME,
 };
-use willow_query::{Filter, Query, eval::pattern_matches};
+use willow_query::{Filter, Op, Query, eval::pattern_matches};
 
 use crate::workload::{QueueCopy, RuleCopy, Workload};
 
@@ -200,6 +201,21 @@ impl Stage {
                 successor: None,
                 flow: Some(FlowChange { is_adaptive: None, is_paced: Some(true), burst: view.flow.burst }),
             });
+        }
+    }
+
+    /// Pauses the channels of each bucket until its pace, or the delay of a signal, lets work start.
+    pub(crate) fn add_pending_delays(&mut self, workload: &Workload) {
+        for bucket in workload.windows.iter().chain(&workload.paused).filter(|it| it.opens_in_ms.is_some()) {
+            let own = bucket.key_values.iter().filter(|(key, _)| *key != QUEUE_NAME);
+            let terms =
+                own.filter_map(|(key, value)| Some(Filter::term(Key::new(key).ok()?, Op::Eq(value.to_value()))));
+            let query = Some(Filter::and(terms)).filter(|filter| !filter.is_all()).map(Query::of);
+            let named = bucket.key_values.get(QUEUE_NAME).and_then(|name| name.as_str());
+            for queue in workload.queues.iter().filter(|queue| named.is_none_or(|name| *name == *queue.view.name)) {
+                let for_ms = bucket.opens_in_ms.map(|ms| ms.min(ITEM_DELAY_MAX_MS));
+                self.ask(Pause { queue: selector(queue), query: query.clone(), kind: PauseKind::Dequeue, for_ms });
+            }
         }
     }
 

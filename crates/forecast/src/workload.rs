@@ -60,6 +60,8 @@ pub struct Workload {
     pub(crate) others: Vec<CounterView>,
     /// The usage of rate limits.
     pub(crate) windows: Vec<BucketView>,
+    /// The buckets of concurrency limits that a signal has paused.
+    pub(crate) paused: Vec<BucketView>,
     /// Whether there were too many rules or overrides to copy.
     pub(crate) lacks_rules: bool,
     /// The item groups that items wait for.
@@ -172,8 +174,16 @@ impl Workload {
         }
         let now_ms = copies.iter().map(|queue| queue.now_ms).max().unwrap_or_default();
         let groups = groups_of(source, &copies).await;
-        let mut workload =
-            Self { now_ms, queues: copies, rules: Vec::new(), others, windows: Vec::new(), lacks_rules, groups };
+        let mut workload = Self {
+            now_ms,
+            queues: copies,
+            rules: Vec::new(),
+            others,
+            windows: Vec::new(),
+            paused: Vec::new(),
+            lacks_rules,
+            groups,
+        };
         workload.add_rules(source, applied).await?;
         Ok(workload)
     }
@@ -196,6 +206,7 @@ impl Workload {
             let query = Query { limit: PAGE_LIMIT, ..parsed("@current_limit >= 0 order by @held_back desc") };
             for bucket in source.read(QueryBuckets { query, of_rules: Filter::all() }).await?.items {
                 self.rules.iter_mut().filter(|rule| rule.view.id == bucket.rule).for_each(|rule| rule.pin(&bucket));
+                self.paused.extend(Some(bucket).filter(|it| it.opens_in_ms.is_some() && it.limit.per_ms().is_none()));
             }
         }
         let with_window = self.rules.iter().filter(|rule| rule.view.limit.per_ms().is_some());

@@ -1,7 +1,7 @@
 //! When items start.
 
 use willow_core::{
-    limiter::{Limit, Selector, SetCounter},
+    limiter::{FlowControl, Limit, Selector, SetCounter},
     queue::{
         After, ChangeItemGroup, CreateItemGroup, GetRecentConsumers, GroupChange, Member, OnFailure, Order, Other,
         Pause, PauseKind, Taint, TaintChannels, TaintEffect, Timing,
@@ -47,6 +47,16 @@ fn an_item_begins_when_those_before_it_have_had_their_places() {
     world.run_until(5 * MINUTE + 10 * SECOND);
     assert_eq!((start_of(&world, 12).ahead, start_of(&world, 19).ahead), (0, 7));
     check(world, &[12, 15, 19]);
+}
+
+#[test]
+fn an_item_waits_for_its_turn_under_a_paced_limit() {
+    let (mut world, limit) = (World::new(), Limit::new(Some(6), Some(60 * MINUTE)));
+    world.rule_with("slow", "repo=*", limit, FlowControl { is_adaptive: false, burst: Some(1) });
+    world.workers(5, "w", "");
+    world.plan(jobs(6, "repo=a"));
+    world.run_until(12 * MINUTE);
+    check(world, &[2, 3, 5]);
 }
 
 #[test]
@@ -263,6 +273,13 @@ fn an_estimate_counts_tokens_and_expects_refunds() {
         let real_ms = later.started_ms[&later.items[job]];
         assert!(likely_ms.abs_diff(real_ms) < 2 * MINUTE, "{job}: {likely_ms} instead of {real_ms}");
     }
+}
+
+#[test]
+fn an_estimate_of_zero_is_expected_to_use_what_others_have() {
+    let (mut world, _) = World::with_estimate(4000, 0);
+    world.run_until(15 * MINUTE);
+    check(world, &[40, 59]);
 }
 
 #[test]

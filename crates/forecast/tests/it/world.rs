@@ -8,7 +8,7 @@ use std::{
 use willow_core::{
     Batch, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, ReadOperation, Refusal, Reply,
     SpaceNumber, WaiterId,
-    limiter::{Costs, CreateOverride, CreateRule, Limit, RuleMode, Selector, Zone},
+    limiter::{Costs, CreateOverride, CreateRule, FlowControl, Limit, RuleMode, Selector, Zone},
     limits::{HISTORY_BYTES_OF_QUEUE, LEASE_MAX_MS, WAIT_MAX_MS},
     machine,
     payload::PayloadRef,
@@ -106,6 +106,10 @@ impl World {
     }
 
     pub(crate) fn rule(&mut self, name: &str, key_values: &str, limit: Limit) -> Id {
+        self.rule_with(name, key_values, limit, FlowControl::OFF)
+    }
+
+    pub(crate) fn rule_with(&mut self, name: &str, key_values: &str, limit: Limit, flow: FlowControl) -> Id {
         let (name, key_values) = (name.into(), pattern(key_values));
         self.ask(CreateRule {
             name,
@@ -118,13 +122,18 @@ impl World {
             unit: None,
             owner: None,
             spans_queues: false,
-            flow: Default::default(),
+            flow,
         })
         .id
     }
 
     /// A world with ten workers, a limit of tokens for ten minutes, and 60 jobs of a minute that use half of their estimate.
     pub(crate) fn with_token_limit(limit: u64) -> (Self, Id) {
+        Self::with_estimate(limit, 1000)
+    }
+
+    /// The same, but each job uses 500 tokens whatever its estimate.
+    pub(crate) fn with_estimate(limit: u64, estimate: u64) -> (Self, Id) {
         let mut world = Self { used: Costs::from_iter([("tokens", 500)]), ..Self::new() };
         let limit = Limit::new(Some(limit), Some(10 * MINUTE));
         let rule = world.ask(CreateRule {
@@ -142,7 +151,7 @@ impl World {
         });
         world.workers(10, "w", "");
         let mut job = Job::new(0, "tenant=a", MINUTE);
-        job.item.costs = Costs::from_iter([("tokens", 1000)]);
+        job.item.costs = Costs::from_iter([("tokens", estimate)]);
         world.plan(vec![job; 60]);
         (world, rule.id)
     }
