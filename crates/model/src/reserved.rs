@@ -11,6 +11,9 @@ use crate::{Error, ValueRef, ValueType};
 /// Keys that start with this belong to Willow.
 pub const WILLOW_PREFIX: &str = "_willow_";
 
+/// The `version` in the dequeues of push delivery to a task layer. Such a consumer declines what it does not know, but never registers.
+pub const PUSH_VERSION: &str = "push";
+
 /// The name of a queue, on all counters that this queue uses.
 pub const QUEUE_NAME: &str = "_willow_queue_name";
 

@@ -11,7 +11,7 @@ use willow_core::{
         CountItems, GetQueue, GetRecentConsumers, GetStats, ItemState, StatsOf, TASK_KEY, incompatible_jobs, task_of,
     },
 };
-use willow_model::{Key, KeyValues, Value};
+use willow_model::{Key, KeyValues, Value, reserved::PUSH_VERSION};
 use willow_query::{Filter, Op, Query};
 
 use crate::{app::App, reply::Failure, space::InSpace};
@@ -39,7 +39,10 @@ async fn without_worker(
     let recent = app.read(space, recent, Consistency::Stale).await?;
     let is_alive = |asked_ms: u64| asked_ms + CONSUMER_ALIVE_MS > recent.now_ms;
     let mut asked: Vec<Filter> = Vec::new();
-    for request in recent.requests.iter().filter(|it| it.dequeue.version.is_none() && is_alive(it.asked_ms)) {
+    let is_unregistered = |version: Option<&str>| version.is_none_or(|version| version == PUSH_VERSION);
+    for request in
+        recent.requests.iter().filter(|it| is_unregistered(it.dequeue.version.as_deref()) && is_alive(it.asked_ms))
+    {
         asked.extend((!asked.contains(&request.dequeue.query.filter)).then(|| request.dequeue.query.filter.clone()));
     }
     let names: Vec<Value> = tasks.iter().map(|task| (&**task).into()).collect();

@@ -224,6 +224,9 @@ fn usage(link: &ChainLink) -> String {
     } else {
         ""
     };
+    if limit.limit == 0 {
+        return format!(" (it admits nothing now{rest})");
+    }
     format!(" ({} of {} in use{rest})", limit.used, limit.limit)
 }
 

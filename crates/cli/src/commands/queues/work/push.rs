@@ -41,8 +41,6 @@ use endpoint::{Endpoint, NoResponse};
 
 /// The timeout of a request, unless the user or the item has set one.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5 * 60);
-/// The `version` of dequeues with `--tasks`. The server only checks that there is one.
-const TASKS_VERSION: &str = "push";
 /// How often the secrets and headers are reread, and idle connections are closed.
 const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(1);
 /// A receiver that is down causes thousands of snoozes per second, so they are logged at most this often.
@@ -131,7 +129,10 @@ impl Push {
     ) -> Result<(), Failure> {
         crate::server::log(LogFormat::Text, None, "info")?;
         raise_open_files_limit();
-        let request = DequeueRequest { version: self.is_for_tasks.then(|| TASKS_VERSION.to_owned()), ..request };
+        let request = DequeueRequest {
+            version: self.is_for_tasks.then(|| willow_model::reserved::PUSH_VERSION.to_owned()),
+            ..request
+        };
         // The phases bound the shutdown.
         let mut worker = client.queue(&self.queue).items().worker(request).grace(Duration::MAX);
         if until_empty {

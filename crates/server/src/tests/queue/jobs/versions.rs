@@ -65,6 +65,18 @@ async fn a_worker_that_has_not_registered_gets_only_fields_that_every_version_kn
 }
 
 #[tokio::test]
+async fn the_jobs_of_an_applied_task_are_served_by_push_delivery() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.post("apps/apply", json!({"declaration": version("v1", json!({"name": "send"}))})).await;
+    for _ in 0..2 {
+        jobs.add_job("send", json!({})).await;
+    }
+    assert_has(&jobs.get("workers").await["unserved"][0], &json!({"jobs": 2}));
+    jobs.next_for(willow_model::reserved::PUSH_VERSION).await;
+    assert_eq!(jobs.get("workers").await["unserved"], json!([]));
+}
+
+#[tokio::test]
 async fn invalid_input_is_a_dead_letter_unless_another_version_has_written_it() {
     let jobs = Jobs::start(&[]).await;
     jobs.register(1, &version("v1", json!({"name": "send"}))).await;

@@ -14,6 +14,9 @@ use super::{
 };
 use crate::args::costs;
 
+/// Some services send a Unix time as `Retry-After`.
+const LONGEST_DELAY: Duration = Duration::from_hours(24);
+
 /// How much of a body is logged. The reason that the server stores is shorter still.
 const LINE_BYTES: usize = 512;
 
@@ -94,7 +97,7 @@ impl Response {
     }
 
     fn retry_after(&self) -> Option<Duration> {
-        parse_retry_after(&self.header("Retry-After")?)
+        parse_retry_after(&self.header("Retry-After")?).map(|delay| delay.min(LONGEST_DELAY))
     }
 
     fn result(&self) -> Option<RawJson> {
