@@ -227,7 +227,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         windows.iter().for_each(|rule| drop(self.stage.add_rule(rule)));
         for PastStart { at_ms, counter, weight, costs, used } in begun {
             self.stage.advance_to(*at_ms);
-            self.stage.begin(counter.clone(), ((*weight).into(), costs.clone()), used.clone());
+            self.stage.begin(counter.clone(), ((*weight).into(), costs), used);
         }
         self.stage.advance_to(from_ms);
         if is_future && !windows.is_empty() {

@@ -3,10 +3,10 @@
 use willow_core::{
     Batch, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, Refusal, Reply, SpaceNumber, WaiterId,
     limiter::{
-        BucketView, Costs, CreateOverride, CreateRule, FlowChange, FlowControl, Increment, Limit, QueryBuckets,
-        ReleaseHold, Selector, SetCounter, UpdateRule,
+        BucketView, Check, CheckEntry, Costs, CreateOverride, CreateRule, FlowChange, FlowControl, Increment, Limit,
+        QueryBuckets, Selector, UpdateRule, WindowBound,
     },
-    limits::{ITEM_DELAY_MAX_MS, LEASE_MIN_MS},
+    limits::ITEM_DELAY_MAX_MS,
     machine,
     queue::{
         ChangeItemGroup, ConfigureQueue, CreateItemGroup, CreateQueue, GroupChange, OnFailure, PastPause, Pause,
@@ -15,7 +15,7 @@ use willow_core::{
 };
 use willow_model::{
     Key, KeyValues,
-    limits::{PAGE_LIMIT, WEIGHT_UNIT},
+    limits::{COST_MAX, PAGE_LIMIT, WEIGHT_UNIT},
     reserved::QUEUE_NAME,
 };
 use willow_query::{Filter, Op, Query, eval::pattern_matches};
@@ -219,44 +219,26 @@ impl Stage {
         }
     }
 
-    /// Records a start at the current time, under the existing rules. Returns whether they allow it.
-    pub(crate) fn begin(&mut self, key_values: KeyValues, (weight, costs): (u64, Costs), used: Costs) -> bool {
-        let is_plain = costs.is_empty() && used.is_empty();
-        // The estimate may not fit beside the final usage of earlier work.
-        let costs = costs.iter().map(|(unit, cost)| (unit, cost.min(used.get(unit).unwrap_or(cost).max(1)))).collect();
-        let request = Increment { hold_ttl_ms: Some(LEASE_MIN_MS), ..increment(key_values, weight, costs) };
-        let Some(hold) = self.ask(request).and_then(|counted| counted.hold) else { return false };
-        if !is_plain {
-            self.ask(ReleaseHold { hold: hold.id, used, feedback: None });
-        }
-        true
+    /// Counts a past start at the current time under the existing rate limits, also beyond them.
+    pub(crate) fn begin(&mut self, key_values: KeyValues, (weight, costs): (u64, &Costs), used: &Costs) {
+        let costs = costs.iter().filter(|(unit, _)| used.get(unit).is_none()).chain(used.iter());
+        let costs = costs.filter(|(unit, _)| *unit != WEIGHT_UNIT).collect();
+        let entry = CheckEntry { key_values, amount: used.get(WEIGHT_UNIT).unwrap_or(weight), costs, is_used: true };
+        self.ask(Check { entries: vec![entry], bound: WindowBound { max_bytes: u64::MAX, fails_open: false } });
     }
 
     /// Adds usage of rate limits that is not in the history: older work, and that of other programs.
     pub(crate) fn fill_windows(&mut self, workload: &Workload) {
         let query = Query { limit: PAGE_LIMIT, ..Query::default() };
         let Ok(played) = self.machine.read(&QueryBuckets { query, of_rules: Filter::all() }) else { return };
-        // Units come first, because a start needs some weight.
-        let (with_unit, plain): (Vec<_>, Vec<_>) = workload.windows.iter().partition(|real| real.unit.is_some());
         let refunds = pending_refunds(workload);
-        for real in with_unit.into_iter().chain(plain) {
+        for real in &workload.windows {
             let same =
                 played.items.iter().find(|one| one.rule_name == real.rule_name && one.key_values == real.key_values);
-            let amount = after_refunds(real, &refunds);
-            let missing = amount.saturating_sub(same.map_or(0, |one| one.used));
-            let (demand, used) = match real.unit.as_deref() {
-                Some(unit) => {
-                    ((1, Costs::from_iter([(unit, 1)])), Costs::from_iter([(unit, missing), (WEIGHT_UNIT, 0)]))
-                }
-                None => ((missing, Costs::NONE), Costs::NONE),
-            };
-            if missing > 0 && !self.begin(real.key_values.clone(), demand, used) && real.unit.is_some() {
-                self.ask(SetCounter {
-                    key_values: real.key_values.clone(),
-                    amount,
-                    only_begun: true,
-                    unit: real.unit.clone(),
-                });
+            let missing = after_refunds(real, &refunds).saturating_sub(same.map_or(0, |one| one.used));
+            if missing > 0 {
+                let used = Costs::from_iter([(real.unit.as_deref().unwrap_or(WEIGHT_UNIT), missing.min(COST_MAX))]);
+                self.begin(real.key_values.clone(), (0, &Costs::NONE), &used);
             }
         }
     }
