@@ -1255,6 +1255,8 @@ type Delivery struct {
 	Fields []string `json:"fields,omitzero"`
 	// Whether it becomes a dead letter if this attempt fails.
 	LastAttempt bool `json:"last_attempt,omitzero"`
+	// True if it was enqueued with declared. Its producer is then a task layer that reads the current wire forms.
+	Declared bool `json:"declared,omitzero"`
 }
 
 // DequeueReply has the items that were taken. Empty if none arrived before the timeout.

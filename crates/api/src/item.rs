@@ -361,6 +361,9 @@ pub struct Delivery {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub failure: Option<JobFailure>,
+    /// True if it was enqueued with `declared`. Its producer is then a task layer that reads the current wire forms.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub declared: bool,
 }
 
 /// The state of an item.

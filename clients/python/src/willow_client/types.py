@@ -1536,6 +1536,9 @@ class Delivery(TypedDict):
     data_base64: NotRequired[str]
     """Its data in base64, if it is not JSON."""
 
+    declared: NotRequired[bool]
+    """True if it was enqueued with `declared`. Its producer is then a task layer that reads the current wire forms."""
+
     expires_in_ms: int
     """The time left until the lease expires, in ms."""
 

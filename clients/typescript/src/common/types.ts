@@ -1239,6 +1239,8 @@ export interface Delivery {
   data?: any;
   /** Its data in base64, if it is not JSON. */
   data_base64?: string;
+  /** True if it was enqueued with `declared`. Its producer is then a task layer that reads the current wire forms. */
+  declared?: boolean;
   /** The time left until the lease expires, in ms. */
   expires_in_ms: number;
   /** If it is a failure handler: the item that has failed. */

@@ -81,7 +81,7 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         source: source.map(Box::new),
         costs: costs(item.costs),
         member: member(item.group.as_ref(), item.group_index)?,
-        declared: item.declared.map(task::declaration).transpose().map_err(|it| it.inside("declared."))?.map(Box::new),
+        declared: item.declared.map(task::of_job).transpose().map_err(|it| it.inside("declared."))?.map(Box::new),
         on_failure: item.on_failure.map(queue::handler).map(Box::new),
     })
 }
@@ -346,6 +346,7 @@ pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
         after_groups,
         checkpoint: past.checkpoint.as_ref().and_then(json_of),
         last_progress: super::owned(past.progress),
+        declared: delivery.job.as_ref().is_some_and(|job| job.fields.is_some() || job.schema.is_some()),
         fields: delivery.job.and_then(|job| job.fields.as_deref().map(task::texts)),
         last_attempt: delivery.is_last_attempt,
         failure: failure.map(|failure| task::failure(*failure)),

@@ -26,6 +26,14 @@ pub(super) fn declaration(declared: JobDeclaration) -> Result<core::JobDeclarati
     })
 }
 
+/// An untyped job gets a schema that no language has, so that its delivery can say that it was declared.
+pub(super) fn of_job(mut declared: JobDeclaration) -> Result<core::JobDeclaration, Failure> {
+    if declared.fields.is_none() {
+        declared.schema.get_or_insert_with(|| "untyped".to_owned());
+    }
+    declaration(declared)
+}
+
 pub(super) fn declaration_out(
     core::JobDeclaration { fields, schema, settings }: core::JobDeclaration,
 ) -> JobDeclaration {

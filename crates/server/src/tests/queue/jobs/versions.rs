@@ -77,6 +77,16 @@ async fn the_jobs_of_an_applied_task_are_served_by_push_delivery() {
 }
 
 #[tokio::test]
+async fn a_delivery_says_whether_a_task_layer_has_declared_its_job() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &version("v1", json!({"name": "send", "fields": ["to"]}))).await;
+    for (item, declared) in [(json!({"declared": {}}), json!(true)), (json!({}), Value::Null)] {
+        jobs.add_job("send", item).await;
+        assert_has(&jobs.next("q").await, &json!({"declared": declared, "fields": null}));
+    }
+}
+
+#[tokio::test]
 async fn invalid_input_is_a_dead_letter_unless_another_version_has_written_it() {
     let jobs = Jobs::start(&[]).await;
     jobs.register(1, &version("v1", json!({"name": "send"}))).await;
