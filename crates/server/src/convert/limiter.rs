@@ -91,6 +91,9 @@ pub(super) fn flow(is_adaptive: bool, is_paced: bool, burst: Option<u64>) -> cor
 
 pub(crate) fn flow_change(request: &UpdateRuleRequest) -> Result<Option<core::FlowChange>, Failure> {
     let change = core::FlowChange { is_adaptive: request.adaptive, is_paced: request.pace, burst: request.burst };
+    if change.burst == Some(0) {
+        return Err(super::out_of_bounds("burst", "at least 1"));
+    }
     if change.is_paced == Some(false) && change.burst.is_some() {
         return Err(misplaced("burst", "a burst belongs to pacing; leave out `burst`, or set `pace` to true"));
     }

@@ -88,9 +88,12 @@ impl Document {
 }
 
 /// The body with one field changed. Objects around it are created. The longest delay of a backoff must not be shorter
-/// than the first, so these two change together.
+/// than the first, so these two change together. A burst needs a window.
 fn with(body: &Value, (at, value): &Change) -> Value {
     let mut body = body.clone();
+    if at == "/burst" {
+        body["per_ms"] = json!(1000);
+    }
     for at in [at.replace("initial_ms", "max_ms"), at.replace("max_ms", "initial_ms")] {
         let mut place = &mut body;
         for name in at.split('/').skip(1) {

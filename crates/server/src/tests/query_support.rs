@@ -322,6 +322,7 @@ fn a_field_takes_every_value_that_the_api_shows() {
         (fields::QUEUES, "state", "QueueState"),
         (fields::RULES, "mode", "RuleMode"),
         (fields::BUCKETS, "mode", "RuleMode"),
+        (fields::BUCKETS, "breaker", "BreakerState"),
         (fields::PAST_HOLDERS, "end", "GrantEnd"),
         (fields::ITEM_GROUPS, "state", "ItemGroupState"),
         (fields::FINISHED_ITEMS, "result", "WorkResult"),

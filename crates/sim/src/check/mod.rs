@@ -159,6 +159,7 @@ pub const CHECKERS: &[Checker] = &[
     probed!(Versions),
     probed!(FailureHandlers),
     probed!(Maps),
+    probed!(FlowControl),
 ];
 
 /// Everything that is wrong with a history.

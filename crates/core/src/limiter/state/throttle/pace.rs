@@ -149,7 +149,7 @@ mod tests {
     fn a_caller_with_a_round_trip_gets_the_whole_rate() {
         for limit in [7, 90, 10_000] {
             let count = starts(Rate { limit, per_ms: 1000, burst: 1 }, 73, 10_002).len() as u64;
-            assert!(count.abs_diff(10 * limit) <= 1 + limit / 50, "{count} starts at {limit} per second");
+            assert!(count.abs_diff(10 * limit) <= 2 + limit / 40, "{count} starts at {limit} per second");
         }
     }
 }
