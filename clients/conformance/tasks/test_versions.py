@@ -100,6 +100,15 @@ def test_a_released_worker_gets_no_job_with_a_newer_field(
     assert old.runs_of(id) == []
 
 
+def test_a_released_worker_gets_the_job_of_an_untyped_producer(
+    fleet: Fleet, space: Space, released: Programs, language: Language
+) -> None:
+    assert fleet.command(language, shop({}), "--apply").wait() == 0
+    old = fleet.command(language, {"tasks": shop({})["tasks"]}, programs=released)
+    item = {"key_values": {"task": "send"}, "data": job(), "declared": {}}
+    old.wait_for_run(space.call("POST", "queues/tasks/items", item)["item"])
+
+
 LAPS = shop({"kind": "laps"})
 MEMBERS, MERGES = ("-task", "lap", "-task", "bare"), ("-task", "laps", "-task", "bares")
 
@@ -121,12 +130,12 @@ def test_a_released_go_worker_gets_no_merge_of_durations(fleet: Fleet, space: Sp
 
 
 @each_form
-def test_the_job_of_an_untyped_producer_counts_as_one_without_a_list(
+def test_the_job_of_an_untyped_producer_is_checked_against_other_versions(
     fleet: Fleet, space: Space, layer: Language, parameters: bool
 ) -> None:
     fleet.producer(layer, shop({"knows": ["dry_run"], "parameters": parameters})).call("apply", dry_run=False)
     fleet.worker(layer, shop({"parameters": parameters}))
-    item = {"key_values": {"task": "send"}, "declared": {"fields": ["#untyped"]}}
+    item = {"key_values": {"task": "send"}, "declared": {}}
     dry, plain = (space.call("POST", "queues/tasks/items", item | {"data": it}) for it in (job(dry_run=True), job()))
     space.wait_for_state(plain["item"], "done")
     assert "`dry_run`" in wait_until_declined(space, dry["item"])

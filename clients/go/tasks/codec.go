@@ -62,9 +62,9 @@ func encode[T any](app *App, value T, shape *wire.Shape, invalid error) (wire.En
 }
 
 // encodeOutput answers in the form that the job's producer reads. Only those of earlier versions expect nanoseconds, and their
-// jobs have no list of fields.
+// jobs are not declared. An earlier server shows that only by the list of fields.
 func encodeOutput[T any](job *Job, output T) (wire.Encoded, error) {
-	if job.local == nil && job.Item.Fields == nil {
+	if job.local == nil && job.Item.Fields == nil && !job.Item.Declared {
 		return encodeWith(wire.MarshalNanoseconds, job.task.app, output, nil, ErrInvalidOutput)
 	}
 	return encode(job.task.app, output, nil, ErrInvalidOutput)

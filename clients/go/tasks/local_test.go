@@ -90,7 +90,7 @@ func TestAJobHasTheSettingsOfItsTask(t *testing.T) {
 	equal(t, recorder.Jobs()[0].Queue, "office")
 	request := recorder.Jobs()[0].Request
 	backoff := &willow.Backoff{Initial: new(willow.Millis(1000)), Max: new(willow.Millis(60_000))}
-	equal(t, *request.Declared, willow.JobDeclaration{Fields: []string{"#untyped"}, MaxAttempts: 1, Backoff: backoff, MaxRuntime: backoff.Max})
+	equal(t, *request.Declared, willow.JobDeclaration{MaxAttempts: 1, Backoff: backoff, MaxRuntime: backoff.Max})
 	request.Declared = nil
 	equal(t, string(must(json.Marshal(request))),
 		`{"key_values":{"id":4,"task":"bill","urgent":true},"data":{"id":4,"urgent":true},"delay_ms":1000,"costs":{"bank":1}}`)

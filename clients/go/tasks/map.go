@@ -93,7 +93,11 @@ func (t *Task[In, Out]) Group(id string, keys willow.KV) (*Group[Out], error) {
 func MapThen[In, Part, Out any](
 	ctx context.Context, task *Task[In, Part], inputs []In, merge *Task[[]Part, Out], options *MapOptions,
 ) (*Handle[Out], error) {
-	return mapThen(ctx, task, inputs, merge, wire.Encoded{JSON: json.RawMessage(null), Fields: []string{}}, options)
+	arguments := wire.Encoded{JSON: json.RawMessage(null)}
+	if merge.shape.IsTyped() {
+		arguments.Fields = []string{}
+	}
+	return mapThen(ctx, task, inputs, merge, arguments, options)
 }
 
 // MapThenWith is [MapThen] for a merge with further arguments, such as the id of a document. The merge takes its key values from
@@ -115,9 +119,9 @@ func mapThen[In, Part, Parts, Out any](
 	if err != nil {
 		return nil, task.wrap(err)
 	}
-	if wire.HasDuration(reflect.TypeFor[Part]()) && !slices.Contains(arguments.Fields, wire.DurationMarker) {
+	if wire.HasDuration(reflect.TypeFor[Part]()) {
 		// A worker of an earlier version could not read the results.
-		arguments.Fields = append(arguments.Fields, wire.DurationMarker)
+		arguments.MarkDuration()
 	}
 	fanOut := task.newFanOut(options)
 	if fanOut.merge, err = merge.newMerge(members, arguments); err != nil {

@@ -122,8 +122,8 @@ func (w *worker) runBatch(ctx context.Context, task *servedTask, queue string, i
 
 // admit declines a job with a field that this version of the task would drop.
 func (t *servedTask) admit(job *Job) error {
-	fields := slices.Clip(job.Item.Fields)
-	if !wire.IsComplete(fields) {
+	fields := job.Item.Fields
+	if fields == nil {
 		// Its producer lists no fields, so any that another version declares may matter.
 		for _, path := range orZero(t.otherFields.Load()) {
 			if !t.shape.Knows(path) && wire.Has(job.Item.Data, path) {

@@ -120,6 +120,23 @@ func TestAPushHandlerRespondsWithTheOutcome(t *testing.T) {
 	contains(t, log, `"in the middleware" queue=tasks item=1`, "cannot save checkpoints", "task=other", "has invalid input")
 }
 
+func TestOnlyAnUndeclaredJobGetsNanoseconds(t *testing.T) {
+	app, _ := newApp(tasks.Config{})
+	tasks.Define(app, "lap", func(context.Context, *tasks.Job, Page) (time.Duration, error) { return time.Second, nil }, nil)
+	handler := must(app.PushHandler(pushOptions))
+	for more, want := range map[string]string{"": "1000000000", `, "declared": true`: `"PT1S"`, `, "fields": []`: `"PT1S"`} {
+		equal(t, post(handler, pushKey, delivery("lap", "hi", more)), "200 | "+want)
+	}
+}
+
+func TestAnUntypedProducerGetsISODurations(t *testing.T) {
+	app, _, _ := start(t)
+	task := tasks.Define(app, "lap", func(context.Context, *tasks.Job, any) (any, error) { return time.Second, nil }, nil)
+	job := must(task.Enqueue(t.Context(), map[string]int{"a": 1}, nil))
+	equal(t, app.RunUntilEmpty(t.Context(), nil), nil)
+	equal(t, must(job.Result(t.Context())), any("PT1S"))
+}
+
 func TestAPushHandlerRefusesOtherRequests(t *testing.T) {
 	app, _ := newApp(tasks.Config{})
 	tasks.Define(app, "shout", shout, nil)

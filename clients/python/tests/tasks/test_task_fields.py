@@ -141,9 +141,9 @@ def test_a_declaration_is_the_same_in_each_process() -> None:
     assert printed.strip() == str(declared(list[Tree | Document | Options]))
 
 
-def test_the_job_of_an_untyped_task_has_a_list_too() -> None:
+def test_the_job_of_an_untyped_task_is_declared_without_a_list() -> None:
     @App().task
     def keep(value: RootModel[JsonValue]) -> None: ...
 
-    assert sent(keep, RootModel[JsonValue]([1])) == ([1], [])
-    assert sent(keep, RootModel[JsonValue]([{"a": 1}])) == ([{"a": 1}], ["#untyped"])
+    assert sent(keep, RootModel[JsonValue]([1])) == ([1], None)
+    assert sent(keep, RootModel[JsonValue]([{"a": 1}])) == ([{"a": 1}], None)

@@ -5,7 +5,7 @@ import { resultError } from "../workers/failures.js";
 import { Batch } from "./batch.js";
 import { InvalidDataError } from "./codec.js";
 import type { Definition } from "./definition.js";
-import { listOf, pathsOf, pathsOfResults, strippedOf } from "./fields.js";
+import { pathsOf, pathsOfResults, strippedOf } from "./fields.js";
 import { type Attempt, Job, requestOf } from "./job.js";
 import type { Registry } from "./registry.js";
 import { traceJob } from "./tracing.js";
@@ -70,7 +70,7 @@ async function inputOf(
   task: Definition,
   { attempt: { delivery }, data, otherFields, isMerge }: Call,
 ): Promise<unknown> {
-  const [{ fields }, listed] = [task, listOf(delivery)];
+  const [{ fields }, listed] = [task, delivery.fields];
   // The list of a merge has only its further arguments.
   const unlisted = !listed ? pathsOf : isMerge ? pathsOfResults : undefined;
   const present = otherFields.length ? unlisted?.(data) : undefined;

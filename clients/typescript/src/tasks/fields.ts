@@ -1,6 +1,6 @@
 // The fields of a task's input, as dotted paths. With them, a worker can tell a job of another version from one that it can run.
 
-import { stringify } from "../common/json.js";
+import { byteLength, stringify } from "../common/json.js";
 import type { Codec, Schema } from "./codec.js";
 import { outlineOf } from "./outline.js";
 import { isObject } from "./restore.js";
@@ -11,11 +11,8 @@ const [maxDepth, maxDeclared] = [4, 256];
 /** A recursive schema can have very many paths. Below those beyond this number, the input counts as untyped. */
 const maxPaths = 10_000;
 
-/** In the list of a job: its data has fields that are not listed. */
-const untyped = "#untyped";
-
-/** The paths that the server accepts in any case. The keys of a map can be any text. */
-const listable = /^\P{C}{1,64}$/u;
+/** The server's bound for a path, in bytes. */
+const maxPathBytes = 256;
 
 /** The keywords of JSON Schema that say nothing about types. */
 const annotations = ["$schema", "$comment", "title", "description", "default", "examples", "deprecated"];
@@ -65,15 +62,15 @@ export class Fields {
   }
 
   /**
-   * Returns the list of a job: the declared paths that its data has, or those that an opaque schema has not stripped. Without a
-   * list, a Go worker would answer with durations in nanoseconds.
+   * Returns the list of a job: the declared paths that its data has, or those that an opaque schema has not stripped. An untyped
+   * task has none, so that workers compare the data with the fields of other versions. That would not protect an opaque schema's
+   * fields, which no version declares, so it sends a list even if not all of them fit.
    */
-  passedIn(data: unknown, stripped: string[]): string[] {
+  passedIn(data: unknown, stripped: string[]): string[] | undefined {
+    if (!this.declared && !this.isOpaque) return undefined;
     const paths = [...pathsOf(data)];
     if (this.declared) return paths.filter((path) => this.listed.has(path)).sort();
-    if (!this.isOpaque) return paths.length ? [untyped] : [];
-    const taken = paths.filter((path) => listable.test(path) && !isWithin(path, stripped) && !this.isIgnored(path));
-    return outermost(taken);
+    return firstOfEach(paths.filter((path) => isListable(path) && !isWithin(path, stripped) && !this.isIgnored(path)));
   }
 
   /** Returns those of a job's fields that the task does not declare. Go lists paths with `#` for its older workers. */
@@ -153,11 +150,6 @@ export function checkPaths(name: string, paths: string[] | undefined): string[] 
   throw new TypeError(
     `${name} is not valid; give a list of paths with at most ${maxDepth} parts, such as ["page.lang"]`,
   );
-}
-
-/** Returns the list of a job, if that has all fields that were passed. */
-export function listOf({ fields }: { fields?: string[] }): string[] | undefined {
-  return fields?.includes(untyped) ? undefined : fields;
 }
 
 /** Returns the paths that a value has. Arrays and sets add nothing to a path. */
@@ -278,6 +270,23 @@ function hash(text: string): string {
 function outermost(paths: string[]): string[] {
   const byDepth = [...paths].sort().sort((a, b) => depthOf(a) - depthOf(b));
   return byDepth.slice(0, maxDeclared).sort();
+}
+
+/** Returns as many paths as a list can have, sorted. The largest objects, which are maps, lose their last keys. */
+function firstOfEach(paths: string[]): string[] {
+  const [sizes, ranks] = [new Map<string, number>(), new Map<string, number>()];
+  for (const path of paths) {
+    const parent = parentOf(path);
+    sizes.set(parent, (sizes.get(parent) ?? 0) + 1);
+    ranks.set(path, Math.max(sizes.get(parent)!, ranks.get(parent) ?? 0));
+  }
+  const byRank = [...paths].sort((a, b) => ranks.get(a)! - ranks.get(b)!);
+  return byRank.slice(0, maxDeclared).sort();
+}
+
+/** The keys of a map can be any text. No version can declare a path that the server refuses. */
+function isListable(path: string): boolean {
+  return /^\P{Cs}+$/u.test(path) && byteLength(path) <= maxPathBytes;
 }
 
 function isWithin(path: string, fields: string[]): boolean {

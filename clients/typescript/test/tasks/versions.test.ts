@@ -168,13 +168,26 @@ for (const [name, schemaOf] of Object.entries(versions)) {
   });
 }
 
-test("the job of an untyped task has a list, too", async () => {
-  const { app, task } = version(undefined, {});
-  const jobs = await capture(app, () => task.enqueueMany([[1], [{ a: 1 }]]));
-  assert.deepEqual(
-    jobs.map(({ item }) => item.declared?.fields),
-    [[], ["#untyped"]],
-  );
+test("the job of an untyped task is declared without a list", async () => {
+  const { task, queue } = version(undefined, {});
+  await task.enqueue({ a: 1 });
+  const [item] = (await queue.dequeue()).items;
+  assert.deepEqual([item!.declared, item!.fields], [true, undefined]);
+});
+
+test("a large map with any keys does not displace a new field of an opaque schema", async () => {
+  const tags = v.record(v.string(), v.object({ n: v.number() }));
+  const lang = "l".repeat(251);
+  const old = version(undefined, { input: opaque(v.object({ all: tags, page: v.object(page) })) });
+  const input = opaque(v.object({ all: tags, page: v.object({ ...page, [lang]: v.string() }) }));
+  const next = version(old.name, { input });
+  const keys = ["a\nb", "é".repeat(127), "", "a..b", "a.b.c.d.e", ...Array(300).keys()];
+  const data = { all: Object.fromEntries(keys.map((key) => [key, { n: 1 }])), page: { text: "eins", [lang]: "de" } };
+  const job = await next.task.enqueue(data);
+  await old.app.work({ untilEmpty: true });
+  assert.match((await old.queue.getItem(job.id)).reason!, /does not know the field `page\.lll/);
+  assert.deepEqual(await drain(next.app), []);
+  assert.deepEqual(await job.result(), data);
 });
 
 test("a job without a list is checked against the fields of other versions", async () => {
@@ -227,7 +240,8 @@ test("a worker outlasts the deletion of a queue", async (t) => {
   await (await other.enqueue()).result();
   const queue = app.client.queue(other.queue);
   await queue.delete();
-  await waitUntil(async () => warnings.some((line) => line.includes("-other is missing")), "the warning");
+  // The server may create the declared queue again before the worker finds it missing.
+  await waitUntil(async () => warnings.some((line) => /-other (is missing|cannot dequeue)/.test(line)), "the warning");
   await waitUntil(() => queue.get().then(Boolean, () => false), "the queue");
   const jobs = [await task.enqueue(1), await other.enqueue()];
   assert.deepEqual(await Promise.all(jobs.map((job) => job.result({ timeout: "2m" }))), [1, 2]);

@@ -5,6 +5,7 @@ import (
 	"encoding"
 	"encoding/json"
 	"reflect"
+	"slices"
 	"strconv"
 	"time"
 	"unicode/utf8"
@@ -13,7 +14,7 @@ import (
 // Encoded is a value as JSON, with what a producer has to know about it.
 type Encoded struct {
 	JSON json.RawMessage
-	// What the job lists: the paths of the fields that are not zero, and markers. Nil without a shape.
+	// What the job lists: the paths of the fields that are not zero, and markers. Nil if they are unknown.
 	Fields []string
 	// The first string that is not valid UTF-8. In the JSON, its invalid bytes have become U+FFFD.
 	InvalidText string
@@ -52,13 +53,28 @@ func (f form) marshal(pointer any, shape *Shape) (Encoded, error) {
 		_, err = read(value.Type(), data)
 	}
 	encoded := Encoded{JSON: data, InvalidText: found.invalidText}
-	if shape != nil {
+	if shape.IsTyped() {
 		encoded.Fields = found.paths()
-		if !shape.IsTyped() && hasObject(data) {
-			encoded.Fields = append(encoded.Fields, untypedMarker)
-		}
+	} else if shape != nil && found.duration != nil {
+		encoded.MarkDuration()
 	}
 	return encoded, err
+}
+
+// MarkDuration keeps the job from workers that expect nanoseconds. It leaves untyped data with fields without a list, because
+// a worker takes any list as complete, and could drop one of them.
+func (e *Encoded) MarkDuration() {
+	if (e.Fields != nil || !hasObject(e.JSON)) && !slices.Contains(e.Fields, durationMarker) {
+		e.Fields = append(e.Fields, durationMarker)
+	}
+}
+
+func hasObject(data []byte) bool {
+	for decoder := json.NewDecoder(bytes.NewReader(data)); ; {
+		if token, err := decoder.Token(); err != nil || token == json.Delim('{') {
+			return err == nil
+		}
+	}
 }
 
 // An inspection is what a walk through a value has found.

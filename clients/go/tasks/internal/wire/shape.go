@@ -1,7 +1,6 @@
 package wire
 
 import (
-	"bytes"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -17,25 +16,8 @@ const (
 	maxPaths = 255
 )
 
-// DurationMarker is a path that no task declares, so the server keeps its job from workers that expect nanoseconds.
-const DurationMarker = "#duration"
-
-// untypedMarker says that a job's data has fields which it does not list. Without any list, its producer would count as one
-// of an earlier version.
-const untypedMarker = "#untyped"
-
-// IsComplete reports whether a job's list has all fields that its producer has passed.
-func IsComplete(fields []string) bool {
-	return fields != nil && !slices.Contains(fields, untypedMarker)
-}
-
-func hasObject(data []byte) bool {
-	for decoder := json.NewDecoder(bytes.NewReader(data)); ; {
-		if token, err := decoder.Token(); err != nil || token == json.Delim('{') {
-			return err == nil
-		}
-	}
-}
+// durationMarker is a path that no task declares, so the server keeps its job from workers that expect nanoseconds.
+const durationMarker = "#duration"
 
 // A Shape has the fields that a task knows, as dotted paths. Arrays are transparent.
 type Shape struct {
@@ -199,7 +181,7 @@ func (n *inspection) paths() []string {
 		paths = append(paths, used.path)
 	}
 	if n.duration != nil {
-		paths = append(paths, n.duration.path+DurationMarker)
+		paths = append(paths, n.duration.path+durationMarker)
 	}
 	slices.Sort(paths)
 	return paths

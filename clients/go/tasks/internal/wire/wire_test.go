@@ -64,6 +64,23 @@ func TestDurationsAreConvertedAtAnyDepth(t *testing.T) {
 	}
 }
 
+func TestUntypedDataHasAListOnlyForBareDurations(t *testing.T) {
+	for _, test := range []struct {
+		value any
+		want  []string
+	}{
+		{[]any{1}, nil},
+		{map[string]int{"a": 1}, nil},
+		{map[string]any{"a": 1, "wait": day}, nil},
+		{[]time.Duration{day}, []string{"#duration"}},
+	} {
+		got, err := Marshal(&test.value, ShapeOf(reflect.TypeOf(test.value), nil))
+		if err != nil || !reflect.DeepEqual(got.Fields, test.want) {
+			t.Errorf("%v: %#v %v", test.value, got.Fields, err)
+		}
+	}
+}
+
 func TestEveryDurationArrivesEqual(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	durations := []time.Duration{0, 1, 10 * time.Second, day, math.MinInt64, math.MaxInt64}

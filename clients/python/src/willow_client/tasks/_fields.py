@@ -12,9 +12,6 @@ MAX_FIELDS = 256
 
 CACHED_PATHS = 1024
 
-UNTYPED = "#untyped"
-"""In the list of a job: its data has fields that are not listed."""
-
 
 class Fields:
     """The fields that one version of a task knows. Arrays are transparent: `pages.lang` is a field of each page."""
@@ -48,11 +45,9 @@ class Fields:
     def ignores(self, path: str) -> bool:
         return any(f"{path}.".startswith(f"{ignored}.") for ignored in self._ignored)
 
-    def passed(self, data: object) -> list[str]:
-        """Returns the list of a job. Without one, a Go worker would answer it with durations in nanoseconds."""
-        if self.declared is None:
-            return [UNTYPED] if has_object(data) else []
-        return [path for path in self.own if has_path(data, path)]
+    def passed(self, data: object) -> list[str] | None:
+        """Returns the fields that occur in the data, unless the task is untyped."""
+        return None if self.declared is None else [path for path in self.own if has_path(data, path)]
 
 
 def paths(root: Shape) -> Iterator[str]:
@@ -66,10 +61,6 @@ def paths(root: Shape) -> Iterator[str]:
                 if name and "." not in name and "#" not in name:
                     yield prefix + name
                     level.append((f"{prefix}{name}.", field.through_arrays()))
-
-
-def has_object(data: object) -> bool:
-    return any(map(has_object, data)) if isinstance(data, list) else isinstance(data, dict)
 
 
 def has_path(data: object, path: str) -> bool:

@@ -12,7 +12,7 @@ from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
 from ._failure import Failure
-from ._fields import UNTYPED, Fields, has_path, without
+from ._fields import Fields, has_path, without
 from ._job import Attempt, Job
 
 Arguments = inspect.BoundArguments
@@ -118,7 +118,7 @@ class Signature:
         """Decodes the input of a job, which another version of the task may have enqueued."""
         if self.is_handler and attempt.failure:
             return self._bind(attempt.failure, True)
-        data, listed = attempt.data, None if UNTYPED in (attempt.fields or ()) else attempt.fields
+        data, listed = attempt.data, attempt.fields
         is_merge = attempt.outputs is not None
         prefix = f"{self.names[0]}." if not is_merge and self._is_first_argument(data) else ""
         passed = [path for path in attempt.other_fields if has_path(data, path)] if listed is None else listed
