@@ -185,9 +185,8 @@ func TestAWorkerOutlastsTheDeletionOfAQueue(t *testing.T) {
 	task, other := tasks.Define(app, "shout", shout, nil), tasks.Define(app, "other", shout, &options{Queue: "other"})
 	serve(t, app, log)
 	must(queue.Delete(ctx))
-	live.Eventually(t, "the queue", func() bool {
-		return strings.Contains(log.String(), "a queue is missing") && errorOf(queue.Get(ctx)) == nil
-	})
+	// The server may create the declared queue again before the worker finds it missing, so there may be no warning.
+	live.Eventually(t, "the queue", func() bool { return errorOf(queue.Get(ctx)) == nil })
 	first, second := must(task.Enqueue(ctx, Page{"a", "x"}, nil)), must(other.Enqueue(ctx, Page{"a", "y"}, nil))
 	equal(t, must(first.Result(ctx))+must(second.Result(ctx)), "XY")
 	workers := server.Client(t).Workers()

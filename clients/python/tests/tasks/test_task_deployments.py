@@ -117,7 +117,9 @@ def test_a_worker_outlasts_the_deletion_of_a_queue(
         assert other.enqueue("a").result("2m") == "new a False"
         wait_until(lambda: willow.queue("other").get()["consumers_waiting"] == 1, "the dequeue")
         willow.queue("other").delete()
-        wait_until(lambda: "the queue other was deleted" in caplog.text, "the warning")
+        # The server may create the declared queue again before the worker finds it missing.
+        warnings = ("the queue other was deleted", "the queue other cannot dequeue")
+        wait_until(lambda: any(warning in caplog.text for warning in warnings), "the warning")
         assert send.enqueue("b").result("2m") == "old b"
         assert other.enqueue("c").result("2m") == "new c False"
 
