@@ -96,6 +96,7 @@ fn the_api_is_the_same_in_another_space() {
         "hidden_resources_are_not_counted",
         // These name or list spaces.
         "a_declared_schedule_runs_skips_an_overlap",
+        "an_isolated_queue_orders_versions_like_its_space",
         "an_overview_is_shared_for_a_moment",
         "pages_of_spaces_and_changes",
         "the_header_of_the_call_is_the_trace_of_its_items",
@@ -115,6 +116,7 @@ fn the_api_is_the_same_with_isolated_queues() {
         "an_items_handler_replaces_that_of_its_queue",
         "every_final_failure_enqueues_the_handler_once",
         // The rules that an app declares for such a queue are in its space, where a shared limit counts only that queue.
+        "a_renamed_task_keeps_the_pause",
         "a_shared_limit_counts_across_queues",
         "an_operators_change_wins",
         "an_operators_limit_and_overrides_follow",

@@ -5,7 +5,7 @@ use willow_core::{
     queue::{
         self, Cancel, CancelItem, ConfigureQueue, Corrected, Data, DeleteChannel, DeleteQueue, ItemChange, ItemState,
         PatchMetadata, PatchQueue, Pause, PauseKind, PrepareChannel, Purge, PurgeDeadLetters, QueueChange, Redrive,
-        Reschedule, RescheduleTo, Resume, SomeItemOptions, Taint, TaintChannels, TaintEffect,
+        Reschedule, RescheduleTo, Resume, SomeItemOptions, Taint, TaintChannels, TaintEffect, WorkResult,
     },
 };
 use willow_model::Id;
@@ -13,7 +13,7 @@ use willow_model::Id;
 use super::{
     features::Feature,
     ops::{CHANNELS, Channel, Removal},
-    state::{Model, QUEUES, QueueModel, is_queued, pick, selector},
+    state::{Known, Model, QUEUES, QueueModel, is_queued, pick, selector},
 };
 
 impl Model {
@@ -61,6 +61,12 @@ impl Model {
         for item in self.ids(|item, of| ignores_failures && item.state == ItemState::Dead && is_selected(of)) {
             self.known_mut(item).needs.clear();
             self.known_mut(item).needs_group = None;
+        }
+        let is_archived = |known: &Known| {
+            known.is_gone && self.queues[queue].is_forgetful && !matches!(known.result, Some((WorkResult::Done, _)))
+        };
+        for known in self.known.values_mut().filter(|known| is_selected(known.channel) && is_archived(known)) {
+            known.may_return = true;
         }
         let query = number.map(|number| Channel { queue, number }.query());
         drop(self.bench.apply(Redrive { ignores_failures, ..Redrive::new(selector(queue), query, 1000) }));

@@ -239,6 +239,7 @@ impl Model {
             is_cancelled: false,
             result: None,
             is_gone: false,
+            may_return: false,
             effects: before.map(|known| known.effects).unwrap_or_default(),
         };
         self.known.insert(id, known);

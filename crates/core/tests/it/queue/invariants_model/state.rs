@@ -142,6 +142,8 @@ pub(super) struct Known {
     pub(super) result: Option<(WorkResult, Option<Data>)>,
     /// It has left the queue and its dead letters, for a valid reason.
     pub(super) is_gone: bool,
+    /// It may be a dead letter in the records, and a redrive has selected it.
+    pub(super) may_return: bool,
     /// The features that have had an effect on it.
     pub(super) effects: BTreeSet<Feature>,
 }

@@ -96,6 +96,7 @@ impl Model {
         let (before, since_ms) =
             (std::mem::replace(&mut self.seen, items), std::mem::replace(&mut self.seen_ms, now_ms));
         self.queues.iter_mut().for_each(|queue| queue.paused.retain(|_, until_ms| *until_ms > now_ms));
+        self.follow_returns();
         self.check_items()?;
         let stopped = self.follow_groups()?;
         self.follow_changes(&before, since_ms)?;
@@ -112,6 +113,20 @@ impl Model {
         let waiting = self.waiting.values().filter(|(_, is_connected)| *is_connected).map(|(take, _)| *take);
         let idle: Vec<Take> = waiting.chain(std::mem::take(&mut self.unserved)).collect();
         idle.into_iter().try_for_each(|take| self.check_idle(take))
+    }
+
+    /// Notes the dead letters that a redrive has brought back from the records.
+    fn follow_returns(&mut self) {
+        let now_ms = self.now_ms();
+        for item in &self.seen {
+            let Some(known) = self.known.get_mut(&item.id).filter(|known| known.may_return) else { continue };
+            known.is_gone = false;
+            if item.state != ItemState::Dead {
+                known.restart(now_ms);
+                known.effects.insert(Feature::Redrive);
+            }
+        }
+        self.known.values_mut().for_each(|known| known.may_return = false);
     }
 
     fn check_items(&mut self) -> Checked {
