@@ -227,6 +227,9 @@ impl Space {
     fn fire(&mut self, timer: Timer) {
         // When a lease ends, randomness (for backoff) comes from the revision.
         self.cx.entropy = u128::from(self.cx.revision);
+        if self.cx.has(Feature::DeadlinesWithoutSender) {
+            (self.cx.identity, self.cx.identity_name) = (None, None);
+        }
         match timer {
             Timer::Session(slot) => self.locker.session_expired(slot.row(), &mut self.cx),
             Timer::LockWait(slot) => self.locker.wait_expired(slot.row(), &mut self.cx),

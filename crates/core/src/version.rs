@@ -280,6 +280,8 @@ features! {
     FlowControl = 22,
     /// Usage counts also if its start has left the window, and a check can report it. A spent rate limit refuses a cost of 0.
     UsageAfterwards = 22,
+    /// What happens at a deadline has no sender. Before, it had that of the last command, which a snapshot does not keep.
+    DeadlinesWithoutSender = 22,
 }
 
 /// This build is too old for the log.

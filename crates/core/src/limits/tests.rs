@@ -88,33 +88,37 @@ impl World {
     }
 
     fn create_queue(&mut self, name: &str) -> Reply {
-        let backoff = Backoff { initial_ms: 0, factor_milli: 1000, max_ms: 0, jitter_milli: 0 };
-        let defaults = ItemOptions {
-            updatable: false,
-            max_attempts: None,
-            backoff,
-            retry_position: Position::Back,
-            lease_ms: 1000,
-            priority: 0,
-            weight: 1,
-            in_order: false,
-            costs: Default::default(),
-            max_runtime_ms: None,
-            inherited: Default::default(),
-            job: None,
-        };
-        let config = QueueConfig {
-            max_bytes: None,
-            max_items: None,
-            max_dead_letters: 0,
-            defaults,
-            keep_results_ms: None,
-            keep_records_ms: None,
-            max_record_bytes: None,
-            metric_keys: None,
-            on_failure: None,
-        };
+        let config = queue_config();
         self.apply(queue::Command::CreateQueue(CreateQueue { name: name.into(), key_values: None, config }).into())
+    }
+}
+
+fn queue_config() -> QueueConfig {
+    let backoff = Backoff { initial_ms: 0, factor_milli: 1000, max_ms: 0, jitter_milli: 0 };
+    let defaults = ItemOptions {
+        updatable: false,
+        max_attempts: None,
+        backoff,
+        retry_position: Position::Back,
+        lease_ms: 1000,
+        priority: 0,
+        weight: 1,
+        in_order: false,
+        costs: Default::default(),
+        max_runtime_ms: None,
+        inherited: Default::default(),
+        job: None,
+    };
+    QueueConfig {
+        max_bytes: None,
+        max_items: None,
+        max_dead_letters: 0,
+        defaults,
+        keep_results_ms: None,
+        keep_records_ms: None,
+        max_record_bytes: None,
+        metric_keys: None,
+        on_failure: None,
     }
 }
 

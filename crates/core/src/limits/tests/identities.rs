@@ -1,7 +1,12 @@
 //! One identity uses up what all share. It loses its own, and the others keep theirs.
 
 use super::*;
-use crate::{LogVersion, access::identity::IdentityNumber, machine};
+use crate::{
+    Feature, LogVersion,
+    access::{Right, identity::IdentityNumber},
+    apps::{AppDeclaration, DeclaredLimit, DeclaredTask, RegisterWorker, Rights, TaskName},
+    machine,
+};
 
 const LOUD: IdentityNumber = IdentityNumber(1);
 const QUIET: IdentityNumber = IdentityNumber(2);
@@ -126,4 +131,58 @@ fn failure_19_no_identity_pushes_out_the_answers_of_others() {
         assert!(add(world, LOUD, 0, 0) > count as u64 + 1, "its oldest had left");
     }
     assert_eq!(world.machine.digest(), restored.machine.digest());
+}
+
+/// A worker whose version declares this limit.
+fn register(limit: u64, lease_ms: u64) -> Command {
+    let limits = vec![DeclaredLimit {
+        limit,
+        per_ms: None,
+        per: Vec::new(),
+        unit: None,
+        name: None,
+        flow: Default::default(),
+    }];
+    let name = TaskName { queue: "q".into(), task: "send".into() };
+    let task =
+        DeclaredTask { name, aliases: Vec::new(), fields: None, schema: None, settings: Default::default(), limits };
+    let declaration = AppDeclaration {
+        app: None,
+        version: limit.to_string().into(),
+        digest: limit.into(),
+        source: b"{}"[..].into(),
+        new_queue: queue_config(),
+        queues: Vec::new(),
+        tasks: vec![task],
+        rules: Vec::new(),
+        schedules: Vec::new(),
+    };
+    let register = RegisterWorker {
+        worker: Id::from_u128(limit.into()),
+        name: "worker".into(),
+        slots: 1,
+        tasks: Vec::new(),
+        lease_ms,
+        declaration: Some((declaration.into(), Rights::All)),
+        only_queue: None,
+        order: Vec::new(),
+    };
+    Command::from(register).on_behalf_of(Right { identity: LOUD, epoch: 0 })
+}
+
+#[test]
+fn a_rollback_at_a_deadline_does_not_belong_to_the_sender_of_the_last_command() {
+    let replicas_agree = |version: LogVersion| {
+        let mut world = World::default();
+        world.apply(machine::Command::RaiseVersion { to: version }.into()).unwrap();
+        world.apply(register(1, 60_000)).unwrap();
+        world.apply(register(2, 5_000)).unwrap();
+        let digests = [world.restored(), world.machine].map(|mut machine| {
+            drop(machine.apply(Batch { time_ms: 20_000, envelopes: Vec::new() }));
+            machine.digest()
+        });
+        digests[0] == digests[1]
+    };
+    assert!(replicas_agree(LogVersion::NEWEST));
+    assert!(!replicas_agree(Feature::Declarations.since()), "an older log keeps its meaning");
 }
