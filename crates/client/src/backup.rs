@@ -1,5 +1,7 @@
 //! Backups: streams a backup to a writer, and checks it on the way.
 
+mod stored;
+
 use std::io::Write;
 
 use http::Method;
@@ -35,6 +37,17 @@ pub struct BackupSpace {
     pub time_ms: u64,
 }
 
+/// What a backup lacks.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct BackupGaps {
+    /// The spaces and partitions that were unavailable.
+    pub missing: Vec<String>,
+    /// The number of items and results whose data is damaged on all nodes.
+    pub lost_payloads: u64,
+}
+
 impl Client {
     /// Writes a backup of these spaces to `out`, or of all if there are none. The backup is complete only if this returns
     /// `Ok`.
@@ -58,14 +71,43 @@ impl Client {
     pub async fn backup_despite_losses(
         &self,
         spaces: &[String],
-        mut out: impl Write + Send,
+        out: impl Write + Send,
     ) -> Result<(Backup, u64), BackupError> {
-        let mut path = "/v1/cluster/backup".to_owned();
-        if !spaces.is_empty() {
-            path += "?spaces=";
-            path += &spaces.iter().map(|space| segment(space)).collect::<Vec<_>>().join(",");
-        }
-        let call = Call::new(Method::POST, path);
+        self.write_backup(spaces, false, out).await.map(|(backup, gaps)| (backup, gaps.lost_payloads))
+    }
+
+    /// Like [`Client::backup_despite_losses`], but also leaves out unavailable spaces and partitions.
+    ///
+    /// # Errors
+    /// See [`Client::backup`].
+    pub async fn backup_available(
+        &self,
+        spaces: &[String],
+        out: impl Write + Send,
+    ) -> Result<(Backup, BackupGaps), BackupError> {
+        self.write_backup(spaces, true, out).await
+    }
+
+    async fn write_backup(
+        &self,
+        spaces: &[String],
+        allows_gaps: bool,
+        out: impl Write + Send,
+    ) -> Result<(Backup, BackupGaps), BackupError> {
+        let names = spaces.iter().map(|space| segment(space)).collect::<Vec<_>>().join(",");
+        let chosen = (!spaces.is_empty()).then(|| format!("spaces={names}"));
+        let query: Vec<_> = chosen.into_iter().chain(allows_gaps.then(|| "allow_incomplete=true".to_owned())).collect();
+        let separator = if query.is_empty() { "" } else { "?" };
+        let call = Call::new(Method::POST, format!("/v1/cluster/backup{separator}{}", query.join("&")));
+        self.receive_backup(call, out).await
+    }
+
+    /// Makes a call that responds with a backup file, and checks the file on its way to `out`.
+    async fn receive_backup(
+        &self,
+        call: Call,
+        mut out: impl Write + Send,
+    ) -> Result<(Backup, BackupGaps), BackupError> {
         let transport = &self.inner.transport;
         let mut failure = BackupError::Damaged;
         for _server in 0..transport.servers() {
@@ -77,10 +119,10 @@ impl Client {
             };
             match transport.download(&call, sink).await {
                 Ok(()) => {
-                    let Contents { spaces, lost_payloads } = check.contents().ok_or(BackupError::Damaged)?;
+                    let Contents { spaces, gaps } = check.contents().ok_or(BackupError::Damaged)?;
                     // A writer with a buffer may fail only now.
                     out.flush().map_err(BackupError::Write)?;
-                    return Ok((Backup { bytes, spaces }, lost_payloads));
+                    return Ok((Backup { bytes, spaces }, gaps));
                 }
                 Err(error) if bytes > 0 => return Err(error),
                 Err(error) => failure = error,
@@ -121,8 +163,8 @@ enum Next {
 #[derive(Deserialize)]
 struct Contents {
     spaces: Vec<BackupSpace>,
-    #[serde(default)]
-    lost_payloads: u64,
+    #[serde(flatten)]
+    gaps: BackupGaps,
 }
 
 impl Default for Check {

@@ -12,9 +12,13 @@
 //! greater than all that the old cluster gave out after the backup.
 
 pub(crate) mod accept_loss;
+pub(crate) mod chosen_space;
+mod combine;
 mod file;
 mod offline;
 mod part;
+pub(crate) mod parts;
+pub(crate) mod placement;
 mod read_only;
 mod restore;
 mod restore_error;
@@ -24,6 +28,7 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
+use willow_core::catalogue::Catalogue;
 use willow_core::snapshot::backup::space_start;
 use willow_core::space_list::PartitionRole;
 use willow_core::space_list::{QueueOfSpace, SpaceList, SpaceRecord, SpaceState};
@@ -33,12 +38,16 @@ use crate::net::wire::{PartChunks, PartHead};
 use crate::payloads::stream::is_lost_payload;
 use crate::{BackupError, SnapshotError};
 
+pub use combine::{Combined, combine, restore_combined};
+pub use file::Writer as BackupWriter;
+pub(crate) use offline::Replayed;
 pub use offline::{OfflineBackupError, offline_backup};
-pub(crate) use offline::{check_snapshots, salvaged_backup, stored_nodes};
+pub(crate) use offline::{check_snapshots, replay_replica, salvaged_backup, stored_nodes};
 pub(crate) use part::Part;
-pub(crate) use restore::{ChosenSpace, first_revision, restore_in_place};
-pub use restore::{RestoreSpaceError, restore};
-pub use restore_error::RestoreError;
+pub use placement::BackupPlacement;
+pub use restore::{RESTORE_PREFIX, restore};
+pub(crate) use restore::{first_revision, restore_in_place};
+pub use restore_error::{RestoreError, RestoreSpaceError};
 
 /// What a backup contains.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -67,9 +76,24 @@ pub struct BackupContents {
     /// The number of items and results whose data is not in the backup, because it was damaged on all nodes.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub lost_payloads: u64,
+    /// The spaces and partitions that were unavailable, and are not in the backup.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing: Vec<String>,
+    /// Whether it was made of chosen spaces only.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_selection: bool,
+    /// Whether it was combined from other backups.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_combined: bool,
 }
 
 impl BackupContents {
+    /// The names of the spaces and partitions that the backup lacks, whether it was made online or offline.
+    #[must_use]
+    pub fn all_missing(&self) -> Vec<String> {
+        self.missing.iter().chain(self.offline.iter().flat_map(|offline| &offline.missing)).cloned().collect()
+    }
+
     /// What a user must know if [`BackupContents::lost_payloads`] is not zero.
     #[must_use]
     pub fn loss_warning(&self) -> Option<String> {
@@ -120,6 +144,12 @@ pub struct BackupSpace {
     /// Its part in a partitioned space.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub role: Option<PartitionRole>,
+    /// Where it was stored, if it had a Raft group of its own.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub placement: Option<BackupPlacement>,
+    /// Its group, and the term and index of that group's last entry. Only in an offline backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub position: Option<(u32, u64, u64)>,
 }
 
 /// The spaces of a backup.
@@ -148,7 +178,7 @@ impl ChosenSpaces {
     }
 
     /// Isolated queues belong to the space that they come from.
-    pub(crate) fn has_parent_of(&self, space: &SpaceRecord) -> bool {
+    fn has_parent_of(&self, space: &SpaceRecord) -> bool {
         space.parent().is_some_and(|from| self.named.contains(&from))
     }
 }
@@ -162,15 +192,12 @@ pub struct Backup {
     /// The queues for which some spaces were made.
     made_for: BTreeMap<SpaceNumber, QueueOfSpace>,
     roles: BTreeMap<SpaceNumber, PartitionRole>,
+    placements: BTreeMap<SpaceNumber, BackupPlacement>,
+    positions: BTreeMap<SpaceNumber, (u32, u64, u64)>,
     writer: Option<file::Writer>,
 }
 
 impl Backup {
-    /// The highest number that the cluster had given to a space when the backup began.
-    pub(crate) fn last_space(&self) -> SpaceNumber {
-        SpaceNumber(self.contents.last_space)
-    }
-
     /// Begins a backup of these spaces. `list` is that of the catalogue, and `access` is empty if some spaces are left out.
     pub(crate) fn new(cluster: u128, list: &SpaceList, spaces: &[SpaceRecord], access: Vec<u8>) -> Self {
         let contents = BackupContents {
@@ -184,11 +211,22 @@ impl Backup {
             access,
             offline: None,
             lost_payloads: 0,
+            missing: Vec::new(),
+            is_selection: false,
+            is_combined: false,
         };
         let made_for =
             spaces.iter().filter_map(|space| Some((space.space, space.made_for.as_deref()?.clone()))).collect();
         let roles = spaces.iter().filter_map(|space| Some((space.space, space.role?))).collect();
-        Self { parts: VecDeque::new(), contents, made_for, roles, writer: Some(file::Writer::default()) }
+        let (parts, placements, positions) = Default::default();
+        Self { parts, contents, made_for, roles, placements, positions, writer: Some(file::Writer::default()) }
+    }
+
+    /// Notes where the spaces are stored, and whether they were chosen by name.
+    pub(crate) fn describe(&mut self, catalogue: &Catalogue, spaces: &[SpaceRecord], is_selection: bool) {
+        let placement = |space: &SpaceRecord| Some((space.space, BackupPlacement::of(catalogue, space)?));
+        self.placements = spaces.iter().filter_map(placement).collect();
+        self.contents.is_selection = is_selection;
     }
 
     /// What the backup contains. This is complete at the end of the file.
@@ -199,11 +237,15 @@ impl Backup {
 
     /// Adds the next group. That of the space `default` comes first.
     pub(crate) fn add(&mut self, head: &PartHead, part: Part) {
+        self.note_head(head);
+        self.parts.push_back((head.facts.time_ms, part));
+    }
+
+    fn note_head(&mut self, head: &PartHead) {
         let contents = &mut self.contents;
         contents.revision = contents.revision.max(head.revision.0);
         contents.log_version = contents.log_version.max(head.facts.log_version.0);
         contents.last_waiter = contents.last_waiter.max(head.facts.last_waiter);
-        self.parts.push_back((head.facts.time_ms, part));
     }
 
     /// Returns the next bytes of the file, or `None` at its end.
@@ -228,11 +270,15 @@ impl Backup {
                 return Ok(Some(bytes));
             }
         }
+        self.complete_contents();
+        Ok(Some(writer.finish(&serde_json::to_vec(&self.contents).map_err(failed)?)))
+    }
+
+    fn complete_contents(&mut self) {
         if let Some(warning) = self.contents.loss_warning() {
             tracing::error!("{warning}");
         }
         self.contents.spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
-        Ok(Some(writer.finish(&serde_json::to_vec(&self.contents).map_err(failed)?)))
     }
 
     /// Adds what this chunk means for the contents.
@@ -248,6 +294,8 @@ impl Backup {
                 time_ms,
                 made_for,
                 role: self.roles.remove(&start.space),
+                placement: self.placements.remove(&start.space),
+                position: self.positions.remove(&start.space),
             });
         }
         Ok(())

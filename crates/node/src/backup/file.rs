@@ -16,9 +16,9 @@ const ANY_VERSION: &[u8; 6] = b"WLWBKP";
 /// The largest chunk, in bytes. Those of a snapshot are much smaller.
 const CHUNK_BYTES: u32 = 64 << 20;
 
-/// Writes a backup.
+/// Writes a backup file.
 #[derive(Debug)]
-pub(super) struct Writer {
+pub struct Writer {
     hasher: blake3::Hasher,
     bytes: Vec<u8>,
 }
@@ -30,20 +30,25 @@ impl Default for Writer {
 }
 
 impl Writer {
-    pub(super) fn chunk(&mut self, chunk: &[u8]) {
+    /// Appends a chunk.
+    ///
+    /// # Panics
+    /// If it has 4 GiB.
+    pub fn chunk(&mut self, chunk: &[u8]) {
         let length = u32::try_from(chunk.len()).expect("chunks of a snapshot are far below 4 GiB");
         self.bytes.extend_from_slice(&length.to_le_bytes());
         self.bytes.extend_from_slice(chunk);
     }
 
     /// Returns what was written since the last call.
-    pub(super) fn take(&mut self) -> Bytes {
+    pub fn take(&mut self) -> Bytes {
         self.hasher.update(&self.bytes);
         std::mem::take(&mut self.bytes).into()
     }
 
     /// Returns the end of the file.
-    pub(super) fn finish(mut self, contents: &[u8]) -> Bytes {
+    #[must_use]
+    pub fn finish(mut self, contents: &[u8]) -> Bytes {
         self.chunk(&[]);
         self.chunk(contents);
         self.hasher.update(&self.bytes);

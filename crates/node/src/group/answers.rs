@@ -52,15 +52,12 @@ impl Group {
                 Ok(self.answer_propose(envelope, Caller { node: from, connection }).await)
             }
             Call::ReadIndex => Ok(Answer::ReadIndex(consensus.read_index().await)),
-            Call::Read(read) => {
-                let reply = self.answer_read(*read).await;
-                Ok(Answer::Read(reply.map(|answer| answer.map(Box::new))))
-            }
+            Call::Read(read) => Ok(Answer::Read(self.answer_read(*read).await.map(|answer| answer.map(Box::new)))),
             Call::Lead { node } => {
                 let handed = consensus.transfer(NodeId(node)).await;
                 Ok(Answer::Lead(handed.map_err(|stopped| stopped.to_string())))
             }
-            Call::BackupOpen { spaces } => Ok(Answer::BackupOpened { reader: self.open_part_for_peer(spaces) }),
+            Call::BackupOpen { spaces, omits_payloads } => Ok(self.open_part_for_peer(spaces, omits_payloads)),
             Call::BackupHead { reader } => self.part_head(reader).map(Answer::BackupHead),
             Call::BackupChunks { reader, number } => self.part_chunks(reader, number).await.map(Answer::BackupChunks),
             Call::Barrier { nonce, barrier } => consensus.take_barrier(nonce, barrier).await.map(|()| Answer::Noted),
@@ -87,7 +84,12 @@ impl Group {
             | Call::Prepared { .. }
             | Call::Addresses(_)
             | Call::Ping
+            | Call::LastEntry
+            | Call::RestartGroup
             | Call::Stalled
+            | Call::Scrub
+            | Call::HoldMoves { .. }
+            | Call::Fence(_)
             | Call::Problems => Err(Refused::Malformed("this call is not for a group".to_owned())),
         }
     }

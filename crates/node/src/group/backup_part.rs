@@ -19,6 +19,14 @@ use crate::{BackupError, SnapshotError};
 /// About this many bytes are read at once. In tests, there is little data.
 const READ_BYTES: usize = if cfg!(test) { 1 << 10 } else { 256 << 10 };
 
+/// What a backup wants of a group.
+#[derive(Clone, Debug)]
+pub(crate) struct Selection {
+    pub(crate) spaces: BTreeSet<SpaceNumber>,
+    /// The reader asks for the payloads that it lacks.
+    pub(crate) omits_payloads: bool,
+}
+
 /// The chosen spaces in a snapshot.
 #[derive(Debug)]
 pub(crate) struct SnapshotPart {
@@ -64,7 +72,7 @@ impl Group {
     /// Opens a snapshot that includes everything that was answered on any node before this call.
     pub(crate) async fn open_part(
         self: &Arc<Self>,
-        chosen: BTreeSet<SpaceNumber>,
+        Selection { spaces: chosen, omits_payloads }: Selection,
     ) -> Result<(PartHead, SnapshotPart), BackupError> {
         let index = |id: Option<EntryId>| id.map(|id| id.index);
         let now_ms = self.clock.now_ms();
@@ -79,11 +87,12 @@ impl Group {
             (missing.collect(), state.machine.highest_revision())
         });
         let snapshot = self.snapshots.open_outgoing(kept.id, Arc::clone(&self.tasks))?;
-        let payloads = Arc::clone(&self.replica.payloads);
-        let (mut facts, part) = SnapshotPart::begin(Source::Disk(snapshot.into()), payloads, chosen).await?;
+        let to = if omits_payloads { Destination::Archive } else { Destination::Backup };
+        let stream = PayloadSender::new(Arc::clone(&self.replica.payloads), to);
+        let (mut facts, part) = SnapshotPart::begin(Source::Disk(snapshot.into()), stream, chosen).await?;
         // If nothing has happened for some time, the snapshot still shows the state of this moment.
         facts.time_ms = facts.time_ms.max(now_ms);
-        Ok((PartHead { facts, revision, missing }, part))
+        Ok((PartHead { facts, revision, missing, last: kept.head.last }, part))
     }
 }
 
@@ -95,19 +104,19 @@ impl SnapshotPart {
         chosen: BTreeSet<SpaceNumber>,
     ) -> Result<(PartHead, Self), BackupError> {
         let (revision, reader) = (machine.highest_revision(), machine.snapshot_begin());
-        let (facts, part) = Self::begin(Source::Memory(machine, reader.into()), payloads, chosen).await?;
-        Ok((PartHead { facts, revision, missing: Vec::new() }, part))
+        let stream = PayloadSender::new(payloads, Destination::Backup);
+        let (facts, part) = Self::begin(Source::Memory(machine, reader.into()), stream, chosen).await?;
+        Ok((PartHead { facts, revision, missing: Vec::new(), last: None }, part))
     }
 
     async fn begin(
         snapshot: Source,
-        payloads: Arc<Payloads>,
+        stream: PayloadSender,
         chosen: BTreeSet<SpaceNumber>,
     ) -> Result<(GroupFacts, Self), SnapshotError> {
         let (snapshot, chunks) = snapshot.next(1).await.map_err(SnapshotError::Failed)?;
         let first = chunks.first().ok_or_else(|| SnapshotError::Failed("it has no chunk".to_owned()))?;
         let (facts, default) = split_first(first).map_err(|error| SnapshotError::Failed(error.to_string()))?;
-        let stream = PayloadSender::new(payloads, Destination::Backup);
         Ok((facts, Self { snapshot, stream, chosen, default: Some(default), is_chosen: false }))
     }
 

@@ -6,16 +6,18 @@
 //!  BackupHead ─ until it is open, and then every ten seconds ─► keeps it open
 //!  BackupChunks ─ one by one ──► reads the next chunks
 //! ```
-//! If no call comes for some time, the member closes the snapshot.
+//! The member closes the snapshot after the last chunks, or if no call comes for some time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use parking_lot::Mutex;
 use willow_core::SpaceNumber;
+use willow_storage::payloads::PayloadId;
 
-use super::backup_part::SnapshotPart;
+use super::backup_part::{Selection, SnapshotPart};
 use crate::group::Group;
 use crate::net::peers::Peers;
 use crate::net::transport::Lane;
@@ -84,13 +86,13 @@ fn failed(reason: &str) -> Refused {
 }
 
 impl Group {
-    /// Answers [`Call::BackupOpen`] with the number of the reader.
-    pub(crate) fn open_part_for_peer(self: &Arc<Self>, chosen: BTreeSet<SpaceNumber>) -> u64 {
+    /// Answers [`Call::BackupOpen`].
+    pub(crate) fn open_part_for_peer(self: &Arc<Self>, spaces: BTreeSet<SpaceNumber>, omits_payloads: bool) -> Answer {
         let reader = unique_number(self.entropy.as_ref());
         self.open_parts.add(reader);
         let (group, tasks, parts) = (Arc::clone(self), Arc::clone(&self.tasks), Arc::downgrade(&self.open_parts));
         drop(self.tasks.spawn(Box::pin(async move {
-            let (opened, part) = match group.open_part(chosen).await {
+            let (opened, part) = match group.open_part(Selection { spaces, omits_payloads }).await {
                 Ok((head, part)) => (Ok(head), Some(part)),
                 Err(error) => (Err(error.to_string()), None),
             };
@@ -105,7 +107,7 @@ impl Group {
                 }
             }
         })));
-        reader
+        Answer::BackupOpened { reader }
     }
 
     /// Answers [`Call::BackupHead`].
@@ -119,7 +121,11 @@ impl Group {
         let part = self.open_parts.with(reader, |open| open.part.take_if(|_| open.next == number))?;
         let part = part.ok_or_else(|| failed("it has sent these chunks before"))?;
         let (part, chunks) = part.next().await.map_err(|reason| failed(&reason))?;
-        self.open_parts.with(reader, |open| (open.part, open.next) = (Some(part), number + 1))?;
+        if chunks.is_last {
+            self.open_parts.0.lock().remove(&reader);
+        } else {
+            self.open_parts.with(reader, |open| (open.part, open.next) = (Some(part), number + 1))?;
+        }
         Ok(chunks)
     }
 }
@@ -166,9 +172,9 @@ impl RemotePart {
     pub(crate) async fn open(
         member: Member,
         tasks: &Arc<dyn Tasks>,
-        chosen: BTreeSet<SpaceNumber>,
+        Selection { spaces, omits_payloads }: Selection,
     ) -> Result<(PartHead, Self), String> {
-        let opened = member.call(Call::BackupOpen { spaces: chosen }).await?;
+        let opened = member.call(Call::BackupOpen { spaces, omits_payloads }).await?;
         let Answer::BackupOpened { reader } = opened else { return member.unexpected() };
         let head = loop {
             if let Some(head) = member.head(reader).await? {
@@ -187,6 +193,19 @@ impl RemotePart {
             }
         })));
         Ok((head, Self { member, reader, next: 0, _keeping: keeping }))
+    }
+
+    /// Asks the member for payloads of its snapshot. `None` is one that it lacks.
+    pub(crate) async fn payloads(&self, ids: &[PayloadId]) -> Result<Vec<Option<Bytes>>, String> {
+        let mut found = Vec::with_capacity(ids.len());
+        while found.len() < ids.len() {
+            let rest = &ids[found.len()..];
+            match self.member.call(Call::Payloads(rest.iter().map(|id| id.0).collect())).await? {
+                Answer::Payloads(answer) if (1..=rest.len()).contains(&answer.len()) => found.extend(answer),
+                _ => return self.member.unexpected(),
+            }
+        }
+        Ok(found)
     }
 
     pub(crate) async fn next(mut self) -> Result<(Self, PartChunks), String> {

@@ -1,26 +1,51 @@
 //! Begins a backup: finds the groups with the chosen spaces, and opens a snapshot of each.
 
-use std::collections::{BTreeMap, BTreeSet};
+mod cut;
+mod hold;
+
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
-use willow_core::SpaceNumber;
+use parking_lot::Mutex;
+use willow_core::Feature;
 use willow_core::catalogue::GroupState;
-use willow_core::space_list::{SpaceRecord, SpaceState};
 
+use self::cut::Cut;
+use self::hold::MoveHolds;
 use super::{Inner, Node};
-use crate::BackupError;
-use crate::backup::Part;
-use crate::backup::{Backup, ChosenSpaces};
+use crate::backup::parts::{BackupParts, PartSummary};
+use crate::backup::{Backup, Part};
+use crate::cluster::Problem;
+use crate::group::backup_part::Selection;
 use crate::group::leader::LEADER_TIMEOUT_MS;
 use crate::group::remote_backup::{Member, RemotePart};
 use crate::net::wire::PartHead;
-use crate::{GroupId, NodeId, SnapshotError};
+use crate::runtime::tasks::timeout;
+use crate::{BackupError, GroupId, NodeId, SnapshotError};
 
-/// How often a backup begins again because a space has moved to another group.
-const TRIES: usize = 50;
 /// The pause before another try, or before another member is asked.
 const PAUSE: Duration = Duration::from_millis(100);
+/// How long a backup may take to open its snapshots. Moves between partitions wait meanwhile.
+const OPEN_LIMIT: Duration = Duration::from_secs(600);
+
+/// What a node knows of the backups that are running.
+#[derive(Debug, Default)]
+pub(super) struct Backups {
+    holds: MoveHolds,
+    problem: Mutex<Option<Problem>>,
+}
+
+/// What a backup is to contain.
+#[derive(Debug, Default)]
+struct Request {
+    /// The names of the spaces. Empty for all.
+    only: Vec<String>,
+    /// Whether spaces that cannot be read are left out.
+    allows_gaps: bool,
+    omits_payloads: bool,
+    /// The parts of an earlier backup that the caller still has.
+    known: Vec<PartSummary>,
+}
 
 impl Node {
     /// Makes a backup of these spaces, or of all if there are none. It includes everything that was answered on any node
@@ -29,67 +54,78 @@ impl Node {
     /// # Errors
     /// See [`BackupError`].
     pub fn backup(&self, only: Vec<String>) -> BoxFuture<'_, Result<Backup, BackupError>> {
+        Box::pin(async move { Ok(self.open_backup(Request { only, ..Request::default() }).await?.into_file()) })
+    }
+
+    /// Like [`Node::backup`], but lists unavailable spaces in [`crate::BackupContents::missing`].
+    ///
+    /// # Errors
+    /// If the catalogue or the first group with data is unavailable.
+    pub fn backup_available(&self, only: Vec<String>) -> BoxFuture<'_, Result<Backup, BackupError>> {
+        let request = Request { only, allows_gaps: true, ..Request::default() };
+        Box::pin(async move { Ok(self.open_backup(request).await?.into_file()) })
+    }
+
+    /// Like [`Node::backup_available`] for all spaces, but reads only what has changed since the `known` parts.
+    ///
+    /// # Errors
+    /// See [`Node::backup_available`].
+    pub fn backup_changes(&self, known: Vec<PartSummary>) -> BoxFuture<'_, Result<BackupParts, BackupError>> {
+        self.open_backup(Request { only: Vec::new(), allows_gaps: true, omits_payloads: true, known })
+    }
+
+    fn open_backup(&self, request: Request) -> BoxFuture<'_, Result<BackupParts, BackupError>> {
         Box::pin(async move {
-            for _try in 0..TRIES {
-                if let Some(backup) = self.begin_backup(&only).await? {
-                    return Ok(backup);
-                }
-                self.inner.tasks.sleep(PAUSE).await;
-            }
-            Err(BackupError::Moving)
+            let opened = timeout(self.inner.tasks.as_ref(), OPEN_LIMIT, Cut::find(self, &request)).await;
+            let minutes = OPEN_LIMIT.as_secs() / 60;
+            let reason = || format!("it took more than {minutes} minutes; check `willow cluster status`");
+            opened.unwrap_or_else(|| Err(SnapshotError::Failed(reason()).into()))
         })
     }
 
-    /// Returns `None` if a group does not have a space that the catalogue lists there.
-    async fn begin_backup(&self, only: &[String]) -> Result<Option<Backup>, BackupError> {
-        let chosen = ChosenSpaces::new(self.spaces().await?, only)?;
-        let spaces = &chosen.spaces;
-        let Some(versions) = self.partition_versions(spaces).await else { return Ok(None) };
-        let inner = &self.inner;
-        let cluster = inner.peers.cluster();
-        let mut backup = inner
-            .catalogue
-            .read_stale(|machine| {
-                let access = machine.access();
-                let access = if only.is_empty() && access.is_on() { access.save() } else { Vec::new() };
-                Backup::new(cluster, machine.space_list(), spaces, access)
-            })
-            .await;
-        let last = backup.last_space();
-        let mut groups: BTreeMap<GroupId, BTreeSet<SpaceNumber>> = BTreeMap::new();
-        for space in spaces {
-            groups.entry(GroupId(space.group)).or_default().insert(space.space);
-        }
-        for (group, of_group) in groups {
-            let (head, part) = inner.open_part(group, of_group).await?;
-            // No client was told yet that a space exists which is still being created.
-            let is_needed =
-                |space: &SpaceRecord| !only.is_empty() || space.state == SpaceState::Active || space.made_for.is_some();
-            if spaces.iter().any(|space| head.missing.contains(&space.space) && is_needed(space)) {
-                return Ok(None);
-            }
-            backup.add(&head, part);
-        }
-        // A queue may have left its space after the list was read, and before its old group was opened.
-        let is_new = |space: &SpaceRecord| chosen.has_parent_of(space) && space.space > last;
-        if self.spaces().await?.iter().any(is_new) || self.partition_versions(spaces).await != Some(versions) {
-            return Ok(None);
-        }
-        Ok(Some(backup))
+    /// Whether this node makes the continuous backups: it leads the catalogue, and is in service.
+    #[must_use]
+    pub fn is_in_charge_of_backups(&self) -> bool {
+        self.inner.catalogue.leader.is_this_node() && self.outage().is_none() && self.inner.peers.cluster() != 0
+    }
+
+    /// The id of the cluster, as in [`crate::BackupContents::cluster`].
+    #[must_use]
+    pub fn cluster_in_backups(&self) -> String {
+        format!("{:032x}", self.inner.peers.cluster())
+    }
+
+    /// The free space in the file system of the data directory, if it is known.
+    #[must_use]
+    pub fn free_disk_bytes(&self) -> Option<u64> {
+        self.inner.config.vfs.free_bytes(&self.inner.config.data_dir).ok()
+    }
+
+    /// Sets what the status of the cluster says about continuous backups. It shows one problem of the node in charge, and one of
+    /// all others.
+    pub fn report_backup_problem(&self, text: Option<String>) {
+        let about = if self.is_in_charge_of_backups() { "backups" } else { "backup storage" };
+        *self.inner.backups.problem.lock() = text.map(|text| Problem { about: about.to_owned(), text });
     }
 }
 
 impl Inner {
+    /// See [`Node::report_backup_problem`].
+    pub(super) fn backup_problem(&self) -> Option<Problem> {
+        self.backups.problem.lock().clone()
+    }
+
     /// Opens the part of a group, on this node if possible. Otherwise, asks one member after the other.
-    async fn open_part(&self, id: GroupId, chosen: BTreeSet<SpaceNumber>) -> Result<(PartHead, Part), BackupError> {
+    async fn open_part(&self, id: GroupId, chosen: &Selection) -> Result<(PartHead, Part), BackupError> {
         let clock = &self.catalogue.clock;
         let deadline_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         let mut reason = "the catalogue does not list it".to_owned();
         loop {
             let mut own_disk = None;
             for node in self.members_of(id) {
-                let chosen = chosen.clone();
+                let mut chosen = chosen.clone();
                 if node != self.id {
+                    chosen.omits_payloads &= self.data.has_version(Feature::ContinuousBackups.since());
                     let member = Member { peers: self.peers.clone(), group: id, node };
                     match RemotePart::open(member, &self.tasks, chosen).await {
                         Ok((head, part)) => return Ok((head, Part::Elsewhere(part))),
@@ -117,7 +153,7 @@ impl Inner {
         }
     }
 
-    /// The members of a group, this node first.
+    /// The members of a group, this node first, and silent ones last.
     fn members_of(&self, group: GroupId) -> Vec<NodeId> {
         let record = self.group_record(group).filter(|record| record.state != GroupState::Removed);
         let mut nodes: Vec<NodeId> = record.map_or_else(Vec::new, |record| {
@@ -132,6 +168,8 @@ impl Inner {
             nodes.retain(|node| *node != self.id);
             nodes.insert(0, self.id);
         }
+        // Each call to a silent node takes a timeout.
+        nodes.sort_by_key(|node| *node != self.id && !self.peers.links.answers(*node));
         nodes
     }
 }

@@ -62,11 +62,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
     let (catalogue, data) = (open(GroupId::CATALOGUE).await?, open(GroupId::DATA).await?);
     check_peer_settings(&catalogue, &data).await?;
     let listed = ListedGroups::open(&config, &log, &catalogue).await?;
-    let boot = config.clock.boot();
-    let clock_offsets = on_disk(&config, &tasks, |vfs, dir| Ok(Offsets::read(vfs, dir, boot))).await?;
-    for group in [&catalogue, &data].into_iter().chain(&listed.all()) {
-        group.clock.restarted(clock_offsets.get(group.id.0));
-    }
+    let clock_offsets = restart_clocks(&config, &tasks, [&catalogue, &data], &listed).await?;
     let own_address = on_disk(&config, &tasks, |vfs, dir| Ok(OwnAddress::read(vfs, dir)));
     let announcement = Announcement::new(&own_address.await?, &facts.peer_addr);
     let inner = Arc::new(Inner {
@@ -84,6 +80,7 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         log,
         payloads,
         payload_upkeep: PayloadUpkeep::default(),
+        scrubber: super::scrub::Scrubber::default(),
         space_groups: RwLock::default(),
         moved_queues: RwLock::default(),
         directory: RwLock::default(),
@@ -100,11 +97,27 @@ pub(super) async fn open(config: Config) -> Result<Node, StartError> {
         announcement: Mutex::new(announcement),
         seen: Seen::default(),
         surveys: super::survey::Surveys::default(),
+        backups: super::backups::Backups::default(),
         running: OwnedTasks::default(),
         wrong_node_logged: std::sync::Once::new(),
     });
     take_part(&inner).await?;
     Ok(Node { inner })
+}
+
+/// Tells the clock of each group its offset from before the restart. Returns the offsets.
+async fn restart_clocks(
+    config: &Config,
+    tasks: &Arc<dyn Tasks>,
+    first_groups: [&Arc<Group>; 2],
+    listed: &ListedGroups,
+) -> Result<Offsets, StartError> {
+    let boot = config.clock.boot();
+    let offsets = on_disk(config, tasks, |vfs, dir| Ok(Offsets::read(vfs, dir, boot))).await?;
+    for group in first_groups.into_iter().chain(&listed.all()) {
+        group.clock.restarted(offsets.get(group.id.0));
+    }
+    Ok(offsets)
 }
 
 /// What the catalogue knows of this node.
@@ -122,6 +135,7 @@ fn facts(config: &Config) -> NodeFacts {
 
 /// Starts to answer other nodes, and to run the groups.
 async fn take_part(inner: &Arc<Inner>) -> Result<(), StartError> {
+    inner.start_fencing().await?;
     inner.update_outage();
     if let Some(peering) = &inner.config.peering {
         peering.service.open(Arc::new(peer_calls::NodeService(Arc::downgrade(inner))));

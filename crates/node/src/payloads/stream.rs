@@ -18,6 +18,8 @@ pub(crate) enum Destination {
     Replica,
     /// It comes from another node, and is left out only if all have lost it.
     Backup,
+    /// No payload is sent. The reader asks for those that its storage lacks.
+    Archive,
 }
 
 /// Inserts the payloads after the chunks that name them. It reads only as many as the caller takes.
@@ -50,7 +52,9 @@ impl PayloadSender {
             let next = if !self.due.is_empty() {
                 self.load_due(bytes - size).await?
             } else if let Some(chunk) = self.chunks.pop_front() {
-                self.due = payloads::named_in(&chunk).map_err(|error| error.to_string())?.into();
+                if self.to != Destination::Archive {
+                    self.due = payloads::named_in(&chunk).map_err(|error| error.to_string())?.into();
+                }
                 vec![chunk]
             } else {
                 break;
@@ -71,7 +75,7 @@ impl PayloadSender {
         }
         let loaded = match self.to {
             Destination::Replica => self.payloads.load_here(&ids).await,
-            Destination::Backup => self.payloads.load(&ids).await,
+            Destination::Backup | Destination::Archive => self.payloads.load(&ids).await,
         };
         let mut chunks = Vec::new();
         for payload in loaded {

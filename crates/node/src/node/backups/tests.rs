@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 
+use willow_core::space_list::{SpaceRecord, SpaceState};
 use willow_storage::log;
 use willow_storage::vfs::Op;
 
@@ -140,6 +141,23 @@ fn a_backup_has_isolated_queues() {
             assert_eq!(names, ["default", "isolated"]);
             assert_eq!(waiting_items(&node).await, 20);
         }
+    });
+}
+
+#[test]
+fn a_queue_that_is_slow_to_leave_is_backed_up_in_its_old_space() {
+    let folder = tempfile::tempdir().unwrap();
+    SimRuntime::with_seed(6).block_on(async {
+        let cluster = Cluster::of(1).await;
+        propose(cluster.node(1), create()).await;
+        propose(cluster.node(1), enqueue(0)).await;
+        cluster.node(1).create_space("near", None).await.unwrap();
+        // Without its background tasks, the node never detaches the queue.
+        cluster.node(1).inner.running.end().await;
+        cluster.node(1).isolate_queue(builds(), "isolated", &[], None).await.unwrap();
+        let (node, names) = restored(&cluster, 9, &write(&folder, &back_up(&cluster, &[]).await), &[]).await;
+        assert_eq!(names, ["default", "near"]);
+        assert_eq!(waiting_items(&node).await, 1);
     });
 }
 
@@ -352,7 +370,7 @@ fn failure_52_a_space_of_a_backup_comes_back_into_the_cluster_that_runs() {
         cluster.node(3).delete_space("near", None).await.unwrap();
         until("it is gone", || group_of(cluster.node(1), "near").is_none()).await;
         for (from, name) in [("near", "near"), ("near", "beside"), ("default", "old-default")] {
-            let record = restore(from, name).await.unwrap();
+            let record = restore(from, name).await.unwrap().record;
             assert_eq!((&*record.name, record.state), (name, SpaceState::Active));
             until("all nodes have it", || cluster.hosts(GroupId(record.group)) == [1, 2, 3]).await;
             // The leases of the backup have not ended yet.
@@ -383,12 +401,8 @@ fn a_space_is_restored_completely_or_not_at_all() {
             let name = format!("after-{after_ms}");
             let node = cluster.node(1).clone();
             let restoring = node.restore_space(file.clone(), "near".to_owned(), name.clone());
-            let restored = crate::runtime::tasks::timeout(
-                RuntimeKind::Simulated.tasks().as_ref(),
-                Duration::from_millis(after_ms),
-                restoring,
-            )
-            .await;
+            let restored =
+                timeout(RuntimeKind::Simulated.tasks().as_ref(), Duration::from_millis(after_ms), restoring).await;
             drop(node);
             cluster.crash(0);
             cluster.start(0).await;
@@ -419,7 +433,7 @@ fn a_restored_space_starts_at_the_present_time_in_an_idle_cluster() {
         node.create_space("near", None).await.unwrap();
         let file = write(&folder, &back_up(&cluster, &[]).await);
         skip(HOUR_MS);
-        let space = node.restore_space(file, "near".to_owned(), "copy".to_owned()).await.unwrap().space;
+        let space = node.restore_space(file, "near".to_owned(), "copy".to_owned()).await.unwrap().record.space;
         let behind_ms = node.wall_clock_ms() - node.now_ms_in(space).unwrap();
         assert!(behind_ms < 2_000, "{behind_ms} ms");
     });

@@ -11,7 +11,7 @@ use willow_core::{
         CheckPartitioning, Expectation, GetLoad, HOME, HashRange, HomeCommand, MeasureRange, PartitionError,
         PartitionIndex, Partitioning, PlanChange, ValueHash, ValueLoad,
     },
-    space_list::{self, PartitionRole, SpaceRecord},
+    space_list::{self, SpaceRecord},
 };
 
 use super::router::{Call, Part, Result, Router, all};
@@ -177,23 +177,6 @@ impl Node {
                 }
             }
         })
-    }
-
-    /// The state of each partitioned space that a backup depends on. If it is the same before and after the groups were read, their
-    /// snapshots fit together. `None` during a transfer.
-    pub(in crate::node) async fn partition_versions(&self, spaces: &[SpaceRecord]) -> Option<Vec<(u64, u64, usize)>> {
-        let mut versions = Vec::new();
-        for home in spaces.iter().filter(|space| space.role == Some(PartitionRole::Home)).collect::<Vec<_>>() {
-            let view = self.router(home.space).read_home(false).await.ok()?;
-            let Some(state) = view.partitioning else { continue };
-            let is_listed = |partition: &_| spaces.iter().any(|space| space.space == *partition);
-            let is_moving = state.transfer.is_some() || !state.last_steps.is_empty();
-            if is_moving || !state.map.partitions.values().all(|partition| is_listed(&partition.space)) {
-                return None;
-            }
-            versions.push((state.map.epoch, view.defined, view.pending.len()));
-        }
-        Some(versions)
     }
 }
 

@@ -91,6 +91,9 @@ impl Router {
         if state.map.epoch == 0 && self.partition_records().is_empty() {
             self.check_or_abandon(&state.map.key).await?;
         }
+        if self.node.inner.are_moves_held() {
+            return Ok(None);
+        }
         self.follow_plan_in_catalogue(&state).await?;
         let Some(transfer) = self.next_transfer(&state, delays).await? else { return Ok(None) };
         self.order(self.home, HomeCommand::BeginTransfer(transfer)).await?;
