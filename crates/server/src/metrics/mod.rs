@@ -1,6 +1,7 @@
 //! Metrics for Prometheus. Labels are routes, methods, statuses and states. They are never keys of users, because each
 //! would create a new time series.
 
+pub(crate) mod backups;
 pub(crate) mod checks;
 mod signals;
 
@@ -66,6 +67,7 @@ pub(crate) struct Metrics {
     pub(crate) connections_timed_out: Counter,
     pub(crate) requests_refused: Counter,
     pub(crate) audit_lost: Counter,
+    pub(crate) backups: backups::BackupMetrics,
     pub(crate) checks: checks::CheckCounters,
     pub(crate) signals: signals::SignalCounters,
     certificate_ends: Family<CertificateLabels, Gauge>,
@@ -98,11 +100,8 @@ impl Metrics {
         );
         registry.register("http_connections", "Open connections", connections.clone());
         let max_connections = Gauge::default();
-        registry.register(
-            "http_connections_limit",
-            "Connections that can be open, by max_connections and the limit on open files",
-            max_connections.clone(),
-        );
+        let help = "Connections that can be open, by max_connections and the limit on open files";
+        registry.register("http_connections_limit", help, max_connections.clone());
         let refused = counter(
             &mut registry,
             "http_connections_refused",
@@ -130,6 +129,7 @@ impl Metrics {
                 "Plain requests served without hyper",
             ),
             audit_lost: counter(&mut registry, "audit_lost", "Entries that could not be written to the audit log"),
+            backups: backups::BackupMetrics::register(&mut registry),
             checks: checks::CheckCounters::register(&mut registry),
             signals: signals::SignalCounters::register(&mut registry),
             registry,
