@@ -33,6 +33,7 @@ var deploymentsCases = map[string]string{
 	"everything": `
 willow: {servers: ["https://willow.example"], caSecret: "", tokenSecret: ""}
 metrics: {listen: "127.0.0.1:9090", podMonitor: true, labels: {release: prometheus}}
+tolerate: [frozen, window=night]
 imagePullSecrets: [{name: registry}]
 priorityClassName: system-cluster-critical
 podAnnotations: {example.com/team: platform}
@@ -71,6 +72,7 @@ func TestDeploymentsControllerRefusesWrongValues(t *testing.T) {
 		"{replcas: 3}":                                 "additional properties 'replcas' not allowed",
 		"{willow: {server: 'https://a'}}":              "additional properties 'server' not allowed",
 		"{willow: {servers: ['https://a,https://b']}}": "/willow/servers/0",
+		"{tolerate: [=night]}":                         "/tolerate/0",
 		"{metrics: {listen: nowhere}}":                 "/metrics/listen",
 		"{metrics: {listen: '', podMonitor: true}}":    "set metrics.listen",
 	} {

@@ -72,7 +72,7 @@ func KeysOf[T comparable](find func(key T) willow.KV) Option {
 // among equals the oldest. With turns, this is so within each value.
 func FairBy(key string) Option { return func(o *options) { o.request.Order = willow.FairBy(key) } }
 
-// Tolerate takes items from channels with these taints, too.
+// Tolerate takes items from channels with these taints, too. For single keys, see [Tolerator].
 func Tolerate(tolerations ...willow.Toleration) Option {
 	return func(o *options) { o.request.Tolerations = append(o.request.Tolerations, tolerations...) }
 }

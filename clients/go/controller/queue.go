@@ -73,6 +73,8 @@ type queue[T comparable] struct {
 	idle, asked int
 	// endPoll ends the call that waits for items.
 	endPoll context.CancelFunc
+	// exceptions has the keys with tolerations of their own.
+	exceptions map[T]exception
 	// waiting is how many items waited in Willow a short time ago.
 	waiting int
 	closing bool
@@ -88,7 +90,7 @@ func newQueue[T comparable](server server, limiter workqueue.TypedRateLimiter[T]
 		left: make(chan struct{}), shared: make(chan struct{}, 1), isLost: true,
 		meter: newMeter(options.controller, options.log),
 		known: newKnown[T](options.remembered), backoff: map[T]time.Time{}, held: map[T]*delivery[T]{},
-		followed: map[T]settlement[T]{}, said: map[string]time.Time{},
+		followed: map[T]settlement[T]{}, said: map[string]time.Time{}, exceptions: map[T]exception{},
 	}
 	q.changed, q.arrived = sync.NewCond(&q.mu), sync.NewCond(&q.mu)
 	q.ctx, q.end = context.WithCancel(context.Background())

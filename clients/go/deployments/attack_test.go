@@ -43,10 +43,13 @@ func newRollouts(t *testing.T, object *unstructured.Unstructured) *rollouts {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return &rollouts{
+	r := &rollouts{
 		kind: Deployment, objects: fake.NewClientBuilder().WithObjects(object).Build(), events: events.NewFakeRecorder(100),
 		servers: servers, queue: servers.Queue("deployments"), items: &fakeItems{},
 	}
+	r.live = r.objects
+	r.restores = &restores{rollouts: r, cluster: "main", namespace: "willow-system"}
+	return r
 }
 
 // fakeItems has the same item for each object.

@@ -9,6 +9,7 @@
 package deployments
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -34,6 +35,7 @@ import (
 
 	willow "github.com/willow-project/willow/clients/go"
 	willowqueue "github.com/willow-project/willow/clients/go/controller"
+	"github.com/willow-project/willow/clients/go/internal/pod"
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
@@ -72,6 +74,11 @@ type Options struct {
 	MaxRollouts int
 	// More options of the queue.
 	QueueOptions []willowqueue.Option
+	// The taints that hold no rollout back. Single objects can have more, in the annotation [Tolerate].
+	Tolerations []willow.Toleration
+	// Where the ConfigMap willow-rollouts is, by which the controller notices a restore of Willow. The default is the namespace of the
+	// pod, or willow-system outside of a pod.
+	Namespace string
 }
 
 // Add adds a controller to a manager. All replicas of the manager work, so it needs no leader.
@@ -86,8 +93,9 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	name := strings.ToLower(options.Kind.Kind) + "-rollouts"
 	rollouts := &rollouts{
 		kind: options.Kind, objects: manager.GetClient(), live: manager.GetAPIReader(), events: manager.GetEventRecorder(name),
-		servers: servers, queue: servers.Queue(options.Queue), keys: keys,
+		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations,
 	}
+	rollouts.restores = &restores{rollouts: rollouts, cluster: options.Cluster, namespace: cmp.Or(options.Namespace, pod.Namespace())}
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
 		return err
 	}
@@ -99,6 +107,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	}
 	queue := append([]willowqueue.Option{
 		willowqueue.QueueName(options.Queue), willowqueue.Keys(keys), willowqueue.Lease(lease), willowqueue.AfterLoss(rollouts.places.regain),
+		willowqueue.Tolerate(options.Tolerations...),
 	}, options.QueueOptions...)
 	return ctrl.NewControllerManagedBy(manager).Named(name).
 		Watches(options.Kind.object(), rollouts.inLine(), builder.WithPredicates(rollouts.places.noteAll(options.Kind), newVersions(options.Kind))).
@@ -132,6 +141,9 @@ type rollouts struct {
 	servers *willow.Client
 	queue   *willow.Queue
 	keys    willow.KV
+	// tolerations are those of all objects.
+	tolerations []willow.Toleration
+	restores    *restores
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items willowqueue.Leaver[reconcile.Request]
 	// refusals are those of Kubernetes.
@@ -149,6 +161,7 @@ func (r *rollouts) newQueue(create willowqueue.NewQueueFunc[reconcile.Request]) 
 		r.places.mu.Lock()
 		defer r.places.mu.Unlock()
 		r.places.line = queue.(priorityqueue.PriorityQueue[reconcile.Request])
+		r.places.tolerator = queue.(willowqueue.Tolerator[reconcile.Request])
 		return queue
 	}
 }
@@ -157,7 +170,7 @@ func (r *rollouts) newQueue(create willowqueue.NewQueueFunc[reconcile.Request]) 
 func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	replaced := r.places.lastReplaced()
 	object, oldFailure, err := r.begin(ctx, request)
-	if errors.Is(err, errTooEarly) {
+	if errors.Is(err, errTooEarly) || errors.Is(err, errRestored) {
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if err == nil && object != nil {
@@ -198,6 +211,9 @@ func (r *rollouts) begin(
 		if time.Since(r.places.lastReplaced()) < regainTime {
 			return nil, oldFailure, errTooEarly
 		}
+		if err := r.restores.admit(ctx, object); err != nil {
+			return nil, oldFailure, fmt.Errorf("%w: %w", errNotAdmitted, err)
+		}
 		oldFailure = time.Now().Add(oldStatus)
 		err := r.release(ctx, object, item)
 		if err == nil {
@@ -214,7 +230,8 @@ func (r *rollouts) begin(
 // isRefusal reports whether the API server has certainly changed nothing.
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
-	return errors.Is(err, errPausedAgain) || errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError
+	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
+		errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError
 }
 
 // release lets an object go. It fails if the object has changed meanwhile, because a person may have paused it.

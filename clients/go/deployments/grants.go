@@ -73,6 +73,11 @@ func cureOf(err error) string {
 		// A webhook refuses this object.
 		return ""
 	}
+	if call[2] == "configmaps" {
+		// A ClusterRole would open all ConfigMaps.
+		return "so that a restore of Willow is always noticed, install the chart of this controller again, or let a Role in its " +
+			"namespace create, get and update the ConfigMap " + recordName
+	}
 	rule := fmt.Sprintf("{apiGroups: ['%s'], resources: [%s], verbs: [%s]}", call[3], call[2], call[1])
 	return "install the chart of this controller again, or add this rule to its ClusterRole: " + rule
 }

@@ -16,12 +16,15 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	willow "github.com/willow-project/willow/clients/go"
+	willowqueue "github.com/willow-project/willow/clients/go/controller"
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
 const (
 	// compareEvery is how often a replica looks whether Willow still has what waits in Kubernetes.
 	compareEvery = 5 * time.Second
+	// roundTimeout bounds a comparison, so that an outage that begins during it is noticed.
+	roundTimeout = time.Minute
 	// regainTime is how long nothing begins in a new queue. Within it, all replicas of all kinds and clusters notice the new queue, and
 	// their running rollouts take their slots again.
 	regainTime = 15 * time.Second
@@ -39,6 +42,8 @@ type places struct {
 	line interface {
 		AddWithOpts(options priorityqueue.AddOpts, requests ...reconcile.Request)
 	}
+	// tolerator is the same queue.
+	tolerator willowqueue.Tolerator[reconcile.Request]
 	// active has the objects that wait (false) or run (true), so that the controller need not look at all the others.
 	active map[client.ObjectKey]bool
 	// replaced is when this replica has last found a new queue in Willow.
@@ -55,10 +60,14 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		if p.active == nil {
 			p.active = map[client.ObjectKey]bool{}
 		}
-		if key := client.ObjectKeyFromObject(object); exists && (isRunning || isHeld(kind, object)) {
-			p.active[key] = isRunning
+		key, tolerations := client.ObjectKeyFromObject(object), []willow.Toleration(nil)
+		if exists && (isRunning || isHeld(kind, object)) {
+			p.active[key], tolerations = isRunning, tolerationsOf(object)
 		} else {
 			delete(p.active, key)
+		}
+		if p.tolerator != nil {
+			p.tolerator.Tolerate(reconcile.Request{NamespacedName: key}, tolerations...)
 		}
 		return true
 	}
@@ -113,6 +122,7 @@ type keeper struct {
 	*rollouts
 	// missed has the objects that had no item last time. Then it may have been on its way.
 	missed map[client.ObjectKey]bool
+	outage outage
 }
 
 // NeedLeaderElection is false.
@@ -121,13 +131,26 @@ func (k *keeper) NeedLeaderElection() bool { return false }
 // Start compares until ctx ends.
 func (k *keeper) Start(ctx context.Context) error {
 	for ctx.Err() == nil {
-		// The work queue logs it if Willow cannot be reached, or has no queue.
-		if err := k.compare(ctx); err != nil {
-			log.FromContext(ctx).V(1).Info("cannot look whether Willow has all that waits", "error", err.Error())
-		}
+		k.look(ctx)
 		wait.For(ctx.Done(), compareEvery)
 	}
 	return nil
+}
+
+// look does one round. The work queue logs it if Willow cannot be reached, or has no queue.
+func (k *keeper) look(ctx context.Context) {
+	short, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	_, err := k.queue.Taints(short)
+	if k.outage.note(ctx, k.rollouts, err); err != nil {
+		k.missed = nil
+		return
+	}
+	round, cancel := context.WithTimeout(ctx, roundTimeout)
+	defer cancel()
+	if err := errors.Join(k.restores.check(round), k.compare(round)); err != nil {
+		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
+	}
 }
 
 // compare puts the waiting objects in the queue again that have had no item twice in a row.

@@ -104,7 +104,8 @@ func (r *reporter) report(ctx context.Context) error {
 			// It may have its turn already.
 			continue
 		}
-		line := r.starts.line(item.ID, Explain(explanation), time.Now())
+		withoutTolerated(explanation, r.allTolerations(object))
+		line := r.starts.line(item.ID, r.restores.explain(explanation), time.Now())
 		if err := r.annotate(ctx, object, line); err != nil && !r.refusals.say(ctx, err) {
 			log.FromContext(ctx).V(1).Info(err.Error())
 		}

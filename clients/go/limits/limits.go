@@ -13,21 +13,17 @@ package limits
 
 import (
 	"cmp"
-	"os"
-	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	ctrl "sigs.k8s.io/controller-runtime"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/pod"
 )
 
 // kind is the kind of the objects. See manifests/crd.yaml.
 var kind = schema.GroupVersionKind{Group: "willow.dev", Version: "v1alpha1", Kind: "Limit"}
-
-// ownNamespace is where Kubernetes tells a pod its namespace.
-const ownNamespace = "/var/run/secrets/kubernetes.io/serviceaccount/namespace"
 
 // Options are those of the controller.
 type Options struct {
@@ -45,16 +41,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	return manager.Add(&keeper{
 		objects: manager.GetClient(), uncached: manager.GetAPIReader(), cache: manager.GetCache(),
 		events: manager.GetEventRecorder("willow-limits"), servers: servers, now: time.Now, woken: make(chan struct{}, 1),
-		namespace: cmp.Or(options.Namespace, podNamespace(), "willow-system"),
+		namespace: cmp.Or(options.Namespace, pod.Namespace()),
 		lock:      willow.KV{"cluster": options.Cluster, "kind": kind.Kind, "controller": cmp.Or(options.Queue, "deployments")},
 	})
-}
-
-// podNamespace is empty outside of a cluster.
-func podNamespace() string {
-	text, err := os.ReadFile(ownNamespace)
-	if err != nil {
-		return ""
-	}
-	return strings.TrimSpace(string(text))
 }

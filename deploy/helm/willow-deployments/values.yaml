@@ -14,6 +14,8 @@ replicas: 3
 cluster: main
 # The queue in Willow. Several clusters can share it.
 queue: deployments
+# Taints in Willow that hold no rollout of this cluster back, each as KEY or KEY=VALUE.
+tolerate: []
 
 willow:
   # The URLs of its nodes. The default is the release `willow` in the same namespace, with three nodes.

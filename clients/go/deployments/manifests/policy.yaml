@@ -168,3 +168,81 @@ metadata:
 spec:
   policyName: willow-queue-jobs
   validationActions: [Deny]
+---
+# The controller holds only Deployments and Jobs. Other workloads would roll out at once, even during a freeze.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: willow-queue-kinds
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [apps]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [statefulsets, daemonsets]
+    - apiGroups: [batch]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [cronjobs]
+    - apiGroups: [""]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [replicationcontrollers]
+  matchConditions:
+  - name: queued
+    expression: "'willow.dev/queue' in object.metadata.?annotations.orValue({})"
+  validations:
+  # An object whose annotation is older than this policy can still be scaled and deleted, but gets no new version.
+  - expression: >-
+      oldObject != null && 'willow.dev/queue' in oldObject.metadata.?annotations.orValue({}) &&
+      (request.kind.kind == 'CronJob' || dyn(object.spec).template == dyn(oldObject.spec).template)
+    messageExpression: >-
+      'only Deployments and Jobs can wait in the queue of Willow, so this ' + request.kind.kind + ' would ignore limits and freezes; ' +
+      (request.kind.kind == 'CronJob' ? 'move the annotation willow.dev/queue to its jobTemplate' : 'remove the annotation willow.dev/queue')
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: willow-queue-kinds
+spec:
+  policyName: willow-queue-kinds
+  validationActions: [Deny]
+---
+# Otherwise, a rollout with a mistake in its tolerations would stay frozen without a word.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: willow-queue-tolerations
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [apps]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [deployments]
+    - apiGroups: [batch]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [jobs]
+  matchConditions:
+  - name: tolerates
+    expression: object.metadata.?annotations[?'willow.dev/tolerate'].orValue('') != ''
+  variables:
+  - name: entries
+    expression: object.metadata.annotations['willow.dev/tolerate'].split(',')
+  validations:
+  - expression: size(variables.entries) <= 8 && variables.entries.all(entry, entry.trim().matches('^[^=]{1,64}(=.{0,64})?$'))
+    message: >-
+      the annotation willow.dev/tolerate must list up to 8 taints as KEY or KEY=VALUE, separated by commas, with up to 64 characters in
+      each key and value
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: willow-queue-tolerations
+spec:
+  policyName: willow-queue-tolerations
+  validationActions: [Deny]

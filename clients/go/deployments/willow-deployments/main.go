@@ -39,6 +39,12 @@ func run() error {
 	queue := flag.String("queue", "deployments", "the queue in Willow")
 	probes := flag.String("probes", ":8081", "where /healthz and /readyz answer")
 	metrics := flag.String("metrics", ":8080", "where /metrics answers; 0 means nowhere")
+	var tolerations []willow.Toleration
+	flag.Func("tolerate", "taints that hold no rollout back: KEY or KEY=VALUE, separated by commas; can be repeated", func(text string) error {
+		more, err := deployments.ParseTolerations(text)
+		tolerations = append(tolerations, more...)
+		return err
+	})
 	flag.Parse()
 	ctrl.SetLogger(zap.New())
 
@@ -69,7 +75,7 @@ func run() error {
 		return err
 	}
 	for _, kind := range []deployments.Kind{deployments.Deployment, deployments.Job} {
-		err := deployments.Add(manager, willowClient, deployments.Options{Cluster: *cluster, Queue: *queue, Kind: kind})
+		err := deployments.Add(manager, willowClient, deployments.Options{Cluster: *cluster, Queue: *queue, Kind: kind, Tolerations: tolerations})
 		if err != nil {
 			return err
 		}

@@ -26,6 +26,7 @@ var packageLayers = map[string]string{
 	"internal/workers": "workers",
 	"tasks":            "tasks",
 	"tasks/taskstest":  "tools", "willowtest": "tools", "internal/grants": "tools", "internal/process": "tools", "internal/testkit": "tools",
+	"internal/pod": "tools",
 }
 
 // wiring is the file of package willow that connects the layers. It may use all of them, and all may use it.

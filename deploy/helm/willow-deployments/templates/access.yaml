@@ -28,7 +28,7 @@ roleRef: { apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: {{ incl
 subjects:
 - { kind: ServiceAccount, name: {{ include "deployments.name" . }}, namespace: {{ .Release.Namespace }} }
 ---
-# The ConfigMap willow-limits has the rules that the controller has made.
+# The ConfigMap willow-limits has the rules that the controller has made. By willow-rollouts, it notices a restore of Willow.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata:
@@ -36,7 +36,7 @@ metadata:
   namespace: {{ .Release.Namespace }}
 rules:
 - { apiGroups: [""], resources: [configmaps], verbs: [create] }
-- { apiGroups: [""], resources: [configmaps], resourceNames: [willow-limits], verbs: [get, update] }
+- { apiGroups: [""], resources: [configmaps], resourceNames: [willow-limits, willow-rollouts], verbs: [get, update] }
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

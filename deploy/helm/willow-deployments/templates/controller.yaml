@@ -62,6 +62,9 @@ spec:
         {{- end }}
         - --cluster={{ .Values.cluster }}
         - --queue={{ .Values.queue }}
+        {{- range .Values.tolerate }}
+        - {{ printf "--tolerate=%s" . | quote }}
+        {{- end }}
         - --metrics={{ .Values.metrics.listen | default "0" }}
         ports:
         - { name: probes, containerPort: 8081 }

@@ -1,0 +1,47 @@
+package deployments
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	"k8s.io/client-go/tools/events"
+
+	willow "github.com/willow-project/willow/clients/go"
+)
+
+func TestAWaitingObjectNamesAnOutage(t *testing.T) {
+	r, _ := withQueue(t, refused("2"), "")
+	var outage outage
+	for step, test := range []struct {
+		failure error
+		want    string
+	}{
+		{context.DeadlineExceeded, "2 before it"},
+		{nil, "2 before it"},
+		{context.DeadlineExceeded, "2 before it"},
+		{context.DeadlineExceeded, unavailable},
+		{willow.ErrUnauthenticated, denied},
+		{willow.ErrQueueNotFound, "waits for its turn"},
+	} {
+		outage.note(t.Context(), r, test.failure)
+		if reason := r.get(t).GetAnnotations()[Waiting]; reason != test.want {
+			t.Errorf("after step %d, it says %q", step, reason)
+		}
+	}
+	if recorded := r.events.(*events.FakeRecorder).Events; len(recorded) != 2 || !strings.Contains(<-recorded, "deadline exceeded") {
+		t.Error("the events do not name each cause once")
+	}
+}
+
+func TestAReplicaThatIsCutOffDoesNotFightTheReporter(t *testing.T) {
+	r, _ := withQueue(t, refused("2"), "")
+	outage := outage{failures: outageFailures}
+	outage.note(t.Context(), r, context.DeadlineExceeded)
+	if err := r.annotate(t.Context(), r.get(t), "1 before it"); err != nil {
+		t.Fatal(err)
+	}
+	if outage.note(t.Context(), r, context.DeadlineExceeded); r.get(t).GetAnnotations()[Waiting] != "1 before it" {
+		t.Error("the annotation changes back and forth")
+	}
+}

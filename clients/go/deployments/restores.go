@@ -1,0 +1,168 @@
+package deployments
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"sync"
+	"time"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/log"
+
+	willow "github.com/willow-project/willow/clients/go"
+)
+
+// RestoredTaint is the key of the taint that freezes the rollouts of a cluster after Willow was restored from a backup.
+const RestoredTaint = "willow-restored"
+
+// recordName is the ConfigMap that has, for each queue and cluster, the origin of the data that Willow had last.
+const recordName = "willow-rollouts"
+
+// notInKey matches what the key of a ConfigMap cannot have.
+var notInKey = regexp.MustCompile(`[^-_.a-zA-Z0-9]`)
+
+// errRestored says that an object has its turn, but perhaps only because a restore has lost its freeze.
+var errRestored = errors.New("a restore of Willow may have lost freezes")
+
+// errNotAdmitted says that an object was not let go, so its item must return to the queue.
+var errNotAdmitted = errors.New("the rollout may not begin yet")
+
+// restores freezes all rollouts when Willow comes back with older data, until an operator has checked the freezes.
+//
+//	the origin of Willow's data differs from the record ─► taint the queue ─► update the record
+//
+// The record is in Kubernetes, so it survives both a restore of Willow and a restart of the controller. Because of this order, a replica
+// that finds the record up to date also finds the taint, unless an operator has removed it.
+type restores struct {
+	*rollouts
+	cluster, namespace string
+
+	mu sync.Mutex
+	// known is the origin that this replica has last compared with the record.
+	known string
+	// isStored is false while the record lacks it because of a failure that may pass.
+	isStored bool
+}
+
+// admit fails unless the turn of an object counts. Willow may have granted it before any replica has noticed a restore.
+func (r *restores) admit(ctx context.Context, object client.Object) error {
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	if err := r.check(ctx); err != nil {
+		return err
+	}
+	reply, err := r.queue.Taints(ctx)
+	if err != nil {
+		return err
+	}
+	holds := func(taint willow.Taint) bool {
+		return taint.Key == RestoredTaint && !tolerates(r.allTolerations(object), taint)
+	}
+	for _, set := range reply.QueryTaints {
+		if set.Query != nil && set.Query.Where["cluster"].Eq == r.cluster && slices.ContainsFunc(set.Taints, holds) {
+			return errRestored
+		}
+	}
+	return nil
+}
+
+// check taints the queue if Willow was restored since the last check of any replica.
+func (r *restores) check(ctx context.Context) error {
+	overview, err := r.servers.Overview(ctx)
+	if err != nil {
+		return err
+	}
+	origin, asOf := originOf(overview)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if origin == r.known && r.isStored {
+		return nil
+	}
+	record, key := &corev1.ConfigMap{}, notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_")
+	record.Namespace, record.Name = r.namespace, recordName
+	err = r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
+	// Without the permission, a replica still notices the restores that happen while it runs.
+	if client.IgnoreNotFound(err) != nil && !r.refusals.say(ctx, err) {
+		return fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
+	}
+	mayStore := !apierrors.IsForbidden(err)
+	if last := cmp.Or(record.Data[key], r.known); last != "" && last != origin && r.known != origin {
+		if err := r.freeze(ctx, asOf); err != nil {
+			return err
+		}
+	}
+	r.known = origin
+	if mayStore && record.Data[key] != origin {
+		if err := r.store(ctx, record, key, origin); err != nil && !r.refusals.say(ctx, err) {
+			// The next check tries again. Meanwhile, the taint is in place.
+			r.isStored = false
+			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
+			return nil
+		}
+	}
+	r.isStored = true
+	return nil
+}
+
+// store fails if another replica has changed the record meanwhile.
+func (r *restores) store(ctx context.Context, record *corev1.ConfigMap, key, origin string) error {
+	if record.Data == nil {
+		record.Data = map[string]string{}
+	}
+	record.Data[key] = origin
+	if record.ResourceVersion == "" {
+		return r.objects.Create(ctx, record)
+	}
+	return r.objects.Update(ctx, record)
+}
+
+// originOf returns a text that differs for each restore, and the time that the backup showed.
+func originOf(overview *willow.Overview) (origin, asOf string) {
+	if overview.Restored == nil {
+		return "not restored", ""
+	}
+	asOf = time.UnixMilli(int64(overview.Restored.AsOf)).UTC().Format(time.RFC3339)
+	return fmt.Sprintf("restored at revision %d", overview.Restored.Revision), asOf
+}
+
+func (r *restores) freeze(ctx context.Context, asOf string) error {
+	taint := willow.Taint{Key: RestoredTaint, Value: asOf, Effect: willow.TaintEffectNoSchedule}
+	if _, err := r.queue.Taint(ctx, willow.TaintChannelsRequest{Query: willow.Query(r.query()), Taints: []willow.Taint{taint}}); err != nil {
+		return fmt.Errorf("cannot freeze the rollouts after a restore of Willow: %w", err)
+	}
+	log.FromContext(ctx).Error(errRestored, "all rollouts are "+r.reason(taint))
+	return nil
+}
+
+// query selects all rollouts of this cluster. A taint replaces those of the same query, so this must be none that operators use.
+func (r *restores) query() string {
+	return "cluster = " + strconv.Quote(r.cluster) + " and kind exists"
+}
+
+// reason says why the taint is there, and how to remove it.
+func (r *restores) reason(taint willow.Taint) string {
+	cause := "Willow has other data than before; check its freezes"
+	if taint.Value != "" {
+		cause = "Willow was restored as of " + taint.Value + "; repeat all later freezes"
+	}
+	return fmt.Sprintf("frozen, because %s, then run: willow queue taint %s --query '%s' --none", cause, r.queue.Name(), r.query())
+}
+
+// explain is [Explain], but names the cure if a restore holds an item back.
+func (r *restores) explain(explanation *willow.ItemExplanation) string {
+	if explanation.Channel != nil {
+		for _, reason := range explanation.Channel.Reasons {
+			if at := slices.IndexFunc(reason.Taints, func(taint willow.Taint) bool { return taint.Key == RestoredTaint }); at >= 0 {
+				return r.reason(reason.Taints[at])
+			}
+		}
+	}
+	return Explain(explanation)
+}

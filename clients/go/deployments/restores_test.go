@@ -1,0 +1,95 @@
+package deployments
+
+import (
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/willowtest"
+)
+
+// shell runs a command, in which `willow` calls this server.
+func shell(t *testing.T, server *willowtest.Server, command string) {
+	t.Helper()
+	run := exec.Command("sh", "-c", `willow() { command "${WILLOW_BIN:-willow}" "$@"; }; `+command)
+	run.Env = append(os.Environ(), "WILLOW_SERVER="+server.URL)
+	if output, err := run.CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", command, err, output)
+	}
+}
+
+// backedUp returns a server with the queue, and a backup of it.
+func backedUp(t *testing.T) (*willowtest.Server, string) {
+	server, backup := willowtest.Start(t), filepath.Join(t.TempDir(), "backup")
+	shell(t, server, "willow queue create deployments && willow cluster backup --file "+backup)
+	return server, backup
+}
+
+// replicaOf returns a new replica that uses this server and these objects.
+func replicaOf(t *testing.T, server *willowtest.Server, objects client.Client) *rollouts {
+	r := newRollouts(t, refused("2"))
+	r.objects, r.live, r.servers = objects, objects, server.Client(t)
+	r.queue = r.servers.Queue("deployments")
+	return r
+}
+
+func TestARestoreFreezesRolloutsUntilAnOperatorReleasesThem(t *testing.T) {
+	original, backup := backedUp(t)
+	objects := newRollouts(t, refused("2")).objects
+	if err := replicaOf(t, original, objects).restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal("a new controller holds rollouts back", err)
+	}
+	// Each restore counts, also a second one of the same backup.
+	for range 2 {
+		restored := willowtest.Start(t, "--restore", backup)
+		shell(t, restored, `willow queue taint deployments --query 'cluster = "main"' --with own`)
+		// The second replica finds the record up to date, but has got its item before the taint.
+		for range 2 {
+			r := replicaOf(t, restored, objects)
+			if result, err := r.Reconcile(t.Context(), request); err != nil || result.RequeueAfter == 0 || !isHeld(Deployment, r.get(t)) {
+				t.Fatal("the rollout begins", result, err)
+			}
+		}
+		r, hotfix := replicaOf(t, restored, objects), refused("2")
+		hotfix.SetAnnotations(map[string]string{Tolerate: RestoredTaint})
+		if err := r.restores.admit(t.Context(), hotfix); err != nil {
+			t.Error("a toleration does not count", err)
+		}
+		_, cure, _ := strings.Cut(r.restores.reason(willow.Taint{}), "then run: ")
+		shell(t, restored, cure)
+		if err := replicaOf(t, restored, objects).restores.admit(t.Context(), refused("2")); err != nil {
+			t.Error("the rollout stays frozen", err)
+		}
+		if left, err := r.queue.Taints(t.Context()); err != nil || len(left.QueryTaints) != 1 || left.QueryTaints[0].Taints[0].Key != "own" {
+			t.Errorf("the operator's own freeze is lost: %+v, %v", left, err)
+		}
+	}
+}
+
+func TestAReplicaWithoutItsRecordStillNoticesARestore(t *testing.T) {
+	original, backup := backedUp(t)
+	objects := interceptor.NewClient(newRollouts(t, refused("2")).objects.(client.WithWatch), interceptor.Funcs{Get: func(
+		context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption,
+	) error {
+		return apierrors.NewForbidden(corev1.Resource("configmaps"), recordName, errors.New(`cannot get resource "configmaps" in API group ""`))
+	}})
+	r := replicaOf(t, original, objects)
+	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal("rollouts need a new permission", err)
+	}
+	r.servers = willowtest.Start(t, "--restore", backup).Client(t)
+	r.queue = r.servers.Queue("deployments")
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
+		t.Error("the rollout begins", err)
+	}
+}
