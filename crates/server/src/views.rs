@@ -11,5 +11,6 @@ pub(crate) mod queue_lists;
 mod record_metrics;
 pub(crate) mod scrape;
 pub(crate) mod startable;
+mod token_metrics;
 pub(crate) mod unserved;
 mod worker_metrics;

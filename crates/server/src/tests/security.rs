@@ -8,4 +8,5 @@ pub(super) mod issuers;
 pub(super) mod login;
 pub(super) mod provider;
 pub(super) mod tls;
+mod token_metrics;
 pub(super) mod visibility;
