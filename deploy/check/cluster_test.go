@@ -84,9 +84,9 @@ func scrape(r *release) map[string]bool {
 }
 
 // metricsExist looks for each metric in a scrape. Those of queues and attempts exist only after a job has run, those of workers
-// while one is registered, and those of adaptive limits while there is such a rule.
+// while one is registered, those of adaptive limits while there is such a rule, and those of tokens if one expires.
 func metricsExist(t *testing.T, r *release) {
-	for _, command := range []string{"rule create partner host=example --limit 10 --adaptive",
+	for _, command := range []string{"access create shop --allow worker", "rule create partner host=example --limit 10 --adaptive",
 		"queue create builds", "item enqueue builds task=compile", "item work builds --until-empty -- /bin/true"} {
 		_, err := r.exec("willow-1", strings.Fields(command)...)
 		r.must(err)

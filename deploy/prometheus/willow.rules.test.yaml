@@ -417,3 +417,105 @@ tests:
           Open circuit breakers of the rule partner in the space default: 2.
         runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBreakerOpen.md
   - {alertname: WillowBreakerOpen, eval_time: 32m, exp_alerts: []}
+
+- name: backups work, with a stale follower, a short failure, and a long interval
+  interval: 1m
+  input_series:
+  - {series: 'willow_backup_enabled{job="willow", namespace="a", instance="n0"}', values: 1x130}
+  - {series: 'willow_backup_interval_seconds{job="willow", namespace="a", instance="n0"}', values: 30x130}
+  - {series: 'willow_backup_last_complete_timestamp_seconds{job="willow", namespace="a", instance="n0"}', values: 0+60x30 1800x9 2460+60x89}
+  - {series: 'willow_backup_missing_spaces{job="willow", namespace="a", instance="n0"}', values: 0x30 1x2 0x96}
+  - {series: 'willow_backup_enabled{job="willow", namespace="a", instance="n1"}', values: 1x130}
+  - {series: 'willow_backup_interval_seconds{job="willow", namespace="a", instance="n1"}', values: 30x130}
+  - {series: 'willow_backup_last_complete_timestamp_seconds{job="willow", namespace="a", instance="n1"}', values: 0x130}
+  - {series: 'willow_backup_missing_spaces{job="willow", namespace="a", instance="n1"}', values: 0x130}
+  - {series: 'willow_backup_enabled{job="willow", namespace="hourly", instance="n0"}', values: 1x130}
+  - {series: 'willow_backup_interval_seconds{job="willow", namespace="hourly", instance="n0"}', values: 3600x130}
+  - {series: 'willow_backup_last_complete_timestamp_seconds{job="willow", namespace="hourly", instance="n0"}', values: 0x59 3600x59 7200x10}
+  - {series: 'willow_backup_missing_spaces{job="willow", namespace="hourly", instance="n0"}', values: 0x130}
+  - {series: 'willow_node_fenced{job="willow", namespace="a", instance="n0"}', values: 0x130}
+  - {series: 'willow_scrub_overdue_seconds{job="willow", namespace="a", instance="n0"}', values: 0+60x10 0x119}
+  promql_expr_test:
+  - {expr: 'count_over_time(ALERTS{alertstate="firing", alertname!="WillowUnavailable"}[2h])', eval_time: 2h, exp_samples: []}
+
+- name: backups are off, have never worked, or lack a partition
+  interval: 1m
+  input_series:
+  - {series: 'willow_backup_enabled{job="willow", namespace="off", instance="n0"}', values: 0x130}
+  - {series: 'willow_backup_interval_seconds{job="willow", namespace="off", instance="n0"}', values: 30x130}
+  - {series: 'willow_backup_last_complete_timestamp_seconds{job="willow", namespace="off", instance="n0"}', values: 0x130}
+  - {series: 'willow_backup_enabled{job="willow", namespace="never", instance="n0"}', values: 1x130}
+  - {series: 'willow_backup_interval_seconds{job="willow", namespace="never", instance="n0"}', values: 30x130}
+  - {series: 'willow_backup_last_complete_timestamp_seconds{job="willow", namespace="never", instance="n0"}', values: 0x130}
+  - {series: 'willow_backup_missing_spaces{job="willow", namespace="never", instance="n0"}', values: 0x130}
+  - {series: 'willow_backup_enabled{job="willow", namespace="partly", instance="n0"}', values: 1x130}
+  - {series: 'willow_backup_interval_seconds{job="willow", namespace="partly", instance="n0"}', values: 30x130}
+  - {series: 'willow_backup_last_complete_timestamp_seconds{job="willow", namespace="partly", instance="n0"}', values: 0+60x100 6000x29}
+  - {series: 'willow_backup_missing_spaces{job="willow", namespace="partly", instance="n0"}', values: 0x100 1x29}
+  alert_rule_test:
+  - alertname: WillowBackupOff
+    eval_time: 2h
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, namespace: "off"}
+      exp_annotations:
+        summary: "Nodes without continuous backups: 1. While one of them leads the catalogue, nothing is backed up."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBackupOff.md
+  - alertname: WillowBackupOld
+    eval_time: 1h
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, namespace: never}
+      exp_annotations:
+        summary: "Willow has no recent complete backup. A disaster would lose all changes since the last one."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBackupOld.md
+  - alertname: WillowBackupIncomplete
+    eval_time: 2h
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, namespace: partly}
+      exp_annotations:
+        summary: "Spaces or partitions that the newest backup lacks: 1."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBackupIncomplete.md
+  promql_expr_test:
+  - expr: count by (namespace) (ALERTS{alertname="WillowBackupOld", alertstate="firing"})
+    eval_time: 2h
+    exp_samples: [{labels: '{namespace="never"}', value: 1}, {labels: '{namespace="partly"}', value: 1}]
+
+- name: a node is fenced, and cannot finish a scrub
+  interval: 1m
+  input_series:
+  - {series: 'willow_node_fenced{job="willow", instance="n0"}', values: 0 1x40}
+  - {series: 'willow_scrub_overdue_seconds{job="willow", instance="n0"}', values: 0+60x41}
+  alert_rule_test:
+  - alertname: WillowNodeFenced
+    eval_time: 1m
+    exp_alerts:
+    - exp_labels: {severity: critical, job: willow, instance: n0}
+      exp_annotations:
+        summary: "The node n0 has stopped serving, because a restored cluster has replaced its own."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowNodeFenced.md
+  - alertname: WillowScrubOverdue
+    eval_time: 40m
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, instance: n0}
+      exp_annotations:
+        summary: "Erased data should have left the disk of n0 40m 0s ago."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowScrubOverdue.md
+
+- name: of three tokens, one is about to end, one has months left, and one lives for only a week
+  interval: 1m
+  input_series:
+  - {series: 'willow_token_start_timestamp_seconds{job="willow", instance="n0", identity="shop"}', values: -6904800x122}
+  - {series: 'willow_token_end_timestamp_seconds{job="willow", instance="n0", identity="shop"}', values: 871200x122}
+  - {series: 'willow_token_start_timestamp_seconds{job="willow", instance="n1", identity="shop"}', values: -6904800x122}
+  - {series: 'willow_token_end_timestamp_seconds{job="willow", instance="n1", identity="shop"}', values: 871200x122}
+  - {series: 'willow_token_start_timestamp_seconds{job="willow", instance="n0", identity="new"}', values: 0x122}
+  - {series: 'willow_token_end_timestamp_seconds{job="willow", instance="n0", identity="new"}', values: 7776000x122}
+  - {series: 'willow_token_start_timestamp_seconds{job="willow", instance="n0", identity="weekly"}', values: 0x122}
+  - {series: 'willow_token_end_timestamp_seconds{job="willow", instance="n0", identity="weekly"}', values: 604800x122}
+  alert_rule_test:
+  - alertname: WillowTokenEnds
+    eval_time: 2h
+    exp_alerts:
+    - exp_labels: {severity: warning, job: willow, identity: shop}
+      exp_annotations:
+        summary: "The token of shop ends in 10d 0h 0m 0s."
+        runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowTokenEnds.md

@@ -78,6 +78,13 @@ groups:
       summary: >-
         The node {{ $labels.instance }} has found that the replicas of a Raft group differ.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowReplicaDiverged.md
+  - alert: WillowNodeFenced
+    expr: willow_node_fenced == 1
+    labels: {severity: critical}
+    annotations:
+      summary: >-
+        The node {{ $labels.instance }} has stopped serving, because a restored cluster has replaced its own.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowNodeFenced.md
   - alert: WillowPayloadsMissing
     expr: willow_node_payloads_missing > 0
     for: 5m
@@ -137,6 +144,54 @@ groups:
       summary: >-
         The certificate for {{ $labels.certificate }} on {{ $labels.instance }} ends in {{ $value | humanizeDuration }}.
       runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowCertificateEnds.md
+  # A short-lived token counts only in the last quarter of its life, so that regular rotation raises no alert.
+  - alert: WillowTokenEnds
+    expr: |-
+      max by (job, namespace, identity) (willow_token_end_timestamp_seconds) - time() < clamp_max(
+        max by (job, namespace, identity) (willow_token_end_timestamp_seconds - willow_token_start_timestamp_seconds) / 4, 14 * 86400
+      )
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        The token of {{ $labels.identity }} ends in {{ $value | humanizeDuration }}.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowTokenEnds.md
+  # A disaster would lose data, or deleted data is still on disk.
+  - alert: WillowBackupOff
+    expr: count by (job, namespace) (willow_backup_enabled == 0)
+    for: 1h
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Nodes without continuous backups: {{ $value }}. While one of them leads the catalogue, nothing is backed up.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBackupOff.md
+  # Only the node that makes the backups has the current value. It is 0 before the first backup.
+  - alert: WillowBackupOld
+    expr: |-
+      max by (job, namespace) (willow_backup_enabled) == 1
+      unless time() - max by (job, namespace) (willow_backup_last_complete_timestamp_seconds)
+        < 2 * max by (job, namespace) (willow_backup_interval_seconds) + 300
+    for: 10m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Willow has no recent complete backup. A disaster would lose all changes since the last one.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBackupOld.md
+  - alert: WillowBackupIncomplete
+    expr: max by (job, namespace) (willow_backup_missing_spaces) > 0
+    for: 5m
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Spaces or partitions that the newest backup lacks: {{ $value }}.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowBackupIncomplete.md
+  - alert: WillowScrubOverdue
+    expr: willow_scrub_overdue_seconds > 1800
+    labels: {severity: warning}
+    annotations:
+      summary: >-
+        Erased data should have left the disk of {{ $labels.instance }} {{ $value | humanizeDuration }} ago.
+      runbook_url: https://github.com/willow-project/willow/blob/main/docs/runbook/WillowScrubOverdue.md
   # Something runs full.
   - alert: WillowDiskAlmostFull
     expr: willow_node_disk_free_bytes < 2^30
