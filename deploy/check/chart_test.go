@@ -54,6 +54,8 @@ service: {type: LoadBalancer, annotations: {example.com/internal: "true"}}`,
 	"another issuer":   "certificates: {from: cert-manager, issuer: {kind: ClusterIssuer, name: company-ca}}",
 	"the usual values": usualValues,
 	"push workers":     pushValues("https://app.example/jobs"),
+	"backups to S3":    s3Values,
+	"a restore":        "{backup: {claim: backups, restore: latest}}",
 	"zones by label":   "{zones: {from: podLabel}}",
 	"a trial":          "{spread: preferred, updates: manual, networkPolicy: {enabled: false}}",
 }
@@ -157,7 +159,7 @@ func TestTheUsualValuesReachThePods(t *testing.T) {
 func TestREADMEHasEachValue(t *testing.T) {
 	readme := read(t, filepath.Join(chartFolder, "README.md"))
 	documented := map[string]bool{}
-	for _, row := range regexp.MustCompile("(?m)^\\| `([a-zA-Z.]+)` \\|").FindAllStringSubmatch(readme, -1) {
+	for _, row := range regexp.MustCompile("(?m)^\\| `([a-zA-Z0-9.]+)` \\|").FindAllStringSubmatch(readme, -1) {
 		documented[row[1]] = true
 	}
 	var compare func(prefix string, of map[string]any)

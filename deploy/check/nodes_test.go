@@ -125,6 +125,10 @@ func (r *release) mounts(pod string, container *core.Container) []string {
 	var paths []string
 	for _, mount := range container.VolumeMounts {
 		folder := filepath.Join(r.dir, pod, mount.Name)
+		if mount.Name == "backups" {
+			// All pods share this volume.
+			folder = filepath.Join(r.dir, mount.Name)
+		}
 		paths = append(paths, mount.MountPath, folder)
 		for _, volume := range r.spec(pod).Volumes {
 			if volume.Name != mount.Name || volume.Secret == nil {

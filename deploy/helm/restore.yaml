@@ -1,4 +1,4 @@
-# Restores a backup into the volume of the first node. README.md of the chart says how to use it.
+# Restores a backup file into the volume of the first node. README.md of the chart says how to use it.
 apiVersion: v1
 kind: PersistentVolumeClaim
 metadata:

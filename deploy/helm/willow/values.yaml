@@ -63,6 +63,22 @@ storage:
   # The default is the default class of the cluster. Each write waits for the disk, so take a class on SSDs.
   class: null
 
+# Continuous backups. They are off until you set either `s3` or `claim`.
+backup:
+  # Such as s3://bucket/willow.
+  s3: ""
+  # A secret whose keys become variables of the nodes, such as AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION.
+  credentialsSecret: ""
+  # A PersistentVolumeClaim that all nodes can mount at the same time (ReadWriteMany).
+  claim: ""
+  # A secret with an age identity, under the key `key`. It encrypts the backups, so keep a copy outside of this cluster.
+  keySecret: ""
+  # The defaults are 30s and 7d.
+  interval: ""
+  retention: ""
+  # `latest`, or the id or time of a backup. The release then has one node, which restores it. Clear this afterwards.
+  restore: ""
+
 resources:
   requests:
     # An idle node needs 2% of a core. This is the share that it gets on a busy machine. A leader that gets too little loses

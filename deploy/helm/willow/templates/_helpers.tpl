@@ -66,6 +66,19 @@ securityContext:
 {{- toYaml $constraints }}
 {{- end }}
 
+{{/* Where the backups are. Empty if they are off. */}}
+{{- define "willow.backups" -}}
+{{- with .Values.backup }}
+{{- if and .s3 .claim }}
+{{- fail "backups go to one place: set either backup.s3 or backup.claim" }}
+{{- end }}
+{{- if and (not .s3) (not .claim) (or .restore .keySecret .credentialsSecret .interval .retention) }}
+{{- fail "backups need a place: set backup.s3 or backup.claim" }}
+{{- end }}
+{{- ternary "/backups/willow" .s3 (not (empty .claim)) }}
+{{- end }}
+{{- end }}
+
 {{/* The domain in which each pod has a name of its own. */}}
 {{- define "willow.domain" -}}
 {{ include "willow.name" . }}-nodes.{{ .Release.Namespace }}.svc

@@ -4,8 +4,13 @@
 {{- fail "zones.leader needs zones: set zones.from to endpoints or podLabel" }}
 {{- end }}
 {{- $domain := include "willow.domain" . }}
+{{- $backup := .Values.backup }}
+{{- $backups := include "willow.backups" . }}
 {{- /* By server-side apply, as in Helm 4, the chart cannot remove the settings of a policy that Kubernetes has chosen itself. */}}
 {{- $old := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- if and $backup.restore (gt (int (dig "spec" "replicas" 0 $old)) 1) }}
+{{- fail "backup.restore would stop all nodes of this release but one. It is only for a new release: see the chart's README.md" }}
+{{- end }}
 {{- if dig "spec" "updateStrategy" "rollingUpdate" "" $old }}
 {{- range dig "metadata" "managedFields" list $old }}
 {{- if eq .operation "Apply" }}
@@ -26,7 +31,8 @@ metadata:
   {{- include "willow.meta" . | nindent 2 }}
 spec:
   serviceName: {{ $name }}-nodes
-  replicas: {{ .Values.nodes }}
+  # Each node would restore a cluster of its own, so the others join later.
+  replicas: {{ ternary .Values.nodes 1 (empty $backup.restore) }}
   # A cluster begins only when its nodes have found each other. And a lost machine must not keep the other pods from starting.
   podManagementPolicy: Parallel
   # With this policy, Kubernetes would stop nodes for an update while others are down. So updates.yaml replaces the pods.
@@ -113,8 +119,13 @@ spec:
         - --peer-listen={{ .Values.listen }}:7171
         - --peer-addr=$(POD_NAME).{{ $domain }}:7171
         - --peer-certs=/certificates/nodes
+        {{- if $backup.restore }}
+        - {{ printf "--restore=%s" $backups | quote }}
+        - {{ printf "--backup=%s" $backup.restore | quote }}
+        {{- else }}
         - --join={{ include "willow.addresses" (list . "" 7171) }}
         - --bootstrap
+        {{- end }}
         - --admin-token-file=/access/token
         {{- if $asksForZone }}
         - --config=/zone/willow.toml
@@ -127,6 +138,22 @@ spec:
         {{- end }}
         {{- with .Values.electionTimeout }}
         - --election-timeout={{ . }}
+        {{- end }}
+        {{- with $backups }}
+        - {{ printf "--backup-to=%s" . | quote }}
+        {{- end }}
+        {{- with $backup.interval }}
+        - --backup-interval={{ . }}
+        {{- end }}
+        {{- with $backup.retention }}
+        - --backup-retention={{ . }}
+        {{- end }}
+        {{- if $backup.keySecret }}
+        - --backup-key-file=/backup-key/key
+        {{- end }}
+        {{- with $backup.credentialsSecret }}
+        envFrom:
+        - secretRef: { name: {{ quote . }} }
         {{- end }}
         env:
         - name: POD_NAME
@@ -157,11 +184,11 @@ spec:
         ports:
         - { name: clients, containerPort: 7070 }
         - { name: nodes, containerPort: 7171 }
-        # A node answers when it belongs to a cluster. Before, it waits for the others, and reads its data.
+        # A node answers when it belongs to a cluster. Before, it waits for the others, and reads its data. A restore may take a day.
         startupProbe:
           httpGet: { path: /livez, port: clients, scheme: HTTPS }
           periodSeconds: 2
-          failureThreshold: 300
+          failureThreshold: {{ ternary 300 43200 (empty $backup.restore) }}
         # Only a node that hangs is restarted. One without a leader is alive, and a restart would not help.
         livenessProbe:
           httpGet: { path: /livez, port: clients, scheme: HTTPS }
@@ -186,6 +213,12 @@ spec:
         {{- end }}
         {{- if .Values.access.issuerCA }}
         - { name: issuers, mountPath: /issuers, readOnly: true }
+        {{- end }}
+        {{- if $backup.claim }}
+        - { name: backups, mountPath: /backups }
+        {{- end }}
+        {{- if $backup.keySecret }}
+        - { name: backup-key, mountPath: /backup-key, readOnly: true }
         {{- end }}
       volumes:
       - name: clients
@@ -218,6 +251,18 @@ spec:
       - name: issuers
         configMap:
           name: {{ . }}
+      {{- end }}
+      {{- with $backup.claim }}
+      - name: backups
+        persistentVolumeClaim:
+          claimName: {{ quote . }}
+      {{- end }}
+      {{- with $backup.keySecret }}
+      - name: backup-key
+        secret:
+          secretName: {{ quote . }}
+          defaultMode: 0400
+          items: [{ key: key, path: key }]
       {{- end }}
   volumeClaimTemplates:
   - metadata:
