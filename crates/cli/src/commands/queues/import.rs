@@ -6,6 +6,7 @@ mod copies;
 mod exported;
 mod format;
 mod location;
+pub(crate) mod merge;
 mod present;
 mod read;
 mod separators;
@@ -152,7 +153,7 @@ pub(crate) async fn import(client: &Client, arguments: Import, output: &Output) 
     } else {
         &REPEATABLE
     };
-    add(client, &queue, items, &named, &source, advice, output).await
+    report(&add(client, &queue, items, &named, &source, advice).await?, advice, output)
 }
 
 /// `willow item enqueue-batch`. Running it again adds the items again.
@@ -160,7 +161,7 @@ pub(crate) async fn enqueue_batch(client: &Client, queue: &str, output: &Output)
     let wrong = |reason: String| Failure::usage(format!("standard input: {reason}"));
     let bytes = read_bytes("-".as_ref()).map_err(|error| wrong(error.to_string()))?;
     let items = read::json_items(&bytes).map_err(wrong)?;
-    add(client, queue, items, &HashSet::new(), &Source::default(), &AGAIN, output).await
+    report(&add(client, queue, items, &HashSet::new(), &Source::default(), &AGAIN).await?, &AGAIN, output)
 }
 
 fn read_bytes(file: &std::path::Path) -> std::io::Result<Vec<u8>> {
@@ -285,8 +286,7 @@ async fn add(
     named: &HashSet<String>,
     source: &Source,
     advice: &Advice,
-    output: &Output,
-) -> Result<(), Failure> {
+) -> Result<Vec<Done>, Failure> {
     let progress = ProgressBar::new(items.len() as u64);
     if let Ok(style) = ProgressStyle::with_template("{human_pos} of {human_len} items {wide_bar} {eta} left") {
         progress.set_style(style);
@@ -355,7 +355,7 @@ async fn add(
     for index in present::restore(client, queue, &repeated).await.unwrap_or_default() {
         done[index].status = Some(EnqueueStatus::Updated);
     }
-    report(&done, advice, output)
+    Ok(done)
 }
 
 /// Moves the copies of items that were at the front of their queue there again.

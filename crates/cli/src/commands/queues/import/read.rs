@@ -8,7 +8,7 @@ use std::{
 use serde_json::value::RawValue;
 use willow_api::{
     Id,
-    item::{NewItem, RawJson},
+    item::{Item, NewItem, RawJson},
 };
 use willow_input::{
     table::{self, Cell, Hints, Row, Table},
@@ -168,6 +168,13 @@ pub(super) fn json_items(bytes: &[u8]) -> Result<Vec<ParsedItem>, String> {
         return Err("this is not JSON; `willow item import` reads tables, too".to_owned());
     }
     Ok(of_json(&text, None)?.0)
+}
+
+/// The new item that repeats a listed one.
+pub(super) fn listed(line: usize, item: &Item) -> Result<ParsedItem, String> {
+    let json = serde_json::to_string(item).map_err(|error| error.to_string())?;
+    let fields = serde_json::from_str(&json).map_err(|error| reason(&error))?;
+    at_line(line, item_of(&json, fields, None))
 }
 
 fn at_line(line: usize, item: Result<(Before, NewItem), String>) -> Result<ParsedItem, String> {
