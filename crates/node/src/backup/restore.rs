@@ -2,15 +2,15 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use willow_core::access::AccessControl;
 use willow_core::command::Initialize;
-use willow_core::snapshot::backup::{NewCluster, RestoringSpace, check, space_start};
+use willow_core::snapshot::backup::{NewCluster, check, space_start};
 use willow_core::space_list::PartitionRole;
 use willow_core::space_list::RestoredSpace;
-use willow_core::{LogVersion, Machine, SpaceNumber};
+use willow_core::{Feature, LogVersion, Machine, SpaceNumber};
 use willow_model::Revision;
 use willow_storage::log::{Log, Record};
 use willow_storage::payloads::PayloadStore;
@@ -18,6 +18,7 @@ use willow_storage::snapshot::{SnapshotStore, SnapshotWriter};
 use willow_storage::vfs::{OpenMode, Vfs};
 
 use super::file::{Next, Reader};
+use super::placement::{BackupPlacement, list};
 use super::restore_error::{RestoreError, bad, write};
 use super::{BackupContents, BackupSpace};
 use crate::disk::group_log::key;
@@ -26,12 +27,13 @@ use crate::payloads::Payloads;
 use crate::payloads::stream::PayloadReceiver;
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::runtime::clock::secret;
-use crate::runtime::tasks::let_others_run;
-use crate::{Config, GroupId, ProposeError, ReadError, small_file, snapshots};
+use crate::{Config, GroupId, small_file, snapshots};
 
 /// How much greater than the last known revision new ones must be, if there may have been others since. No cluster has made four
 /// billion changes.
 const UNKNOWN_REVISIONS: u64 = 1 << 32;
+/// Temporary files and folders of restores have this prefix. They do not count as data in the data directory.
+pub const RESTORE_PREFIX: &str = "restore-";
 /// The last entry before the log of a restored group begins.
 const FIRST: EntryId = EntryId { term: 1, node: 1, index: 1 };
 
@@ -54,12 +56,14 @@ pub fn restore(
     let (vfs, dir) = (config.vfs.as_ref(), config.data_dir.as_path());
     let interrupted = is_interrupted(vfs, dir)?;
     // The backup is read twice. First, this checks that it is complete and valid. Then it is written.
-    let contents = choose(read_all(backup)?, only)?;
-    let mut identity = Identity::new(config.entropy.draw().max(1));
-    (identity.cluster, identity.node) = (config.entropy.draw().max(1), FIRST.node);
-    let to = Initialize { cluster: identity.cluster, secret: secret(config.entropy.as_ref()) };
+    let contents = choose(read_all(backup)?.0, only)?;
     let revision = first_revision(contents.revision, config.clock.now_ms());
     let revision = revision.ok_or_else(|| bad("its revisions are used up"))?;
+    let predecessor = u128::from_str_radix(&contents.cluster, 16).map_err(|_| bad("its cluster id is not valid"))?;
+    let mut identity = Identity::new(config.entropy.draw().max(1));
+    identity.cluster = crate::lineage::successor(predecessor, revision, config.entropy.draw());
+    identity.node = FIRST.node;
+    let to = Initialize { cluster: identity.cluster, secret: secret(config.entropy.as_ref()) };
     let log_version = LogVersion(contents.log_version);
     let new = NewCluster::new(&to, log_version, contents.last_waiter, Revision(revision)).map_err(bad)?;
     if interrupted {
@@ -104,7 +108,8 @@ pub(crate) fn restore_in_place(
 /// Whether an earlier restore into this directory was interrupted. Otherwise, it must be empty.
 fn is_interrupted(vfs: &dyn Vfs, dir: &Path) -> Result<bool, RestoreError> {
     vfs.create_dir_all(dir).map_err(write)?;
-    let names = vfs.list(dir).map_err(write)?;
+    let mut names = vfs.list(dir).map_err(write)?;
+    names.retain(|name| !name.starts_with(RESTORE_PREFIX));
     let is_interrupted = is_half_restored(&names);
     if is_interrupted || names.is_empty() { Ok(is_interrupted) } else { Err(RestoreError::NotEmpty) }
 }
@@ -123,73 +128,84 @@ fn remove_parts(config: &Config) -> io::Result<()> {
     Log::remove(config.vfs.as_ref(), &config.log_dir()).map_err(io::Error::other)
 }
 
-/// Checks the whole backup.
-fn read_all(backup: &Path) -> Result<BackupContents, RestoreError> {
-    let mut reader = Reader::open(backup)?;
+/// Checks the whole backup. Also returns its spaces in the order of the file.
+pub(super) fn read_all(backup: &Path) -> Result<(BackupContents, Vec<SpaceNumber>), RestoreError> {
+    let (mut reader, mut order) = (Reader::open(backup)?, Vec::new());
     loop {
         match reader.next()? {
-            Next::Chunk(chunk) => check(&chunk).map_err(bad)?,
-            Next::End(contents) => return Ok(contents),
+            Next::Chunk(chunk) => {
+                check(&chunk).map_err(bad)?;
+                order.extend(space_start(&chunk).map_err(bad)?.map(|start| start.space));
+            }
+            Next::End(contents) => return Ok((contents, order)),
         }
     }
 }
 
 /// Leaves only the chosen spaces in the contents.
-fn choose(mut contents: BackupContents, only: &[String]) -> Result<BackupContents, RestoreError> {
-    let has = |name: &&String| contents.spaces.iter().any(|space| space.name == **name);
-    if let Some(name) = only.iter().find(|name| !has(name)) {
-        let spaces = contents.spaces.into_iter().map(|space| space.name).collect();
-        return Err(RestoreError::NoSuchSpace { name: name.clone(), spaces });
+pub(super) fn choose(mut contents: BackupContents, only: &[String]) -> Result<BackupContents, RestoreError> {
+    for name in only {
+        match contents.spaces.iter().find(|space| space.name == *name) {
+            Some(space) if is_partition(space) => return Err(RestoreError::IsPartition(name.clone())),
+            Some(_) => {}
+            None if contents.all_missing().contains(name) => return Err(RestoreError::WasUnavailable(name.clone())),
+            None => {
+                let spaces = contents.spaces.into_iter().filter(|space| !is_partition(space));
+                let spaces = spaces.map(|space| space.name).collect();
+                return Err(RestoreError::NoSuchSpace { name: name.clone(), spaces });
+            }
+        }
     }
     let is_chosen = |space: &BackupSpace| only.is_empty() || only.contains(&space.name);
     let chosen: BTreeSet<u64> = contents.spaces.iter().filter(|it| is_chosen(it)).map(|space| space.number).collect();
     // Isolated queues belong to the space that they come from.
     let has_queue_of = |space: &BackupSpace| space.made_for.as_ref().is_some_and(|of| chosen.contains(&of.space.0));
-    let is_partition = |space: &BackupSpace| matches!(space.role, Some(PartitionRole::Partition { home, .. }) if chosen.contains(&home.0));
-    contents.spaces.retain(|space| is_chosen(space) || has_queue_of(space) || is_partition(space));
+    let has_home = |space: &BackupSpace| matches!(space.role, Some(PartitionRole::Partition { home, .. }) if chosen.contains(&home.0));
+    contents.spaces.retain(|space| is_chosen(space) || has_queue_of(space) || has_home(space));
     if !only.is_empty() {
         contents.access.clear();
     }
     Ok(contents)
 }
 
-/// A space of a backup that was checked.
-pub(crate) struct ChosenSpace {
-    file: PathBuf,
-    number: SpaceNumber,
-    pub(crate) contents: BackupContents,
+fn is_partition(space: &BackupSpace) -> bool {
+    matches!(space.role, Some(PartitionRole::Partition { .. }))
 }
 
-impl ChosenSpace {
-    /// Checks the whole backup, and finds the space `name` in it. Blocks the thread.
-    pub(crate) fn find(file: PathBuf, name: String) -> Result<Self, RestoreSpaceError> {
-        let contents = choose(read_all(&file)?, std::slice::from_ref(&name))?;
-        match contents.spaces.as_slice() {
-            spaces if spaces.iter().any(|space| matches!(space.role, Some(PartitionRole::Partition { .. }))) => {
-                Err(RestoreSpaceError::IsPartitioned(name))
-            }
-            [BackupSpace { number, made_for: None, .. }] => Ok(Self { file, number: SpaceNumber(*number), contents }),
-            _ => Err(RestoreSpaceError::HasIsolatedQueues(name)),
-        }
+impl BackupContents {
+    /// The group that a space gets back in a new cluster. Partitions follow the plan of their home instead.
+    fn placement_to_restore<'a>(&self, space: &'a BackupSpace) -> Option<&'a BackupPlacement> {
+        let can_store_it = LogVersion(self.log_version).has(Feature::RestoredPlacement);
+        space.placement.as_ref().filter(|_| can_store_it && !is_partition(space))
     }
 
-    /// Reads the space. Blocks the thread.
-    pub(crate) fn read_into(
-        self,
-        mut new: RestoringSpace,
-        payloads: &mut PayloadReceiver,
-    ) -> Result<Box<Machine>, RestoreError> {
-        let (mut reader, mut is_chosen) = (Reader::open(&self.file)?, false);
-        while let Next::Chunk(chunk) = reader.next()? {
-            if let Some(start) = space_start(&chunk).map_err(bad)? {
-                is_chosen = start.space == self.number;
-            }
-            if is_chosen && !payloads.take(&chunk).map_err(write)? {
-                new.push(chunk).map_err(bad)?;
-                let_others_run();
-            }
-        }
-        new.finish().map_err(bad)
+    /// What an operator must know of the spaces that had nodes of their own, after a new cluster was created from this backup.
+    #[must_use]
+    pub fn placement_notes(&self) -> Vec<String> {
+        let note = |space: &BackupSpace| {
+            let (name, old) = (&space.name, space.placement.as_ref()?);
+            let (nodes, cure) = (old.describe(), format!("`willow space isolate {name} --nodes IDS`"));
+            Some(match (self.placement_to_restore(space), old.is_pinned) {
+                (None, false) if is_partition(space) => return None,
+                (None, true) if is_partition(space) => format!(
+                    "the partition {name} was pinned to {nodes}; it moves to the nodes that get the ids {}, which may be others. \
+                     `willow space isolate --where` chooses them again",
+                    list(&old.nodes.keys().copied().collect::<Vec<_>>())
+                ),
+                (None, _) => {
+                    format!("the space {name} was on {nodes}, and is in the shared group now; {cure} moves it")
+                }
+                (Some(_), true) => format!(
+                    "the space {name} is in the shared group until nodes have joined at {nodes}, to which it was pinned; {cure} \
+                     chooses others"
+                ),
+                (Some(_), false) => format!(
+                    "the space {name} is in the shared group until the cluster has {} nodes; then it gets its own group back",
+                    old.nodes.len()
+                ),
+            })
+        };
+        self.spaces.iter().filter_map(note).collect()
     }
 }
 
@@ -245,6 +261,7 @@ fn write_catalogue(
         name: space.name.as_str().into(),
         made_for: space.made_for.clone(),
         role: space.role,
+        planned: contents.placement_to_restore(space).map(BackupPlacement::plan),
     });
     let access = match &*contents.access {
         [] => AccessControl::default(),
@@ -273,38 +290,6 @@ fn write_log(config: &Config) -> Result<(), RestoreError> {
     let written = log.append(records);
     log.close();
     written.map_err(write)
-}
-
-/// Why a space was not restored. Then nothing of it is there.
-#[derive(Debug, thiserror::Error)]
-pub enum RestoreSpaceError {
-    /// The backup cannot be used, or does not have the space.
-    #[error(transparent)]
-    Backup(#[from] RestoreError),
-    /// A part of the space has nodes of its own.
-    #[error(
-        "queues of the space {0} were isolated, so they are spaces of their own. Create a new cluster from the backup, with \
-         `willow server --restore`"
-    )]
-    HasIsolatedQueues(String),
-    /// The space consists of several.
-    #[error("the space {0} is partitioned. Create a new cluster from the backup, with `willow server --restore`")]
-    IsPartitioned(String),
-    /// The backup does not fit this cluster.
-    #[error("the backup comes from a cluster that {0}. Create a new cluster from it, with `willow server --restore`")]
-    OtherCluster(&'static str),
-    /// The catalogue did not accept a change. For example, there is already a space with this name.
-    #[error(transparent)]
-    Propose(#[from] ProposeError),
-    /// There is no leader.
-    #[error(transparent)]
-    Read(#[from] ReadError),
-    /// A client has deleted the space before it was complete.
-    #[error("the space was deleted before it was complete")]
-    Deleted,
-    /// The other nodes did not get the data in time, or this node stops.
-    #[error("the nodes did not get the space in time; check `willow cluster status`, and try again")]
-    Slow,
 }
 
 #[cfg(test)]

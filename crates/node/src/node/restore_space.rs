@@ -1,39 +1,63 @@
-//! Brings a space of a backup back into the cluster that runs.
+//! Brings a space of a backup back into the cluster that runs, with its partitions and isolated queues.
 //!
 //! ```text
-//!  catalogue     a new group, only on this node ─► the space, which is not usable yet ──────────────────► it can be used
-//!  this node     checks the backup                  reads it ─► first snapshot of the group ─► leads it
-//!  other nodes                                                        get the group from this one ─► vote ─┘
+//!  catalogue     for each of them, a group on this node and an unusable space ─────────────────► all can be used
+//!  this node     checks the backup     reads one ─► first snapshot of its group ─► the next …           ▲
+//!  other nodes                                          get the group from this one ─► vote ────────────┘
 //! ```
-//! The space has a group of its own. So its size delays no other space, neither while it is read nor while it is copied.
+//! Each has a group of its own. So its size delays no other space, neither while it is read nor while it is copied.
 //!
-//! Before the last step, nothing can be seen of it. If this node stops before that, it removes what is there when it is back.
+//! Before the last step, nothing can be seen of them. If this node stops before that, it removes what is there when it is back.
 
-use std::collections::BTreeMap;
+mod plan;
+mod planned_groups;
+
+use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures_util::future::{BoxFuture, join_all};
+use futures_util::future::BoxFuture;
 use willow_core::Machine;
-use willow_core::catalogue::{CreateGroup, GroupCommand, GroupOrigin, GroupRecord, GroupState, NodeState, zones};
-use willow_core::space_list::{self, SpaceRecord};
+use willow_core::catalogue::{CreateGroup, GroupCommand, GroupOrigin, GroupRecord, GroupState};
+use willow_core::snapshot::backup::{Gaps, Renumbering, RestoringSpace};
+use willow_core::space_list::{self, SpaceRecord, SpaceState};
 use willow_model::Revision;
 use willow_storage::log::Capacity;
 
 use super::isolate::FoundingGroup;
 use super::{Inner, Node};
-use crate::backup::{ChosenSpace, first_revision};
+use crate::backup::chosen_space::{ChosenSpace, SpaceReader};
+use crate::backup::first_revision;
+use crate::backup::placement::Place;
 use crate::payloads::stream::PayloadReceiver;
 use crate::record::Members;
 use crate::runtime::tasks::blocking;
 use crate::write::caller::Caller;
 use crate::{GroupId, NodeId, ProposeError, RestoreSpaceError};
+use plan::Plan;
 
+/// So many groups are on their way to other nodes at once. This node has them all in memory.
+const MOVING_AT_ONCE: usize = 4;
+/// The most group numbers that a restore skips, because the cluster of the backup has used them. Each takes two entries.
+const SKIPPED_GROUPS_MAX: u32 = 2_000;
 /// The pause between two looks at the new group.
 const PAUSE: Duration = Duration::from_millis(50);
 /// How long the other nodes may take to get the data of the space, in ms. With many gigabytes, this takes minutes.
 const PATIENCE_MS: u64 = 30 * 60 * 1000;
+
+/// A space that was restored.
+#[derive(Clone, Debug)]
+pub struct Restored {
+    /// The new space.
+    pub record: SpaceRecord,
+    /// Everything that the backup had has a lower revision, and every later change a higher one.
+    pub revision: Revision,
+    /// The time of the oldest part of it in the backup, in ms since the Unix epoch.
+    pub time_ms: u64,
+    /// How it differs from the space in the backup: its nodes, its names, and missing data.
+    pub notes: Vec<String>,
+}
 
 /// Removes the mark of a restore that has ended in any way.
 struct Mark<'a> {
@@ -49,7 +73,7 @@ impl Drop for Mark<'_> {
 
 impl Node {
     /// Brings the space `from` of a backup back, as a space with the name `name`, which must be free. This returns when
-    /// clients can use it. It has a Raft group of its own.
+    /// clients can use it. It has a Raft group of its own, and so has each of its partitions and isolated queues.
     ///
     /// Its fencing tokens are greater than all that were ever given out in a space of this cluster or of the backup. Leases
     /// of the backup go on until they end.
@@ -61,140 +85,175 @@ impl Node {
         backup: PathBuf,
         from: String,
         name: String,
-    ) -> BoxFuture<'_, Result<SpaceRecord, RestoreSpaceError>> {
+    ) -> BoxFuture<'_, Result<Restored, RestoreSpaceError>> {
         Box::pin(async move {
             let inner = &self.inner;
-            if self.find_space(&name, None).await?.is_some() {
-                let error = space_list::Error::AlreadyExists { name: name.into() };
-                return Err(ProposeError::Refused(error.into()).into());
-            }
-            let finding = blocking(inner.tasks.as_ref(), move || ChosenSpace::find(backup, from)).await;
+            self.check_free_name(&name).await?;
+            let finding = blocking(inner.tasks.as_ref(), move || ChosenSpace::find(&backup, &from)).await;
             let chosen = finding.ok_or(RestoreSpaceError::Slow)??;
             // The catalogue of a new cluster may not have its first node yet.
             inner.announce().await;
-            let key = inner.config.entropy.draw() << 64 | u128::from(inner.id.0);
-            inner.restoring.lock().insert(key);
-            let mark = Mark { inner, key };
-            let restored = inner.restore_space(key, chosen, &name).await;
+            let restored = inner.restore_space(Arc::new(chosen), &name).await;
             if restored.is_err() {
-                drop(mark);
                 inner.remove_unfinished_restores().await;
             }
             restored
         })
     }
-}
 
-impl Node {
+    /// Checks that a restored space can get this name.
+    ///
+    /// # Errors
+    /// If the name is taken or not allowed, or there is no leader.
+    pub async fn check_free_name(&self, name: &str) -> Result<(), RestoreSpaceError> {
+        let checked = self.inner.catalogue.read(|machine| machine.space_list().check_new_name(name)).await?;
+        checked.map_err(|error| ProposeError::Refused(error.into()).into())
+    }
+
     /// What keeps the restore of the space `name` from going on, such as a full disk. It goes on by itself when this has ended.
     /// `None` if nothing does.
     #[must_use]
     pub fn restore_waits_for(&self, name: &str) -> Option<String> {
         let inner = &self.inner;
-        let group = inner.catalogue.replica.blocking_read(|state| {
-            let space = state.machine.space_list().find(name).filter(|space| space.is_being_restored());
-            space.map(|space| GroupId(space.group))
+        let waiting = inner.catalogue.replica.blocking_read(|state| {
+            let list = state.machine.space_list();
+            let parent = list.find(name).filter(|space| space.is_being_restored())?.space;
+            let parts = list.iter().filter(|space| space.space == parent || space.parent() == Some(parent));
+            Some(parts.map(|space| (space.name.clone(), GroupId(space.group))).collect::<Vec<_>>())
         })?;
-        if let Some(trouble) = inner.listed.troubles.lock().get(&group) {
-            return Some(format!("node {} cannot write the space to its disk: {trouble}", inner.id));
-        }
-        let voters = inner.listed.get(group)?.consensus.membership().voters;
-        let now_ms = inner.catalogue.clock.monotonic_ms();
-        let nodes = inner.group_record(group)?.nodes.into_iter().map(NodeId);
-        let late =
-            nodes.filter(|node| !voters.contains(node)).map(|node| match inner.peers.disks.of(node, now_ms).capacity {
-                Capacity::Enough => format!("node {node} does not have all data of the space yet"),
-                _ => format!("node {node} does not have enough free disk for the space"),
-            });
-        Some(late.collect::<Vec<_>>().join("; ")).filter(|late| !late.is_empty())
+        waiting.into_iter().find_map(|(name, group)| inner.group_waits_for(&name, group))
     }
 }
 
 impl Inner {
+    fn group_waits_for(&self, name: &str, group: GroupId) -> Option<String> {
+        if let Some(trouble) = self.listed.troubles.lock().get(&group) {
+            return Some(format!("node {} cannot write the space to its disk: {trouble}", self.id));
+        }
+        let voters = self.listed.get(group)?.consensus.membership().voters;
+        let now_ms = self.catalogue.clock.monotonic_ms();
+        let nodes = self.group_record(group)?.nodes.into_iter().map(NodeId);
+        let late =
+            nodes.filter(|node| !voters.contains(node)).map(|node| match self.peers.disks.of(node, now_ms).capacity {
+                Capacity::Enough => format!("node {node} does not have all data of {name} yet"),
+                _ => format!("node {node} does not have enough free disk for {name}"),
+            });
+        Some(late.collect::<Vec<_>>().join("; ")).filter(|late| !late.is_empty())
+    }
+
     async fn restore_space(
         self: &Arc<Self>,
-        key: u128,
-        chosen: ChosenSpace,
+        chosen: Arc<ChosenSpace>,
         name: &str,
-    ) -> Result<SpaceRecord, RestoreSpaceError> {
-        let create = CreateGroup { key, nodes: vec![self.id.0], origin: GroupOrigin::Empty, pin: true };
-        let group = GroupId(self.change_group(GroupCommand::Create(create)).await?.group);
-        let create = space_list::Command::Create { name: name.into(), group: group.0 };
-        let record = self.change_spaces(create, None).await?;
-        let (machine, payloads) = self.read_space(chosen, &record).await?;
+    ) -> Result<Restored, RestoreSpaceError> {
+        let contents = &chosen.contents;
+        if contents.log_version > self.data.version().0 {
+            return Err(RestoreSpaceError::OtherCluster("has a newer version of the log"));
+        }
+        let mut marks = Vec::new();
+        let Plan { parent, parts, numbers, mut notes } = self.plan_restore(&chosen, name, &mut marks).await?;
+        let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
+        let newest = contents.revision.max(deleted.0).max(parent.after.0);
+        let revision = Revision(first_revision(newest, self.config.clock.now_ms()).unwrap_or(u64::MAX));
+
+        let (opened, numbers) = (Arc::clone(&chosen), Arc::new(numbers));
+        let mut reader =
+            blocking(self.tasks.as_ref(), move || opened.open()).await.ok_or(RestoreSpaceError::Slow)??;
+        let mut moving = VecDeque::new();
+        for (record, place) in parts {
+            let gaps;
+            (reader, gaps) = self.found_group(reader, &record, revision, &numbers).await?;
+            if !gaps.partitions.is_empty() {
+                let name = |index: &u32| format!("{}/{index}", chosen.parent.name);
+                return Err(RestoreSpaceError::MissingPartitions(gaps.partitions.iter().map(name).collect()));
+            }
+            let lacks = |queue| format!("the backup lacks the isolated queue {queue}, so the space does not have it");
+            notes.extend(gaps.queues.iter().map(lacks));
+            let Place { nodes, is_pinned } = place;
+            self.change_group(GroupCommand::Place { group: record.group, nodes, pin: is_pinned }).await?;
+            // This node must know the new nodes before it waits for them.
+            self.catalogue.confirm_read().await?;
+            moving.push_back(GroupId(record.group));
+            if moving.len() == MOVING_AT_ONCE
+                && let Some(oldest) = moving.pop_front()
+            {
+                self.until(oldest, || self.has_arrived(oldest)).await?;
+            }
+        }
+        for group in moving {
+            self.until(group, || self.has_arrived(group)).await?;
+        }
+
+        let activate = space_list::Command::Activate { space: parent.space };
+        self.catalogue.propose(activate.into(), None, Caller::default()).await?.outcome().await?;
+        // This node must know it before it looks for unfinished restores again.
+        let record = self.catalogue.read(|machine| machine.space_list().get(parent.space).cloned()).await?;
+        let record = record.filter(|record| record.state == SpaceState::Active).ok_or(RestoreSpaceError::Deleted)?;
+        let time_ms = contents.spaces.iter().map(|space| space.time_ms).min().unwrap_or_default();
+        Ok(Restored { record, revision, time_ms, notes })
+    }
+
+    /// Adds a group that this node will begin with a space of a backup, whose waits have ids up to `last_waiter`.
+    async fn add_marked_group(&self, last_waiter: u64) -> Result<(u32, Mark<'_>), RestoreSpaceError> {
+        let first = RestoringSpace::first_group_after(last_waiter);
+        loop {
+            let key = self.config.entropy.draw() << 64 | u128::from(self.id.0);
+            self.restoring.lock().insert(key);
+            let mark = Mark { inner: self, key };
+            let create = CreateGroup { key, nodes: vec![self.id.0], origin: GroupOrigin::Empty, pin: true };
+            let group = self.change_group(GroupCommand::Create(create)).await?.group;
+            if group >= first {
+                return Ok((group, mark));
+            }
+            self.change_group(GroupCommand::Remove { group }).await?;
+            // Otherwise, this node could still begin the group, when its mark is gone.
+            self.catalogue.confirm_read().await?;
+            if first - group > SKIPPED_GROUPS_MAX {
+                return Err(RestoreSpaceError::OtherCluster("has had thousands of groups more than this one"));
+            }
+        }
+    }
+
+    /// Reads the next space into the machine of its new group, and waits until that group serves on this node.
+    async fn found_group(
+        &self,
+        mut reader: SpaceReader,
+        record: &SpaceRecord,
+        after: Revision,
+        numbers: &Arc<Renumbering>,
+    ) -> Result<(SpaceReader, Gaps), RestoreSpaceError> {
+        let (space, name, group) = (record.space, record.name.clone(), GroupId(record.group));
+        let new =
+            self.data.replica.blocking_read(|state| Box::new(state.machine.begin_restore(group.0, space, name, after)));
+        let (mut payloads, numbers) = (PayloadReceiver::new(Arc::clone(&self.payloads)), Arc::clone(numbers));
+        let reading = move || reader.read_into(*new, &numbers, &mut payloads).map(|read| (reader, read, payloads));
+        let read = blocking(self.tasks.as_ref(), reading).await;
+        let (reader, (mut machine, gaps), payloads) = read.ok_or(RestoreSpaceError::Slow)??;
+        // The last batch of that group may be days old.
+        machine.start_at(self.data.clock.now_ms());
         let members = Members::founders([self.id.0].into());
         self.listed.founding.lock().push(FoundingGroup::new(group, members, machine));
         self.groups_changed.notify_one();
         self.until(group, || self.group_record(group).is_some_and(|record| record.state == GroupState::Active)).await?;
         // The first snapshot holds them now.
         drop(self.tasks.block(Box::new(move || drop(payloads))));
-
-        let nodes = self.nodes_that_answer().await;
-        let place =
-            GroupCommand::Place { group: group.0, nodes: nodes.iter().map(|node| node.0).collect(), pin: false };
-        self.change_group(place).await?;
-        let have_it = || match self.listed.get(group).map(|group| group.consensus.membership().voters) {
-            Some(voters) => nodes.iter().all(|node| voters.contains(node)),
-            // The zones had no place for this node. It leaves the group only when the others vote.
-            None => !nodes.contains(&self.id),
-        };
-        self.until(group, have_it).await?;
-
-        let activate = space_list::Command::Activate { space: record.space };
-        self.catalogue.propose(activate.into(), None, Caller::default()).await?.outcome().await?;
-        // This node must know it before it looks for unfinished restores again.
-        let active = self.catalogue.read(|machine| machine.space_list().get(record.space).cloned()).await?;
-        active.ok_or(RestoreSpaceError::Slow)
+        Ok((reader, gaps))
     }
 
-    /// Reads the space into the machine of its new group.
-    async fn read_space(
-        &self,
-        chosen: ChosenSpace,
-        record: &SpaceRecord,
-    ) -> Result<(Box<Machine>, PayloadReceiver), RestoreSpaceError> {
-        if let Some(warning) = chosen.contents.loss_warning() {
-            tracing::warn!("{warning}");
+    /// Whether all nodes of the group vote. If this node is not one of them, it leaves the group only then.
+    fn has_arrived(&self, group: GroupId) -> bool {
+        let Some(record) = self.group_record(group) else { return false };
+        match self.listed.get(group).map(|group| group.consensus.membership().voters) {
+            Some(voters) => record.nodes.iter().all(|node| voters.contains(&NodeId(*node))),
+            None => record.state == GroupState::Active && !record.nodes.contains(&self.id.0),
         }
-        let deleted = self.catalogue.replica.blocking_read(|state| state.machine.space_list().deleted_revision());
-        let newest = chosen.contents.revision.max(deleted.0).max(record.after.0);
-        let after = Revision(first_revision(newest, self.config.clock.now_ms()).unwrap_or(u64::MAX));
-        let (space, name, group) = (record.space, record.name.clone(), record.group);
-        let (log_version, new) = self.data.replica.blocking_read(|state| {
-            (state.machine.version(), Box::new(state.machine.begin_restore(group, space, name, after)))
-        });
-        if chosen.contents.log_version > log_version.0 {
-            return Err(RestoreSpaceError::OtherCluster("has a newer version of the log"));
-        }
-        if !new.can_have_waits_up_to(chosen.contents.last_waiter) {
-            return Err(RestoreSpaceError::OtherCluster("has had more groups than this one"));
-        }
-        let mut payloads = PayloadReceiver::new(Arc::clone(&self.payloads));
-        let reading = move || chosen.read_into(*new, &mut payloads).map(|machine| (machine, payloads));
-        let read = blocking(self.tasks.as_ref(), reading).await;
-        let (mut machine, payloads) = read.ok_or(RestoreSpaceError::Slow)??;
-        // The last batch of that group may be days old.
-        machine.start_at(self.data.clock.now_ms());
-        Ok((machine, payloads))
-    }
-
-    /// This node, and others that work.
-    async fn nodes_that_answer(&self) -> Vec<NodeId> {
-        let mut active: Vec<_> =
-            self.records().into_iter().filter(|record| record.state == NodeState::Active).collect();
-        active.sort_by_key(|record| record.node != self.id.0);
-        let asked = active
-            .iter()
-            .map(|record| async move { self.report_of(NodeId(record.node)).await.ok().map(|_report| record) });
-        let answering: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        zones::choose(&answering, zones::REPLICAS).into_iter().map(NodeId).collect()
     }
 
     /// Waits until the group has got this far.
     async fn until(&self, group: GroupId, is_so: impl Fn() -> bool) -> Result<(), RestoreSpaceError> {
         let deadline_ms = self.catalogue.clock.monotonic_ms().saturating_add(PATIENCE_MS);
         while !is_so() {
-            if self.group_record(group).is_some_and(|record| record.state == GroupState::Removed) {
+            if self.is_group_removed(group) {
                 return Err(RestoreSpaceError::Deleted);
             }
             if self.catalogue.clock.monotonic_ms() >= deadline_ms || self.catalogue.is_stopping() {

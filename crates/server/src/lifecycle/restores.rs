@@ -1,4 +1,4 @@
-//! Restores one space of a backup into the cluster of this server, for `willow cluster restore`.
+//! Takes requests to restore a space through the data directory, for `willow cluster restore --data-dir`. This needs no token.
 //!
 //! ```text
 //!  command: restore-N/backup, request.json ─► server: accepted.json ─► answer.json ─► command: removes the folder
@@ -16,16 +16,18 @@ use std::{
 };
 
 use serde::{Deserialize, Serialize};
+use willow_api::restore::RestoredSpace;
 
 use super::administrator::give_to_owner_of_folder;
-use crate::{app::App, audit};
+use crate::{
+    app::App,
+    reply::Failure,
+    restores::{ACCEPTED, BACKUP, Folder, Restore, download::Stored},
+};
 
-const FOLDER: &str = "restore-";
-const BACKUP: &str = "backup";
 const REQUEST: &str = "request.json";
-const ACCEPTED: &str = "accepted.json";
 const ANSWER: &str = "answer.json";
-/// What the server waits for, as a JSON string and spaces.
+/// What the server does or waits for, as a JSON string and spaces.
 const WAITS: &str = "waits.json";
 /// Its size.
 const WAITS_BYTES: usize = 4096;
@@ -47,40 +49,34 @@ struct Request {
     space: String,
     /// The name that it gets.
     name: String,
+    /// Chooses a backup of the server's storage. Without it, the folder has the backup.
+    #[serde(default)]
+    backup: Option<String>,
+    /// The id of the user who runs the command.
+    #[serde(default)]
+    user: Option<u32>,
 }
 
-/// A space that was restored.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoredSpace {
-    /// Its name.
-    pub name: String,
-    /// Its number.
-    pub number: u64,
-    /// Its Raft group.
-    pub group: u32,
-}
-
-/// The folder of a request. It is removed with this.
-struct Folder(PathBuf);
-
-impl Drop for Folder {
-    fn drop(&mut self) {
-        // The next start of the server removes what is left.
-        let _removed = fs::remove_dir_all(&self.0);
-    }
+/// Where the backup of a restore is.
+#[derive(Clone, Copy, Debug)]
+pub enum RestoreFrom<'a> {
+    /// In this file.
+    File(&'a Path),
+    /// In the storage of the server. The text is an id, a time, or `latest`.
+    Storage(&'a str),
 }
 
 /// Restores the space `space` of a backup into the cluster of the server that uses this data directory, with the name `name`.
 /// Blocks the thread.
 ///
-/// If this takes long, `says` hears what it waits for. When `is_stopped` returns true, the server stops, too, and removes what
+/// If this takes long, `says` hears what it does. When `is_stopped` returns true, the server stops, too, and removes what
 /// is there of the space. The error says how to continue.
 ///
 /// # Errors
 /// If the data directory is not writable, no server uses it, or the space cannot be restored.
 pub fn restore_space(
     data_dir: &Path,
-    backup: &Path,
+    backup: RestoreFrom<'_>,
     (space, name): (&str, &str),
     says: impl Fn(&str),
     is_stopped: impl Fn() -> bool,
@@ -89,14 +85,17 @@ pub fn restore_space(
         let message = format!("{} is not the data directory of a node; check --data-dir", data_dir.display());
         return Err(io::Error::other(message));
     }
-    let folder = Folder(data_dir.join(format!("{FOLDER}{:016x}", rand::random::<u64>())));
-    fs::create_dir(&folder.0)?;
+    let folder = Folder::create(data_dir)?;
     give_to_owner_of_folder(&folder.0);
     // Later, there may be no disk space for it.
     fs::write(folder.0.join(WAITS), [b' '; WAITS_BYTES])?;
     give_to_owner_of_folder(&folder.0.join(WAITS));
-    copy(backup, &folder.0.join(BACKUP), &is_stopped)?;
-    let request = Request { space: space.to_owned(), name: name.to_owned() };
+    let backup = match backup {
+        RestoreFrom::File(file) => copy(file, &folder.0.join(BACKUP), &is_stopped).map(|()| None)?,
+        RestoreFrom::Storage(backup) => Some(backup.to_owned()),
+    };
+    let user = Some(rustix::process::getuid().as_raw());
+    let request = Request { space: space.to_owned(), name: name.to_owned(), backup, user };
     write(&folder.0, REQUEST, &request)?;
     wait_for_answer(&folder.0, &says, &is_stopped)
 }
@@ -187,37 +186,22 @@ pub(super) async fn serve(app: Arc<App>) {
 }
 
 fn folders(app: &App) -> Vec<PathBuf> {
-    let entries = fs::read_dir(&app.config().data_dir).into_iter().flatten().flatten();
-    entries.filter(|entry| entry.file_name().to_string_lossy().starts_with(FOLDER)).map(|entry| entry.path()).collect()
+    Folder::all(&app.config().data_dir)
 }
 
 async fn answer(app: &App, folder: &Path) {
     let request = fs::read(folder.join(ACCEPTED)).and_then(|request| Ok(serde_json::from_slice::<Request>(&request)?));
     let restored = match request {
-        Ok(Request { space, name }) => {
-            tracing::info!(space, name, "restoring a space of a backup");
-            let restoring = app.backend.restore_space(folder.join(BACKUP), space, name.clone());
-            let restored = tokio::select! {
-                restored = restoring => restored.map_err(|error| error.to_string()),
-                // The node removes what is there.
-                () = follow(app, folder, &name) => Err(stopped().to_string()),
-            };
-            if let Some(log) = app.audit.as_ref().filter(|_| restored.is_ok()) {
-                let (by, path) = (String::new(), format!("/v1/spaces/{name}"));
-                let detail = Some("restored from a file of the server".to_owned());
-                let (time, method, space, status) = (audit::now(), "POST", None, 201);
-                log.add(audit::Entry { time, by, method, path, space, status, detail });
-            }
-            restored
-        }
+        Ok(request) => tokio::select! {
+            restored = run(app, folder, request) => restored.map_err(|Failure(problem)| problem.detail),
+            // The node removes what is there.
+            () = until_stopped(folder) => Err(stopped().to_string()),
+        },
         Err(_) if folder.join(STOP).exists() => Err(stopped().to_string()),
         Err(error) => Err(error.to_string()),
     };
     // The command may no longer be running to remove the folder.
     let _removed = fs::remove_file(folder.join(BACKUP));
-    let restored = restored
-        .map(|space| RestoredSpace { name: space.name.into(), number: space.space.0, group: space.group })
-        .inspect_err(|error| tracing::warn!(error, "the space was not restored"));
     if let Err(error) = write(folder, ANSWER, &restored) {
         tracing::warn!(%error, "the command cannot be notified about the space");
         // Otherwise, it would wait for ever.
@@ -225,21 +209,24 @@ async fn answer(app: &App, folder: &Path) {
     }
 }
 
-/// Tells the command what the restore waits for. Completes when it is to stop.
-async fn follow(app: &App, folder: &Path, name: &str) {
-    let mut said = None;
+async fn run(app: &App, folder: &Path, request: Request) -> Result<RestoredSpace, Failure> {
+    let Request { space, name, backup, user } = request;
+    let stored = match &backup {
+        Some(backup) => Some(Stored::find(app, backup).await?),
+        None => None,
+    };
+    let by = user.map_or_else(|| "local user".to_owned(), |user| format!("local user {user}"));
+    let says = |text: &str| {
+        if let Err(error) = say(folder, text) {
+            tracing::debug!(%error, "the command cannot hear it");
+        }
+    };
+    Restore { space, name, stored, by }.run(app, folder, says).await
+}
+
+async fn until_stopped(folder: &Path) {
     while !folder.join(STOP).exists() {
         tokio::time::sleep(LOOK_EVERY).await;
-        let waits = app.backend.restore_waits_for(name);
-        if waits != said {
-            if let Some(waits) = &waits {
-                tracing::warn!(name, waits, "the restore of a space waits");
-            }
-            if let Err(error) = say(folder, waits.as_deref().unwrap_or("nothing any more")) {
-                tracing::debug!(%error, "the command cannot hear it");
-            }
-            said = waits;
-        }
     }
 }
 
@@ -298,7 +285,9 @@ mod tests {
         let said = RefCell::new(Vec::new());
         let is_stopped = || !said.borrow().is_empty();
         let says = |waits: &str| said.borrow_mut().push(waits.to_owned());
-        let error = restore_space(dir.path(), &backup, ("a", "b"), says, is_stopped).unwrap_err().to_string();
+        let error = restore_space(dir.path(), RestoreFrom::File(&backup), ("a", "b"), says, is_stopped)
+            .unwrap_err()
+            .to_string();
         assert!(
             error.contains("nothing of the space is left") && error.contains("run the same command again"),
             "{error}"
@@ -314,7 +303,9 @@ mod tests {
         for looks in [0_u32, 3] {
             let left = Cell::new(looks);
             let is_stopped = || left.replace(left.get().saturating_sub(1)) == 0;
-            let error = restore_space(dir.path(), &backup, ("a", "b"), |_| {}, is_stopped).unwrap_err().to_string();
+            let error = restore_space(dir.path(), RestoreFrom::File(&backup), ("a", "b"), |_| {}, is_stopped)
+                .unwrap_err()
+                .to_string();
             assert!(error.contains("it was stopped"), "{error}");
             assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 2, "the copy of the backup is gone");
         }

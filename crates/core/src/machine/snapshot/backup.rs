@@ -11,6 +11,8 @@
 //! cluster continues after the greatest one of all groups. Its own new groups get numbers after those of the old groups: see
 //! [`NewCluster::catalogue`]. So no id is given out twice.
 
+mod renumber;
+
 use serde::{Deserialize, Serialize};
 use willow_model::Revision;
 
@@ -25,6 +27,8 @@ use crate::{
     space_list::{DEFAULT_NAME, RestoredSpace, SpaceList},
     table::EncodedRow,
 };
+
+pub use renumber::{Gaps, Renumbering};
 
 /// Tables that belong to the group, and not to its space `default`. For example, they list the spaces that have moved.
 const TABLES_OF_GROUP: [u8; 9] = [2, 4, 5, 6, 7, 50, 51, 52, 53];
@@ -144,7 +148,7 @@ impl NewCluster {
             return Ok(chunk);
         }
         let (layout, Chunk::Space(space, name, header)) = decode(&chunk)? else { return Err(Error::Header) };
-        let header = SpaceHeader { revision: self.revision, ..header };
+        let header = header.after_restore(Revision(self.revision), self.log_version);
         Ok(match space {
             SpaceNumber::DEFAULT => self.first_chunk(header),
             _ => encode(layout, &Chunk::Space(space, name, header)),
@@ -212,10 +216,10 @@ impl Machine {
 }
 
 impl RestoringSpace {
-    /// Whether the ids of new waits will be greater than this one.
+    /// The lowest number of a new group whose waits get greater ids than this one.
     #[must_use]
-    pub fn can_have_waits_up_to(&self, last_waiter: u64) -> bool {
-        last_waiter <= self.restore.machine.shared.last_waiter
+    pub fn first_group_after(last_waiter: u64) -> u32 {
+        u32::try_from(last_waiter.div_ceil(1 << WAITER_BITS)).unwrap_or(u32::MAX)
     }
 
     /// Adds the next chunk of the space.
@@ -227,7 +231,7 @@ impl RestoringSpace {
             return self.restore.push(&chunk);
         }
         let (layout, Chunk::Space(_, _, header)) = decode(&chunk)? else { return Err(Error::Header) };
-        let header = SpaceHeader { revision: self.after.0, ..header };
+        let header = header.after_restore(self.after, self.restore.machine.shared.version);
         self.restore.push(&encode(layout, &Chunk::Space(self.space, self.name.clone(), header)))
     }
 
@@ -235,7 +239,8 @@ impl RestoringSpace {
     ///
     /// # Errors
     /// See [`Restore::finish`].
-    pub fn finish(self) -> Result<Box<Machine>, Error> {
-        self.restore.finish().map(Box::new)
+    pub fn finish(mut self, numbers: &Renumbering) -> Result<(Box<Machine>, Gaps), Error> {
+        let gaps = numbers.apply(self.restore.space_mut(self.space));
+        Ok((Box::new(self.restore.finish()?), gaps))
     }
 }
