@@ -2,18 +2,21 @@
 //!
 //! If the node that created the cluster loses its disk, the others tell it about the cluster, and it joins as a new
 //! node. No cluster is created while one of the others does not answer. Waiting is safe, but a second cluster is not. The same
-//! holds for a cluster out of a backup.
+//! holds for a cluster out of a backup, except for the nodes that the operator has given up: see [`Config::fence`].
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use willow_core::catalogue::NodeFacts;
+use willow_model::Id;
 
 use crate::Config;
 use crate::config::{Peering, Start};
 use crate::disk::identity::Identity;
+use crate::lineage::replaces;
 use crate::net::peers;
-use crate::net::wire::{Answer, Call, Hello, Joined};
+use crate::net::wire::{Answer, Call, Hello, Joined, Refused};
 use crate::runtime::clock::Clock;
 use crate::runtime::tasks::Tasks;
 
@@ -25,13 +28,16 @@ const ROUND_MS: u64 = 300;
 const ROUNDS_QUIET: u64 = 30;
 /// A node that restores a backup creates the cluster, and no other one. See [`Hello::bootstraps`].
 const BEFORE_ALL: u128 = 1;
+/// After this time, a restore regards the silent nodes of [`Config::fence`] as lost, in ms.
+const LOST_AFTER_MS: u64 = 10_000;
 
-/// Waits until all other nodes have answered, or one of them belongs to a cluster. Returns whether one does. Then a node with an
-/// empty data directory has lost its disk, and must join that cluster instead of creating another one from a backup.
+/// Waits until all other nodes have answered or are lost, or one of them belongs to a cluster. Returns whether one does. Then a node
+/// with an empty data directory has lost its disk, and must join that cluster instead of creating another one from a backup.
 pub async fn finds_cluster(config: &Config) -> bool {
     let Some(peering) = &config.peering else { return false };
     peering.service.set_bootstraps(BEFORE_ALL);
     let (tasks, mut round) = (config.runtime.tasks(), 0_u64);
+    let deadline_ms = config.clock.monotonic_ms().saturating_add(LOST_AFTER_MS);
     loop {
         let answers = ask_others(peering, tasks.as_ref()).await;
         if answers.iter().any(|(_, answer)| answer.as_ref().is_ok_and(|hello| hello.cluster != 0)) {
@@ -40,8 +46,21 @@ pub async fn finds_cluster(config: &Config) -> bool {
         if answers.iter().all(|(_, answer)| answer.is_ok()) {
             return false;
         }
+        // A member that reads its log is not lost, however long that takes.
+        let starting = Refused::NotRunning.to_string();
+        let is_awaited = |(addr, answer): &(&String, Result<Hello, String>)| {
+            answer.as_ref().is_err_and(|why| *why == starting || !config.fence.contains(addr))
+        };
+        let summary = summary(&answers);
+        if config.clock.monotonic_ms() >= deadline_ms && !answers.iter().any(is_awaited) {
+            tracing::warn!("restoring without the nodes of --fence that do not answer: {summary}");
+            return false;
+        }
         if round.is_multiple_of(ROUNDS_QUIET) {
-            tracing::info!("waiting for answers of all other nodes before restoring the backup: {}", summary(&answers));
+            tracing::info!(
+                "waiting for answers of all other nodes before restoring the backup. If some are lost, name their addresses in \
+                 --fence: {summary}"
+            );
         }
         round += 1;
         config.clock.sleep(ROUND_MS).await;
@@ -50,11 +69,17 @@ pub async fn finds_cluster(config: &Config) -> bool {
 
 /// Asks all other nodes from the settings whether they belong to a cluster.
 async fn ask_others<'a>(peering: &'a Peering, tasks: &dyn Tasks) -> Vec<(&'a String, Result<Hello, String>)> {
-    let mut answers = Vec::new();
-    for addr in peering.start.addresses().iter().filter(|addr| **addr != peering.peer_addr) {
-        answers.push((addr, peers::hello(peering.transport.as_ref(), tasks, ASK_TIMEOUT, addr).await));
-    }
-    answers
+    let others = peering.start.addresses().iter().filter(|addr| **addr != peering.peer_addr);
+    let ask = |addr: &'a String| async move {
+        (addr, peers::hello(peering.transport.as_ref(), tasks, ASK_TIMEOUT, addr).await)
+    };
+    join_all(others.map(ask).collect::<Vec<_>>()).await
+}
+
+/// Whether one of the nodes belongs to a restored cluster that replaces this one.
+fn is_replaced(cluster: u128, answers: &[(&String, Result<Hello, String>)]) -> bool {
+    let mut hellos = answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
+    hellos.any(|hello| replaces(Id::from_u128(hello.cluster), Id::from_u128(cluster)))
 }
 
 /// Where a new node belongs.
@@ -84,6 +109,7 @@ impl ClusterSearch<'_> {
             for (addr, answer) in &answers {
                 if let Ok(Hello { cluster, .. }) = answer
                     && *cluster != 0
+                    && !is_replaced(*cluster, &answers)
                 {
                     match self.join(addr).await {
                         Ok(joined) => return JoinResult::Joined(joined),

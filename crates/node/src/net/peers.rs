@@ -8,8 +8,10 @@ use std::time::Duration;
 use parking_lot::RwLock;
 use willow_core::LogVersion;
 use willow_encoding::Layout;
+use willow_model::Id;
 
 use super::addresses::{AddressBook, AddressClaim};
+use super::fence::{Fence, FenceState};
 use super::links::Links;
 use super::transport::{Lane, Peer, Transport, TransportError};
 use super::wire::{self, Answer, Call, Hello, Refused, Request};
@@ -95,6 +97,7 @@ pub(crate) struct Peers {
     /// See [`crate::disk::identity::has_peers`].
     has_peers: AtomicBool,
     pub(crate) outage: Outage,
+    pub(crate) fence: Fence,
     /// Another node has said that this node was removed from the cluster.
     is_removed: AtomicBool,
     /// Whether all nodes can read messages in the growing layout.
@@ -126,6 +129,7 @@ impl Peers {
             unreached: RwLock::default(),
             has_peers: AtomicBool::new(false),
             outage: Outage::default(),
+            fence: Fence::new(Id::from_u128(cluster)),
             is_removed: AtomicBool::new(false),
             is_growing: AtomicBool::new(false),
             disks: Disks::default(),
@@ -179,6 +183,21 @@ impl Peers {
     /// Whether another node has said that this node was removed from the cluster.
     pub(crate) fn is_removed(&self) -> bool {
         self.is_removed.load(Ordering::Relaxed)
+    }
+
+    /// See [`Fence::merge`].
+    pub(crate) fn merge_fence(&self, state: FenceState) {
+        self.fence.merge(state, &self.outage);
+    }
+
+    /// This node is in contact with one of another cluster. If that cluster replaces this one, this node is fenced.
+    pub(crate) fn meet(&self, cluster: u128) {
+        self.merge_fence(FenceState { successor: Some(Id::from_u128(cluster)), lifted: None });
+    }
+
+    /// Whether this node is fenced, and so neither makes nor answers this call.
+    pub(crate) fn is_stopped_by_fence(&self, call: &Call) -> bool {
+        self.outage.is_fenced() && !call.passes_fence()
     }
 
     /// Where to reach `node` next, if this is known.
@@ -259,11 +278,12 @@ impl Peers {
         Some(if why.contains(&addr) { why } else { format!("{addr}: {why}") })
     }
 
-    /// The address of a node, if a member of another cluster has answered the last call there.
-    pub(crate) fn taken_by_other_cluster(&self, node: NodeId) -> Option<String> {
-        let unreached = self.unreached.read();
-        let (addr, error) = unreached.get(&node)?;
-        matches!(error, CallError::Refused(Refused::OtherCluster(_))).then(|| addr.clone())
+    /// The address of a node and the other cluster, if a member of that has answered the last call there.
+    pub(crate) fn taken_by_other_cluster(&self, node: NodeId) -> Option<(String, Id)> {
+        match self.unreached.read().get(&node)? {
+            (addr, CallError::Refused(Refused::OtherCluster(other))) => Some((addr.clone(), Id::from_u128(*other))),
+            _ => None,
+        }
     }
 
     /// Calls the member at `addr`, whichever it is, and waits at most for `limit`.
@@ -279,6 +299,9 @@ impl Peers {
             reason: "this node has no transport to peers".to_owned(),
         };
         let transport = self.transport.as_ref().ok_or_else(unreachable)?;
+        if self.is_stopped_by_fence(&call) {
+            return Err(Refused::NotRunning.into());
+        }
         let to = peer.node.map_or(0, |node| node.0);
         let request = Request { cluster: self.cluster, from: self.me.0, to, group: group.0, call };
         let layout = self.layout();
@@ -292,7 +315,11 @@ impl Peers {
             Answer::Refused(refused) => {
                 match refused {
                     Refused::Removed => self.is_removed.store(true, Ordering::Relaxed),
-                    Refused::OtherNode(_) | Refused::OtherCluster(_) => transport.reconnect(peer),
+                    Refused::OtherNode(_) => transport.reconnect(peer),
+                    Refused::OtherCluster(other) => {
+                        self.meet(other);
+                        transport.reconnect(peer);
+                    }
                     _ => {}
                 }
                 Err(refused.into())

@@ -7,9 +7,11 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use willow_core::catalogue::NodeState;
+use willow_model::Id;
 
-use super::{Inner, REPORT_TIMEOUT};
+use super::{Inner, REPORT_TIMEOUT, fencing};
 use crate::cluster::Problem;
+use crate::lineage::replaces;
 use crate::net::transport::Lane;
 use crate::net::wire::{Answer, Call};
 use crate::{GroupId, NodeId, Unavailable};
@@ -31,6 +33,8 @@ struct SeenNodes {
     refused: BTreeMap<String, (String, u64)>,
     /// The cluster that has a member with the id and address of this node, which has created a cluster of its own.
     other_cluster: Option<(u128, u64)>,
+    /// The texts of other problems, by what they are about.
+    notes: BTreeMap<String, (String, u64)>,
 }
 
 impl Seen {
@@ -45,6 +49,18 @@ impl Seen {
         }
     }
 
+    /// Reports a problem for a while, and logs it if it is new.
+    pub(super) fn note(&self, about: String, text: String, now_ms: u64) {
+        let notes = &mut self.0.lock().notes;
+        notes.retain(|_, (_, until_ms)| now_ms < *until_ms);
+        match notes.get(&about) {
+            Some((known, _)) if *known == text => {}
+            None if notes.len() >= MOST => return,
+            _ => tracing::warn!("{text}"),
+        }
+        notes.insert(about, (text, now_ms.saturating_add(SEEN_MS)));
+    }
+
     pub(super) fn is_wanted_by(&self, cluster: u128, now_ms: u64) {
         self.0.lock().other_cluster = Some((cluster, now_ms.saturating_add(SEEN_MS)));
     }
@@ -57,6 +73,7 @@ impl Seen {
         let mut seen = self.0.lock();
         seen.lost.retain(|_, until_ms| now_ms < *until_ms);
         seen.refused.retain(|_, (_, until_ms)| now_ms < *until_ms);
+        seen.notes.retain(|_, (_, until_ms)| now_ms < *until_ms);
     }
 }
 
@@ -89,12 +106,8 @@ impl Inner {
             if self.groups().iter().any(|group| group.leader.is_this_node() && group.consensus.has_lost_entries(node)) {
                 problems.push(Problem { about: format!("entries of {node}"), text: lost_entries(node) });
             }
-            if let Some(addr) = self.peers.taken_by_other_cluster(node) {
-                let text = format!(
-                    "a node of another cluster answers at {addr}, the address of node {node}. If node {node} has lost its data \
-                     directory, it has created a second cluster. Stop it, empty its data directory, and start it with --join. \
-                     Then run `willow cluster remove {node}`"
-                );
+            if let Some((addr, other)) = self.peers.taken_by_other_cluster(node) {
+                let text = self.other_cluster_at(&addr, node, other);
                 problems.push(Problem { about: format!("cluster of {node}"), text });
             }
             if self.seen.0.lock().lost.contains_key(&node)
@@ -114,16 +127,46 @@ impl Inner {
                  --peer-addr"
             ),
         }));
+        let note = |(about, (text, _)): (&String, &(String, u64))| Problem { about: about.clone(), text: text.clone() };
+        problems.extend(self.seen.0.lock().notes.iter().map(note));
         problems
+    }
+
+    /// What to do if a node of the cluster `other` has the address of a member.
+    fn other_cluster_at(&self, addr: &str, node: NodeId, other: Id) -> String {
+        let own = self.peers.fence.cluster;
+        if replaces(own, other) {
+            return fencing::predecessor(&format!("at {addr}, the address of node {node}, a node"), other, false);
+        }
+        let found = format!("a node of another cluster answers at {addr}, the address of node {node}");
+        if self.peers.fence.yields_to(other) {
+            format!("{found}. It belongs to the restored cluster {other}, which has the only copy of all changes since")
+        } else if replaces(other, own) {
+            format!(
+                "{found}. It belongs to the restored cluster {other}, whose fence was lifted, so both clusters serve. Stop \
+                 that one, and save its changes with `willow cluster backup --data-dir`"
+            )
+        } else {
+            format!(
+                "{found}. If an older version has restored it from a backup, stop this cluster. If node {node} has lost its \
+                 data directory, it has created a second cluster. Stop it, move its data directory aside, and start it with \
+                 --join. Then run `willow cluster remove {node}`"
+            )
+        }
     }
 
     /// What is wrong with the state of this node, and with the groups that it leads.
     fn own_problems(&self) -> Vec<Problem> {
         let (me, mut problems) = (self.id, Vec::new());
-        if let Some(outage) = self.peers.outage.get().filter(|outage| *outage != Unavailable::Repairing) {
-            problems.push(Problem { about: format!("state of {me}"), text: format!("node {me}: {outage}") });
-        }
+        problems.extend(self.peers.outage.get().and_then(|outage| match outage {
+            Unavailable::Repairing => None,
+            // It concerns all nodes, and explains most other problems, which are sorted after it.
+            Unavailable::Fenced(_) => Some(Problem { about: "a fence".to_owned(), text: outage.to_string() }),
+            _ => Some(Problem { about: format!("state of {me}"), text: format!("node {me}: {outage}") }),
+        }));
         problems.extend(self.payload_problem());
+        problems.extend(self.scrub_problem());
+        problems.extend(self.backup_problem());
         let stuck = self.repair_watch.stuck(self.catalogue.clock.monotonic_ms());
         if !stuck.is_empty() {
             let groups = stuck.iter().map(GroupId::to_string).collect::<Vec<_>>().join(", ");
