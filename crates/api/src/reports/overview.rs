@@ -65,6 +65,20 @@ pub struct Overview {
     /// Whether you may see only a part of the space. Absent if you may see all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restricted: bool,
+    /// The last restore of the space from a backup. Absent if there was none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub restored: Option<Restored>,
+}
+
+/// A restore of a space, or of its whole cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+pub struct Restored {
+    /// The revision with which the space continued. Each restore has a greater one.
+    pub revision: u64,
+    /// The time of the space in the backup, in ms since the Unix epoch. Changes after it were lost.
+    pub as_of_ms: u64,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]

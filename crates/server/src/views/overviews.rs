@@ -15,12 +15,13 @@ use willow_api::{
     Consistency,
     cause::{Cause, CauseKind},
     limiter::Bucket,
-    overview::{LockTotals, Overview, QueueTotals, WaitingChannel},
+    overview::{LockTotals, Overview, QueueTotals, Restored, WaitingChannel},
 };
 use willow_core::{
     access::Permission,
     limiter::{BucketView, NamedBucket, QueryBuckets, Selector},
     queue::{self, GetOverview},
+    space::GetSpace,
 };
 use willow_node::shards::{ShardReply, gather};
 use willow_query::{Filter, Query};
@@ -97,7 +98,9 @@ async fn read(
     let (missing_queues, fullest, deadlocks) =
         tokio::join!(add_isolated(&mut sum, queues, consistency), fullest, chains::deadlocks(app, consistency));
     let causes = causes(std::mem::take(&mut sum.causes), queues, locks, limits, consistency).await?;
+    let restored = App::read(app, app.number(), GetSpace, consistency).await?.restored;
     Ok(Overview {
+        restored: restored.map(|it| Restored { revision: it.revision.0, as_of_ms: it.as_of_ms }),
         queues: (!queues.is_restricted() || sum.queues.queues > 0).then(|| totals(&sum.queues)),
         locks: (!locks.is_restricted()).then_some(LockTotals { held: sum.locks, waiting: sum.waiting_acquires }),
         minutes: sum.minutes.iter().map(minute).collect(),
