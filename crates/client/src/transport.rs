@@ -4,6 +4,7 @@ pub(crate) mod batching;
 pub(crate) mod connection;
 mod connector;
 mod http2;
+mod lineage;
 mod partitions;
 
 use std::{
@@ -26,6 +27,7 @@ use serde::{Serialize, de::DeserializeOwned};
 use willow_api::chain::{Holding, WITHIN_HEADER};
 use willow_api::{
     ErrorCode, Problem,
+    cluster::CLUSTER_HEADER,
     code::Retry,
     path::{segment, unescaped},
 };
@@ -34,6 +36,7 @@ use crate::{BackupError, Error, Options, tls, token::Authorization};
 use connection::{Download, Pool, Reply};
 use connector::Connector;
 use http2::Connections;
+use lineage::Lineage;
 use partitions::Routing;
 
 /// Sends calls to the server that responded last, and to the next one if that server fails.
@@ -71,6 +74,7 @@ struct Server {
     traceparent: Option<fn() -> Option<String>>,
     /// After what time the server is to say that a call still waits.
     prefer: HeaderValue,
+    lineage: Arc<Lineage>,
 }
 
 /// What the servers of a client share.
@@ -80,6 +84,7 @@ struct Shared<'a> {
     authorization: Option<Arc<Authorization>>,
     /// `None` if no URL needs TLS. Then the client need not read the CAs of the system.
     tls: Option<ClientConfig>,
+    lineage: Arc<Lineage>,
 }
 
 /// A failed attempt.
@@ -173,6 +178,7 @@ impl Transport {
             random_name: uuid::Uuid::new_v4().to_string(),
             authorization: options.token.as_ref().map(Authorization::new).transpose()?.map(Arc::new),
             tls: needs_tls.then(|| tls::config(options)).transpose()?,
+            lineage: Arc::default(),
         };
         let servers =
             bases.iter().map(|base| Server::new(base, &shared).map(Arc::new)).collect::<Result<Vec<_>, _>>()?;
@@ -274,7 +280,7 @@ impl From<Error> for Failed {
 
 impl Server {
     fn new(base: &Uri, shared: &Shared<'_>) -> Result<Self, Error> {
-        let Shared { options, random_name, authorization, tls } = shared;
+        let Shared { options, random_name, authorization, tls, lineage } = shared;
         let (Some(scheme), Some(authority)) = (base.scheme(), base.authority()) else {
             return Err(Error::BadUrl(format!("{base}; {WRITE_URL}")));
         };
@@ -304,8 +310,8 @@ impl Server {
         Ok(Self {
             url: format!("{scheme}://{authority}{root}"),
             has_failed: AtomicBool::new(false),
-            pool: Pool::new(connector("http/1.1")?, options.idle_connections),
-            shared: options.http2.then(|| connector("h2").map(Connections::new)).transpose()?,
+            pool: Pool::new(connector("http/1.1")?, options.idle_connections).sharing(lineage),
+            shared: options.http2.then(|| connector("h2")).transpose()?.map(|h2| Connections::new(h2).sharing(lineage)),
             batcher: batching::Batcher::default(),
             scheme: scheme.clone(),
             authority: authority.clone(),
@@ -316,6 +322,7 @@ impl Server {
             authorization: authorization.clone(),
             traceparent: options.traceparent,
             prefer: header_value(&format!("wait={}", options.wait_part.as_secs().max(1)))?,
+            lineage: Arc::clone(lineage),
         })
     }
 
@@ -341,6 +348,9 @@ impl Server {
         }
         if let Some(name) = self.name.as_ref().or_else(|| (!call.has_own_id).then_some(&self.random_name)) {
             request = request.header("willow-client", name);
+        }
+        if let Some(cluster) = self.lineage.newest() {
+            request = request.header(CLUSTER_HEADER, cluster);
         }
         if let Some(authorization) = &self.authorization {
             request = request.header(header::AUTHORIZATION, authorization.header());

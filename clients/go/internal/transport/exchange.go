@@ -57,6 +57,14 @@ func (t *Transport) exchange(ctx context.Context, deadline time.Time, server ser
 	if err != nil {
 		return outcome{err: err}
 	}
+	result := t.roundTrip(request, deadline, server, call)
+	if result.response != nil {
+		t.lineage.note(result.response.Header.Get(clusterHeader))
+	}
+	return result
+}
+
+func (t *Transport) roundTrip(request *http.Request, deadline time.Time, server server, call *Request) outcome {
 	if server.pool == nil || call.IsStream || !server.pool.Accepts(request) {
 		return t.exchangeByHTTPClient(request, deadline, call)
 	}
@@ -125,6 +133,7 @@ func (t *Transport) newHTTPRequest(ctx context.Context, server server, call *Req
 		name = t.randomName
 	}
 	set("Willow-Client", name)
+	set(clusterHeader, t.lineage.newest())
 	if t.config.Token != nil {
 		set("Authorization", t.config.Token.Header())
 	}

@@ -54,6 +54,7 @@ type Transport struct {
 	// Nil if each call has a request of its own.
 	batching *batching
 	routes   routeCache
+	lineage  lineage
 }
 
 type server struct {

@@ -12,6 +12,7 @@ import { type QueryHints, queryWarnings, withCallContext } from "./diagnostics.j
 import { defaultTransport } from "./dispatcher.js";
 import { Cancellation, fetchTransport, type HttpRequest, type HttpResponse, type Transport } from "./http.js";
 import { tlsTransport } from "./node.js";
+import { withLineage } from "./lineage.js";
 import { areRequestsObserved, untraced } from "./observers.js";
 import type { CallOptions, Options } from "./options.js";
 import { routeOf, searchOf } from "./routes.js";
@@ -131,7 +132,7 @@ export class Core {
     const urls = servers.split(",").map((url) => url.trim().replace(/\/+$/, ""));
     for (const url of urls) checkUrl(url, options.token !== undefined);
     this.servers = new Servers(urls);
-    this.transport = transportOf(urls, options);
+    this.transport = withLineage(transportOf(urls, options));
     this.batcher = new CallBatcher(this.transport, () => !!options.fetch || areRequestsObserved());
     this.timeout = milliseconds(options.timeout ?? "30s");
     this.attemptTimeout = milliseconds(options.attemptTimeout ?? "10s");

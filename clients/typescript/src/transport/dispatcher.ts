@@ -61,10 +61,17 @@ function findDispatcher(): Dispatcher | undefined {
   return globals[dispatcherKey];
 }
 
+/** Compares with a name in lower case. Other names rarely have its length and first letter, and are not decoded. */
+function isHeader(found: Buffer, name: string): boolean {
+  if (found.length !== name.length || (found[0]! | 0x20) !== name.charCodeAt(0)) return false;
+  return String(found).toLowerCase() === name;
+}
+
 /** Collects one response. undici calls its methods. */
 class ResponseReader {
   private status = 0;
   private retryAfter?: string;
+  private cluster?: string;
   private readonly chunks: Buffer[] = [];
 
   constructor(
@@ -85,9 +92,11 @@ class ResponseReader {
 
   onHeaders(status: number, headers: Buffer[]): boolean {
     this.status = status;
-    if (status < 300) return true;
-    for (let at = 0; at < headers.length; at += 2)
-      if (String(headers[at]).toLowerCase() === "retry-after") this.retryAfter = String(headers[at + 1]);
+    for (let at = 0; at < headers.length; at += 2) {
+      const name = headers[at]!;
+      if (isHeader(name, "willow-cluster")) this.cluster = String(headers[at + 1]);
+      else if (status >= 300 && isHeader(name, "retry-after")) this.retryAfter = String(headers[at + 1]);
+    }
     return true;
   }
 
@@ -97,9 +106,10 @@ class ResponseReader {
   }
 
   onComplete(): void {
-    const { status, chunks, retryAfter } = this;
+    const { status, chunks, retryAfter, cluster } = this;
     if (redirects.includes(status)) return this.reject(new Error("unexpected redirect"));
-    this.resolve({ status, text: (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)).toString(), retryAfter });
+    const text = (chunks.length === 1 ? chunks[0]! : Buffer.concat(chunks)).toString();
+    this.resolve({ status, text, retryAfter, cluster });
   }
 
   onError(error: Error): void {

@@ -22,6 +22,8 @@ export interface HttpResponse {
   stream?: ReadableStream<Uint8Array>;
   /** The header `Retry-After`. */
   retryAfter?: string | null;
+  /** The header `Willow-Cluster`. */
+  cluster?: string | null;
 }
 
 /** Sends one request. It follows no redirects, and rejects as soon as it is cancelled. */
@@ -57,7 +59,10 @@ export function fetchTransport(send: typeof fetch): Transport {
     const init = { method, headers, body, signal: controller.signal, redirect: "error", cache: "no-store" } as const;
     const response = await send(`${server}${space}${path}`, init);
     const { status, ok } = response;
-    if (isStream && ok) return { status, text: "", stream: response.body! };
-    return { status, text: await response.text(), retryAfter: ok ? undefined : response.headers.get("Retry-After") };
+    // The `fetch` of a test may leave the headers out.
+    const cluster = response.headers?.get("Willow-Cluster");
+    if (isStream && ok) return { status, text: "", stream: response.body!, cluster };
+    const retryAfter = ok ? undefined : response.headers.get("Retry-After");
+    return { status, text: await response.text(), retryAfter, cluster };
   };
 }

@@ -71,10 +71,12 @@ export function tlsTransport({ caFile, certFile, keyFile }: Files, plain: Transp
     return new Promise((resolve, reject) => {
       const request = https.request(server + space + path, { agent, method, headers }, (message) => {
         const { statusCode: status = 0, headers } = message;
-        if (isStream && status < 300) return resolve({ status, text: "", stream: Readable.toWeb(message) as ReadableStream });
+        const cluster = headers["willow-cluster"] as string | undefined;
+        if (isStream && status < 300)
+          return resolve({ status, text: "", stream: Readable.toWeb(message) as ReadableStream, cluster });
         let text = "";
         message.setEncoding("utf8").on("data", (part) => (text += part));
-        message.on("error", reject).on("end", () => resolve({ status, text, retryAfter: headers["retry-after"] }));
+        message.on("error", reject).on("end", () => resolve({ status, text, retryAfter: headers["retry-after"], cluster }));
       });
       cancellation.onCancel(() => request.destroy(new Error("the request was cancelled")));
       request.on("error", reject);

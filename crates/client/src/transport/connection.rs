@@ -3,6 +3,8 @@
 //! Each call drives its own connection: there are no extra tasks for connections, so a request needs no extra switch
 //! between tasks or threads. Dropping a call closes its connection. This tells the server that the caller is gone.
 
+mod upload;
+
 use std::{
     future::Future,
     pin::{Pin, pin},
@@ -12,14 +14,18 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::{body::Incoming, client::conn::http1};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use tokio_util::task::AbortOnDropHandle;
+use willow_api::cluster::CLUSTER_HEADER;
 
-use super::connector::{Connector, Stream};
+use super::{
+    connector::{Connector, Stream},
+    lineage::Lineage,
+};
 use crate::{BackupError, Error, tls, transport::Failed};
 
 /// Largest reply in bytes. Enough for a dequeue of many large items.
@@ -47,18 +53,25 @@ pub(crate) struct Pool {
     /// Most idle connections that are kept.
     most: usize,
     idle: Mutex<Vec<Connection>>,
+    lineage: Arc<Lineage>,
 }
 
 /// Result of sending a request on one connection.
 enum Sent {
-    Replied(Reply),
+    /// With the header `Willow-Cluster`.
+    Replied(Reply, Option<HeaderValue>),
     /// The connection had already ended, for this reason, so nothing was sent.
     NotSent(Box<Request<Full<Bytes>>>, Error),
 }
 
 impl Pool {
     pub(crate) fn new(connector: Connector, most: usize) -> Self {
-        Self { connector, most, idle: Mutex::default() }
+        Self { connector, most, idle: Mutex::default(), lineage: Arc::default() }
+    }
+
+    /// Notes the clusters that respond in `lineage`.
+    pub(crate) fn sharing(self, lineage: &Arc<Lineage>) -> Self {
+        Self { lineage: Arc::clone(lineage), ..self }
     }
 
     /// Sends a request, on an idle connection if possible.
@@ -70,7 +83,8 @@ impl Pool {
                 None => (self.connect().await.map_err(unsent)?, true),
             };
             match connection.send(request).await? {
-                Sent::Replied(reply) => {
+                Sent::Replied(reply, cluster) => {
+                    self.lineage.note(cluster.as_ref());
                     self.put_back(connection);
                     return Ok(reply);
                 }
@@ -109,6 +123,7 @@ impl Pool {
             }
         }));
         let response = response.await.map_err(|error| broken(&error))?;
+        self.lineage.note(response.headers().get(CLUSTER_HEADER));
         if !response.status().is_success() {
             return Ok(Err(read(response).await?));
         }
@@ -183,7 +198,10 @@ impl Connection {
         let Self { sender, driver, wakes, .. } = self;
         let mut exchange = pin!(async {
             match sender.try_send_request(request).await {
-                Ok(response) => read(response).await.map(Sent::Replied),
+                Ok(mut response) => {
+                    let cluster = response.headers_mut().remove(CLUSTER_HEADER);
+                    read(response).await.map(|reply| Sent::Replied(reply, cluster))
+                }
                 Err(mut error) => match error.take_message() {
                     Some(unsent) => Ok(Sent::NotSent(Box::new(unsent), ended_early(error.error()))),
                     None => Err(broken(error.error())),

@@ -25,13 +25,15 @@ use h2::{
     Ping, PingPong, Reason,
     client::{Builder, SendRequest},
 };
-use http::Request;
+use http::{HeaderValue, Request};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use willow_api::cluster::CLUSTER_HEADER;
 
 use super::{
     connection::{REPLY_BYTES, Reply},
     connector::Connector,
+    lineage::Lineage,
 };
 use crate::{Error, tls, transport::Failed};
 
@@ -53,6 +55,7 @@ pub(crate) struct Connections {
     opening: tokio::sync::Mutex<String>,
     /// The number of errors so far.
     failures: AtomicUsize,
+    lineage: Arc<Lineage>,
 }
 
 struct Connection {
@@ -74,7 +77,13 @@ impl Connections {
             open: Mutex::default(),
             opening: tokio::sync::Mutex::default(),
             failures: AtomicUsize::new(0),
+            lineage: Arc::default(),
         }
+    }
+
+    /// Notes the clusters that respond in `lineage`.
+    pub(crate) fn sharing(self, lineage: &Arc<Lineage>) -> Self {
+        Self { lineage: Arc::clone(lineage), ..self }
     }
 
     /// Sends a request, on an open connection if possible.
@@ -89,7 +98,10 @@ impl Connections {
                     }
                 }
                 Err(Broken::Call(failed)) => return Err(failed),
-                Ok(reply) => return Ok(reply),
+                Ok((reply, cluster)) => {
+                    self.lineage.note(cluster.as_ref());
+                    return Ok(reply);
+                }
             }
         }
     }
@@ -190,7 +202,8 @@ impl Connection {
         Ok(Self { sender, calls: AtomicUsize::new(0) })
     }
 
-    async fn exchange(&self, request: Request<Bytes>) -> Result<Reply, Broken> {
+    /// Returns the reply, and its header `Willow-Cluster`.
+    async fn exchange(&self, request: Request<Bytes>) -> Result<(Reply, Option<HeaderValue>), Broken> {
         let (head, body) = request.into_parts();
         let request = Request::from_parts(head, ());
         let (response, mut stream) =
@@ -199,7 +212,7 @@ impl Connection {
             // If this fails, the response says why.
             let _queued = stream.send_data(body, true);
         }
-        let (head, mut rest) = response.await?.into_parts();
+        let (mut head, mut rest) = response.await?.into_parts();
         let mut body = BytesMut::new();
         while let Some(piece) = rest.data().await {
             let piece = match piece {
@@ -214,7 +227,7 @@ impl Connection {
             body.extend_from_slice(&piece);
             rest.flow_control().release_capacity(piece.len())?;
         }
-        Ok((head.status, body.freeze()))
+        Ok(((head.status, body.freeze()), head.headers.remove(CLUSTER_HEADER)))
     }
 }
 

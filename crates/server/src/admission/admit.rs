@@ -16,7 +16,7 @@ use super::{
     connection::Connection,
     cross_origin::{self, FOR_ALLOWED_PAGES},
     gateway::{self, Protocol},
-    host, overflow,
+    host, lineage, overflow,
     record::{Record, method},
     routed::{self, Routed},
     unread_replies,
@@ -109,6 +109,13 @@ impl Admit {
         let is_counted = request.uri().path().starts_with("/v1/") || routed.has_reply(Reply::Grpc);
         if is_counted && self.app.stopping.is_cancelled() {
             return Admitted::refused(shutting_down(), running);
+        }
+        // A proxy forwards the headers of the public, and passes ours on to it.
+        running.has_lineage = is_counted && !routed.has_reply(Reply::ForwardAuth) && !routed.has_reply(Reply::Grpc);
+        if running.has_lineage
+            && let Err(failure) = lineage::check(&self.app.backend, request.headers())
+        {
+            return Admitted::refused(failure, running);
         }
         let access = self.app.backend.directory().state;
         let is_public = endpoint.is_some_and(|endpoint| endpoint.signature.callers == Callers::Public);

@@ -8,13 +8,15 @@ use std::{
 
 use axum::response::{IntoResponse, Response};
 use tokio_util::task::AbortOnDropHandle;
+use willow_node::Unavailable;
 
-use super::{connection::Connection, record::Record, streaming, unread_replies};
+use super::{connection::Connection, lineage, record::Record, streaming, unread_replies};
 use crate::{
     app::App,
     auth::QuotaGuard,
     backend::BoxFuture,
     caller::{Receipts, Turn},
+    convert::refusal,
     reply::{self, Failure, Streaming},
     resources::{
         capacity::{Reservation, Tenant},
@@ -45,12 +47,15 @@ pub(crate) struct Running {
     pub(super) via: Via,
     /// Counts under the quota of the caller, if there is one.
     pub(crate) quota: Option<QuotaGuard>,
+    /// Whether the request and its response may name a cluster: see [`lineage`].
+    pub(super) has_lineage: bool,
 }
 
 impl Running {
     pub(crate) fn new(connection: &Arc<Connection>, via: Via) -> Self {
         connection.activity.request_started();
-        Self { connection: Arc::clone(connection), tenant: connection.at, slot: None, via, quota: None }
+        let (connection, tenant) = (Arc::clone(connection), connection.at);
+        Self { connection, tenant, slot: None, via, quota: None, has_lineage: false }
     }
 
     /// Reserves a slot in the maximum number of requests.
@@ -65,10 +70,13 @@ impl Running {
     }
 
     /// Sends the reply, with receipts for everything that it gives to the caller.
-    fn send(&mut self, response: Response, receipts: &Receipts) -> Response {
+    fn send(&mut self, mut response: Response, receipts: &Receipts) -> Response {
         if let Via::Batch(outer) = &self.via {
             receipts.take().into_iter().for_each(|receipt| outer.add(receipt));
             return response;
+        }
+        if self.has_lineage {
+            lineage::announce(&self.connection.app.backend, &mut response);
         }
         if response.extensions().get::<Streaming>().is_some() {
             let mut streaming = Self::new(&self.connection, self.via.clone());
@@ -142,6 +150,12 @@ impl Future for Admitted {
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Response> {
         let mut response = ready!(self.response_future.as_mut().poll(cx));
         let Some(Handled { record, running, receipts }) = &mut self.handled else { return Poll::Ready(response) };
+        // A group with one voter still commits behind a fence. It must not grant anything to a request that was waiting.
+        if let Some(fenced @ Unavailable::Fenced(_)) = running.connection.app.backend.outage()
+            && !receipts.take().is_empty()
+        {
+            response = Failure::from(refusal::unavailable(&fenced)).into_response();
+        }
         record.responded(&mut response);
         let response = running.send(response, receipts);
         self.handled = None;

@@ -134,7 +134,7 @@ class CallBatcher:
         server, target = newest.request.server, newest.batch_target
         reply = await self._runtime.send(Request("POST", server, target, headers, body), limit)
         if 200 <= reply.status < 300:
-            return [alone(*answer) for answer in answers(reply.body, len(attempts))]
+            return [alone(reply, *answer) for answer in answers(reply.body, len(attempts))]
         if reply.status not in REFUSALS:
             return [reply] * len(attempts)
         # Nothing was done. The cause may be the batch, or one of its calls.
@@ -165,11 +165,11 @@ def answers(body: bytes, count: int) -> list[tuple[int, Any]]:
     return found
 
 
-def alone(status: int, body: Any) -> Reply | None:
+def alone(batch: Reply, status: int, body: Any) -> Reply | None:
     """Returns a response as if it had come alone. There is none if the server does not allow the call in a batch."""
     if status == 400 and isinstance(body, dict) and body.get("field") == "calls":
         return None
-    return Reply(status, (), json.dumps(body).encode())
+    return Reply(status, batch.headers, json.dumps(body).encode())
 
 
 def code(reply: Reply) -> object:

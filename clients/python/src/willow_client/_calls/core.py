@@ -180,6 +180,10 @@ def bearer(token: str) -> str:
     return f"Bearer {token}"
 
 
+CLUSTER_ID = re.compile(r"([0-9a-f-]{13})[0-9a-f-]{23}")
+"""All restores of a cluster share the first part."""
+
+
 class Servers:
     """The servers of a cluster. All calls use one until it fails."""
 
@@ -188,6 +192,8 @@ class Servers:
         self.index = 0
         self.failed: set[str] = set()
         """They are skipped as leaders of partitions, until they answer a probe."""
+        self.cluster = ""
+        """The newest restored cluster that has responded. Older ones refuse a request that names it."""
         for url in self.urls:
             check_url(url, has_token)
         if not self.urls:
@@ -202,6 +208,12 @@ class Servers:
         if self.urls[self.index] == url:
             self.index = (self.index + 1) % len(self.urls)
         return len(self.urls) > 1
+
+    def note_cluster(self, cluster: str) -> None:
+        """Takes the header `Willow-Cluster`, unless it is of an earlier restore: see clients/POLICY.md."""
+        match = CLUSTER_ID.fullmatch(cluster)
+        if match and (cluster > self.cluster or not self.cluster.startswith(match[1])):
+            self.cluster = cluster
 
 
 def check_url(url: str, has_token: bool) -> None:
@@ -464,6 +476,8 @@ class Core:
             raise Failure(ServerError(f"{url}: {error}")) from error
         except ValueError as error:
             raise Failure(ReplyError(f"{url}: {error}")) from error
+        if cluster := reply.header(b"willow-cluster"):
+            self.servers.note_cluster(cluster)
         if 200 <= reply.status < 300:
             return reply
         failure = refused(url, reply)
@@ -506,6 +520,8 @@ class Core:
             headers["Willow-Client"] = self.name or f"{self.random_name}-{os.getpid()}"
         if (call.wait or call.operation == GET_RESULT) and (within := self.within(call)):
             headers["Willow-Within"] = within
+        if self.servers.cluster:
+            headers["Willow-Cluster"] = self.servers.cluster
         if self.token:
             headers["Authorization"] = self.token.header()
         if call.operation in ENQUEUES and (parent := traceparent()):
