@@ -57,6 +57,10 @@ fn parts(argument: &Arg) -> Vec<String> {
     names.extend(argument.get_index().map(|index| format!("argument {index}")));
     let id = names.first().cloned().unwrap_or_default();
     let mut parts: Vec<_> = names.iter().map(|name| format!("{verb} {name}: {kind}")).collect();
+    // An option that can be repeated can still be given once.
+    if kind == "values" && verb == "takes" && !argument.is_positional() {
+        parts.extend(names.iter().map(|name| format!("{verb} {name}: value")));
+    }
     parts.extend(argument.get_env().map(|variable| format!("takes {}", variable.display())));
     let choices = argument.get_possible_values();
     parts

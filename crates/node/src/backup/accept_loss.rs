@@ -11,7 +11,7 @@ use std::path::Path;
 
 use willow_core::catalogue::NodeRecord;
 
-use crate::backup::{check_snapshots, restore_in_place, salvaged_backup, stored_nodes};
+use crate::backup::{check_snapshots, combine, restore_in_place, salvaged_backup, stored_nodes};
 use crate::disk::identity::{self, Identity};
 use crate::repair::{
     ALL_GROUPS, failed, last_suspect_group, needs_peers, open_intact_log, rebuild_log, rebuilt_before,
@@ -21,6 +21,8 @@ use crate::{BackupContents, Config, NodeId, OfflineBackupError, RestoreError, St
 
 /// The backup in the data directory. It is removed when it is restored.
 const BACKUP: &str = "salvaged.backup";
+/// The same before its partitions are made to fit together.
+const UNMENDED: &str = "salvaged.unmended";
 
 /// Why the loss was not accepted.
 #[derive(Debug, thiserror::Error)]
@@ -29,7 +31,7 @@ pub enum AcceptLossError {
     #[error(
         "--accept-data-loss is only for a single node, but this data directory belongs to a member of a cluster. Start it \
          with its peer settings and without the flag: the other nodes repair it. If most nodes have lost data, make a backup \
-         with `willow cluster backup --data-dir` on the node that has the most, and restore it"
+         of each with `willow cluster backup --data-dir`, and restore them together"
     )]
     HasPeers,
     /// This node has had peers, and its catalogue cannot show that they have left.
@@ -152,9 +154,28 @@ fn check_alone(config: &Config, nodes: &[NodeRecord]) -> Result<(), AcceptLossEr
 
 async fn write_backup(config: &Config, path: &Path) -> Result<(), AcceptLossError> {
     let mut backup = salvaged_backup(config.clone()).await?;
-    let mut file = File::create(path).map_err(failed)?;
+    let unmended = config.data_dir.join(UNMENDED);
+    let mut file = File::create(&unmended).map_err(failed)?;
     while let Some(bytes) = backup.next().await.map_err(StartError::from)? {
         file.write_all(&bytes).map_err(failed)?;
     }
-    file.sync_all().and_then(|()| config.vfs.sync_dir(&config.data_dir)).map_err(|error| failed(error).into())
+    let has_partitions = backup.contents().spaces.iter().any(|space| space.role.is_some());
+    drop(backup);
+    let (tasks, config, path) = (config.runtime.tasks(), config.clone(), path.to_owned());
+    let mending = move || {
+        mend(&unmended, &path, has_partitions)?;
+        File::open(&path).and_then(|file| file.sync_all()).map_err(failed)?;
+        config.vfs.sync_dir(&config.data_dir).map_err(|error| failed(error).into())
+    };
+    blocking(tasks.as_ref(), mending).await.ok_or_else(|| failed("the data could not be salvaged"))?
+}
+
+/// Each group has lost another part of its history, and a partition may be gone altogether. It is replaced by an empty one.
+fn mend(unmended: &Path, path: &Path, has_partitions: bool) -> Result<(), AcceptLossError> {
+    if !has_partitions {
+        return Ok(std::fs::rename(unmended, path).map_err(failed)?);
+    }
+    let combined = combine(&[unmended.to_owned()], true, File::create(path).map_err(failed)?)?;
+    combined.notes.iter().for_each(|note| tracing::warn!("{note}"));
+    Ok(std::fs::remove_file(unmended).map_err(failed)?)
 }

@@ -20,6 +20,8 @@ use willow_core::{Applied, Batch, Command, Effect, Envelope, Machine, SpaceNumbe
 use willow_model::Revision;
 use willow_storage::OpenError;
 use willow_storage::log::Log;
+use willow_storage::payloads::Hold;
+use willow_storage::snapshot::SnapshotReader;
 
 use super::read_only::ReadOnly;
 use super::{Backup, BackupError, ChosenSpaces, MadeOffline, Part};
@@ -28,7 +30,7 @@ use crate::disk::identity::Identity;
 use crate::group::backup_part::SnapshotPart;
 use crate::group::check_no_gap;
 use crate::payloads::{Payloads, id_of};
-use crate::record::{self, EntryBody, SnapshotHead};
+use crate::record::{self, EntryBody, EntryId, SnapshotHead};
 use crate::runtime::tasks::blocking;
 use crate::snapshots::newest_snapshot;
 use crate::{Config, GroupId, StartError, repair};
@@ -58,7 +60,10 @@ pub enum OfflineBackupError {
     #[error(transparent)]
     Open(#[from] StartError),
     /// This node does not have these spaces.
-    #[error("only other nodes have the data of {0}; use the data directory of one of them")]
+    #[error(
+        "only other nodes have the data of {0}. Use the data directory of one of them, or back up several nodes without \
+         --space, and combine their backups"
+    )]
     Elsewhere(String),
     /// A chosen space does not exist, or its data cannot be read.
     #[error(transparent)]
@@ -69,8 +74,17 @@ pub enum OfflineBackupError {
 struct StoredData {
     identity: Identity,
     catalogue: Box<Machine>,
-    groups: BTreeMap<GroupId, Box<Machine>>,
+    groups: BTreeMap<GroupId, Replayed>,
     payloads: Arc<Payloads>,
+}
+
+/// The state of a replica after all entries in its log.
+pub(crate) struct Replayed {
+    pub(crate) machine: Box<Machine>,
+    /// `None` if the group has not begun.
+    pub(crate) last: Option<EntryId>,
+    /// The payloads that are only in the log.
+    pub(crate) hold: Option<Hold>,
 }
 
 /// Makes a backup of these spaces, or of all if there are none, out of the data directory of a stopped node. It is marked
@@ -90,7 +104,7 @@ pub(crate) async fn salvaged_backup(config: Config) -> Result<Backup, OfflineBac
     let found = read(config).await?;
     let mut spaces = ChosenSpaces::new(all_spaces(&found.catalogue), &[])?.spaces;
     let mut last = found.catalogue.space_list().last_number();
-    let stored = found.groups.values().flat_map(|machine| machine.other_spaces());
+    let stored = found.groups.values().flat_map(|replica| replica.machine.other_spaces());
     let unlisted: BTreeMap<SpaceNumber, &str> =
         stored.filter(|(number, _)| *number > last).map(|(number, space)| (number, space.name())).collect();
     for (space, name) in unlisted {
@@ -111,6 +125,7 @@ pub(crate) async fn salvaged_backup(config: Config) -> Result<Backup, OfflineBac
             after,
             made_for: None,
             role,
+            planned: None,
         });
         last = space;
     }
@@ -134,8 +149,11 @@ async fn back_up(found: StoredData, spaces: Vec<SpaceRecord>, only: &[String]) -
     if !only.is_empty() && !missing.is_empty() {
         return Err(OfflineBackupError::Elsewhere(missing.join(", ")));
     }
-    for (group, machine) in groups {
+    backup.describe(catalogue.catalogue(), &spaces, !only.is_empty());
+    for (group, Replayed { machine, last, .. }) in groups {
         let Some(chosen) = chosen.get(&group) else { continue };
+        let (term, index) = last.map_or((0, 0), |last| (last.term, last.index));
+        backup.positions.extend(chosen.iter().map(|space| (*space, (group.0, term, index))));
         let (head, part) = SnapshotPart::of_machine(machine, Arc::clone(&payloads), chosen.clone()).await?;
         backup.add(&head, Part::Here(part));
     }
@@ -145,13 +163,13 @@ async fn back_up(found: StoredData, spaces: Vec<SpaceRecord>, only: &[String]) -
 
 /// Finds the group of each space. Returns also the names of those that are in none.
 fn find(
-    groups: &BTreeMap<GroupId, Box<Machine>>,
+    groups: &BTreeMap<GroupId, Replayed>,
     spaces: &[SpaceRecord],
 ) -> (BTreeMap<GroupId, BTreeSet<SpaceNumber>>, Vec<String>) {
     let (mut chosen, mut missing) = (BTreeMap::<_, BTreeSet<_>>::new(), Vec::new());
     for space in spaces {
         // A space only ever moves to a group with a greater number. Every group has a space `default` of its own.
-        let found = groups.iter().rfind(|(group, machine)| {
+        let found = groups.iter().rfind(|(group, Replayed { machine, .. })| {
             let is_other_default = space.space == SpaceNumber::DEFAULT && **group != GroupId::DATA;
             !is_other_default && machine.space(space.space).is_some()
         });
@@ -187,13 +205,27 @@ fn read_all(config: &Config) -> Result<StoredData, OfflineBackupError> {
     let read = Payloads::open(config, None).and_then(|payloads| Ok((read_groups(config, &log, &payloads)?, payloads)));
     log.close();
     let (mut groups, payloads) = read?;
-    let catalogue = groups.remove(&GroupId::CATALOGUE).unwrap_or_default();
+    let catalogue = groups.remove(&GroupId::CATALOGUE).map(|replica| replica.machine).unwrap_or_default();
     Ok(StoredData { identity, catalogue, groups, payloads })
 }
 
 /// The nodes in the catalogue on this disk, also those of entries that may not be committed. Blocks the thread.
 pub(crate) fn stored_nodes(config: &Config, log: &Log) -> Result<Vec<NodeRecord>, StartError> {
-    Ok(Replay::of(config, log, GroupId::CATALOGUE, None)?.machine.catalogue().nodes().cloned().collect())
+    let group = GroupId::CATALOGUE;
+    let replay = Replay::of(config, log, group, newest_snapshot(config, group)?, None)?;
+    Ok(replay.machine.catalogue().nodes().cloned().collect())
+}
+
+/// Applies all entries of a group to `snapshot`, also those that may not be committed. Blocks the thread.
+pub(crate) fn replay_replica(
+    config: &Config,
+    log: &Log,
+    group: GroupId,
+    snapshot: SnapshotReader,
+    payloads: &Payloads,
+) -> Result<Replayed, StartError> {
+    let Replay { machine, last, payloads, .. } = Replay::of(config, log, group, Some(snapshot), Some(payloads))?;
+    Ok(Replayed { machine, last, hold: payloads.map(|(_, hold)| hold) })
 }
 
 /// Checks that each group has a snapshot that its log follows. Blocks the thread.
@@ -204,7 +236,7 @@ pub(crate) fn check_snapshots(config: &Config, log: &Log) -> Result<(), StartErr
     })
 }
 
-fn read_groups(config: &Config, log: &Log, payloads: &Payloads) -> Result<BTreeMap<GroupId, Box<Machine>>, StartError> {
+fn read_groups(config: &Config, log: &Log, payloads: &Payloads) -> Result<BTreeMap<GroupId, Replayed>, StartError> {
     let mut groups = BTreeMap::new();
     let has_data = |group: &GroupId| {
         let bounds = log.bounds(group.0);
@@ -213,36 +245,45 @@ fn read_groups(config: &Config, log: &Log, payloads: &Payloads) -> Result<BTreeM
     let listed = log.groups().into_iter().map(GroupId).filter(has_data);
     let on_disk: BTreeSet<GroupId> = listed.chain([GroupId::CATALOGUE, GroupId::DATA]).collect();
     for group in on_disk {
-        let Replay { machine, detached, .. } = Replay::of(config, log, group, Some(payloads))?;
-        groups.insert(group, machine);
+        let replay = Replay::of(config, log, group, newest_snapshot(config, group)?, Some(payloads))?;
+        let Replay { machine, last, detached, .. } = replay;
+        // This store is never swept.
+        groups.insert(group, Replayed { machine, last, hold: None });
         // This node may have stopped before it had these groups on its own disk. But if it has left one since, what it knows
         // of the group is old.
         for (group, machine) in detached.into_iter().filter(|(group, _)| !log.groups().contains(&group.0)) {
-            groups.insert(group, machine);
+            groups.insert(group, Replayed { machine, last: None, hold: None });
         }
     }
     Ok(groups)
 }
 
-/// Applies the log of a group to its newest snapshot.
+/// Applies the log of a group to a snapshot.
 struct Replay<'a> {
     config: &'a Config,
     group: GroupId,
-    /// Gets the payloads that are only in the log. It is never flushed or swept. The catalogue has none.
-    payloads: Option<&'a Payloads>,
+    /// Gets the payloads that are only in the log. The catalogue has none.
+    payloads: Option<(&'a Payloads, Hold)>,
     machine: Box<Machine>,
+    last: Option<EntryId>,
     /// What the groups begin with that have left this one.
     detached: Vec<(GroupId, Box<Machine>)>,
 }
 
 impl<'a> Replay<'a> {
-    fn of(config: &'a Config, log: &Log, group: GroupId, payloads: Option<&'a Payloads>) -> Result<Self, StartError> {
-        let (machine, head) = restore_newest(config, group)?;
+    fn of(
+        config: &'a Config,
+        log: &Log,
+        group: GroupId,
+        snapshot: Option<SnapshotReader>,
+        payloads: Option<&'a Payloads>,
+    ) -> Result<Self, StartError> {
+        let (machine, head) = read_snapshot(config, snapshot)?;
         check_no_gap(group, log, head.as_ref())?;
-        let mut replay = Self { config, group, payloads, machine: Box::new(machine), detached: Vec::new() };
-        let last = head.and_then(|head| head.last).map(|last| last.index);
+        let (last, payloads) = (head.and_then(|head| head.last), payloads.map(|it| (it, it.store.hold())));
+        let mut replay = Self { config, group, payloads, machine: Box::new(machine), last, detached: Vec::new() };
         let (mut next, end) =
-            (last.map_or(0, |last| last + 1).max(log.bounds(group.0).first), log.bounds(group.0).next);
+            (last.map_or(0, |last| last.index + 1).max(log.bounds(group.0).first), log.bounds(group.0).next);
         while next < end {
             let entries = log.read(group.0, next..end, READ_BYTES).map_err(failed)?;
             let Some(last) = entries.last() else { break };
@@ -255,7 +296,9 @@ impl<'a> Replay<'a> {
     }
 
     fn apply(&mut self, index: u64, payload: &[u8]) -> Result<(), StartError> {
-        match record::decode_entry(payload)?.1 {
+        let (id, body) = record::decode_entry(payload)?;
+        self.last = Some(id);
+        match body {
             EntryBody::Members(_) => return Ok(()),
             EntryBody::Blank => loop {
                 let (space, command) = (SpaceNumber::DEFAULT, Command::NewLeader);
@@ -280,11 +323,11 @@ impl<'a> Replay<'a> {
         Ok(())
     }
 
-    fn keep_payloads(&self, applied: Applied) {
-        let Some(Payloads { store, .. }) = self.payloads else { return };
+    fn keep_payloads(&mut self, applied: Applied) {
+        let Some((Payloads { store, .. }, hold)) = &mut self.payloads else { return };
         for effect in applied.effects {
             if let Effect::StorePayload(payload, data) = effect {
-                store.put(id_of(payload), data.into_shared(), &mut store.hold());
+                store.put(id_of(payload), data.into_shared(), hold);
             }
         }
     }
@@ -310,8 +353,11 @@ impl<'a> Replay<'a> {
     }
 }
 
-fn restore_newest(config: &Config, group: GroupId) -> Result<(Machine, Option<SnapshotHead>), StartError> {
-    let Some(mut reader) = newest_snapshot(config, group)? else { return Ok((Machine::default(), None)) };
+fn read_snapshot(
+    config: &Config,
+    snapshot: Option<SnapshotReader>,
+) -> Result<(Machine, Option<SnapshotHead>), StartError> {
+    let Some(mut reader) = snapshot else { return Ok((Machine::default(), None)) };
     let head = record::decode(reader.meta())?;
     let mut restore = Restore::new(config.log_version);
     while let Some(chunk) = reader.next_chunk().map_err(failed)? {
