@@ -53,11 +53,26 @@ pub enum GroupCommand {
         /// The number of the group.
         group: u32,
     },
+    /// Gives all spaces of a group that has lost its majority to another one, which has begun with a copy of one replica, and
+    /// removes the old group.
+    Replace {
+        /// The number of the old group.
+        group: u32,
+        /// The number of the new group. It must be active.
+        by: u32,
+        /// The wanted nodes of the new group.
+        nodes: Vec<u64>,
+        /// Whether it must stay there.
+        pin: bool,
+    },
 }
 
 declare! {
     GroupCommand as it;
-    since: LogVersion::FIRST,
+    since: match it {
+        Self::Create(_) | Self::Place { .. } | Self::Report { .. } | Self::Remove { .. } => LogVersion::FIRST,
+        Self::Replace { .. } => Feature::RestartedGroups.since(),
+    },
     cost: ApplyCost::ONE,
     new_keys: [],
     growth: Growth::Neutral,
@@ -223,6 +238,14 @@ impl Catalogue {
                 record.state = GroupState::Removed;
                 Ok(())
             }),
+            GroupCommand::Replace { group, by, nodes, pin } => {
+                let is_active = |group: &u32| self.group(*group).is_some_and(|it| it.state == GroupState::Active);
+                if let Some(group) = [group, by].into_iter().find(|group| !is_active(group)) {
+                    return Err(GroupError::NoSuchGroup { group });
+                }
+                let new = self.apply_group(GroupCommand::Place { group: by, nodes, pin })?;
+                self.apply_group(GroupCommand::Remove { group }).map(|_old| new)
+            }
         }
     }
 

@@ -6,6 +6,7 @@
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use willow_core::catalogue::{GroupOrigin, GroupState, NodeState};
@@ -125,7 +126,8 @@ impl Destination {
         let deadline_ms = clock.monotonic_ms().saturating_add(LEADER_TIMEOUT_MS);
         loop {
             if group.is_removed() {
-                return Ok(Err(Refusal::NoSuchSpace));
+                let moved = |GroupId(group)| Refusal::SpaceMoved { group };
+                return Ok(Err(group.successor_for(read.space).map_or(Refusal::NoSuchSpace, moved)));
             }
             let mut error = ReadError::NoLeader;
             if let Some(node) = group.next_node() {
@@ -185,9 +187,15 @@ impl Destination {
         matches!(self, Self::Here(group) if group.is_cluster_full())
     }
 
-    /// Whether the group was removed, and with it the space that it had. Then no member will ever respond.
+    /// Whether the group was removed. Then no member will ever respond.
     pub(crate) fn is_removed(&self) -> bool {
         matches!(self, Self::Elsewhere(group) if group.is_removed())
+    }
+
+    /// The group that has taken over the space of this command from a removed one. `None` if the space is gone, too.
+    pub(crate) fn successor_for(&self, envelope: &Bytes) -> Option<GroupId> {
+        let Self::Elsewhere(group) = self else { return None };
+        group.successor_for(EncodedCommand::from_bytes(envelope.clone()).ok()?.envelope.space)
     }
 
     /// The node to ask.
@@ -280,6 +288,13 @@ impl RemoteGroup {
 
     fn is_removed(&self) -> bool {
         self.catalogue.replica.blocking_read(|state| state.machine.catalogue().is_group_removed(self.id.0))
+    }
+
+    /// The group that has a space now, if it was restarted. That one always has a greater number.
+    fn successor_for(&self, space: SpaceNumber) -> Option<GroupId> {
+        let now =
+            self.catalogue.replica.blocking_read(|state| state.machine.space_list().get(space).map(|it| it.group));
+        now.map(GroupId).filter(|now| *now > self.id)
     }
 
     /// Takes note of the answer of a node that does not lead.
