@@ -223,6 +223,23 @@ pub enum SnapshotError {
     Io(IoError),
 }
 
+/// Why a scrub cannot finish for now.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum ScrubError {
+    /// A file has damaged data that is still needed.
+    #[error("{} is damaged, and stays until the data in it is repaired or removed", path.display())]
+    Damaged {
+        /// The file.
+        path: PathBuf,
+    },
+    /// The log or the store no longer writes.
+    #[error(transparent)]
+    Write(#[from] WriteError),
+    /// A call of the file system failed.
+    #[error(transparent)]
+    Io(#[from] IoError),
+}
+
 impl From<IoError> for OpenError {
     fn from(error: IoError) -> Self {
         if error.is_disk_full() { Self::DiskFull(error) } else { Self::Io(error) }

@@ -66,4 +66,4 @@ pub mod snapshot;
 pub mod vfs;
 mod zeros;
 
-pub use error::{IoError, OpenError, PayloadError, ReadError, SnapshotError, WriteError};
+pub use error::{IoError, OpenError, PayloadError, ReadError, ScrubError, SnapshotError, WriteError};

@@ -53,10 +53,11 @@ impl Writer {
                 return Tidied::default();
             }
         }
-        let Some(victim) = self.victim(shared) else {
-            return Tidied::default();
+        let worked = match self.leave_scrubbed_segment(shared) {
+            Ok(false) => self.victim(shared).map_or(Ok(false), |victim| self.move_some(&victim, shared)),
+            worked => worked,
         };
-        match self.move_some(&victim, shared) {
+        match worked {
             Ok(more) => Tidied { more, done: Vec::new() },
             // Nothing was written. The next round tries again.
             Err(Refusal::NoSegment(_)) => Tidied::default(),
@@ -78,7 +79,7 @@ impl Writer {
         // the index hold one reference each.
         let unread = Arc::strong_count(&segment) == 2;
         let fits = segment.bytes == self.options.segment_bytes;
-        let spare = (unread && fits && self.standby.wants_spare()).then(|| spare_path(&self.dir, number));
+        let spare = (unread && fits && self.standby.wants_spare(number)).then(|| spare_path(&self.dir, number));
         let gone = match &spare {
             Some(spare) => self.vfs.rename(&segment.path, spare),
             None => self.vfs.remove(&segment.path),
@@ -95,13 +96,13 @@ impl Writer {
         shared.counters.dropped_segments += 1;
         drop(shared);
         match spare {
-            Some(spare) => self.standby.add_spare(spare),
+            Some(spare) => self.standby.add_spare(number, spare),
             None => self.standby.close(segment),
         }
         Ok(())
     }
 
-    /// The oldest segment, if it is nearly empty, or if so much space is wasted that its entries should be moved.
+    /// The oldest segment, if it is nearly empty or is scrubbed, or if so much space is wasted that its entries should be moved.
     fn victim(&self, shared: &Mutex<Shared>) -> Option<Arc<Segment>> {
         let shared = lock(shared);
         let held = shared.index.segments.values();
@@ -110,9 +111,12 @@ impl Writer {
         let slack = self.options.slack_segments * self.options.segment_bytes;
         let (number, oldest) = shared.index.segments.first_key_value()?;
         let is_cheap = oldest.live <= oldest.segment.bytes / CHEAP_SHARE;
-        let wanted = (is_cheap || used > live.saturating_mul(2).saturating_add(slack))
+        // Entries are moved into a segment that is scrubbed, too, only if the disk has no space for a clean one.
+        let is_scrubbed = *number <= shared.scrub_until
+            && (self.current.number > shared.scrub_until || self.standby.failure().is_some());
+        let wanted = (is_cheap || is_scrubbed || used > live.saturating_mul(2).saturating_add(slack))
             && *number != self.current.number
-            && self.stuck_segment != Some(*number);
+            && shared.stuck_segment != Some(*number);
         wanted.then(|| Arc::clone(&oldest.segment))
     }
 
@@ -142,7 +146,7 @@ impl Writer {
                         reason,
                         "an entry cannot be read, so its segment stays"
                     );
-                    self.stuck_segment = Some(victim.number);
+                    lock(shared).stuck_segment = Some(victim.number);
                     return Ok(false);
                 }
             }

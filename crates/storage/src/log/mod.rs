@@ -12,6 +12,7 @@ mod options;
 mod record;
 mod recover;
 mod salvage;
+mod scrub;
 mod segment;
 mod shared;
 mod standby;
@@ -20,7 +21,7 @@ mod writer;
 use std::fmt;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
@@ -34,6 +35,7 @@ use self::shared::{Done, Shared};
 use self::standby::Standby;
 use self::writer::{Writer, lock};
 use crate::error::{IoError, ReadError, WriteError};
+use crate::vfs::Vfs;
 
 pub use self::capacity::Capacity;
 pub use self::open::Recovered;
@@ -41,6 +43,7 @@ pub use self::options::{Options, Pace, Threading};
 pub use self::record::{Bounds, Entry, GroupId, Record, StateKey};
 pub use self::recover::TornTail;
 pub use self::salvage::Salvaged;
+pub use self::scrub::LogScrub;
 pub use self::shared::{Counters, OnDurable};
 
 /// If the last write and sync took longer than this, the next one is left to the writer's thread. The caller's thread
@@ -66,6 +69,8 @@ struct Inner {
     /// Wakes the writer thread.
     work: Arc<Condvar>,
     standby: Arc<Standby>,
+    vfs: Arc<dyn Vfs>,
+    dir: PathBuf,
     options: Options,
     /// Used by the writer's thread, and by callers that write themselves. `None` after the thread has ended.
     writer: Arc<Mutex<Option<Writer>>>,

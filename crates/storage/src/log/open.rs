@@ -125,6 +125,8 @@ impl Opening {
             remaining: current.bytes - offset,
             poisoned: None,
             closed: false,
+            stuck_segment: None,
+            scrub_until: 0,
             counters: Counters::default(),
         }));
         let next = current.number + 1;
@@ -143,7 +145,6 @@ impl Opening {
             last_write: Duration::ZERO,
             end_synced: Instant::now(),
             buffer: Vec::new(),
-            stuck_segment: None,
             _lock: self.lock,
         };
         let inner = start(writer, shared, &self.standby, self.options).context("start a thread for", &self.dir)?;
@@ -158,6 +159,7 @@ impl Opening {
 fn start(writer: Writer, shared: Arc<Mutex<Shared>>, standby: &Arc<Standby>, options: Options) -> io::Result<Inner> {
     let work = Arc::new(Condvar::new());
     let mut threads = Vec::new();
+    let (vfs, dir) = (Arc::clone(&writer.vfs), writer.dir.clone());
     let writer = Arc::new(Mutex::new(Some(writer)));
     if options.threading == Threading::Threads {
         let (writer, shared, work) = (Arc::clone(&writer), Arc::clone(&shared), Arc::clone(&work));
@@ -169,6 +171,8 @@ fn start(writer: Writer, shared: Arc<Mutex<Shared>>, standby: &Arc<Standby>, opt
         shared,
         work,
         standby: Arc::clone(standby),
+        vfs,
+        dir,
         options,
         writer,
         has_asked: AtomicBool::new(false),

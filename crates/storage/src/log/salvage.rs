@@ -84,16 +84,16 @@ impl Log {
     }
 }
 
-fn set_aside_number(name: &str) -> Option<u64> {
+pub(super) fn set_aside_number(name: &str) -> Option<u64> {
     parse_segment(name.strip_suffix(SUFFIX)?)
 }
 
-fn names(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<String>, IoError> {
+pub(super) fn names(vfs: &dyn Vfs, dir: &Path) -> Result<Vec<String>, IoError> {
     vfs.create_dir_all(dir).context("create", dir)?;
     vfs.list(dir).context("list", dir)
 }
 
-fn remove_files(vfs: &dyn Vfs, dir: &Path, is_chosen: impl Fn(&str) -> bool) -> Result<(), IoError> {
+pub(super) fn remove_files(vfs: &dyn Vfs, dir: &Path, is_chosen: impl Fn(&str) -> bool) -> Result<(), IoError> {
     for path in names(vfs, dir)?.into_iter().filter(|name| is_chosen(name)).map(|name| dir.join(name)) {
         vfs.remove(&path).context("remove", &path)?;
     }

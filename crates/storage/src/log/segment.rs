@@ -52,7 +52,12 @@ pub(crate) fn parse_segment(name: &str) -> Option<u64> {
 
 /// Whether a name is that of a spare file.
 pub(crate) fn is_spare(name: &str) -> bool {
-    parse(name, SPARE_SUFFIX).is_some()
+    parse_spare(name).is_some()
+}
+
+/// The number in the name of a spare file.
+pub(crate) fn parse_spare(name: &str) -> Option<u64> {
+    parse(name, SPARE_SUFFIX)
 }
 
 fn parse(name: &str, suffix: &str) -> Option<u64> {

@@ -57,6 +57,10 @@ pub(crate) struct Shared {
     pub(crate) remaining: u64,
     pub(crate) poisoned: Option<IoError>,
     pub(crate) closed: bool,
+    /// The oldest segment, if it has an entry that cannot be read. It is then kept.
+    pub(crate) stuck_segment: Option<u64>,
+    /// The segments up to this one are to be removed, however full they are: see [`super::scrub`].
+    pub(crate) scrub_until: u64,
     pub(crate) counters: Counters,
 }
 

@@ -126,6 +126,10 @@ struct State {
     ready: Option<Segment>,
     failed: Option<IoError>,
     spares: Vec<PathBuf>,
+    /// Number of the newest segment that is ready, or was requested.
+    newest: u64,
+    /// The segments up to this one are not recycled.
+    scrub_until: u64,
     /// Removed segments that are still open.
     removed: Vec<Arc<Segment>>,
     /// The end marker has to be synced.
@@ -249,7 +253,7 @@ impl Standby {
     /// Requests segment `number`.
     pub(crate) fn request(&self, number: u64) {
         let mut state = self.lock();
-        state.want = Some(number);
+        (state.want, state.newest) = (Some(number), number);
         if self.inline {
             drop(self.make(state));
         } else {
@@ -259,7 +263,21 @@ impl Standby {
 
     /// Adds a prepared segment that was found when the log was opened.
     pub(crate) fn put(&self, segment: Segment) {
-        self.lock().ready = Some(segment);
+        let mut state = self.lock();
+        state.newest = segment.number;
+        state.ready = Some(segment);
+    }
+
+    /// Whether [`Standby::take`] would return a segment at once.
+    pub(crate) fn is_ready(&self) -> bool {
+        self.lock().ready.is_some()
+    }
+
+    /// Recycles none of the files that exist now. Returns the last segment that may be one of them, and the spare files.
+    pub(crate) fn stop_recycling(&self) -> (u64, Vec<PathBuf>) {
+        let mut state = self.lock();
+        state.scrub_until = state.newest;
+        (state.newest, std::mem::take(&mut state.spares))
     }
 
     /// Returns the requested segment, and waits for it if it is not finished. If creating it failed, returns the error;
@@ -294,14 +312,19 @@ impl Standby {
         }
     }
 
-    /// Whether there is space for another file for recycling.
-    pub(crate) fn wants_spare(&self) -> bool {
-        self.lock().spares.len() < MAX_SPARES
+    /// Whether segment `number` should be recycled.
+    pub(crate) fn wants_spare(&self, number: u64) -> bool {
+        let state = self.lock();
+        state.spares.len() < MAX_SPARES && number > state.scrub_until
     }
 
-    /// Adds a file for recycling. It must have a segment's length.
-    pub(crate) fn add_spare(&self, path: PathBuf) {
+    /// Adds the file of segment `number` for recycling. It must have a segment's length.
+    pub(crate) fn add_spare(&self, number: u64, path: PathBuf) {
         let mut state = self.lock();
+        // A scrub has begun meanwhile, and removes the file.
+        if number <= state.scrub_until {
+            return;
+        }
         state.spares.push(path);
         if !self.inline {
             self.changed.notify_all();

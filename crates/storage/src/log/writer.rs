@@ -55,8 +55,6 @@ pub(crate) struct Writer {
     /// When a sync of the end marker was last requested.
     pub(crate) end_synced: Instant,
     pub(crate) buffer: Vec<u8>,
-    /// The oldest segment, if it has an entry that cannot be read. It is then kept.
-    pub(crate) stuck_segment: Option<u64>,
     /// Locks the directory while the log is open.
     pub(crate) _lock: Box<dyn LockGuard>,
 }
@@ -138,7 +136,7 @@ impl Writer {
     pub(crate) fn start_batch(&mut self, len: u64, shared: &Mutex<Shared>) -> Result<usize, Refusal> {
         let total = padded(BATCH_HEADER as u64 + len);
         if self.offset + total > self.current.bytes {
-            self.roll(shared)?;
+            self.roll(shared, true)?;
         }
         self.buffer.clear();
         self.buffer.resize(BATCH_HEADER, 0);
@@ -219,10 +217,13 @@ impl Writer {
         }
     }
 
-    /// Switches to the next segment.
-    fn roll(&mut self, shared: &Mutex<Shared>) -> Result<(), Refusal> {
+    /// Switches to the next segment. A batch must follow, because it has the checkpoint.
+    pub(crate) fn roll(&mut self, shared: &Mutex<Shared>, is_full: bool) -> Result<(), Refusal> {
         let segment = Arc::new(self.standby.take().map_err(Refusal::NoSegment)?);
-        self.standby.note_batches(self.sequence - std::mem::replace(&mut self.sequence_at_roll, self.sequence));
+        let batches = self.sequence - std::mem::replace(&mut self.sequence_at_roll, self.sequence);
+        if is_full {
+            self.standby.note_batches(batches);
+        }
         self.standby.request(segment.number + 1);
         let mut shared = lock(shared);
         shared.remaining = segment.bytes - SEGMENT_HEADER as u64;

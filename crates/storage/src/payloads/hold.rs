@@ -1,5 +1,7 @@
 //! Guards that keep payloads from being freed. They exist only in memory: after a start, the caller holds again what it needs.
 
+use std::collections::btree_map::Entry;
+
 use super::{PayloadId, PayloadStore};
 
 /// So many payloads are changed with one lock of the index, so that a large hold delays no other caller.
@@ -9,17 +11,46 @@ pub(super) const AT_ONCE: usize = 32;
 pub struct Hold {
     store: PayloadStore,
     ids: Vec<PayloadId>,
+    /// `None` for a lasting hold.
+    epoch: Option<u64>,
 }
+
+/// Stands for the temporary holds that existed at one moment.
+#[derive(Clone, Copy, Debug)]
+pub struct HoldEpoch(u64);
 
 /// No payload is freed until this is dropped. For the short time in which the caller does not know yet what to hold.
 #[derive(Debug)]
 pub struct Pause(PayloadStore);
 
 impl PayloadStore {
-    /// A hold without payloads.
+    /// A temporary hold without payloads, for work such as a transfer.
     #[must_use]
     pub fn hold(&self) -> Hold {
-        Hold { store: self.clone(), ids: Vec::new() }
+        let mut index = self.index();
+        let epoch = index.epoch;
+        *index.temporary_holds.entry(epoch).or_default() += 1;
+        Hold { store: self.clone(), ids: Vec::new(), epoch: Some(epoch) }
+    }
+
+    /// A hold without payloads that may never be dropped. It belongs to no [`HoldEpoch`].
+    #[must_use]
+    pub fn lasting_hold(&self) -> Hold {
+        Hold { store: self.clone(), ids: Vec::new(), epoch: None }
+    }
+
+    /// The temporary holds that exist now. `None` during a [`Pause`], because its hold is yet to come.
+    #[must_use]
+    pub fn end_hold_epoch(&self) -> Option<HoldEpoch> {
+        let mut index = self.index();
+        index.epoch += 1;
+        (index.pauses == 0).then(|| HoldEpoch(index.epoch - 1))
+    }
+
+    /// Whether all these holds have been dropped.
+    #[must_use]
+    pub fn is_released(&self, epoch: HoldEpoch) -> bool {
+        self.index().temporary_holds.range(..=epoch.0).next().is_none()
     }
 
     /// See [`Pause`].
@@ -45,7 +76,7 @@ impl Hold {
         ids.dedup();
         self.ids.sort_unstable();
         let mut old = std::mem::take(&mut self.ids).into_iter().peekable();
-        let (mut added, mut released) = (Vec::new(), self.store.hold());
+        let (mut added, mut released) = (Vec::new(), self.store.lasting_hold());
         for id in &ids {
             released.ids.extend(std::iter::from_fn(|| old.next_if(|old| old < id)));
             if old.next_if_eq(id).is_none() {
@@ -70,6 +101,14 @@ impl Drop for Hold {
         for some in self.ids.chunks(AT_ONCE) {
             self.store.step(|index| some.iter().for_each(|id| index.release(*id)));
             std::thread::yield_now();
+        }
+        if let Some(epoch) = self.epoch
+            && let Entry::Occupied(mut holds) = self.store.index().temporary_holds.entry(epoch)
+        {
+            *holds.get_mut() -= 1;
+            if *holds.get() == 0 {
+                holds.remove();
+            }
         }
     }
 }

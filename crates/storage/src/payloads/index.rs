@@ -52,6 +52,16 @@ pub(super) struct File {
     pub(super) state: FileState,
     pub(super) bytes: u64,
     pub(super) live_bytes: u64,
+    /// A failed write may have left data after `bytes`.
+    pub(super) has_torn_tail: bool,
+    /// It is compacted however little of it is unused: see [`super::scrub`].
+    pub(super) is_scrubbed: bool,
+}
+
+impl File {
+    pub(super) const fn new(state: FileState, bytes: u64) -> Self {
+        Self { state, bytes, live_bytes: 0, has_torn_tail: false, is_scrubbed: false }
+    }
 }
 
 pub(super) enum Lookup {
@@ -138,6 +148,10 @@ pub(super) struct Index {
     pub(super) missing: BTreeSet<PayloadId>,
     pub(super) sweeps: u64,
     pub(super) pauses: usize,
+    /// The epoch of new holds.
+    pub(super) epoch: u64,
+    /// The number of holds of each epoch, without the lasting ones.
+    pub(super) temporary_holds: BTreeMap<u64, usize>,
 }
 
 impl Index {

@@ -20,6 +20,7 @@ mod hold;
 mod index;
 mod open;
 mod reclaim;
+mod scrub;
 mod writer;
 
 use std::io::ErrorKind;
@@ -34,7 +35,7 @@ use index::{Index, Lookup, Place};
 use writer::Writer;
 
 pub use format::PayloadId;
-pub use hold::{Hold, Pause};
+pub use hold::{Hold, HoldEpoch, Pause};
 pub use reclaim::Sweep;
 
 /// The sizes with which a store works, in bytes.

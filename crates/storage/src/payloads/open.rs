@@ -36,7 +36,7 @@ impl PayloadStore {
         for file in files {
             let Listing { payloads, state, bytes } = store.list(file)?;
             let mut index = store.index();
-            index.files.insert(file, File { state, bytes, live_bytes: 0 });
+            index.files.insert(file, File::new(state, bytes));
             payloads.into_iter().for_each(|listed| index.found(listed.id, Place::of(file, listed)));
         }
         Ok(store)

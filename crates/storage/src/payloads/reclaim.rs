@@ -1,5 +1,7 @@
 //! Frees the payloads that nobody holds, and returns their disk space.
 
+use std::ops::ControlFlow;
+
 use super::hold::AT_ONCE;
 use super::index::{File, FileState, Index, Place};
 use super::{PayloadId, PayloadStore, is_damage};
@@ -14,23 +16,25 @@ pub struct Sweep {
 }
 
 impl Sweep {
-    /// Frees the payloads that had no hold since the sweep began. Stops early at a [`super::Pause`].
-    pub fn free_unheld(self) {
+    /// Frees the payloads that had no hold since the sweep began. Returns false if it has stopped early at a [`super::Pause`].
+    pub fn free_unheld(self) -> bool {
         let mut from = PayloadId::default();
-        while let Some(next) = self.store.step(|index| self.free_some(index, from)) {
-            from = next;
+        loop {
+            match self.store.step(|index| self.free_some(index, from)) {
+                ControlFlow::Continue(next) => from = next,
+                ControlFlow::Break(is_complete) => return is_complete,
+            }
             std::thread::yield_now();
         }
     }
 
-    /// Returns where to continue.
-    fn free_some(&self, index: &mut Index, from: PayloadId) -> Option<PayloadId> {
+    fn free_some(&self, index: &mut Index, from: PayloadId) -> ControlFlow<bool, PayloadId> {
         if index.pauses > 0 {
-            return None;
+            return ControlFlow::Break(false);
         }
         let some: Vec<_> = index.unheld.range(from..).take(AT_ONCE).map(|(id, after)| (*id, *after)).collect();
         some.iter().filter(|(_, after)| *after < self.number).for_each(|(id, _)| index.free(*id));
-        some.get(AT_ONCE - 1).map(|(last, _)| *last)
+        some.get(AT_ONCE - 1).map_or(ControlFlow::Break(true), |(last, _)| ControlFlow::Continue(*last))
     }
 }
 
@@ -43,8 +47,8 @@ impl PayloadStore {
         Sweep { store: self.clone(), number: index.sweeps }
     }
 
-    /// Removes one file without payloads in use, or else compacts one that is less than half in use. Returns false if there is
-    /// none. Blocks the thread.
+    /// Removes one file without payloads in use, or else compacts one that is less than half in use or is scrubbed. Returns false
+    /// if there is none. Blocks the thread.
     pub fn reclaim(&self) -> Result<bool, IoError> {
         let mut writer = self.writer();
         if writer.is_closed {
@@ -56,7 +60,9 @@ impl PayloadStore {
             return self.remove_file(file).map(|()| true);
         }
         let is_sparse: fn(&File) -> bool = |file| file.state == FileState::Sealed && 2 * file.live_bytes < file.bytes;
-        let Some(file) = find(|file| file.state == FileState::Unsealed).or_else(|| find(is_sparse)) else {
+        let is_scrubbed: fn(&File) -> bool = |file| file.state == FileState::Sealed && file.is_scrubbed;
+        let is_unsealed: fn(&File) -> bool = |file| file.state == FileState::Unsealed;
+        let Some(file) = [is_unsealed, is_sparse, is_scrubbed].into_iter().find_map(find) else {
             return Ok(false);
         };
         let payloads = match self.list(file) {

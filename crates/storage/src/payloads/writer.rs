@@ -142,6 +142,9 @@ impl PayloadStore {
         let mut open =
             writer.open.take().filter(|open| self.is_in_place(open)).map_or_else(|| self.create(writer), Ok)?;
         let written = self.append(&mut open, batch);
+        if written.is_err() {
+            self.index().files.entry(open.number).and_modify(|file| file.has_torn_tail = true);
+        }
         match written.is_ok() && open.bytes < self.0.options.file_bytes {
             true => writer.open = Some(open),
             false if open.payloads.is_empty() => self.remove_file(open.number).unwrap_or(()),
@@ -159,7 +162,7 @@ impl PayloadStore {
         writer.last_file += 1;
         let (number, path) = (writer.last_file, self.path(writer.last_file, DATA_SUFFIX));
         let file = vfs.open(&path, OpenMode::CreateNew).context("create", &path)?;
-        self.index().files.insert(number, File { state: FileState::Open, bytes: 0, live_bytes: 0 });
+        self.index().files.insert(number, File::new(FileState::Open, 0));
         vfs.sync_dir(dir).context("sync", dir)?;
         Ok(OpenFile { number, file, bytes: 0, payloads: Vec::new() })
     }
@@ -183,6 +186,12 @@ impl PayloadStore {
         }
         open.payloads.extend(listed);
         Ok(())
+    }
+
+    /// Seals the open file if it is scrubbed, so that it can be compacted.
+    pub(super) fn seal_if_scrubbed(&self, writer: &mut Writer) {
+        let is_scrubbed = |open: &mut OpenFile| self.index().files.get(&open.number).is_some_and(|it| it.is_scrubbed);
+        writer.open.take_if(is_scrubbed).into_iter().for_each(|open| self.seal(&open));
     }
 
     fn seal(&self, open: &OpenFile) {

@@ -7,5 +7,6 @@ mod log_disk;
 mod log_faults;
 mod log_fuzz;
 mod payloads;
+mod scrub;
 mod snapshot;
 mod snapshot_faults;
