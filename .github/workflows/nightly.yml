@@ -20,6 +20,7 @@ jobs:
           - cargo xtask simulate --bugs
           - cargo xtask chaos
           - cargo xtask chaos --partition-changes 30
+          - cargo xtask s3
           - cargo xtask fuzz-api
           - cargo xtask fuzz-http --seconds 1800
           - cargo xtask soak-pages && cargo xtask soak-window && cargo xtask soak-outage
@@ -39,7 +40,7 @@ jobs:
           # `cargo xtask tasks` takes released clients from the history.
           fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
-      - if: contains(matrix.command, 'proxies')
+      - if: contains(matrix.command, 'proxies') || contains(matrix.command, 's3')
         uses: mamba-org/setup-micromamba@v2
       - run: ${{ matrix.command }}
 

@@ -50,8 +50,10 @@ PARTS = {
     "delete_identity=delete_identity create_token=create_token put_issuer=put_issuer delete_issuer=delete_issuer "
     "put_provider=put_provider delete_provider=delete_provider list_providers=list_providers begin_login=begin_login "
     "finish_login=finish_login log_out=log_out",
-    "Cluster": "get=get_cluster remove_node=remove_node transfer_leader=transfer_leader",
-    "Spaces": "create=create_space get=get_space list=list_spaces patch=patch_space isolate=isolate_space delete=delete_space",
+    "Cluster": "get=get_cluster remove_node=remove_node transfer_leader=transfer_leader "
+    "restart_group=restart_group scrub_status=get_scrub start_scrub=start_scrub",
+    "Spaces": "create=create_space get=get_space list=list_spaces patch=patch_space isolate=isolate_space erase=erase_value "
+    "delete=delete_space",
     "Partitions": "get=get_partitions set=set_partitions isolate=isolate_value rejoin=rejoin_value top=get_top_values",
 }
 # What an object of such a class is about. Its calls do not ask for this again.
@@ -69,7 +71,11 @@ OMITTED = {
     "readyz": "for those who watch processes, such as Kubernetes",
     "forward_auth": "for proxies; clients have `check`",
     "backup_cluster": "`willow backup create` also checks the file",
+    "list_backups": "for operators: `willow cluster backup list`",
+    "download_backup": "`willow cluster backup fetch` also checks the file",
+    "verify_backup": "for operators: `willow cluster backup verify`",
     "parse_query": "the clients do this themselves",
+    "restore_space": "`willow cluster restore` uploads the file, and shows the progress",
     "get_item_result": "`result` waits in parts, and returns what the work has returned",
     "watch_deliveries": "workers do this themselves",
     "send_calls": "the clients use it by themselves for calls that are ready at the same moment",

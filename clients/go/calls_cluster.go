@@ -28,6 +28,13 @@ func (c Cluster) TransferLeader(ctx context.Context, group uint32, node uint64) 
 	return change[LeaderReply](ctx, c.client, call.json(TransferLeaderRequest{Node: node}), "")
 }
 
+// RestartGroup restarts a group that has lost its majority for good, from its newest intact replica. Changes that this
+// replica lacks are lost.
+func (c Cluster) RestartGroup(ctx context.Context, group uint32) (*RestartedGroup, error) {
+	call := newCall("POST /v1/cluster/groups/{group}/restart", strconv.FormatUint(uint64(group), 10))
+	return change[RestartedGroup](ctx, c.client, call, "")
+}
+
 // Spaces are the calls about spaces. [Client.Space] chooses the space of all other calls.
 type Spaces struct{ client *Client }
 
@@ -65,6 +72,13 @@ func (s Spaces) Update(ctx context.Context, space string, request PatchSpaceRequ
 func (s Spaces) Isolate(ctx context.Context, space string, request IsolateSpaceRequest) (*Space, error) {
 	call := newCall("POST /v1/spaces/{space}/isolate", space).json(request)
 	return change[Space](ctx, s.client, call, request.RequestID)
+}
+
+// Erase starts or continues to erase everything in a space that has one key value. Repeat it with the ResumeToken of
+// the response until that is empty.
+func (s Spaces) Erase(ctx context.Context, space string, request EraseRequest) (*Erasure, error) {
+	call := newCall("POST /v1/spaces/{space}/erase", space).json(request)
+	return change[Erasure](ctx, s.client, call, request.RequestID)
 }
 
 // Delete deletes a space with everything in it.

@@ -164,10 +164,20 @@ const (
 	ErrLastNode Code = "LAST_NODE"
 	// ErrCannotLead: the node cannot lead.
 	ErrCannotLead Code = "CANNOT_LEAD"
+	// ErrCannotRestart: the group cannot be restarted.
+	ErrCannotRestart Code = "CANNOT_RESTART"
 	// ErrChangePending: the change has not finished yet.
 	ErrChangePending Code = "CHANGE_PENDING"
 	// ErrNodeRemoved: the node was removed from the cluster.
 	ErrNodeRemoved Code = "NODE_REMOVED"
+	// ErrClusterReplaced: a restored cluster has replaced this one.
+	ErrClusterReplaced Code = "CLUSTER_REPLACED"
+	// ErrBackupNotFound: there is no such backup.
+	ErrBackupNotFound Code = "BACKUP_NOT_FOUND"
+	// ErrBackupUnreadable: the backup cannot be read.
+	ErrBackupUnreadable Code = "BACKUP_UNREADABLE"
+	// ErrBackupStorageFailed: the storage of the backups has failed.
+	ErrBackupStorageFailed Code = "BACKUP_STORAGE_FAILED"
 	// ErrPartitionKeyMissing: the resource lacks the partition key of its space.
 	ErrPartitionKeyMissing Code = "PARTITION_KEY_MISSING"
 	// ErrAcrossPartitions: the request needs several values of the partition key in one step.

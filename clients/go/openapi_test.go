@@ -15,10 +15,16 @@ import (
 
 // omittedOperations are the calls that this client has no method for, with the reason.
 var omittedOperations = map[string]string{
+	"POST /v1/cluster/restore": "use willow cluster restore, which uploads the file, and shows the progress",
+
 	"GET /livez":              "for those who watch processes, such as Kubernetes",
 	"GET /readyz":             "for those who watch processes, such as Kubernetes",
 	"GET /v1/limiter/check":   "for proxies; Client.Check does the same",
 	"POST /v1/cluster/backup": "use willow backup create, which checks the file; its checksum is not in the standard library",
+
+	"GET /v1/cluster/backups":                    "for operators: willow cluster backup list",
+	"POST /v1/cluster/backups/{backup}/download": "use willow cluster backup fetch, which checks the file",
+	"POST /v1/cluster/backups/{backup}/verify":   "for operators: willow cluster backup verify",
 }
 
 // A schema is a part of the API document.

@@ -779,7 +779,7 @@ type ClusterGroup struct {
 
 // ClusterInfo is the cluster, as the node that answers sees it.
 type ClusterInfo struct {
-	// Its id, generated at random when it was created.
+	// Its id. A restored cluster has a new one, which begins like that of the cluster that it replaces.
 	ID ID `json:"id"`
 	// The node that answers. The response reflects its view.
 	AnsweredBy *uint64 `json:"answered_by,omitzero"`
@@ -1492,6 +1492,9 @@ type EnqueueRequest struct {
 	Declared *JobDeclaration `json:"declared,omitzero"`
 	// What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue.
 	OnFailure *FailureHandler `json:"on_failure,omitzero"`
+	// The item that this one is restored from, as by willow cluster restore --queue. Items and jobs show it. Such a copy
+	// never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+	CopyOf ID `json:"copy_of,omitzero"`
 }
 
 // EnqueueStatus says whether an item was created or updated, or existed already.
@@ -1503,6 +1506,59 @@ const (
 	EnqueueStatusUpdated   EnqueueStatus = "updated"
 	EnqueueStatusDuplicate EnqueueStatus = "duplicate"
 )
+
+// EraseRequest starts or continues an erasure.
+type EraseRequest struct {
+	// Only count what would be erased.
+	DryRun bool `json:"dry_run,omitzero"`
+	// Exactly one pair. Everything whose key values have it is erased.
+	KeyValues KV `json:"key_values"`
+	// Let the nodes scrub their disks at once, instead of within ten minutes.
+	Now bool `json:"now,omitzero"`
+	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
+	RequestID string `json:"request_id,omitzero"`
+	// The resume_token of the previous response.
+	ResumeToken string `json:"resume_token,omitzero"`
+}
+
+// ErasedCounts says what an erasure has removed.
+type ErasedCounts struct {
+	// Channels with metadata or taints.
+	Channels uint64 `json:"channels"`
+	// Dead letters, archived ones included.
+	DeadLetters uint64 `json:"dead_letters"`
+	// Item groups.
+	ItemGroups uint64 `json:"item_groups"`
+	// Waiting, delayed and running items.
+	Items uint64 `json:"items"`
+	// Counters, holds, and the usage of rate limits.
+	LimitUsage uint64 `json:"limit_usage"`
+	// Entries of histories and of the journal, metrics, pauses, caches and recorded responses.
+	Other uint64 `json:"other"`
+	// Records of attempts and of finished items, with their results and logs.
+	Records uint64 `json:"records"`
+	// Schedules.
+	Schedules uint64 `json:"schedules"`
+	// Records of any value that no node could read any more, and that may have had this one.
+	UnreadableRecords uint64 `json:"unreadable_records"`
+}
+
+// Erasure is the progress of an erasure.
+type Erasure struct {
+	// What this request and those before it have erased. In a dry run: what they would erase.
+	Erased ErasedCounts `json:"erased"`
+	// Whether clients have added data with the value until the end. Stop them, and repeat the erasure.
+	InUse bool `json:"in_use"`
+	// What names the value and stays, as far as this request has seen it. At most 100 entries.
+	Kept []KeptResource `json:"kept"`
+	// Present until the erasure is complete. Send the request again with this token, to any node.
+	ResumeToken string `json:"resume_token,omitzero"`
+	// The number of the scrub that removes the data from the disks. Present once the erasure is complete, except in a
+	// dry run.
+	Scrub *uint64 `json:"scrub,omitzero"`
+	// The space or the partition whose move the erasure waits for.
+	WaitsFor string `json:"waits_for,omitzero"`
+}
 
 // ExplainRequest asks whether an increment would succeed, and why. It changes nothing.
 type ExplainRequest struct {
@@ -2279,6 +2335,8 @@ type ItemInfo struct {
 	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 	// The version of the worker that has it.
 	Version string `json:"version,omitzero"`
+	// The item that it was restored from, as by willow cluster restore --queue.
+	CopyOf ID `json:"copy_of,omitzero"`
 }
 
 // ItemResult is the result of an item, or its progress.
@@ -2458,6 +2516,8 @@ type JobInfo struct {
 	AfterGroups []KV `json:"after_groups,omitzero"`
 	// If it is a failure handler: the item that has failed.
 	Failure *JobFailure `json:"failure,omitzero"`
+	// The item that it was restored from, as by willow cluster restore --queue.
+	CopyOf ID `json:"copy_of,omitzero"`
 }
 
 // JobLogs says what the attempts of a job have logged.
@@ -2480,6 +2540,16 @@ const (
 	JobStatePurged     JobState = "purged"
 	JobStateSuperseded JobState = "superseded"
 )
+
+// KeptResource is a setting or a lock that names an erased value. It stays, because its removal would change what
+// other work may do.
+type KeptResource struct {
+	// rule, override, pause, taint, declared_schedule, lock or isolated_value. Later versions may add others.
+	Kind string `json:"kind"`
+	// The name of a rule; the names of a rule and its override; the queue of a pause, a taint or a schedule; the id of a
+	// lock; or the index of a partition.
+	Name string `json:"name"`
+}
 
 // KeyCount says how many pairs the key values may have. Give min, max or both.
 type KeyCount struct {
@@ -2853,6 +2923,9 @@ type NewItem struct {
 	Declared *JobDeclaration `json:"declared,omitzero"`
 	// What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue.
 	OnFailure *FailureHandler `json:"on_failure,omitzero"`
+	// The item that this one is restored from, as by willow cluster restore --queue. Items and jobs show it. Such a copy
+	// never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+	CopyOf ID `json:"copy_of,omitzero"`
 }
 
 // Node is one node of the cluster.
@@ -2913,6 +2986,16 @@ const (
 	NodeRoleCandidate NodeRole = "candidate"
 	NodeRoleLearner   NodeRole = "learner"
 )
+
+// NodeScrub says how far one node is with the scrubs.
+type NodeScrub struct {
+	// The last scrub that it has finished. Absent if it does not respond.
+	Done *uint64 `json:"done,omitzero"`
+	// The node.
+	Node uint64 `json:"node"`
+	// What an unfinished scrub is waiting for.
+	WaitsFor string `json:"waits_for,omitzero"`
+}
 
 // NodeState says whether a node belongs to the cluster, or is leaving it.
 type NodeState string
@@ -3003,6 +3086,8 @@ type Overview struct {
 	Causes []Cause `json:"causes,omitzero"`
 	// The requests that wait for each other, as GET /v1/deadlocks lists them.
 	Deadlocks *Deadlocks `json:"deadlocks,omitzero"`
+	// The last restore of the space from a backup. Absent if there was none.
+	Restored *Restored `json:"restored,omitzero"`
 }
 
 // ParseQueryReply is the query, or what is wrong with its text.
@@ -3722,6 +3807,53 @@ type ResolveSourcesRequest struct {
 	RequestID string `json:"request_id,omitzero"`
 }
 
+// RestartedGroup says which group has replaced one without a majority.
+type RestartedGroup struct {
+	// The old group, which no longer exists.
+	Group uint32 `json:"group"`
+	// The group that has its spaces now.
+	NewGroup uint32 `json:"new_group"`
+	// The node whose replica was used.
+	Node uint64 `json:"node"`
+}
+
+// RestoreEvent is one line of the response to a restore. It has one of these fields. The last line has restored or
+// error.
+type RestoreEvent struct {
+	// The restore has failed, and nothing of the space is left.
+	Error *Error `json:"error,omitzero"`
+	// What the restore does or waits for, as text for people. It is repeated every second.
+	Progress string `json:"progress,omitzero"`
+	// The space can be used.
+	Restored *RestoredSpace `json:"restored,omitzero"`
+}
+
+// Restored is a restore of a space, or of its whole cluster.
+type Restored struct {
+	// The time of the space in the backup, in ms since the Unix epoch. Changes after it were lost.
+	AsOf Millis `json:"as_of_ms"`
+	// The revision with which the space continued. Each restore has a greater one.
+	Revision uint64 `json:"revision"`
+}
+
+// RestoredSpace is a space that was restored.
+type RestoredSpace struct {
+	// The time since the last change that the backup has, in ms. With partitions or isolated queues, the longest one.
+	Age *Millis `json:"age_ms,omitzero"`
+	// The id of the backup, if it came from the server's backup storage.
+	Backup string `json:"backup,omitzero"`
+	// Its Raft group.
+	Group uint32 `json:"group"`
+	// Its name.
+	Name string `json:"name"`
+	// How it differs from the space in the backup: other nodes, fewer replicas, other names, or missing data.
+	Notes []string `json:"notes,omitzero"`
+	// Its number.
+	Number uint64 `json:"number"`
+	// Everything that comes from the backup has a lower revision, and every later change a higher one.
+	Revision *uint64 `json:"revision,omitzero"`
+}
+
 // RoundRobin is a named cursor.
 type RoundRobin struct {
 	// Its name. Each queue has its own cursors, and queries with different conditions have their own positions. 1 to 128
@@ -3880,6 +4012,18 @@ type ScheduleDeclaration struct {
 	Overridden bool `json:"overridden"`
 	// Their time zone.
 	TimeZone string `json:"time_zone"`
+}
+
+// Scrub says how far the nodes are with removing deleted data from their disks.
+type Scrub struct {
+	// The last scrub that all nodes are known to have finished. 0 while a node does not respond.
+	Done uint64 `json:"done"`
+	// All nodes of the cluster.
+	Nodes []NodeScrub `json:"nodes"`
+	// The number of the last scrub that was requested. 0 if there is none.
+	Requested uint64 `json:"requested"`
+	// The time until the last scrub is due, in ms. Absent if it is due.
+	StartsIn *Millis `json:"starts_in_ms,omitzero"`
 }
 
 // SealItemGroupRequest seals an item group.
@@ -4228,6 +4372,36 @@ type StatsStep struct {
 	Figures Figures `json:"figures"`
 	// Its start, in ms since the Unix epoch.
 	Start Millis `json:"start_ms"`
+}
+
+// StoredBackup is a backup in the storage.
+type StoredBackup struct {
+	// The id of the cluster that wrote it, in hexadecimal.
+	Cluster string `json:"cluster"`
+	// False if it lacks spaces or partitions that were unavailable.
+	Complete bool `json:"complete"`
+	// Whether a key is needed to read it.
+	Encrypted bool `json:"encrypted,omitzero"`
+	// Its id.
+	ID string `json:"id"`
+	// The names of the spaces and partitions that it lacks.
+	Missing []string `json:"missing,omitzero"`
+	// Why its description cannot be read. Then the sizes are absent.
+	Problem string `json:"problem,omitzero"`
+	// About the size of the backup as a file.
+	SizeBytes *uint64 `json:"size_bytes,omitzero"`
+	// The size of the objects that it uses. Other backups share most of them.
+	StoredBytes *uint64 `json:"stored_bytes,omitzero"`
+	// When it began. It has everything that was acknowledged before.
+	Time Millis `json:"time_ms"`
+}
+
+// StoredBackups is the backups in the storage of the servers.
+type StoredBackups struct {
+	// Those of all clusters that use the location, oldest first.
+	Backups []StoredBackup `json:"backups"`
+	// The directory, or the URL of the bucket.
+	Location string `json:"location"`
 }
 
 // Taint is a mark on a channel. Only workers that tolerate it get items from this channel.

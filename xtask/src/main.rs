@@ -20,6 +20,7 @@ mod packages;
 mod promises;
 mod proxies;
 mod release;
+mod s3;
 mod setup;
 mod simulate;
 mod site;
@@ -77,6 +78,8 @@ enum Task {
     Proxies(proxies::Arguments),
     /// Run the recipe of docs/operating/login.md against a real Keycloak, and log in. Needs Java, Maven and curl. Run `cargo build` first
     Keycloak(keycloak::Arguments),
+    /// Test the storage of backups against a real S3-compatible server. Needs micromamba
+    S3,
     /// Walk through pages for minutes, while a tenth of the resources changes per (simulated) second
     SoakPages,
     /// Rebuild the console, and test it in a browser. Run `cargo build` first
@@ -155,6 +158,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::Chaos(arguments) => chaos::run(&sh, &arguments),
         Task::Proxies(arguments) => proxies::run(&sh, &arguments),
         Task::Keycloak(arguments) => keycloak::run(&sh, &arguments),
+        Task::S3 => s3::test(&sh),
         Task::Console => console::test(&sh),
         Task::Go => go::test_client(&sh).and_then(|()| go::test_controllers(&sh)),
         Task::Kubernetes(arguments) => kubernetes::run(&sh, &arguments),

@@ -23,6 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("willow-core", &["willow-encoding", "willow-model", "willow-query"]),
     ("willow-forecast", &["willow-core", "willow-model", "willow-query"]),
     ("willow-storage", &[]),
+    ("willow-archive", &[]),
     ("willow-node", &["willow-core", "willow-encoding", "willow-model", "willow-query", "willow-storage"]),
     ("willow-input", &[]),
     ("willow-peer", &["willow-input", "willow-node"]),
@@ -31,6 +32,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "willow-server",
         &[
             "willow-api",
+            "willow-archive",
             "willow-core",
             "willow-forecast",
             "willow-input",
@@ -46,6 +48,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "willow",
         &[
             "willow-api",
+            "willow-archive",
             "willow-client",
             "willow-input",
             "willow-load",

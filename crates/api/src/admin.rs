@@ -2,8 +2,12 @@
 //! The root of the crate exports these modules.
 
 pub mod access;
+pub mod backup;
 pub mod changes;
 pub mod cluster;
+pub mod erasure;
 pub mod login;
 pub mod partition;
+pub mod restore;
+pub mod scrub;
 pub mod space;

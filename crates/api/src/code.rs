@@ -177,8 +177,14 @@ error_codes! {
     GroupNotFound "GROUP_NOT_FOUND" 404 Never "There is no such group";
     LastNode "LAST_NODE" 409 Never "The last node cannot be removed";
     CannotLead "CANNOT_LEAD" 409 Never "The node cannot lead";
+    CannotRestart "CANNOT_RESTART" 409 Never "The group cannot be restarted";
     ChangePending "CHANGE_PENDING" 409 ByCaller "The change has not finished yet";
     NodeRemoved "NODE_REMOVED" 503 Elsewhere "The node was removed from the cluster";
+    ClusterReplaced "CLUSTER_REPLACED" 503 Elsewhere "A restored cluster has replaced this one";
+    // Stored backups.
+    BackupNotFound "BACKUP_NOT_FOUND" 404 Never "There is no such backup";
+    BackupUnreadable "BACKUP_UNREADABLE" 409 Never "The backup cannot be read";
+    BackupStorageFailed "BACKUP_STORAGE_FAILED" 503 ByCaller "The storage of the backups has failed";
     // Partitioned spaces.
     PartitionKeyMissing "PARTITION_KEY_MISSING" 400 Never "The resource lacks the partition key of its space";
     AcrossPartitions "ACROSS_PARTITIONS" 400 Never "The request needs several values of the partition key in one step";

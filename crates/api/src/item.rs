@@ -558,6 +558,10 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub on_failure: Option<FailureHandler>,
+    /// The item that it was restored from, as by `willow cluster restore --queue`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
+    pub copy_of: Option<Id>,
 }
 
 crate::object::object! {

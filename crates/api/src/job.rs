@@ -130,6 +130,10 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub failure: Option<crate::item::JobFailure>,
+    /// The item that it was restored from, as by `willow cluster restore --queue`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
+    pub copy_of: Option<Id>,
 }
 
 /// What the attempts of a job have logged.

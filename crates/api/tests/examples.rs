@@ -116,6 +116,18 @@ fn requests() {
 }
 
 #[test]
+fn erasures() {
+    check!(
+        willow_api::erasure::EraseRequest,
+        willow_api::erasure::Erasure,
+        willow_api::erasure::ErasedCounts,
+        willow_api::erasure::KeptResource,
+        willow_api::scrub::NodeScrub,
+        willow_api::scrub::Scrub,
+    );
+}
+
+#[test]
 fn checks() {
     check!(willow_api::check::CheckRequest, willow_api::check::CheckEntry, willow_api::check::CheckReply);
 }
@@ -196,7 +208,11 @@ fn replies_about_channels_and_operations() {
         cluster::Cluster,
         cluster::HealthReply,
         cluster::LeaderReply,
+        willow_api::restore::RestoreEvent,
+        willow_api::restore::RestoredSpace,
         cluster::LeavingReply,
+        willow_api::backup::StoredBackups,
+        cluster::RestartedGroup,
         cluster::TransferLeaderRequest,
         page::Plan,
         space::Space,

@@ -282,6 +282,7 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
         Command::Man { folder } => man(&folder)?,
         Command::Relay(arguments) if arguments.prints_sql() => relay::print_sql(&output)?,
         Command::Tls(verb) => admin::tls::run(verb, &output)?,
+        Command::Cluster(admin::cluster::Verb::Certs(arguments)) => admin::certs::run(&arguments, &output)?,
         Command::Context(verb) => admin::context::run(verb, &output)?,
         Command::Access(admin::access::Verb::Recover { data_dir }) => admin::access::recover(&data_dir, &output)?,
         command => {
@@ -305,11 +306,15 @@ fn run(args: Args) -> Result<ExitCode, Failure> {
                 runtime.block_on(bench::run(server.as_deref(), options, arguments, &output))?;
                 return Ok(ExitCode::SUCCESS);
             }
-            let context = args.connection.context();
+            let (context, is_named) = (args.connection.context(), args.connection.has_server());
             let (server, options) = args.connection.resolve(options)?;
             match command {
                 Command::Login(login) => runtime.block_on(admin::login::login(server, options, login))?,
                 Command::Logout => runtime.block_on(admin::login::logout(server, options, context))?,
+                Command::Cluster(admin::cluster::Verb::Restore(arguments)) => {
+                    let server = commands::restore::Server { url: server, options, is_named };
+                    runtime.block_on(commands::restore::run(&server, &arguments, &output))?;
+                }
                 command => return runtime.block_on(call(command, &Client::with_options(&server, options)?, &output)),
             }
         }

@@ -47,10 +47,19 @@ pub(crate) struct Arguments {
     #[arg(long, env = "WILLOW_SERVER_CONFIG")]
     #[serde(skip)]
     config: Option<PathBuf>,
-    /// If the data directory is empty, create a new cluster from this backup
+    /// If the data directory is empty, create a new cluster from this backup file, or from a backup storage: a directory or
+    /// s3://BUCKET/PREFIX
     #[arg(long, value_name = "FILE", env = "WILLOW_SERVER_RESTORE")]
     #[serde(skip)]
-    restore: Option<PathBuf>,
+    restore: Vec<PathBuf>,
+    /// Let the values of a partition start empty if no backup has them; repeat --restore to combine several backups
+    #[arg(long)]
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    empty_missing_partitions: bool,
+    /// The backup of the storage in --restore: its id, or a time for the last one until then [default: latest]
+    #[arg(long = "backup", value_name = "ID|TIME")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore_backup: Option<String>,
     /// Restore only these spaces of the backup
     #[arg(long, value_name = "NAME", value_delimiter = ',', env = "WILLOW_SERVER_RESTORE_SPACE")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -62,6 +71,9 @@ pub(crate) struct Arguments {
     #[command(flatten)]
     #[serde(flatten)]
     peers: Peers,
+    #[command(flatten)]
+    #[serde(flatten)]
+    backups: Backups,
     /// Memory for the rate limit windows of each space [default: 512 MiB, at most a quarter of the memory limit]
     #[arg(long, value_name = "BYTES")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -125,6 +137,29 @@ struct Access {
     admin_token_file: Option<PathBuf>,
 }
 
+/// The heading in the help for the options of continuous backups.
+const BACKUPS: &str = "Backup options";
+
+#[derive(clap::Args, Serialize)]
+struct Backups {
+    /// Back up continuously to this directory, or to s3://BUCKET/PREFIX. Give all nodes the same
+    #[arg(long, help_heading = BACKUPS, value_name = "LOCATION", env = "WILLOW_SERVER_BACKUP_TO")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_to: Option<String>,
+    /// Time between the starts of two backups [default: 30s]
+    #[arg(long = "backup-interval", help_heading = BACKUPS, value_name = "DURATION", value_parser = milliseconds)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_interval_ms: Option<u64>,
+    /// Delete backups of this age; the newest complete one always stays [default: 7d]
+    #[arg(long = "backup-retention", help_heading = BACKUPS, value_name = "DURATION", value_parser = milliseconds)]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_retention_ms: Option<u64>,
+    /// Encrypt and decrypt backups with this age identity, as created by `age-keygen`
+    #[arg(long, help_heading = BACKUPS, value_name = "FILE", env = "WILLOW_SERVER_BACKUP_KEY_FILE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    backup_key_file: Option<PathBuf>,
+}
+
 /// The heading in the help for the options of a node in a cluster.
 const PEERS: &str = "Cluster node options";
 
@@ -152,6 +187,14 @@ struct Peers {
     #[arg(long, help_heading = PEERS, value_name = "HOST:PORT", value_delimiter = ',', env = "WILLOW_SERVER_JOIN")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     join: Vec<String>,
+    /// After a restore, call the nodes of the replaced cluster at these peer addresses, which stops them from serving
+    #[arg(long, help_heading = PEERS, value_name = "HOST:PORT", value_delimiter = ',', env = "WILLOW_SERVER_FENCE")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    fence: Vec<String>,
+    /// Lift the fence that this restored cluster has set on all nodes; stop that cluster first
+    #[arg(long, help_heading = PEERS, value_name = "CLUSTER_ID", env = "WILLOW_SERVER_UNFENCE")]
+    #[serde(skip_serializing_if = "Option::is_none")]
+    unfence: Option<String>,
     /// Directory with ca.pem, node.pem and node.key, as created by `willow cluster certs`
     #[arg(long, help_heading = PEERS, value_name = "DIR", env = "WILLOW_SERVER_PEER_CERTS")]
     #[serde(skip)]
@@ -241,6 +284,7 @@ fn serve(arguments: Arguments) -> anyhow::Result<()> {
             if let Some(restored) = server.restored() {
                 eprintln!("restored:\n{}\n", table_of(&restored.spaces, BACKUP));
                 restored.loss_warning().iter().for_each(|warning| eprintln!("{warning}\n"));
+                restored.placement_notes().iter().for_each(|note| eprintln!("note: {note}\n"));
                 if let Some(offline) = &restored.offline {
                     eprintln!("{offline}\n");
                 }

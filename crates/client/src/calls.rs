@@ -191,6 +191,7 @@ mod login;
 mod maps;
 mod partitions;
 mod result;
+mod scrub;
 mod spaces;
 pub use apps::{Apps, Workers};
 pub use chains::LockHistory;

@@ -46,6 +46,7 @@ mod log_tail;
 mod os;
 mod pages;
 mod policy;
+mod restore;
 mod retry;
 mod signal;
 mod stop_signal;
@@ -66,7 +67,7 @@ use http::Method;
 use serde::{Serialize, de::DeserializeOwned};
 use tokio::time::Instant;
 
-pub use backup::{Backup, BackupSpace};
+pub use backup::{Backup, BackupGaps, BackupSpace};
 pub use calls::{
     Apps, Buckets, Channels, Consumers, Counters, DeadLetters, FinishedItems, GroupResults, History, Holds,
     ItemGroupHandle, ItemGroups, Items, Jobs, LockHistory, Locks, Maps, Overrides, QueueHandle, Queues, Rules,
@@ -80,6 +81,7 @@ pub use log_tail::LogTail;
 #[doc(hidden)]
 pub use os::is_signal_ignored;
 pub use pages::Pages;
+pub use restore::BackupSource;
 pub use retry::RetryPolicy;
 pub use signal::{SignalReport, parse_retry_after};
 pub use stop_signal::stop_signal;

@@ -1,5 +1,6 @@
 //! The contents of the log: the commands in a [`Batch`].
 
+pub(crate) mod erase;
 mod extras;
 pub(crate) mod machine;
 #[macro_use]
@@ -86,6 +87,8 @@ pub enum Command {
     Partition(Box<partition::PartitionCommand>),
     /// Apps and workers.
     App(apps::Command),
+    /// A step of an erasure.
+    Erase(Box<erase::Erase>),
 }
 
 /// Changes the settings of a space.
@@ -175,6 +178,7 @@ impl Command {
             Self::ConfigureSpace(operation) => operation,
             Self::Partition(command) => &**command,
             Self::App(command) => command.declaration(),
+            Self::Erase(operation) => &**operation,
         }
     }
 

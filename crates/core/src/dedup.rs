@@ -219,6 +219,13 @@ impl Dedup {
         left
     }
 
+    /// Drops an answer that names an erased value. A retry is refused, because it would bring the value back.
+    pub(crate) fn erase_answer(&mut self, slot: Slot<Record>, version: LogVersion) {
+        if let Some(record) = self.remove(slot) {
+            self.insert(Record { answer: Answer::Cancelled, ..record }, version);
+        }
+    }
+
     /// Forgets old requests, but at most this many.
     pub(crate) fn expire(&mut self, now_ms: u64, most: usize) {
         for _ in 0..most {
@@ -342,6 +349,11 @@ impl Record {
             Answer::Known(bytes) => Some(LeftBehind::Answer(RecordedAnswer::decode(bytes))),
             Answer::Cancelled => None,
         }
+    }
+
+    /// The encoded answer, if it has one.
+    pub(crate) fn known_answer(&self) -> Option<&[u8]> {
+        if let Answer::Known(bytes) = &self.answer { Some(bytes) } else { None }
     }
 
     pub(crate) const fn is_waiting(&self) -> bool {

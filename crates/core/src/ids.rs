@@ -23,6 +23,8 @@ pub struct SpaceNumber(pub u64);
 impl SpaceNumber {
     /// The space `default`, which always exists.
     pub const DEFAULT: Self = Self(0);
+    /// Stands for a space that a restored one refers to, and that was not restored with it.
+    pub const DELETED: Self = Self(u64::MAX);
 }
 
 /// The id of a queue by its name.

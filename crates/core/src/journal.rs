@@ -10,6 +10,7 @@
 //! An entry contains settings, and no text that describes them. Two builds could describe them differently, and then their
 //! machines would not be the same.
 
+mod erase;
 mod query;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -226,11 +227,13 @@ pub enum AddEntry {
     QueueIsolated(Box<str>),
     /// The plan for its partitions has changed, as this text says. Only a partitioned space gets this.
     PartitionsChanged(Box<str>),
+    /// The data of a value was erased. The text must not name the value.
+    Erased(Box<str>),
 }
 
 declare! {
     AddEntry as it;
-    since: Feature::Journal.since(),
+    since: if matches!(it, Self::Erased(_)) { Feature::Erasure.since() } else { Feature::Journal.since() },
     cost: ApplyCost::ONE,
     new_keys: [],
     growth: Growth::Neutral,
@@ -245,7 +248,9 @@ declare! {
         Self::SpaceCreated => Change::new(Action::Created, Target::Space),
         Self::SpaceIsolated => Change::new(Action::Isolated, Target::Space),
         Self::QueueIsolated(queue) => Change::new(Action::Isolated, Target::Queue(Selector::Name(queue.clone()))),
-        Self::PartitionsChanged(how) => Change { reason: Some(how.clone()), ..Change::new(Action::Updated, Target::Space) },
+        Self::PartitionsChanged(how) | Self::Erased(how) => {
+            Change { reason: Some(how.clone()), ..Change::new(Action::Updated, Target::Space) }
+        }
     }),
 }
 

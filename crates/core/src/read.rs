@@ -33,6 +33,7 @@ use crate::{
         QueryQueues, QuerySchedules, WatchDeliveries,
     },
     read::all_spaces::{GetCursor, GetPageTokenKey, PartOfCounters, PartOfLocks, PartOfQueues, PartOfRules},
+    read::erasable::FindErasable,
     read::isolated::{BucketsAfter, CountersAfter},
     read::loans::GetCeilings,
     read::partitions::{FindWork, GetLoad, GetPartition, GetSharedCursor, Locate, PartByFields, RoutedRead},
@@ -335,6 +336,8 @@ reads! {
     GetWorkerAdvice,
     /// The registered workers.
     GetWorkers,
+    /// What an erasure has to remove.
+    FindErasable,
 }
 
 impl Read {
@@ -489,6 +492,7 @@ impl Space {
 
 pub mod all_spaces;
 pub(crate) mod collections;
+pub(crate) mod erasable;
 pub mod facets;
 mod input;
 pub mod isolated;

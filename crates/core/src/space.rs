@@ -1,5 +1,6 @@
 //! A space: locks, sessions, rules, counters and queues that belong together. What one space does never changes another.
 
+mod erase;
 mod fork;
 pub(crate) mod journal;
 pub(crate) mod partition;
@@ -34,7 +35,7 @@ pub use crate::ids::SpaceNumber;
 /// The identity of the cluster. The first command sets it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Cluster {
-    /// A random id. Zero before [`Initialize`].
+    /// Its id. Zero before [`Initialize`].
     pub id: u128,
     pub(crate) secret: [u8; 32],
 }
@@ -61,6 +62,7 @@ declare_read! {
         sum.waiting += part.waiting;
         sum.data_bytes += part.data_bytes;
         sum.window_bytes += part.window_bytes;
+        sum.restored = sum.restored.max(part.restored);
     }),
 }
 
@@ -80,6 +82,18 @@ pub struct SpaceView {
     /// See [`Space::window_bytes`].
     #[serde(rename = "+17 window_bytes")]
     pub window_bytes: u64,
+    /// Its last restore from a backup.
+    #[serde(rename = "+22 restored")]
+    pub restored: Option<Restored>,
+}
+
+/// A restore of a space from a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Restored {
+    /// The revision with which the space continued.
+    pub revision: Revision,
+    /// The time of the space in the backup, in ms since the Unix epoch.
+    pub as_of_ms: u64,
 }
 
 impl Answer for GetSpace {
@@ -90,7 +104,8 @@ impl Answer for GetSpace {
     fn answer(&self, (): &mut (), space: &Space, lookup: Lookup<'_>) -> Answered<SpaceView> {
         let ((_, data_bytes), max_bytes) = (space.queues.size(), space.queues.max_bytes);
         let (waiting, window_bytes) = (space.waiting() as u64, space.window_bytes());
-        Ok(Step::Done(SpaceView { revision: lookup.revision, waiting, data_bytes, max_bytes, window_bytes }))
+        let (revision, restored) = (lookup.revision, space.restored);
+        Ok(Step::Done(SpaceView { revision, waiting, data_bytes, max_bytes, window_bytes, restored }))
     }
 }
 
@@ -99,6 +114,7 @@ impl Answer for GetSpace {
 pub struct Space {
     pub(crate) name: Box<str>,
     pub(crate) cluster: Cluster,
+    pub(crate) restored: Option<Restored>,
     pub(crate) cx: Context,
     pub(crate) dedup: Dedup,
     pub(crate) cursors: Cursors,
@@ -356,6 +372,7 @@ impl Space {
             Command::CancelRequest(command) => self.cancel_request(&command),
             Command::Lock(command) => self.locker.apply(command, &mut self.cx),
             Command::App(command) => self.apply_to_apps(command),
+            Command::Erase(erase) => self.erase(&erase),
             Command::Limit(command) => {
                 self.note_new_rule(&command);
                 let reply = self.limiter.apply(command, &mut self.cx);
@@ -448,4 +465,14 @@ pub(crate) struct SpaceHeader {
     pub(crate) requests_recorded: u64,
     #[serde(rename = "+13 max_bytes")]
     pub(crate) max_bytes: Option<u64>,
+    #[serde(rename = "+22 restored")]
+    pub(crate) restored: Option<Restored>,
+}
+
+impl SpaceHeader {
+    /// The header of a space of a backup that continues with `revision`, in a log of this version.
+    pub(crate) fn after_restore(self, revision: Revision, version: crate::LogVersion) -> Self {
+        let restored = version.has(Feature::RestoreMarks).then_some(Restored { revision, as_of_ms: self.now_ms });
+        Self { revision: revision.0, restored, ..self }
+    }
 }

@@ -5,6 +5,8 @@
 //! ```
 //! The list says what we want. The leader of each group adds and removes spaces accordingly. Each step can be repeated.
 
+mod restore;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
@@ -15,9 +17,11 @@ use crate::{
     catalogue::FIRST_GROUP,
     ids::queue_id,
     limits,
+    scrub::Scrubs,
     table::{Row, Table},
 };
 
+pub use restore::{PlannedGroup, RestoredSpace};
 pub use willow_model::words::SpaceState;
 
 /// The name of the space that always exists. It is not in the list.
@@ -73,6 +77,25 @@ pub enum Command {
         /// The index of the partition.
         index: u32,
     },
+    /// Makes all nodes remove from their disks what was deleted before: see [`crate::scrub`].
+    Scrub {
+        /// The space, with its partitions and isolated queues. `None` means all spaces.
+        space: Option<SpaceNumber>,
+        /// Whether it is due at once.
+        is_urgent: bool,
+    },
+    /// Adds a space of a backup that has partitions or isolated queues, or one of these. [`Command::Activate`] of the parent makes
+    /// all of them usable.
+    Restore {
+        /// Its name.
+        name: Box<str>,
+        /// The Raft group that gets it.
+        group: u32,
+        /// See [`SpaceRecord::made_for`].
+        made_for: Option<QueueOfSpace>,
+        /// See [`SpaceRecord::role`].
+        role: Option<PartitionRole>,
+    },
 }
 
 declare! {
@@ -85,12 +108,14 @@ declare! {
         | Self::Delete { .. }
         | Self::Forget { .. } => LogVersion::FIRST,
         Self::MarkPartitioned { .. } | Self::CreatePartition { .. } => Feature::Partitions.since(),
+        Self::Scrub { .. } => Feature::Scrubs.since(),
+        Self::Restore { .. } => Feature::RestoredPlacement.since(),
     },
     cost: ApplyCost::ONE,
     new_keys: [],
-    growth: Growth::Neutral,
+    growth: if matches!(it, Self::Scrub { .. }) { Growth::Frees } else { Growth::Neutral },
     payloads: Payloads::None,
-    retry: Retry::WithRequestId,
+    retry: if matches!(it, Self::Scrub { .. }) { Retry::Always } else { Retry::WithRequestId },
     may_grant: false,
     may_wait: false,
     queue: None,
@@ -141,19 +166,6 @@ pub enum PartitionRole {
     },
 }
 
-/// A space of a backup.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct RestoredSpace {
-    /// Its number.
-    pub space: SpaceNumber,
-    /// Its name.
-    pub name: Box<str>,
-    /// See [`SpaceRecord::made_for`].
-    pub made_for: Option<QueueOfSpace>,
-    /// See [`SpaceRecord::role`].
-    pub role: Option<PartitionRole>,
-}
-
 /// A space in the list.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SpaceRecord {
@@ -174,13 +186,16 @@ pub struct SpaceRecord {
     /// Its part in a partitioned space.
     #[serde(rename = "+16 role")]
     pub role: Option<PartitionRole>,
+    /// In a cluster that was created from a backup: the group that it gets back when the nodes for that have joined.
+    #[serde(rename = "+22 planned")]
+    pub planned: Option<Box<PlannedGroup>>,
 }
 
 impl SpaceRecord {
     /// Whether the space is just being restored from a backup. Until this is done, it does not count as one.
     #[must_use]
     pub fn is_being_restored(&self) -> bool {
-        let is_created_elsewhere = self.group >= FIRST_GROUP && self.moving_to.is_none() && self.made_for.is_none();
+        let is_created_elsewhere = self.group >= FIRST_GROUP && self.moving_to.is_none();
         self.state == SpaceState::Creating && is_created_elsewhere
     }
 
@@ -285,6 +300,7 @@ pub enum Error {
 pub struct SpaceList {
     pub(crate) spaces: Table<SpaceRecord>,
     pub(crate) past: Table<Past>,
+    pub(crate) scrubs: Table<Scrubs>,
 }
 
 impl SpaceList {
@@ -319,7 +335,8 @@ impl SpaceList {
             spaces.remove(&record.space);
         }
         let last = self.past().last;
-        spaces.into_iter().filter(|space| *space != SpaceNumber::DEFAULT && *space <= last).collect()
+        let was_given = |space: &SpaceNumber| *space != SpaceNumber::DEFAULT && *space <= last;
+        spaces.into_iter().filter(|space| was_given(space) || *space == SpaceNumber::DELETED).collect()
     }
 
     /// The new spaces of queues that have moved, by the old space and the id of the queue. Those that are just moving are
@@ -343,30 +360,15 @@ impl SpaceList {
         self.past().revision
     }
 
-    /// A list with spaces that exist already, after a restore.
-    pub(crate) fn restored(
-        spaces: impl Iterator<Item = RestoredSpace>,
-        group: u32,
-        last: SpaceNumber,
-        revision: Revision,
-    ) -> Self {
-        let mut list = Self::default();
-        let mut past = Past { last, revision };
-        for RestoredSpace { space, name, made_for, role } in spaces {
-            past.last = past.last.max(space);
-            list.spaces.insert(SpaceRecord {
-                name,
-                space,
-                group,
-                state: SpaceState::Active,
-                after: Revision(0),
-                moving_to: None,
-                made_for: made_for.map(Box::new),
-                role,
-            });
-        }
-        list.past.insert(past);
-        list
+    /// The scrubs that were requested, if there are any.
+    #[must_use]
+    pub fn scrubs(&self) -> Option<&Scrubs> {
+        self.scrubs.by_key(&())
+    }
+
+    pub(crate) fn change_scrubs(&mut self, change: impl FnOnce(&mut Scrubs)) {
+        let slot = self.scrubs.slot(&()).unwrap_or_else(|| self.scrubs.insert(Scrubs::default()));
+        self.scrubs.get_mut(slot).map(change);
     }
 
     /// The space with this number.
@@ -387,6 +389,7 @@ impl SpaceList {
                 self.find(&name).cloned().ok_or(Error::NoSuchSpace { name })?
             }
             Command::Create { name, group } => self.create(name, group)?,
+            Command::Restore { name, group, made_for, role } => self.add_restored(name, group, made_for, role)?,
             Command::MarkPartitioned { name } => {
                 let mark = |record: &mut SpaceRecord| {
                     record.role.get_or_insert(PartitionRole::Home);
@@ -408,10 +411,12 @@ impl SpaceList {
             Command::Activate { space } => {
                 let creating = self.iter().find(|record| record.space == space && record.state == SpaceState::Creating);
                 let Some(creating) = creating.map(|record| record.name.clone()) else { return Ok(None) };
+                self.activate_restored_children(space);
                 self.set_state(creating, SpaceState::Active)?
             }
             Command::Delete { name } if &*name == DEFAULT_NAME => return Err(Error::IsDefault),
             Command::Delete { name } => self.set_state(name, SpaceState::Deleting)?,
+            Command::Scrub { .. } => return Ok(None),
             Command::Forget { space, revision } => {
                 self.forget(space, revision);
                 return Ok(None);
@@ -439,7 +444,8 @@ impl SpaceList {
         let space = SpaceNumber(past.last.0 + 1);
         self.set_past(Past { last: space, ..past });
         let (state, after) = (SpaceState::Creating, past.revision);
-        let record = SpaceRecord { name, space, group, moving_to: None, state, after, made_for: None, role };
+        let (moving_to, made_for, planned) = (None, None, None);
+        let record = SpaceRecord { name, space, group, moving_to, state, after, made_for, role, planned };
         self.spaces.insert(record.clone());
         Ok(record)
     }

@@ -9,6 +9,7 @@ pub(crate) mod chain;
 pub(crate) mod costs;
 pub(crate) mod dequeue;
 pub mod effect;
+pub(crate) mod erasure;
 pub(crate) mod item;
 pub(crate) mod item_group;
 pub(crate) mod journal;

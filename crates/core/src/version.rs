@@ -274,6 +274,8 @@ features! {
     Declarations = 21,
     /// A new limit of a task counts its running jobs, and the rate limit of a renamed task keeps its usage.
     CarriedLimits = 22,
+    /// A space remembers its last restore from a backup.
+    RestoreMarks = 22,
     /// A declared queue that is deleted is created again. An isolated queue orders versions like its space. All work of apps is charged.
     AppUpkeep = 22,
     /// Rules can be adaptive, with circuit breakers, and paced.
@@ -282,6 +284,16 @@ features! {
     UsageAfterwards = 22,
     /// What happens at a deadline has no sender. Before, it had that of the last command, which a snapshot does not keep.
     DeadlinesWithoutSender = 22,
+    /// A space is restored with its partitions and isolated queues, and a new cluster remembers the groups of a backup.
+    RestoredPlacement = 22,
+    /// A group without a majority can be replaced by a copy of one replica. A group that has a space is not removed.
+    RestartedGroups = 22,
+    /// The catalogue has marks that make nodes remove deleted data from their disks. Deleting a space or a group sets one.
+    Scrubs = 22,
+    /// A backup holds back new transfers between partitions, and can read a group without its payloads.
+    ContinuousBackups = 22,
+    /// Everything that has one key value can be erased.
+    Erasure = 22,
 }
 
 /// This build is too old for the log.

@@ -1,6 +1,7 @@
 //! The cluster as a node sees it: its members and their state.
 
 pub(crate) mod availability;
+mod restart_error;
 
 use serde::{Deserialize, Serialize};
 use willow_core::catalogue::NodeState;
@@ -10,6 +11,7 @@ use willow_model::Revision;
 pub use willow_model::words::Role;
 
 pub use self::availability::{Availability, GroupHealth};
+pub use self::restart_error::RestartError;
 use crate::{GroupId, Health, NodeId, ProposeError};
 
 /// The cluster.
@@ -178,8 +180,7 @@ pub(crate) fn all_spaces(catalogue: &Machine) -> Vec<SpaceRecord> {
         state: SpaceState::Active,
         after: Revision(0),
         made_for: None,
-        role: None,
-    });
+        role: None, planned: None });
     spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     spaces
 }

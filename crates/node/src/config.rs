@@ -47,6 +47,10 @@ pub struct Config {
     /// How long a follower waits for a silent leader at least, in ms. A multiple of the measured round-trip time is added. `None`
     /// means [`ELECTION_TIMEOUT_MS`].
     pub election_timeout_ms: Option<u64>,
+    /// If this cluster was restored: the peer addresses of nodes of the cluster that it replaces. It calls them, which fences them.
+    pub fence: Vec<String>,
+    /// A restored cluster that is given up. Neither it nor an earlier one fences this cluster any more.
+    pub unfence: Option<willow_model::Id>,
     /// The async runtime.
     pub runtime: RuntimeKind,
     /// The most commands in one log entry.
@@ -106,6 +110,8 @@ impl Config {
             leader_zone: None,
             rebuild_after_ms: REBUILD_AFTER_MS,
             election_timeout_ms: None,
+            fence: Vec::new(),
+            unfence: None,
             runtime: RuntimeKind::default(),
             batch_commands: 512,
             batch_work: 1000,

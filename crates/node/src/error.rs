@@ -41,16 +41,23 @@ pub enum Unavailable {
     /// This node has created a cluster of its own, but another cluster has a member with its id and address.
     #[error(
         "this node has created a new cluster, but cluster {0:x} has a member with its id and address, so its data directory was \
-         probably lost. Stop it, empty its data directory, and start it with --join and the peer addresses of the other nodes"
+         probably lost. Stop it, move its data directory aside, and start it with --join and the peer addresses of the other nodes"
     )]
     SecondCluster(u128),
+    /// The cluster with this id was restored from a backup, and has replaced the cluster of this node.
+    #[error(
+        "this cluster was replaced by cluster {0}, which was restored from a backup, so it is fenced. Use the new cluster. The old \
+         nodes may have changes that the backup lacks: stop them, and save those with `willow cluster backup --data-dir`. If the \
+         restore was a mistake, stop the new cluster, and restart one old node with --unfence {0}"
+    )]
+    Fenced(willow_model::Id),
 }
 
 impl Unavailable {
     /// Whether the node refuses reads, too, because its state cannot be trusted.
     #[must_use]
     pub fn is_outage(&self) -> bool {
-        matches!(self, Self::Repairing | Self::Diverged(_) | Self::SecondCluster(_))
+        matches!(self, Self::Repairing | Self::Diverged(_) | Self::SecondCluster(_) | Self::Fenced(_))
     }
 }
 
@@ -248,6 +255,9 @@ pub enum BackupError {
         /// Why the last node that was asked did not send it.
         reason: String,
     },
+    /// The map of a space names partitions that the cluster does not have, for example after a restore of an incomplete backup.
+    #[error("the cluster does not have the partitions {0}; pass --allow-incomplete to back up everything else")]
+    LacksPartitions(String),
     /// Spaces were moved from one group to another all the time.
     #[error("a space is being moved to another group; retry later")]
     Moving,

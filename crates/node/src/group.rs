@@ -489,6 +489,7 @@ impl Group {
         self.health.stopping();
         self.send_callers_away();
         self.stop().await;
+        self.replica.recent_payloads.release();
         // Some may have come meanwhile.
         self.send_callers_away();
     }

@@ -47,6 +47,12 @@ pub(crate) async fn enter(config: &Config, log: &Log, group: GroupId, tasks: &dy
     write(log, vec![Record::State { group: group.0, key: key::IS_OUT, value: Bytes::new() }]).await
 }
 
+/// Whether the log has or had entries of the group, and this node has not left it since.
+pub(crate) fn has_replica(log: &Log, group: GroupId) -> bool {
+    let bounds = log.bounds(group.0);
+    !bounds.is_empty() || bounds.purged.is_some()
+}
+
 fn is_out(log: &Log, group: GroupId) -> bool {
     log.load_state(group.0, key::IS_OUT).is_some_and(|bytes| !bytes.is_empty())
 }

@@ -39,6 +39,7 @@ mod disk;
 mod error;
 mod group;
 mod left_group;
+mod lineage;
 mod membership;
 mod net;
 mod node;
@@ -59,6 +60,8 @@ mod timetable;
 mod write;
 
 pub use backup::accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
+pub use backup::{BackupPlacement, RESTORE_PREFIX};
+pub use backup::parts::{BackupParts, GroupPart, PartReader, PartSummary, RowChunk};
 pub use backup::{
     Backup, BackupContents, BackupSpace, MadeOffline, OfflineBackupError, RestoreError, RestoreSpaceError,
     offline_backup, restore,
@@ -73,7 +76,15 @@ pub use membership::join::finds_cluster;
 pub use net::transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 pub use net::wire::SpaceRead;
 pub use node::{AccessChanged, Node, PartitionPlace, Partitions};
+pub use node::{NodeScrub, ScrubStatus};
+pub use node::{EraseError, EraseProgress, EraseRequest, EraseState, Erased};
+pub use node::Restored;
 pub use record::RecordError;
+pub use {
+    backup::{Combined, combine, restore_combined},
+    cluster::RestartError,
+    node::Restarted,
+};
 pub use runtime::clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, SystemEntropy};
 #[cfg(feature = "sim")]
 pub use runtime::sim::{Gate, GatedWork};
@@ -113,3 +124,4 @@ impl std::fmt::Display for GroupId {
         write!(f, "{}", self.0)
     }
 }
+pub use backup::BackupWriter;

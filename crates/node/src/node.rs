@@ -15,6 +15,8 @@ mod disk;
 mod disk_reserve;
 #[cfg(all(test, feature = "sim"))]
 mod distance_tests;
+mod fencing;
+mod erase;
 mod groups;
 mod inspect;
 mod isolate;
@@ -31,8 +33,10 @@ mod placement;
 mod problems;
 mod records;
 mod repair;
+mod restart_group;
 mod restore_space;
 mod schedules;
+mod scrub;
 mod sleeping;
 #[cfg(all(test, feature = "sim"))]
 mod snapshot_tests;
@@ -80,10 +84,14 @@ use self::addresses::Announcement;
 use self::balancing::LoadSamples;
 use self::digests::DigestChecks;
 use self::disk::DiskWatch;
+pub use self::erase::{EraseError, EraseProgress, EraseRequest, EraseState, Erased};
 use self::groups::ListedGroups;
 pub use self::partitions::{PartitionPlace, Partitions};
+pub use self::restore_space::Restored;
+pub use self::restart_group::Restarted;
 use self::problems::Seen;
 use self::repair::RepairWatch;
+pub use self::scrub::{NodeScrub, ScrubStatus};
 use self::sleeping::IdleGroups;
 use self::survey::Surveys;
 
@@ -116,6 +124,7 @@ struct Inner {
     log: Log,
     payloads: Arc<Payloads>,
     payload_upkeep: PayloadUpkeep,
+    scrubber: scrub::Scrubber,
     /// The group of each space that is in none of the first groups. From the catalogue.
     space_groups: RwLock<BTreeMap<SpaceNumber, GroupId>>,
     /// Who may do what. From the catalogue.
@@ -143,6 +152,7 @@ struct Inner {
     /// What this node has seen of others that need help.
     seen: Seen,
     surveys: Surveys,
+    backups: backups::Backups,
     running: OwnedTasks,
     /// Logs only once that other nodes expect another node here.
     wrong_node_logged: std::sync::Once,

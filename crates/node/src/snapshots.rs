@@ -35,7 +35,7 @@ use crate::snapshots::first_snapshot::FIRST_ENTRY;
 use crate::status::stats::{Counters, load, micros};
 use crate::{Config, GroupId, SnapshotError, StartError};
 
-pub(crate) use self::directories::{dir, groups, remove_dir};
+pub(crate) use self::directories::{dir, groups, remove_dir, try_groups};
 pub(crate) use self::incoming::ReceivedSnapshot;
 pub(crate) use self::outgoing::OutgoingSnapshot;
 
@@ -193,6 +193,14 @@ impl Snapshots {
     /// The log must be kept after this entry: see [`Snapshots::fallback`]. `None` if all of it must be kept.
     pub(crate) fn fallback(&self) -> Option<EntryId> {
         *self.fallback.lock()
+    }
+
+    /// Whether every snapshot on disk includes this entry, so that neither they nor the fallback need anything older. Blocks the
+    /// thread.
+    pub(crate) fn all_include(&self, index: u64) -> bool {
+        let includes = |last: Option<EntryId>| last.is_some_and(|last| last.index >= index);
+        let last_of = |id| record::decode::<SnapshotHead>(self.store.read(id).ok()?.meta()).ok()?.last;
+        includes(self.fallback()) && self.store.ids().is_ok_and(|ids| ids.into_iter().map(last_of).all(includes))
     }
 
     /// Whether a snapshot has to replace the newest one, because that cannot be read.

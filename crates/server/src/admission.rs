@@ -12,6 +12,7 @@ pub(crate) mod connection;
 mod cross_origin;
 mod gateway;
 mod host;
+mod lineage;
 pub(crate) mod overflow;
 mod record;
 pub(crate) mod routed;

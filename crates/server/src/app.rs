@@ -78,6 +78,8 @@ pub(crate) struct App {
     pub(crate) provider_calls: Arc<Semaphore>,
     without_leader_since: Mutex<Option<Instant>>,
     pub(crate) audit: Option<Audit>,
+    /// The storage of the continuous backups, if they are on.
+    pub(crate) archive: Option<willow_archive::Archive>,
     pub(crate) memory: Memory,
     pub(crate) overviews: Overviews,
     pub(crate) startable: StartableCounts,
@@ -97,6 +99,7 @@ impl App {
         backend: Arc<dyn Backend>,
         threads: Threads,
         metrics: Metrics,
+        archive: Option<willow_archive::Archive>,
     ) -> io::Result<Self> {
         let audit =
             config.audit_log.as_deref().map(|path| Audit::open(path, metrics.audit_lost.clone())).transpose()?;
@@ -116,6 +119,7 @@ impl App {
             metrics,
             audit,
             quotas: Quotas::default(),
+            archive,
             signed_tokens: SignedTokens::default(),
             provider_calls: Semaphore::new(CONCURRENT_PROVIDER_CALLS).into(),
             overviews: Overviews::default(),

@@ -101,16 +101,37 @@ pub struct Config {
     /// Peer addresses of the other nodes. If the data directory is empty, join their cluster.
     #[serde(deserialize_with = "values::list")]
     pub join: Vec<String>,
+    /// If this cluster was restored: peer addresses of nodes of the cluster that it replaces. They stop serving.
+    #[serde(deserialize_with = "values::list")]
+    pub fence: Vec<String>,
+    /// The id of a restored cluster that is given up, so that it no longer fences this one.
+    pub unfence: Option<String>,
     /// The folder with `ca.pem`, `node.pem` and `node.key`, by which nodes identify each other.
     pub peer_certs: Option<PathBuf>,
     /// If the data directory is empty, create a new cluster from this backup.
     pub restore: Option<PathBuf>,
+    /// If `restore` is a backup storage: the id of a backup, a time, or `latest`, which is the default.
+    pub restore_backup: Option<String>,
+    /// More backups of the same cluster. The newest copy of each space and partition is restored.
+    #[serde(deserialize_with = "values::paths")]
+    pub restore_also: Vec<PathBuf>,
+    /// Let the values of a partition start empty if no restored backup has them.
+    #[serde(deserialize_with = "values::switch")]
+    pub empty_missing_partitions: bool,
     /// The spaces to restore from this backup. The default is all of them.
     #[serde(deserialize_with = "values::list")]
     pub restore_space: Vec<String>,
     /// If this is a single node that has lost acknowledged data, continue with what is left.
     #[serde(deserialize_with = "values::switch")]
     pub accept_data_loss: bool,
+    /// The directory or `s3://bucket/prefix` for continuous backups. All nodes must reach the same storage.
+    pub backup_to: Option<willow_archive::Location>,
+    /// The time between the starts of two continuous backups.
+    pub backup_interval_ms: u64,
+    /// The age at which continuous backups are deleted. The newest complete one always stays.
+    pub backup_retention_ms: u64,
+    /// An age identity, with which continuous backups are encrypted and decrypted.
+    pub backup_key_file: Option<PathBuf>,
     /// How often the leader of each Raft group compares the digests of its replicas.
     pub digest_interval_ms: u64,
     /// Nodes work without encryption, and accept any peer. This is possible only on loopback addresses.
@@ -163,6 +184,7 @@ pub(crate) const DEQUEUE_BYTES: usize = 64 * 1024;
 pub(crate) const BATCH_BYTES: usize = willow_node::COMMAND_BYTES;
 /// The most bytes in the name of a zone.
 const ZONE_BYTES: usize = 128;
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// The most levels in the JSON of a body. No request needs more. They are counted before any recursive function runs.
 pub(crate) const JSON_DEPTH: usize = 64;
 
@@ -200,10 +222,19 @@ impl Default for Config {
             client_url: None,
             bootstrap: false,
             join: Vec::new(),
+            fence: Vec::new(),
+            unfence: None,
             peer_certs: None,
             restore: None,
+            restore_also: Vec::new(),
+            empty_missing_partitions: false,
+            restore_backup: None,
             restore_space: Vec::new(),
             accept_data_loss: false,
+            backup_to: None,
+            backup_interval_ms: 30_000,
+            backup_retention_ms: 7 * DAY_MS,
+            backup_key_file: None,
             digest_interval_ms: 60_000,
             peer_insecure: false,
             zone: None,
@@ -303,6 +334,7 @@ impl Config {
         }
         self.validate_tls()?;
         self.validate_placement()?;
+        self.validate_backups()?;
         self.validate_peering()
     }
 
@@ -319,6 +351,7 @@ impl Config {
             ("peer_certs", self.peer_certs.as_ref()),
             ("restore", self.restore.as_ref()),
             ("log_file", self.log_file.as_ref()),
+            ("backup_key_file", self.backup_key_file.as_ref()),
         ];
         for (name, path) in paths {
             if let Some(reason) = path.and_then(|path| willow_input::mistake_in_path(path)) {
@@ -360,6 +393,20 @@ impl Config {
         Ok(())
     }
 
+    fn validate_backups(&self) -> Result<(), ConfigError> {
+        let refuse = |name, reason| Err(ConfigError { name, reason });
+        if !(100..=7 * DAY_MS).contains(&self.backup_interval_ms) {
+            return refuse("backup_interval_ms", "it must be 100 ms to 7 days");
+        }
+        if self.backup_retention_ms < self.backup_interval_ms {
+            return refuse("backup_retention_ms", "it must be at least backup_interval_ms");
+        }
+        if self.backup_key_file.is_some() && self.backup_to.is_none() && self.restore.is_none() {
+            return refuse("backup_key_file", "it is the key of continuous backups: set backup_to, too");
+        }
+        Ok(())
+    }
+
     fn validate_placement(&self) -> Result<(), ConfigError> {
         let refuse = |name, reason| Err(ConfigError { name, reason });
         for (name, zone) in [("zone", &self.zone), ("leader_zone", &self.leader_zone)] {
@@ -391,8 +438,20 @@ impl Config {
 
     fn validate_peering(&self) -> Result<(), ConfigError> {
         let refuse = |name, reason| Err(ConfigError { name, reason });
+        if self.restore.is_none() && !self.restore_also.is_empty() {
+            return refuse("restore_also", "it adds backups to the first one: set restore, too");
+        }
+        if self.restore.is_none() && self.restore_backup.is_some() {
+            return refuse("restore_backup", "it chooses a backup in a storage: set restore, too");
+        }
         if self.restore.is_none() && !self.restore_space.is_empty() {
             return refuse("restore_space", "it chooses spaces of a backup: set restore, too");
+        }
+        if self.unfence.as_ref().is_some_and(|id| id.parse::<willow_model::Id>().is_err()) {
+            return refuse("unfence", "it is not a cluster id; copy the id from `willow cluster status` on a fenced node");
+        }
+        if !self.fence.iter().all(|addr| is_host_and_port(addr)) {
+            return refuse("fence", "write it as host:port");
         }
         let Some(listen) = self.peer_listen else {
             let set = [
@@ -400,6 +459,7 @@ impl Config {
                 ("client_url", self.client_url.is_some()),
                 ("bootstrap", self.bootstrap),
                 ("join", !self.join.is_empty()),
+                ("fence", !self.fence.is_empty()),
                 ("peer_certs", self.peer_certs.is_some()),
                 ("peer_insecure", self.peer_insecure),
             ];

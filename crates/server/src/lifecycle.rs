@@ -34,7 +34,7 @@ use start::{Started, accept_loss, start_node};
 
 pub use administrator::recover;
 pub use control::Control;
-pub use restores::{RestoredSpace, restore_space};
+pub use restores::{RestoreFrom, restore_space};
 
 /// Why the server did not start.
 #[derive(Debug, thiserror::Error)]
@@ -63,6 +63,9 @@ pub enum RunError {
     /// The data directory cannot be created.
     #[error("the data directory cannot be created")]
     Folder(#[source] io::Error),
+    /// The settings or the key of the continuous backups are wrong.
+    #[error("the backup storage cannot be used")]
+    Backups(#[source] willow_archive::Error),
     /// The audit log cannot be opened.
     #[error("the audit log cannot be opened")]
     Audit(#[source] io::Error),
@@ -127,6 +130,7 @@ impl Server {
     async fn start_now(config: Config) -> Result<Self, RunError> {
         config.validate()?;
         os::raise_open_files_limit();
+        crate::backups::open_archive(&config).map_err(RunError::Backups)?;
         let tls = Tls::load(&config)?;
         if let Some(file) = &config.issuer_ca {
             PemFile::read(file)?.roots()?;
@@ -194,7 +198,9 @@ impl Server {
         };
         let addr = listener.local_addr().map_err(failed)?;
         let metrics = Metrics::new(table::all().count());
-        let app = Arc::new(App::new(config, backend, threads, metrics).map_err(RunError::Audit)?);
+        let archive = crate::backups::open_archive(&config).map_err(RunError::Backups)?;
+        let app = Arc::new(App::new(config, backend, threads, metrics, archive).map_err(RunError::Audit)?);
+        crate::backups::continuous::start(&app).map_err(RunError::Threads)?;
         Ok(Self {
             app,
             listener,

@@ -30,6 +30,7 @@ const SLOW: &[&str] = &[
     "partitions::tests::",
     "tests::partitions::",
     "repair::tests::",
+    "node::scrub::tests::",
     "solo::tests::",
     "zone_tests::",
 ];

@@ -932,7 +932,7 @@ class ClusterInfo(TypedDict):
     """Its Raft groups, by id, including those of which no node responds."""
 
     id: Id
-    """Its id, generated at random when it was created."""
+    """Its id. A restored cluster has a new one, which begins like that of the cluster that it replaces."""
 
     nodes: list[Node]
     """Its nodes, in the order of their ids, without those that were removed."""
@@ -1841,6 +1841,11 @@ class EnqueueRequest(TypedDict):
     content_type: NotRequired[str]
     """The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`."""
 
+    copy_of: NotRequired[Id]
+    """The item that this one is restored from, as by `willow cluster restore --queue`. Items and jobs show it. Such a
+    copy never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+    """
+
     costs: NotRequired[Mapping[str, int]]
     """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12."""
 
@@ -1966,6 +1971,80 @@ EnqueueStatus: TypeAlias = Literal["created", "updated", "duplicate"]
 """Whether an item was created or updated, or existed already."""
 
 
+class EraseRequest(TypedDict):
+    """Starts or continues an erasure."""
+
+    dry_run: NotRequired[bool]
+    """Only count what would be erased."""
+
+    key_values: KeyValues
+    """Exactly one pair. Everything whose key values have it is erased."""
+
+    now: NotRequired[bool]
+    """Let the nodes scrub their disks at once, instead of within ten minutes."""
+
+    request_id: NotRequired[str]
+    """Idempotency key: a retry with the same id is not applied twice."""
+
+    resume_token: NotRequired[str]
+    """The `resume_token` of the previous response."""
+
+
+class ErasedCounts(TypedDict):
+    """What an erasure has removed."""
+
+    channels: int
+    """Channels with metadata or taints."""
+
+    dead_letters: int
+    """Dead letters, archived ones included."""
+
+    item_groups: int
+    """Item groups."""
+
+    items: int
+    """Waiting, delayed and running items."""
+
+    limit_usage: int
+    """Counters, holds, and the usage of rate limits."""
+
+    other: int
+    """Entries of histories and of the journal, metrics, pauses, caches and recorded responses."""
+
+    records: int
+    """Records of attempts and of finished items, with their results and logs."""
+
+    schedules: int
+    """Schedules."""
+
+    unreadable_records: int
+    """Records of any value that no node could read any more, and that may have had this one."""
+
+
+class Erasure(TypedDict):
+    """The progress of an erasure."""
+
+    erased: ErasedCounts
+    """What this request and those before it have erased. In a dry run: what they would erase."""
+
+    in_use: bool
+    """Whether clients have added data with the value until the end. Stop them, and repeat the erasure."""
+
+    kept: list[KeptResource]
+    """What names the value and stays, as far as this request has seen it. At most 100 entries."""
+
+    resume_token: NotRequired[str]
+    """Present until the erasure is complete. Send the request again with this token, to any node."""
+
+    scrub: NotRequired[int]
+    """The number of the scrub that removes the data from the disks. Present once the erasure is complete, except in a
+    dry run.
+    """
+
+    waits_for: NotRequired[str]
+    """The space or the partition whose move the erasure waits for."""
+
+
 ErrorCode: TypeAlias = Literal[
     "INVALID_JSON",
     "INVALID_FIELD",
@@ -2047,8 +2126,13 @@ ErrorCode: TypeAlias = Literal[
     "GROUP_NOT_FOUND",
     "LAST_NODE",
     "CANNOT_LEAD",
+    "CANNOT_RESTART",
     "CHANGE_PENDING",
     "NODE_REMOVED",
+    "CLUSTER_REPLACED",
+    "BACKUP_NOT_FOUND",
+    "BACKUP_UNREADABLE",
+    "BACKUP_STORAGE_FAILED",
     "PARTITION_KEY_MISSING",
     "ACROSS_PARTITIONS",
     "PARTITION_CONFLICT",
@@ -2958,6 +3042,9 @@ class ItemInfo(TypedDict):
     content_type: str
     """The content type of the data."""
 
+    copy_of: NotRequired[Id]
+    """The item that it was restored from, as by `willow cluster restore --queue`."""
+
     costs: NotRequired[Mapping[str, int]]
     """What it counts under rules with a unit."""
 
@@ -3343,6 +3430,9 @@ class JobInfo(TypedDict):
     content_type: str
     """The content type of its data."""
 
+    copy_of: NotRequired[Id]
+    """The item that it was restored from, as by `willow cluster restore --queue`."""
+
     costs: NotRequired[Mapping[str, int]]
     """What it counts under rules with a unit."""
 
@@ -3485,6 +3575,20 @@ JobState: TypeAlias = Literal[
     "superseded",
 ]
 """The state of a job: an item that is unfinished or has a record."""
+
+
+class KeptResource(TypedDict):
+    """A setting or a lock that names an erased value. It stays, because its removal would change what other work may do."""
+
+    kind: str
+    """`rule`, `override`, `pause`, `taint`, `declared_schedule`, `lock` or `isolated_value`. Later versions may add
+    others.
+    """
+
+    name: str
+    """The name of a rule; the names of a rule and its override; the queue of a pause, a taint or a schedule; the id of a
+    lock; or the index of a partition.
+    """
 
 
 class KeyCount(TypedDict):
@@ -3916,6 +4020,11 @@ class NewItem(TypedDict):
     content_type: NotRequired[str]
     """The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`."""
 
+    copy_of: NotRequired[Id]
+    """The item that this one is restored from, as by `willow cluster restore --queue`. Items and jobs show it. Such a
+    copy never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+    """
+
     costs: NotRequired[Mapping[str, int]]
     """What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12."""
 
@@ -4096,6 +4205,19 @@ class NodeGroup(TypedDict):
     """The node's term."""
 
 
+class NodeScrub(TypedDict):
+    """How far one node is with the scrubs."""
+
+    done: NotRequired[int]
+    """The last scrub that it has finished. Absent if it does not respond."""
+
+    node: int
+    """The node."""
+
+    waits_for: NotRequired[str]
+    """What an unfinished scrub is waiting for."""
+
+
 NodeState: TypeAlias = Literal["active", "leaving", "removed"]
 """Whether a node belongs to the cluster, or is leaving it."""
 
@@ -4203,6 +4325,9 @@ class Overview(TypedDict):
 
     queues: NotRequired[QueueTotals]
     """The sums of all queues. Absent if you may not see any."""
+
+    restored: NotRequired[Restored]
+    """The last restore of the space from a backup. Absent if there was none."""
 
 
 class ParseQueryReply(TypedDict):
@@ -5270,6 +5395,67 @@ class ResolveSourcesRequest(TypedDict):
     """
 
 
+class RestartedGroup(TypedDict):
+    """A group that had lost its majority continues as a new one."""
+
+    group: int
+    """The old group, which no longer exists."""
+
+    new_group: int
+    """The group that has its spaces now."""
+
+    node: int
+    """The node whose replica was used."""
+
+
+class RestoreEvent(TypedDict):
+    """One line of the response to a restore. It has one of these fields. The last line has `restored` or `error`."""
+
+    error: NotRequired[Problem]
+    """The restore has failed, and nothing of the space is left."""
+
+    progress: NotRequired[str]
+    """What the restore does or waits for, as text for people. It is repeated every second."""
+
+    restored: NotRequired[RestoredSpace]
+    """The space can be used."""
+
+
+class Restored(TypedDict):
+    """A restore of a space, or of its whole cluster."""
+
+    as_of_ms: int
+    """The time of the space in the backup, in ms since the Unix epoch. Changes after it were lost."""
+
+    revision: int
+    """The revision with which the space continued. Each restore has a greater one."""
+
+
+class RestoredSpace(TypedDict):
+    """A space that was restored."""
+
+    age_ms: NotRequired[int]
+    """The time since the last change that the backup has, in ms. With partitions or isolated queues, the longest one."""
+
+    backup: NotRequired[str]
+    """The id of the backup, if it came from the server's backup storage."""
+
+    group: int
+    """Its Raft group."""
+
+    name: str
+    """Its name."""
+
+    notes: NotRequired[list[str]]
+    """How it differs from the space in the backup: other nodes, fewer replicas, other names, or missing data."""
+
+    number: int
+    """Its number."""
+
+    revision: NotRequired[int]
+    """Everything that comes from the backup has a lower revision, and every later change a higher one."""
+
+
 NodeRole: TypeAlias = Literal["leader", "follower", "candidate", "learner"]
 """What a node does in a group."""
 
@@ -5480,6 +5666,24 @@ class ScheduleDeclaration(TypedDict):
 
     time_zone: str
     """Their time zone."""
+
+
+class Scrub(TypedDict):
+    """How far the nodes are with removing deleted data from their disks. Scrubs are numbered, and each includes all
+    earlier ones.
+    """
+
+    done: int
+    """The last scrub that all nodes are known to have finished. 0 while a node does not respond."""
+
+    nodes: list[NodeScrub]
+    """All nodes of the cluster."""
+
+    requested: int
+    """The number of the last scrub that was requested. 0 if there is none."""
+
+    starts_in_ms: NotRequired[int]
+    """The time until the last scrub is due, in ms. Absent if it is due."""
 
 
 class SealItemGroupRequest(TypedDict):
@@ -5924,6 +6128,47 @@ class StatsStep(TypedDict):
 
     start_ms: int
     """Its start, in ms since the Unix epoch."""
+
+
+class StoredBackup(TypedDict):
+    """A backup in the storage."""
+
+    cluster: str
+    """The id of the cluster that wrote it, in hexadecimal."""
+
+    complete: bool
+    """False if it lacks spaces or partitions that were unavailable."""
+
+    encrypted: NotRequired[bool]
+    """Whether a key is needed to read it."""
+
+    id: str
+    """Its id."""
+
+    missing: NotRequired[list[str]]
+    """The names of the spaces and partitions that it lacks."""
+
+    problem: NotRequired[str]
+    """Why its description cannot be read. Then the sizes are absent."""
+
+    size_bytes: NotRequired[int]
+    """About the size of the backup as a file."""
+
+    stored_bytes: NotRequired[int]
+    """The size of the objects that it uses. Other backups share most of them."""
+
+    time_ms: int
+    """When it began. It has everything that was acknowledged before."""
+
+
+class StoredBackups(TypedDict):
+    """The backups in the storage of the servers."""
+
+    backups: list[StoredBackup]
+    """Those of all clusters that use the location, oldest first."""
+
+    location: str
+    """The directory, or the URL of the bucket."""
 
 
 class Taint(TypedDict):
@@ -6669,6 +6914,8 @@ REPEATS: Final[dict[str, str]] = {
     "SPACE_DELETING": "ByCaller",
     "CHANGE_PENDING": "ByCaller",
     "NODE_REMOVED": "Elsewhere",
+    "CLUSTER_REPLACED": "Elsewhere",
+    "BACKUP_STORAGE_FAILED": "ByCaller",
     "RIGHTS_CHANGED": "Soon",
     "QUOTA_REACHED": "Soon",
     "TOO_MANY_WAITERS": "Soon",

@@ -1213,6 +1213,31 @@ export class Cluster extends SubClient {
   transferLeader(group: string, request: t.TransferLeaderRequest, options: CallOptions = {}): Promise<t.LeaderReply> {
     return this.core.change("POST /v1/cluster/groups/{group}/transfer-leader", [group], request, options);
   }
+
+  /**
+   * For a partition or an isolated space that has lost its majority for good. It continues as a new group, with the
+   * newest intact replica on a running node. **Acknowledged changes that this replica lacks are lost**, and the other
+   * members delete theirs. Fencing tokens continue above all earlier ones. The response takes at least eight seconds.
+   */
+  restartGroup(group: string, options: CallOptions = {}): Promise<t.RestartedGroup> {
+    return this.core.change("POST /v1/cluster/groups/{group}/restart", [group], undefined, options);
+  }
+
+  /**
+   * Shows how far each node is with removing deleted data from its log, snapshots and payload files. An erasure and
+   * the deletion of a space request such a scrub, which starts within 10 minutes.
+   */
+  scrubStatus(options: CallOptions = {}): Promise<t.Scrub> {
+    return this.core.repeatable("GET /v1/cluster/scrub", [], undefined, options);
+  }
+
+  /**
+   * Makes all nodes remove the deleted data of all spaces from their disks now. They have finished when `done` of
+   * `GET /v1/cluster/scrub` has reached `requested` of this response.
+   */
+  startScrub(options: CallOptions = {}): Promise<t.Scrub> {
+    return this.core.change("POST /v1/cluster/scrub", [], undefined, options);
+  }
 }
 
 /** The calls for spaces. */
@@ -1256,6 +1281,16 @@ export class Spaces extends SubClient {
    */
   isolate(space: string, request: t.IsolateSpaceRequest = {}, options: CallOptions = {}): Promise<t.Space> {
     return this.core.change("POST /v1/spaces/{space}/isolate", [space], request, options);
+  }
+
+  /**
+   * Removes everything in a space that has one key value: items, dead letters, records with their results and logs,
+   * item groups, schedules and the usage of limits. This includes partitions and isolated queues, and cannot be
+   * undone. A request works for about two seconds. Repeat it with its `resume_token` until the response has none.
+   * Afterwards, the nodes scrub their disks. An erasure that was interrupted can start again without a token.
+   */
+  erase(space: string, request: t.EraseRequest, options: CallOptions = {}): Promise<t.Erasure> {
+    return this.core.change("POST /v1/spaces/{space}/erase", [space], request, options);
   }
 
   /**

@@ -732,7 +732,7 @@ export interface ClusterInfo {
   answered_by?: number;
   /** Its Raft groups, by id, including those of which no node responds. */
   groups?: ClusterGroup[];
-  /** Its id, generated at random when it was created. */
+  /** Its id. A restored cluster has a new one, which begins like that of the cluster that it replaces. */
   id: Id;
   /** Its nodes, in the order of their ids, without those that were removed. */
   nodes: Node[];
@@ -1506,6 +1506,11 @@ export interface EnqueueRequest {
   /** The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`. */
   content_type?: string;
   /**
+   * The item that this one is restored from, as by `willow cluster restore --queue`. Items and jobs show it. Such a
+   * copy never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+   */
+  copy_of?: Id;
+  /**
    * What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12.
    */
   costs?: Record<string, number>;
@@ -1617,6 +1622,61 @@ export type EnqueueResult = EnqueueReply | ItemError;
 /** Whether an item was created or updated, or existed already. */
 export type EnqueueStatus = "created" | "updated" | "duplicate";
 
+/** Starts or continues an erasure. */
+export interface EraseRequest {
+  /** Only count what would be erased. */
+  dry_run?: boolean;
+  /** Exactly one pair. Everything whose key values have it is erased. */
+  key_values: KeyValues;
+  /** Let the nodes scrub their disks at once, instead of within ten minutes. */
+  now?: boolean;
+  /** Idempotency key: a retry with the same id is not applied twice. */
+  request_id?: string;
+  /** The `resume_token` of the previous response. */
+  resume_token?: string;
+}
+
+/** What an erasure has removed. */
+export interface ErasedCounts {
+  /** Channels with metadata or taints. */
+  channels: number;
+  /** Dead letters, archived ones included. */
+  dead_letters: number;
+  /** Item groups. */
+  item_groups: number;
+  /** Waiting, delayed and running items. */
+  items: number;
+  /** Counters, holds, and the usage of rate limits. */
+  limit_usage: number;
+  /** Entries of histories and of the journal, metrics, pauses, caches and recorded responses. */
+  other: number;
+  /** Records of attempts and of finished items, with their results and logs. */
+  records: number;
+  /** Schedules. */
+  schedules: number;
+  /** Records of any value that no node could read any more, and that may have had this one. */
+  unreadable_records: number;
+}
+
+/** The progress of an erasure. */
+export interface Erasure {
+  /** What this request and those before it have erased. In a dry run: what they would erase. */
+  erased: ErasedCounts;
+  /** Whether clients have added data with the value until the end. Stop them, and repeat the erasure. */
+  in_use: boolean;
+  /** What names the value and stays, as far as this request has seen it. At most 100 entries. */
+  kept: KeptResource[];
+  /** Present until the erasure is complete. Send the request again with this token, to any node. */
+  resume_token?: string;
+  /**
+   * The number of the scrub that removes the data from the disks. Present once the erasure is complete, except in a
+   * dry run.
+   */
+  scrub?: number;
+  /** The space or the partition whose move the erasure waits for. */
+  waits_for?: string;
+}
+
 /** A stable error code. Its page says what it means and what to do. */
 export type ErrorCode =
   | "INVALID_JSON"
@@ -1699,8 +1759,13 @@ export type ErrorCode =
   | "GROUP_NOT_FOUND"
   | "LAST_NODE"
   | "CANNOT_LEAD"
+  | "CANNOT_RESTART"
   | "CHANGE_PENDING"
   | "NODE_REMOVED"
+  | "CLUSTER_REPLACED"
+  | "BACKUP_NOT_FOUND"
+  | "BACKUP_UNREADABLE"
+  | "BACKUP_STORAGE_FAILED"
   | "PARTITION_KEY_MISSING"
   | "ACROSS_PARTITIONS"
   | "PARTITION_CONFLICT"
@@ -2413,6 +2478,8 @@ export interface ItemInfo {
   consumer?: string;
   /** The content type of the data. */
   content_type: string;
+  /** The item that it was restored from, as by `willow cluster restore --queue`. */
+  copy_of?: Id;
   /** What it counts under rules with a unit. */
   costs?: Record<string, number>;
   /** Its data, if it is JSON. Lists contain data only if you ask for it by `data=true`. */
@@ -2708,6 +2775,8 @@ export interface JobInfo {
   consumer?: string;
   /** The content type of its data. */
   content_type: string;
+  /** The item that it was restored from, as by `willow cluster restore --queue`. */
+  copy_of?: Id;
   /** What it counts under rules with a unit. */
   costs?: Record<string, number>;
   /** Its data, if that is JSON. Lists contain data only if you ask for it by `data=true`. */
@@ -2808,6 +2877,22 @@ export interface JobLogs {
 
 /** The state of a job: an item that is unfinished or has a record. */
 export type JobState = "waiting" | "delayed" | "in_flight" | "dead" | "done" | "cancelled" | "purged" | "superseded";
+
+/**
+ * A setting or a lock that names an erased value. It stays, because its removal would change what other work may do.
+ */
+export interface KeptResource {
+  /**
+   * `rule`, `override`, `pause`, `taint`, `declared_schedule`, `lock` or `isolated_value`. Later versions may add
+   * others.
+   */
+  kind: string;
+  /**
+   * The name of a rule; the names of a rule and its override; the queue of a pause, a taint or a schedule; the id of
+   * a lock; or the index of a partition.
+   */
+  name: string;
+}
 
 /** How many pairs the key values may have. Give `min`, `max` or both. */
 export interface KeyCount {
@@ -3142,6 +3227,11 @@ export interface NewItem {
   /** The content type of `data_base64`, at most 256 bytes. The default is `application/octet-stream`. */
   content_type?: string;
   /**
+   * The item that this one is restored from, as by `willow cluster restore --queue`. Items and jobs show it. Such a
+   * copy never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+   */
+  copy_of?: Id;
+  /**
    * What it counts under rules with a unit, such as `{"tokens": 1500}`. At most 8 units, each from 0 to 10^12.
    */
   costs?: Record<string, number>;
@@ -3290,6 +3380,16 @@ export interface NodeGroup {
   term: number;
 }
 
+/** How far one node is with the scrubs. */
+export interface NodeScrub {
+  /** The last scrub that it has finished. Absent if it does not respond. */
+  done?: number;
+  /** The node. */
+  node: number;
+  /** What an unfinished scrub is waiting for. */
+  waits_for?: string;
+}
+
 /** Whether a node belongs to the cluster, or is leaving it. */
 export type NodeState = "active" | "leaving" | "removed";
 
@@ -3373,6 +3473,8 @@ export interface Overview {
   oldest_waiting: WaitingChannel[];
   /** The sums of all queues. Absent if you may not see any. */
   queues?: QueueTotals;
+  /** The last restore of the space from a backup. Absent if there was none. */
+  restored?: Restored;
 }
 
 /** The query, or what is wrong with its text. */
@@ -4246,6 +4348,54 @@ export interface ResolveSourcesRequest {
   request_id?: string;
 }
 
+/** A group that had lost its majority continues as a new one. */
+export interface RestartedGroup {
+  /** The old group, which no longer exists. */
+  group: number;
+  /** The group that has its spaces now. */
+  new_group: number;
+  /** The node whose replica was used. */
+  node: number;
+}
+
+/** One line of the response to a restore. It has one of these fields. The last line has `restored` or `error`. */
+export interface RestoreEvent {
+  /** The restore has failed, and nothing of the space is left. */
+  error?: Problem;
+  /** What the restore does or waits for, as text for people. It is repeated every second. */
+  progress?: string;
+  /** The space can be used. */
+  restored?: RestoredSpace;
+}
+
+/** A restore of a space, or of its whole cluster. */
+export interface Restored {
+  /** The time of the space in the backup, in ms since the Unix epoch. Changes after it were lost. */
+  as_of_ms: number;
+  /** The revision with which the space continued. Each restore has a greater one. */
+  revision: number;
+}
+
+/** A space that was restored. */
+export interface RestoredSpace {
+  /**
+   * The time since the last change that the backup has, in ms. With partitions or isolated queues, the longest one.
+   */
+  age_ms?: number;
+  /** The id of the backup, if it came from the server's backup storage. */
+  backup?: string;
+  /** Its Raft group. */
+  group: number;
+  /** Its name. */
+  name: string;
+  /** How it differs from the space in the backup: other nodes, fewer replicas, other names, or missing data. */
+  notes?: string[];
+  /** Its number. */
+  number: number;
+  /** Everything that comes from the backup has a lower revision, and every later change a higher one. */
+  revision?: number;
+}
+
 /** What a node does in a group. */
 export type NodeRole = "leader" | "follower" | "candidate" | "learner";
 
@@ -4407,6 +4557,21 @@ export interface ScheduleDeclaration {
   overridden: boolean;
   /** Their time zone. */
   time_zone: string;
+}
+
+/**
+ * How far the nodes are with removing deleted data from their disks. Scrubs are numbered, and each includes all
+ * earlier ones.
+ */
+export interface Scrub {
+  /** The last scrub that all nodes are known to have finished. 0 while a node does not respond. */
+  done: number;
+  /** All nodes of the cluster. */
+  nodes: NodeScrub[];
+  /** The number of the last scrub that was requested. 0 if there is none. */
+  requested: Integer;
+  /** The time until the last scrub is due, in ms. Absent if it is due. */
+  starts_in_ms?: number;
 }
 
 /** Seals an item group. */
@@ -4777,6 +4942,36 @@ export interface StatsStep {
   figures: Figures;
   /** Its start, in ms since the Unix epoch. */
   start_ms: number;
+}
+
+/** A backup in the storage. */
+export interface StoredBackup {
+  /** The id of the cluster that wrote it, in hexadecimal. */
+  cluster: string;
+  /** False if it lacks spaces or partitions that were unavailable. */
+  complete: boolean;
+  /** Whether a key is needed to read it. */
+  encrypted?: boolean;
+  /** Its id. */
+  id: string;
+  /** The names of the spaces and partitions that it lacks. */
+  missing?: string[];
+  /** Why its description cannot be read. Then the sizes are absent. */
+  problem?: string;
+  /** About the size of the backup as a file. */
+  size_bytes?: number;
+  /** The size of the objects that it uses. Other backups share most of them. */
+  stored_bytes?: number;
+  /** When it began. It has everything that was acknowledged before. */
+  time_ms: number;
+}
+
+/** The backups in the storage of the servers. */
+export interface StoredBackups {
+  /** Those of all clusters that use the location, oldest first. */
+  backups: StoredBackup[];
+  /** The directory, or the URL of the bucket. */
+  location: string;
 }
 
 /** A mark on a channel. Only workers that tolerate it get items from this channel. */
@@ -5379,6 +5574,8 @@ export const repeats: Record<string, string> = {
   SPACE_DELETING: "ByCaller",
   CHANGE_PENDING: "ByCaller",
   NODE_REMOVED: "Elsewhere",
+  CLUSTER_REPLACED: "Elsewhere",
+  BACKUP_STORAGE_FAILED: "ByCaller",
   RIGHTS_CHANGED: "Soon",
   QUOTA_REACHED: "Soon",
   TOO_MANY_WAITERS: "Soon",

@@ -8,6 +8,9 @@ use crate::keys::{Id, Revision};
 
 pub use willow_model::words::{NodeState, Role};
 
+/// The header in which a restored cluster names its id. A client sends it back, so that the replaced cluster refuses its requests.
+pub const CLUSTER_HEADER: &str = "willow-cluster";
+
 /// The cluster.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -26,7 +29,7 @@ pub use willow_model::words::{NodeState, Role};
                 "availability": "unavailable", "live_replicas": 1, "replicas": 2, "reason": "node 2 does not answer"}]
 })))]
 pub struct Cluster {
-    /// Its id, generated at random when it was created.
+    /// Its id. A restored cluster has a new one, which begins like that of the cluster that it replaces.
     #[cfg_attr(feature = "schema", schema(value_type = IdSchema))]
     pub id: Id,
     /// The node that answers. The response reflects its view.
@@ -234,6 +237,19 @@ pub struct LeaderReply {
     pub group: u32,
     /// Its leader.
     pub leader: u64,
+}
+
+/// A group that had lost its majority continues as a new one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
+#[cfg_attr(feature = "schema", schema(example = json!({"group": 4, "new_group": 9, "node": 2})))]
+pub struct RestartedGroup {
+    /// The old group, which no longer exists.
+    pub group: u32,
+    /// The group that has its spaces now.
+    pub new_group: u32,
+    /// The node whose replica was used.
+    pub node: u64,
 }
 
 /// A node is leaving the cluster.

@@ -214,6 +214,11 @@ macro_rules! new_item {
                 /// What is enqueued if it becomes a dead letter. It replaces the handler of its task or its queue.
                 #[serde(default, skip_serializing_if = "Option::is_none")]
                 pub on_failure: Option<FailureHandler>,
+                /// The item that this one is restored from, as by `willow cluster restore --queue`. Items and jobs show it. Such
+                /// a copy never replaces a waiting updatable item: if it is updatable itself, it counts as a duplicate of that.
+                #[serde(default, skip_serializing_if = "Option::is_none")]
+                #[cfg_attr(feature = "schema", schema(value_type = Option<IdSchema>))]
+                pub copy_of: Option<Id>,
                 $($extra)*
             }
         }
@@ -278,6 +283,7 @@ macro_rules! with_fields_of {
             group_index: $item.group_index,
             declared: $item.declared,
             on_failure: $item.on_failure,
+            copy_of: $item.copy_of,
             $($extra)*
         }
     };
@@ -353,6 +359,7 @@ impl NewItem {
             group_index: None,
             declared: None,
             on_failure: None,
+            copy_of: None,
         }
     }
 

@@ -9,6 +9,7 @@ pub(crate) mod limits;
 pub(crate) mod locks;
 pub(crate) mod outer;
 pub(crate) mod queues;
+pub(crate) mod restore;
 pub(crate) mod run_command;
 
 use indicatif::ProgressBar;

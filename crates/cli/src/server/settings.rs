@@ -54,8 +54,13 @@ fn set_paths(config: &mut Config, arguments: &Arguments) {
     if let Some(data_dir) = data_dir {
         config.data_dir.clone_from(data_dir);
     }
+    if let [_, more @ ..] = &**restore
+        && !more.is_empty()
+    {
+        config.restore_also = more.to_vec();
+    }
     for (setting, path) in [
-        (&mut config.restore, restore),
+        (&mut config.restore, &restore.first().cloned()),
         (&mut config.tls_cert, &tls.tls_cert),
         (&mut config.tls_key, &tls.tls_key),
         (&mut config.client_ca, &tls.client_ca),

@@ -30,6 +30,16 @@ fn certificate(dir: &Path, arguments: &[&str]) {
     assert!(succeeds, "{stderr}");
 }
 
+#[test]
+fn certificates_for_nodes_need_no_token() {
+    let dir = tempfile::tempdir().expect("a folder");
+    let mut command = Command::new(PROGRAM);
+    command.args(["cluster", "certs", "--node", "n1"]).current_dir(&dir);
+    let output = command.env("WILLOW_TOKEN_FILE", "not-yet").output().expect("the program runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    assert!(dir.path().join("willow-certs/n1/node.pem").exists());
+}
+
 /// A server with a certificate, and with a CA for clients.
 struct Secured {
     certs: TempDir,

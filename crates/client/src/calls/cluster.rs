@@ -22,6 +22,16 @@ impl Client {
         self.change(Call::new(Method::DELETE, format!("/v1/cluster/nodes/{node}")), None).await
     }
 
+    /// Restarts a group that has lost its majority for good, from its newest intact replica. Changes that this replica lacks are
+    /// lost. Returns when the new group serves, which can take minutes.
+    ///
+    /// # Errors
+    /// `CANNOT_RESTART` if the group has a majority, or no suitable replica. For others, see [`Error`].
+    pub async fn restart_group(&self, group: u32) -> Result<willow_api::cluster::RestartedGroup, Error> {
+        let call = Call::new(Method::POST, format!("/v1/cluster/groups/{group}/restart"));
+        self.read(Call { wait: std::time::Duration::from_secs(30 * 60), ..call }).await
+    }
+
     /// Makes a node the leader of a group. Returns when it leads.
     ///
     /// # Errors

@@ -2,6 +2,7 @@
 
 use http::Method;
 use willow_api::{
+    erasure::{EraseRequest, Erasure},
     path::segment,
     space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceRequest, Space, Spaces},
 };
@@ -65,6 +66,16 @@ impl Client {
     /// `SPACE_NOT_FOUND`, `NODE_NOT_FOUND`. For others, see [`Error`].
     pub async fn isolate_space(&self, name: &str, request: &IsolateSpaceRequest) -> Result<Space, Error> {
         let call = Call::new(Method::POST, format!("/v1/spaces/{}/isolate", segment(name))).json(request)?;
+        self.change(call, request.request_id.as_deref()).await
+    }
+
+    /// Starts or continues to erase everything in a space that has one key value. Repeat it with [`Erasure::resume_token`] until
+    /// there is none.
+    ///
+    /// # Errors
+    /// `SPACE_NOT_FOUND`, `INVALID_KEY_VALUES`. For others, see [`Error`].
+    pub async fn erase(&self, space: &str, request: &EraseRequest) -> Result<Erasure, Error> {
+        let call = Call::new(Method::POST, format!("/v1/spaces/{}/erase", segment(space))).json(request)?;
         self.change(call, request.request_id.as_deref()).await
     }
 

@@ -23,6 +23,7 @@
 mod admission;
 mod command;
 pub(crate) mod commands;
+mod erase;
 pub(crate) mod reads;
 mod retry;
 mod rules;

@@ -12,6 +12,7 @@ pub mod backup;
 pub mod digest;
 pub mod draft;
 pub mod payloads;
+pub mod salvage;
 
 use std::{
     collections::BTreeMap,
@@ -326,6 +327,7 @@ impl Space {
             is_changing_leader: self.cx.callers.is_changing,
             requests_recorded: self.dedup.recorded,
             max_bytes: self.queues.max_bytes,
+            restored: self.restored,
         }
     }
 
@@ -337,6 +339,7 @@ impl Space {
         self.cx.callers.is_changing = header.is_changing_leader;
         self.dedup.recorded = header.requests_recorded;
         self.queues.max_bytes = header.max_bytes;
+        self.restored = header.restored;
     }
 
     /// Puts rows of a snapshot back into their slots.
@@ -380,6 +383,7 @@ impl Space {
             (6, &mut self.catalogue.groups),
             (7, &mut self.moved_spaces),
             (tables::JOURNAL, &mut self.journal.entries),
+            (9, &mut self.space_list.scrubs),
             (50, &mut self.access.identities),
             (51, &mut self.access.issuers),
             (52, &mut self.access.last_number),

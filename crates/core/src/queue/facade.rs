@@ -360,6 +360,10 @@ impl Queues {
         moved::free_name(self, queue, moved_to, cx)
     }
 
+    pub(crate) fn renumber_moved(&mut self, new: impl Fn(SpaceNumber) -> SpaceNumber) -> Vec<Box<str>> {
+        moved::renumber(&mut self.queues, new)
+    }
+
     pub(crate) fn moved(&self) -> impl Iterator<Item = (Id, SpaceNumber)> {
         moved::moved_queues(&self.queues, &self.directory)
     }

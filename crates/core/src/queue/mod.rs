@@ -23,6 +23,7 @@ pub(crate) mod admin;
 mod command;
 mod commands;
 mod dispatch;
+pub(crate) mod erase;
 mod facade;
 mod item_groups;
 mod job;

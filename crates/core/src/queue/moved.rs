@@ -86,6 +86,16 @@ fn set_moved_to(
     directory.set_moved(slot, space.is_some());
 }
 
+/// Changes the spaces of the queues that have moved. Returns the names of those whose space is deleted now.
+pub(super) fn renumber(queue_rows: &mut Table<QueueRow>, new: impl Fn(SpaceNumber) -> SpaceNumber) -> Vec<Box<str>> {
+    let moved: Vec<_> = queue_rows.iter().filter_map(|(slot, row)| Some((slot, new(row.moved_to?)))).collect();
+    for (slot, space) in &moved {
+        queue_rows[*slot].moved_to = Some(*space);
+    }
+    let deleted = moved.into_iter().filter(|(_, space)| *space == SpaceNumber::DELETED);
+    deleted.map(|(slot, _)| queue_rows[slot].name.clone()).collect()
+}
+
 /// The queues that have moved, and their new spaces.
 pub(super) fn moved_queues(
     queue_rows: &Table<QueueRow>,

@@ -68,7 +68,10 @@ pub(super) fn owner_of_row(queues: &Queues, kind: QueueRows, row: u64) -> RowOwn
         QueueRows::Activity => return RowOwner::Partition,
         QueueRows::History => &queues.histories.at(row).1.key_values,
         QueueRows::OpenRecords => &queues.records.open_rows().at(row).record.key_values,
-        QueueRows::Segments => &queues.records.segment_rows().at(row).segment.anchor,
+        QueueRows::Segments => {
+            let segment = &queues.records.segment_rows().at(row).segment;
+            return segment.moves_with.map_or(RowOwner::Resource(&segment.anchor), RowOwner::Value);
+        }
         QueueRows::Schedules => &queues.schedules.rows().at(row).item.key_values,
         QueueRows::IdempotencyKeys => {
             let key = queues.idempotency_keys.rows().at(row);

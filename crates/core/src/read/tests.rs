@@ -316,6 +316,12 @@ fn every_read_and_its_reply_come_through_unchanged() {
         IsReconciled.into(),
         GetWorkerAdvice { worker: item }.into(),
         GetWorkers.into(),
+        FindErasable {
+            selection: crate::erasure::Selection { key: Key::new("job").unwrap(), value: "a".into() },
+            from: Default::default(),
+            is_dry_run: false,
+        }
+        .into(),
         FindUnknownKeys { queue: queue.clone(), query: "jbo = \"a\"".parse().unwrap() }.into(),
         CountItemsAhead { queue: queue.clone(), channel, item: Some(item), query: None }.into(),
         FindHolders { bucket }.into(),

@@ -7,6 +7,7 @@ mod choice;
 mod definitions;
 pub(crate) mod home;
 pub(crate) mod load;
+pub(crate) mod mend;
 pub(crate) mod rows;
 mod shift;
 mod transfer;
@@ -111,6 +112,13 @@ impl Space {
         }
     }
 
+    /// The space is read from a backup, perhaps of this very cluster: see [`Space::void_loans_after_restore`].
+    pub(crate) fn mark_loans_as_foreign(&mut self) {
+        if self.is_partitioned() {
+            self.partition_mut().cluster = !self.cluster.id;
+        }
+    }
+
     /// A backup has each partition as of another moment, so their loans may overlap, and exceed their ceilings.
     pub(crate) fn void_loans_after_restore(&mut self) {
         if self.partition.only().is_some_and(|partition| partition.cluster != self.cluster.id) {
@@ -146,6 +154,7 @@ impl Space {
                 Ok(())
             }
             _ if self.is_paused() => Err(PartitionError::Paused),
+            (None, Command::Erase(_)) => Ok(()),
             (None, Command::Queue(queue::Command::AddDueItem(_) | queue::Command::ShedRecords(_))) => Ok(()),
             (_, Command::Lock(locker::Command::HeartbeatSession(it))) if is_bound(it.session) => {
                 Err(PartitionError::StaleMap)

@@ -11,8 +11,9 @@ use willow_model::{Id, Revision};
 
 use crate::types::partition::PartitionError;
 use crate::{
-    Outcome, Refusal, Reply, Space, SpaceNumber,
+    Feature, Outcome, Refusal, Reply, Space, SpaceNumber,
     catalogue::{CreateGroup, FIRST_GROUP, GroupCommand, GroupError, GroupOrigin, GroupRecord, GroupState},
+    scrub::Scrubs,
     space_list::{self, DEFAULT_NAME, IsolateQueue, SpaceRecord, SpaceState},
 };
 
@@ -26,8 +27,15 @@ impl Space {
                 let reply = self.change_list(command);
                 if let Some(group) = group.filter(|_| self.space_list.get(space).is_none()) {
                     self.remove_if_empty(group);
+                    self.mark_scrub(|scrubs, now_ms| scrubs.request_for_deleted(space, now_ms));
                 }
                 reply
+            }
+            space_list::Command::Scrub { space, is_urgent } => {
+                let all = self.space_list.iter().map(|record| record.space).chain([SpaceNumber::DEFAULT]);
+                let chosen: Vec<_> = all.filter(|other| space.is_none_or(|space| space == *other)).collect();
+                self.mark_scrub(|scrubs, now_ms| scrubs.request(chosen, is_urgent, now_ms));
+                Ok(Outcome::Done)
             }
             space_list::Command::Delete { .. } => {
                 let reply = self.change_list(command);
@@ -41,11 +49,38 @@ impl Space {
     }
 
     pub(crate) fn change_groups(&mut self, command: GroupCommand) -> Result<GroupRecord, GroupError> {
+        let is_removal = matches!(command, GroupCommand::Remove { .. } | GroupCommand::Replace { .. });
+        let replaced = match command {
+            GroupCommand::Replace { group, .. } => Some(group),
+            // The node that cleans up after an interrupted restart may not have seen its last command.
+            GroupCommand::Remove { group }
+                if self.cx.has(Feature::RestartedGroups) && self.space_list.iter().any(|it| it.group == group) =>
+            {
+                return self.catalogue.group(group).cloned().ok_or(GroupError::NoSuchGroup { group });
+            }
+            _ => None,
+        };
         let group = self.catalogue.apply_group(command)?;
+        if let Some(old) = replaced {
+            let names: Vec<_> = self.space_list.iter().filter(|it| it.group == old).map(|it| it.name.clone()).collect();
+            for name in names {
+                self.space_list.change(&name, |record| record.group = group.group);
+            }
+        }
+        if is_removal {
+            self.mark_scrub(|scrubs, now_ms| scrubs.request([], false, now_ms));
+        }
         if let GroupRecord { origin: GroupOrigin::Space(space), state: GroupState::Active, group, .. } = &group {
             self.has_arrived(*space, *group);
         }
         Ok(group)
+    }
+
+    fn mark_scrub(&mut self, mark: impl FnOnce(&mut Scrubs, u64)) {
+        let now_ms = self.cx.now_ms;
+        if self.cx.has(Feature::Scrubs) {
+            self.space_list.change_scrubs(|scrubs| mark(scrubs, now_ms));
+        }
     }
 
     fn isolate(&mut self, name: Box<str>, nodes: Vec<u64>) -> Reply {
@@ -73,8 +108,8 @@ impl Space {
             return Ok(Outcome::Space(record));
         }
         let group = self.found_group(record.space, nodes)?;
-        self.space_list.change(&name, |record| record.moving_to = Some(group));
-        Ok(Outcome::Space(SpaceRecord { moving_to: Some(group), ..record }))
+        self.space_list.change(&name, |record| (record.moving_to, record.planned) = (Some(group), None));
+        Ok(Outcome::Space(SpaceRecord { moving_to: Some(group), planned: None, ..record }))
     }
 
     /// Adds a group that starts with this space.

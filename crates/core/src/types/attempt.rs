@@ -1,7 +1,7 @@
 //! What an item carries from one attempt to the next.
 
 use serde::{Deserialize, Serialize};
-use willow_model::KeyValues;
+use willow_model::{Id, KeyValues};
 
 use super::{item_group::Member, payload::Blob, task::JobFailure};
 
@@ -65,4 +65,7 @@ pub struct ItemDetails {
     /// Set for a failure handler.
     #[serde(rename = "+21 failure")]
     pub failure: Option<Box<JobFailure>>,
+    /// The item that it was restored from.
+    #[serde(rename = "+22 copy_of")]
+    pub copy_of: Option<Id>,
 }

@@ -50,6 +50,9 @@ pub struct NewItem {
     /// Its own failure handler, instead of that of its task or its queue.
     #[serde(rename = "+21 on_failure")]
     pub on_failure: Option<Box<FailureHandler>>,
+    /// The item that it is restored from. Such a copy never replaces a waiting item, whose data is newer.
+    #[serde(rename = "+22 copy_of")]
+    pub copy_of: Option<Box<Id>>,
 }
 
 impl NewItem {

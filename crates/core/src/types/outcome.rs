@@ -53,6 +53,8 @@ pub enum Outcome {
     Partition(PartitionOutcome),
     /// Apps and workers.
     App(app::Outcome),
+    /// A step of an erasure.
+    Erased(Box<super::erasure::Findings>),
 }
 
 /// Why a command was refused. Each family of operations has its own error enum. The API maps each error to a code.

@@ -39,7 +39,7 @@ shift_fields! {
     }
     NewItem {
         key_values, data, content_type, options, delay_ms: duration, expires_in_ms: duration, idempotency_key, trace, timing,
-        source, costs, member, declared, on_failure,
+        source, costs, member, declared, on_failure, copy_of,
     }
     Timing { due_ms: wall_time, postpone_max_ms: duration, after }
     After { others, ignores_failures, ended }

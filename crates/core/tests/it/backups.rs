@@ -105,6 +105,7 @@ fn the_catalogue_lists_the_spaces_and_gives_new_groups_new_numbers() {
         name: name.into(),
         made_for: None,
         role: None,
+        planned: None,
     };
     let spaces = || [(0, "default"), (4, "a")].into_iter().map(space);
     for (last_waiter, next_group) in [(7, 2), ((5 << 48) + 7, 6)] {

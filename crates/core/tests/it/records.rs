@@ -2,6 +2,7 @@
 
 mod archive;
 mod endings;
+mod erasure;
 mod format;
 mod ids;
 mod logs;

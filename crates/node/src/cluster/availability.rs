@@ -296,7 +296,11 @@ fn cure(cause: Cause, first: &GroupHealth, count: usize) -> String {
             let last_resort = match &first.space {
                 Some(space) => {
                     let others = if count > 1 { ", and likewise for the others" } else { "" };
-                    format!("give up the data with `willow space delete {} --force`{others}", space.name)
+                    format!(
+                        "continue from an intact replica with `willow cluster restart-group {}`, or, if there is none, give up \
+                         the data with `willow space delete {} --force`{others}",
+                        first.group, space.name
+                    )
                 }
                 None => "restore a backup, as the runbook WillowGroupUnavailable describes".to_owned(),
             };

@@ -46,6 +46,10 @@ pub(crate) mod key {
     pub(crate) const REPAIR: u16 = 8;
     /// Only in the catalogue: see [`crate::repair::last_suspect_group`].
     pub(crate) const LAST_SUSPECT_GROUP: u16 = 9;
+    /// Only in the catalogue: the number of the last scrub that this node has finished.
+    pub(crate) const SCRUB_DONE: u16 = 10;
+    /// The last scrub for which the snapshots and the entries of the group were replaced, and whether this node had the group then.
+    pub(crate) const SCRUBBED: u16 = 11;
 }
 
 /// A log that has no capacity for so many bytes counts as full.

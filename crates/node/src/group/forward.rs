@@ -385,6 +385,10 @@ impl RoutedCommand {
                 }
             }
             if self.to.is_removed() {
+                self.moved_to = self.to.successor_for(&self.envelope);
+                if self.moved_to.is_some() {
+                    continue;
+                }
                 return self.receipt.attach(Err(ProposeError::Refused(Refusal::NoSuchSpace)));
             }
             let (leader, started_ms) = (self.to.leader(), self.to.clock().monotonic_ms());

@@ -16,6 +16,7 @@ use willow_encoding::Layout;
 use willow_model::Revision;
 
 use super::addresses::AddressClaim;
+use super::fence::FenceState;
 use super::links::Pong;
 use crate::cluster::{NodeReport, Problem};
 use crate::record::{EntryId, VoteRecord};
@@ -83,6 +84,8 @@ pub(crate) enum Call {
     /// Asks a member to open a snapshot for a backup of these spaces. The answer contains the number of the reader.
     BackupOpen {
         spaces: BTreeSet<SpaceNumber>,
+        #[serde(rename = "+22 omits_payloads")]
+        omits_payloads: bool,
     },
     /// Asks whether the snapshot is open. This also keeps it open.
     BackupHead {
@@ -141,6 +144,26 @@ pub(crate) enum Call {
     LogTime,
     /// Tells that the caller leads group 1, and has been unable to commit for some seconds.
     Stalled,
+    /// Asks for the last entry of an intact replica.
+    LastEntry,
+    /// Tells a member to restart the group from its replica.
+    RestartGroup,
+    /// Asks how far the node is with the scrubs.
+    Scrub,
+    /// Tells that a backup is opening its snapshots, or has done so. No transfer between partitions should begin meanwhile.
+    HoldMoves {
+        backup: u64,
+        is_held: bool,
+    },
+    /// Tells what the caller knows of restored clusters, and asks for the same. The caller may belong to one of them.
+    Fence(FenceState),
+}
+
+impl Call {
+    /// Whether a fenced node still makes and answers it: it reports its state, and can learn that its fence is lifted.
+    pub(crate) fn passes_fence(&self) -> bool {
+        matches!(self, Self::Fence(_) | Self::Report | Self::Problems | Self::Addresses(_))
+    }
 }
 
 /// A read in one space of a group.
@@ -252,6 +275,23 @@ pub(crate) enum Answer {
     Payloads(Vec<Option<Bytes>>),
     Pong(Pong),
     LogTime(Reading),
+    /// `None` if the node has no intact replica.
+    LastEntry(Option<EntryId>),
+    /// The new group.
+    Restarted(Result<crate::GroupId, crate::cluster::RestartError>),
+    Scrub(ScrubReport),
+    Fence {
+        /// The cluster of the node that answers.
+        cluster: u128,
+        state: FenceState,
+    },
+}
+
+/// See [`crate::NodeScrub`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ScrubReport {
+    pub(crate) done: u64,
+    pub(crate) waits_for: Option<String>,
 }
 
 /// What a replica knows of a digest.
@@ -372,6 +412,9 @@ pub(crate) struct PartHead {
     pub(crate) revision: Revision,
     /// The chosen spaces that the group does not have.
     pub(crate) missing: Vec<SpaceNumber>,
+    /// The last entry in the snapshot.
+    #[serde(rename = "+22 last")]
+    pub(crate) last: Option<EntryId>,
 }
 
 /// The next chunks of a part. They may be empty before the end, too.

@@ -82,6 +82,7 @@ impl Inner {
         self.spawn_group_tasks();
         self.every(BALANCE_MS, |node| Box::pin(async move { node.balance().await }));
         self.every(BALANCE_MS, |node| Box::pin(async move { node.keep_placement().await }));
+        self.every(BALANCE_MS, |node| Box::pin(async move { node.restore_planned_groups().await }));
         self.every(PING_MS, |node| Box::pin(async move { node.ping_nodes() }));
         self.every(LEADERS_MS, |node| Box::pin(async move { node.move_misplaced_leaders().await }));
         self.every(WATCH_MS, |node| Box::pin(async move { node.watch_sleeping_groups().await }));
@@ -107,6 +108,7 @@ impl Inner {
         self.every(payload_upkeep::SWEEP_MS, |node| Box::pin(async move { node.shed_records().await }));
         self.every(NOTE_CLOCKS_MS, |node| Box::pin(async move { node.note_clock_offsets(false).await }));
         self.every(NOTE_USES_MS, |node| Box::pin(async move { node.note_uses().await }));
+        self.every(super::scrub::STEP_MS, |node| Box::pin(async move { node.scrub().await }));
     }
 
     /// Some changes of groups cannot wait for the next regular check of the catalogue, because callers wait for them.

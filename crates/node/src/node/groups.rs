@@ -31,6 +31,7 @@ use super::isolate::prepare::Preparations;
 use super::{Inner, Node, Proposed};
 use crate::group::Group;
 use crate::group::destination::{Destination, FindGroup, RemoteGroup, RemoteReporter};
+use crate::left_group::has_replica;
 use crate::net::wire::SpaceRead;
 use crate::record::Members;
 use crate::runtime::tasks::blocking;
@@ -103,11 +104,6 @@ fn groups_on_disk(config: &Config, log: &Log) -> Result<Vec<GroupId>, StartError
         }
     }
     Ok(groups)
-}
-
-fn has_replica(log: &Log, group: GroupId) -> bool {
-    let bounds = log.bounds(group.0);
-    !bounds.is_empty() || bounds.purged.is_some()
 }
 
 impl Inner {

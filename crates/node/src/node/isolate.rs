@@ -162,9 +162,16 @@ impl Inner {
     /// The spaces that move to a group of their own, which has no leader yet.
     fn moving_spaces(&self) -> Vec<SpaceRecord> {
         let is_moving = |record: &&SpaceRecord| record.moving_to.is_some();
-        self.catalogue
+        let mut moving: Vec<SpaceRecord> = self
+            .catalogue
             .replica
-            .blocking_read(|state| state.machine.space_list().iter().filter(is_moving).cloned().collect())
+            .blocking_read(|state| state.machine.space_list().iter().filter(is_moving).cloned().collect());
+        // In a restored cluster, the space of an isolated queue exists already. It moves as a whole, like any other.
+        for record in &mut moving {
+            let exists = || self.data.replica.blocking_read(|state| state.machine.space(record.space).is_some());
+            record.made_for.take_if(|_| exists());
+        }
+        moving
     }
 
     /// Whether the voters of the group must stay, because a space is just leaving it: they are also the first members

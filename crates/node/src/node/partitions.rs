@@ -21,6 +21,7 @@ mod locate;
 mod lost;
 mod outages;
 mod pages;
+pub(super) mod phase;
 mod reads;
 mod repeats;
 mod router;
@@ -170,7 +171,10 @@ impl Inner {
         if !self.data.leader.is_this_node() {
             return;
         }
-        for (&home, state) in &*self.partitioned.spaces.read() {
+        let restoring: Vec<SpaceNumber> = self.catalogue.replica.blocking_read(|state| {
+            state.machine.space_list().iter().filter(|it| it.is_being_restored()).map(|it| it.space).collect()
+        });
+        for (&home, state) in self.partitioned.spaces.read().iter().filter(|(home, _)| !restoring.contains(home)) {
             let Ok(running) = Arc::clone(&state.upkeep).try_lock_owned() else { continue };
             let node = Arc::downgrade(self);
             self.running.push(self.tasks.spawn(Box::pin(async move {

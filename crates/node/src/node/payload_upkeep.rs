@@ -9,12 +9,12 @@ use willow_core::payload::PayloadRef;
 use willow_core::queue::Data;
 
 use super::{Inner, Node};
-use crate::PayloadError;
 use crate::cluster::Problem;
 use crate::group::Group;
 use crate::payloads::id_of;
 use crate::runtime::tasks::{blocking, stepping};
 use crate::snapshots::payload_holds::PayloadHolds;
+use crate::{PayloadError, SnapshotError};
 
 /// The pause between two sweeps, in ms.
 pub(super) const SWEEP_MS: u64 = 2_000;
@@ -94,6 +94,18 @@ impl Inner {
                 group.replica.request_snapshot();
             }
         }
+    }
+
+    /// Frees all payloads that no snapshot file names and nothing else holds. Returns false if a pause has prevented it.
+    pub(super) async fn free_payloads(&self) -> Result<bool, SnapshotError> {
+        let (holds, store) = (Arc::clone(&self.payload_upkeep.holds), self.payloads.store.clone());
+        let config = self.config.clone();
+        // A payload survives the sweep in which its last hold is dropped.
+        let sweeping = move || {
+            let mut holds = holds.lock();
+            holds.sweep(&config, &store).and_then(|_| holds.sweep(&config, &store))
+        };
+        blocking(self.tasks.as_ref(), sweeping).await.unwrap_or(Ok(false))
     }
 
     /// `named` is the bytes of the payloads in the largest snapshot of the group.

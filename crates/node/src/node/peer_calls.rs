@@ -15,7 +15,7 @@ use crate::runtime::tasks::blocking;
 use crate::{GroupId, NodeId, disk::identity};
 
 impl Inner {
-    pub(super) async fn answer(&self, request: &[u8]) -> Bytes {
+    pub(super) async fn answer(self: &Arc<Self>, request: &[u8]) -> Bytes {
         let answer = self.respond(request).await.unwrap_or_else(Answer::Refused);
         let layout = match answer {
             // The caller may be no member, and of an older version.
@@ -26,7 +26,7 @@ impl Inner {
         wire::encode(layout, &answer)
     }
 
-    pub(super) async fn respond(&self, request: &[u8]) -> Result<Answer, Refused> {
+    pub(super) async fn respond(self: &Arc<Self>, request: &[u8]) -> Result<Answer, Refused> {
         let layout = wire::layout_of(request);
         let Request { cluster, from, to, group, call } = wire::decode(request)?;
         match call {
@@ -35,6 +35,9 @@ impl Inner {
             }
             Call::Join { identity, facts } => return Ok(Answer::Joined(self.add_node(identity, facts).await)),
             _ => {}
+        }
+        if let Some(answer) = self.apply_fence(cluster, from, &call) {
+            return answer;
         }
         self.check_addressee(cluster, from, to, &call)?;
         let is_removed =
@@ -46,6 +49,7 @@ impl Inner {
         match call {
             Call::Report => return Ok(Answer::Report(self.report())),
             Call::Problems => return Ok(Answer::Problems(self.problems())),
+            Call::Scrub => return Ok(Answer::Scrub(self.scrub_report())),
             _ if self.has_diverged() => return Err(Refused::NotRunning),
             Call::Ping => return Ok(Answer::Pong(self.pong())),
             Call::Sleep(groups) => return Ok(Answer::Groups(self.sleep(from, &groups))),
@@ -70,6 +74,7 @@ impl Inner {
                 self.note_stall(NodeId(from));
                 return Ok(Answer::Noted);
             }
+            Call::HoldMoves { backup, is_held } => return Ok(self.note_hold(backup, is_held)),
             Call::Payloads(ids) => return self.payloads.answer(ids).await,
             Call::Addresses(claims) => {
                 // A node that has just failed calls no peer.
@@ -84,6 +89,8 @@ impl Inner {
         let group = self.group(GroupId(group)).ok_or(Refused::NoSuchGroup(group))?;
         match call {
             Call::LostEntries => self.has_lost_entries(group).await.map(|()| Answer::Noted),
+            Call::LastEntry => Ok(Answer::LastEntry(self.last_entry(group.id).await)),
+            Call::RestartGroup => Ok(Answer::Restarted(self.restart_here(group.id).await)),
             call => group.answer(from, call).await,
         }
     }

@@ -21,6 +21,7 @@ impl Node {
             leader_stalls: load(&peers.leader_stalls),
             groups_at_risk: count(risks.groups_at_risk()),
             log_time_lag_ms: self.inner.log_time_lag_ms(),
+            scrub_overdue_ms: self.inner.scrub_overdue_ms(),
             nodes_away: count(risks.nodes.iter().filter(|node| node.is_away).count()),
             ..self.inner.data.stats()
         }

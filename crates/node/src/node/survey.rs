@@ -88,7 +88,7 @@ impl Node {
 }
 
 impl Inner {
-    async fn survey(&self) -> Survey {
+    pub(super) async fn survey(&self) -> Survey {
         let members = self.records().into_iter().filter(|record| record.state != NodeState::Removed);
         let nodes = join_all(members.map(|record| self.node_status(record))).await;
         let answered = nodes.iter().filter_map(|node| Some((node.id, node.report.as_ref().ok()?)));

@@ -237,6 +237,10 @@ pub(crate) trait Consensus: Debug + Send + Sync {
     /// they are back, they get the snapshot.
     fn release_log(&self) -> BoxFuture<'_, ()>;
 
+    /// Starts to remove the log up to this entry, which the snapshots include. If `releases_members`, it is not kept for members that
+    /// cannot be reached and lack a part of it.
+    fn purge_log(&self, index: u64, releases_members: bool) -> BoxFuture<'_, ()>;
+
     /// Changes the members. Only the leader can do this.
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>>;
 

@@ -311,6 +311,11 @@ impl Consensus for LoneMember {
         Box::pin(std::future::ready(()))
     }
 
+    /// Each snapshot purges as much as possible already.
+    fn purge_log(&self, _index: u64, _releases_members: bool) -> BoxFuture<'_, ()> {
+        Box::pin(std::future::ready(()))
+    }
+
     fn change(&self, _change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(std::future::ready(Err(RUNS_ALONE.to_owned())))
     }

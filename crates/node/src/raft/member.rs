@@ -421,6 +421,15 @@ impl<R: AsyncRuntime> Consensus for Member<R> {
         })
     }
 
+    fn purge_log(&self, index: u64, releases_members: bool) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            let _stopped = self.raft.trigger().purge_log(index).await;
+            if releases_members {
+                self.restart_replication_before(index, |node| self.network.release_log(node)).await;
+            }
+        })
+    }
+
     fn change(&self, change: MemberChange) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(self.change_members(change))
     }

@@ -14,7 +14,7 @@ struct Generation {
 
 impl Generation {
     fn new(store: &PayloadStore) -> Self {
-        Self { hold: store.hold(), bytes: 0 }
+        Self { hold: store.lasting_hold(), bytes: 0 }
     }
 }
 
@@ -59,6 +59,12 @@ impl RecentPayloads {
     pub(crate) fn begin_snapshot(&self) {
         let before = std::mem::replace(&mut *self.newest.lock(), Generation::new(&self.store));
         self.earlier.lock().push(before);
+    }
+
+    /// This node has left the group. Callers may keep its replica for long, but not these payloads.
+    pub(crate) fn release(&self) {
+        self.begin_snapshot();
+        self.snapshot_written();
     }
 
     /// The snapshot that began last is on disk. Blocks the thread.

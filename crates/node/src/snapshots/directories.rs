@@ -34,7 +34,7 @@ pub(crate) fn groups(config: &Config) -> Vec<GroupId> {
 }
 
 /// Blocks the thread.
-pub(super) fn try_groups(config: &Config) -> io::Result<Vec<GroupId>> {
+pub(crate) fn try_groups(config: &Config) -> io::Result<Vec<GroupId>> {
     let names = config.vfs.list(&config.data_dir.join("snapshots"))?;
     Ok(names.iter().filter_map(|name| name.parse().ok()).map(GroupId).collect())
 }

@@ -160,13 +160,19 @@ impl Snapshots {
         self.finish_receiving(transfer, chunks, None)
     }
 
-    /// Whether a newer snapshot comes from the leader, or has to be installed.
-    pub(super) fn is_newer_one_coming(&self, applied: Option<EntryId>, now_ms: u64) -> bool {
+    /// Aborts the transfer from the leader if it is of no use any more. Blocks the thread.
+    pub(crate) fn abort_stale_transfer(&self, applied: Option<EntryId>, now_ms: u64) {
         let mut current = self.incoming.current.lock();
         // A leader that failed does not continue this transfer.
         current.take_if(|incoming| now_ms.saturating_sub(incoming.at_ms) > IDLE_MS);
         // A late or repeated message has begun this one, or the node has caught up by the log of another leader.
         current.take_if(|incoming| !is_newer(&incoming.head, applied) && !bugs::is_on(Bug::OldTransferBlocksSnapshots));
+    }
+
+    /// Whether a newer snapshot comes from the leader, or has to be installed.
+    pub(super) fn is_newer_one_coming(&self, applied: Option<EntryId>, now_ms: u64) -> bool {
+        self.abort_stale_transfer(applied, now_ms);
+        let current = self.incoming.current.lock();
         let has_received = Arc::strong_count(&self.incoming.received) > 1;
         current.is_some() || has_received && !bugs::is_on(Bug::NewestSnapshotInstalled)
     }

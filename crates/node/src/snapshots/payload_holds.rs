@@ -57,8 +57,9 @@ pub(crate) struct PayloadHolds {
 }
 
 impl PayloadHolds {
-    /// Frees the payloads that nothing names any more. If a snapshot cannot be read, it frees none. Blocks the thread.
-    pub(crate) fn sweep(&mut self, config: &Config, store: &PayloadStore) -> Result<(), SnapshotError> {
+    /// Frees the payloads that nothing names any more. If a snapshot cannot be read, it frees none. Returns false if a pause has
+    /// kept some. Blocks the thread.
+    pub(crate) fn sweep(&mut self, config: &Config, store: &PayloadStore) -> Result<bool, SnapshotError> {
         let sweep = store.begin_sweep();
         let (mut before, mut result) = (std::mem::take(&mut self.files), Ok(()));
         self.unreadable.clear();
@@ -93,7 +94,7 @@ impl PayloadHolds {
             // A snapshot that is gone has named mostly the same payloads.
             let gone =
                 before.extract_if(.., |gone, _| gone.group == group && !bugs::is_on(Bug::PayloadNeverFreed)).next();
-            let hold = gone.map_or_else(|| store.hold(), |(_, gone)| gone.hold);
+            let hold = gone.map_or_else(|| store.lasting_hold(), |(_, gone)| gone.hold);
             self.files.insert(file, SnapshotHold::reusing(&mut reader, hold)?);
         }
         Ok(())

@@ -54,6 +54,8 @@ pub struct Stats {
     pub overloaded: u64,
     /// The transfers between partitions that this node has aborted, because they could not go on.
     pub transfers_aborted: u64,
+    /// How long a scrub has been due on this node and is not finished, in ms.
+    pub scrub_overdue_ms: u64,
     /// The snapshots that were written.
     pub snapshots: u64,
     /// The snapshots that could not be written.
@@ -190,6 +192,7 @@ impl Counters {
             groups_at_risk: 0,
             nodes_away: 0,
             log_time_lag_ms: 0,
+            scrub_overdue_ms: 0,
         }
     }
 }

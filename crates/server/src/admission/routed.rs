@@ -11,8 +11,8 @@ use crate::{
     space::SpaceName,
 };
 
-/// `/v1/spaces/{space}/isolate` moves the space.
-const ISOLATE: &str = "isolate";
+/// The ends of paths such as `/v1/spaces/{space}/isolate`, which are calls about a space, not in it.
+const ABOUT_A_SPACE: [&str; 2] = ["isolate", "erase"];
 
 /// A request, and what its path means.
 #[derive(Debug)]
@@ -51,8 +51,7 @@ pub(super) fn resolve<B>(request: &Request<B>) -> (Option<(SpaceName, Uri)>, Opt
 /// the URL of a space can also be the base URL of a client that adds `/v1` itself.
 fn split(uri: &Uri) -> Option<(SpaceName, Uri)> {
     let (name, rest) = uri.path().strip_prefix("/v1/spaces/")?.split_once('/')?;
-    // This is a call about the space, not in it.
-    if name.is_empty() || rest.is_empty() || rest == ISOLATE {
+    if name.is_empty() || rest.is_empty() || ABOUT_A_SPACE.contains(&rest) {
         return None;
     }
     let has_no_version = table::parts_of_spaces().contains(rest.split('/').next().unwrap_or_default());
@@ -77,6 +76,7 @@ mod tests {
             ("/v1/spaces/a/v1/cluster", Some("a"), "/v1/cluster"),
             ("/v1/spaces/a/livez", Some("a"), "/livez"),
             ("/v1/spaces/a/isolate", None, "/v1/spaces/a/isolate"),
+            ("/v1/spaces/a/erase", None, "/v1/spaces/a/erase"),
             ("http://host:1/v1/spaces/a/locks", Some("a"), "http://host:1/v1/locks"),
             ("/v1/spaces/a", None, "/v1/spaces/a"),
             ("/v1/spaces/a/", None, "/v1/spaces/a/"),

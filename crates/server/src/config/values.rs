@@ -64,6 +64,11 @@ pub(super) fn some_name<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Op
     Ok(name.filter(|name| !name.is_empty()))
 }
 
+/// Like [`list`].
+pub(super) fn paths<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<std::path::PathBuf>, D::Error> {
+    Ok(list(deserializer)?.into_iter().map(Into::into).collect())
+}
+
 /// Reads a list, or text with commas, as in an environment variable.
 pub(super) fn list<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
     #[derive(Deserialize)]

@@ -83,6 +83,7 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         member: member(item.group.as_ref(), item.group_index)?,
         declared: item.declared.map(task::of_job).transpose().map_err(|it| it.inside("declared."))?.map(Box::new),
         on_failure: item.on_failure.map(queue::handler).map(Box::new),
+        copy_of: item.copy_of.map(Box::new),
     })
 }
 
@@ -322,7 +323,7 @@ pub(crate) fn delivered(item: Id, token: LeaseToken) -> core::Delivered {
 pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
     assert!(delivery.payload.is_none(), "the data of a delivery is loaded before it is sent");
     let (data, data_base64) = data_out(&delivery.data, &delivery.content_type);
-    let core::ItemDetails { member, after_groups, past, failure } =
+    let core::ItemDetails { member, after_groups, past, failure, copy_of: _ } =
         delivery.details.map(|details| *details).unwrap_or_default();
     let (group, group_index) = member.map_or((None, None), |member| (Some(member.group), member.index));
     wire::Delivery {
@@ -410,7 +411,7 @@ pub(crate) fn item(view: core::ItemView) -> Item {
     let data = view.data.as_ref().map(|data| data_out(data, &view.content_type));
     let (data, data_base64) = data.unwrap_or_default();
     let options = view.options;
-    let core::ItemDetails { member, after_groups, past, failure } =
+    let core::ItemDetails { member, after_groups, past, failure, copy_of } =
         view.details.map(|details| *details).unwrap_or_default();
     let (group, group_index) = member.map_or((None, None), |member| (Some(member.group), member.index));
     Item {
@@ -460,6 +461,7 @@ pub(crate) fn item(view: core::ItemView) -> Item {
         failure: failure.map(|failure| task::failure(*failure)),
         version: view.version.as_deref().map(str::to_owned),
         on_failure: options.job.and_then(|job| job.on_failure.clone()).map(queue::handler_out),
+        copy_of,
     }
 }
 

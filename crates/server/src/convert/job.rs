@@ -58,6 +58,7 @@ pub(crate) fn job(view: core::JobView, with_data: bool, data_error: Option<Strin
         used: ending.map(|ending| costs_out(&ending.used)).unwrap_or_default(),
         archived: is_archived,
         failure: item.failure,
+        copy_of: item.copy_of,
     }
 }
 

@@ -65,6 +65,7 @@ pub(crate) fn unavailable(why: &Unavailable) -> Problem {
             Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(500))
         }
         Unavailable::Removed => Problem::new(ErrorCode::NodeRemoved, detail),
+        Unavailable::Fenced(_) => Problem::new(ErrorCode::ClusterReplaced, detail),
     }
 }
 
@@ -114,6 +115,7 @@ pub(crate) fn backup_error(error: BackupError) -> Failure {
             Problem::new(ErrorCode::NotLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
         }
         BackupError::NoSuchSpace(name) => no_such_space(&name).into(),
+        BackupError::LacksPartitions(_) => Problem::new(ErrorCode::SpaceNotFound, detail).into(),
         BackupError::Group { .. } | BackupError::Moving => {
             Problem::new(ErrorCode::NoLeader, detail).with(|facts| facts.retry_after_ms = Some(1000)).into()
         }

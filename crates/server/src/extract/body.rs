@@ -226,6 +226,14 @@ wire! {
     };
     space::IsolateSpaceRequest;
     space::PatchSpaceRequest;
+    willow_api::erasure::EraseRequest {
+        /// Only the key, because the audit log outlives the erasure.
+        fn subject(&self) -> Option<String> {
+            let key_values = self.key_values.check(willow_model::Origin::User).ok()?;
+            let (key, _) = key_values.iter().next()?;
+            Some(format!("a value of {key}{}", if self.dry_run { " (dry run)" } else { "" }))
+        }
+    };
     partition::SetPartitionsRequest;
     partition::IsolateValueRequest {
         fn subject(&self) -> Option<String> {

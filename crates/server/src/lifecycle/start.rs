@@ -60,8 +60,14 @@ async fn restore(config: &Config, node: &willow_node::Config) -> Result<Option<B
         return Ok(None);
     }
     let peer_addr = node.peering.as_ref().map_or("", |peering| &peering.peer_addr).to_owned();
-    let (node, from, only) = (node.clone(), backup.clone(), config.restore_space.clone());
-    let restoring = tokio::task::spawn_blocking(move || willow_node::restore(&node, &from, &peer_addr, &only));
+    let (node, only, replaces_missing) = (node.clone(), config.restore_space.clone(), config.empty_missing_partitions);
+    let files: Vec<_> = [&backup].into_iter().chain(&config.restore_also).cloned().collect();
+    let config = config.clone();
+    let restoring = move || {
+        let (files, _downloads) = crate::restores::download::files_of(&config, &files)?;
+        willow_node::restore_combined(&node, &files, &peer_addr, &only, replaces_missing)
+    };
+    let restoring = tokio::task::spawn_blocking(restoring);
     let restored = restoring.await.map_err(|error| RestoreError::Write(error.to_string()))??;
     let BackupContents { cluster, spaces, .. } = &restored;
     tracing::info!(of_cluster = cluster, spaces = spaces.len(), "a new cluster was created from a backup");
@@ -102,6 +108,8 @@ pub(super) async fn accept_loss(config: Config) -> Result<Option<BackupContents>
 fn for_node(config: &Config) -> willow_node::Config {
     willow_node::Config {
         digest_interval_ms: config.digest_interval_ms,
+        fence: config.fence.clone(),
+        unfence: config.unfence.as_ref().and_then(|id| id.parse().ok()),
         zone: config.zone.clone(),
         leader_zone: config.leader_zone.clone(),
         rebuild_after_ms: config.rebuild_after_ms,

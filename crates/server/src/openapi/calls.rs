@@ -61,7 +61,7 @@ fn common(endpoint: &Endpoint, operation: &Value) -> Vec<ErrorCode> {
     }
     // A round-robin lookup moves its cursor, so it writes.
     if !matches!(endpoint.effect, Effect::Reads | Effect::Watches) {
-        codes.extend([C::DiskFull, C::MemoryFull, C::OutcomeUnknown, C::NoLeader, C::NodeRemoved]);
+        codes.extend([C::DiskFull, C::MemoryFull, C::OutcomeUnknown, C::NoLeader, C::NodeRemoved, C::ClusterReplaced]);
     }
     if endpoint.reply == Reply::ForwardAuth {
         let impossible = [C::HostNotAllowed, C::OriginNotAllowed, C::RequestIdMismatch, C::RequestIdReused];
@@ -92,6 +92,10 @@ fn argument(name: &str) -> Value {
         "queue" | "rule" | "override" => (format!("The {name}'s id or name"), json!({"type": "string"})),
         "space" => ("The space's name".to_owned(), json!({"type": "string"})),
         "app" | "identity" | "issuer" | "provider" => (format!("The name of the {name}"), json!({"type": "string"})),
+        "backup" => (
+            "The backup's id, `latest`, or a timestamp for the last complete backup until then".to_owned(),
+            json!({"type": "string"}),
+        ),
         "node" => ("The node's id".to_owned(), json!({"type": "integer", "format": "uint64"})),
         "group" => ("The group's id".to_owned(), json!({"type": "integer", "format": "uint32"})),
         _ => (format!("The {name}'s id"), json!({"$ref": "#/components/schemas/Id"})),

@@ -90,6 +90,8 @@ pub(crate) struct BackupParams {
     /// Only these spaces, separated by commas. `default` can be one of them. The default is all spaces.
     #[cfg_attr(test, param(value_type = String, example = "default"))]
     spaces: Commas<String>,
+    /// Leave out spaces and partitions that are unavailable. The end of the file lists them as `missing`.
+    allow_incomplete: bool,
 }
 
 pub(crate) async fn backup_cluster(
@@ -97,7 +99,11 @@ pub(crate) async fn backup_cluster(
     Parameters(params): Parameters<BackupParams>,
     _: Caller,
 ) -> HandlerResult {
-    let backup = app.backend.backup(params.spaces.0).await.map_err(refusal::backup_error)?;
+    let backup = match params.allow_incomplete {
+        true => app.backend.backup_available(params.spaces.0),
+        false => app.backend.backup(params.spaces.0),
+    };
+    let backup = backup.await.map_err(refusal::backup_error)?;
     let parts = futures_util::stream::try_unfold(backup, |mut backup| async move {
         // An error ends the connection, so that the client sees that the file is not whole.
         let next = backup.next().await.inspect_err(|error| tracing::error!(%error, "a backup has failed"))?;

@@ -265,6 +265,7 @@ macro_rules! endpoints {
 
 mod access;
 mod apps;
+mod backups;
 mod forecast;
 mod gateway;
 mod item_groups;
@@ -280,7 +281,7 @@ mod spaces;
 
 pub(crate) use gateway::SHOULD_RATE_LIMIT;
 
-static PARTS: [&Part; 14] = [
+static PARTS: [&Part; 15] = [
     &locks::PART,
     &limiter::PART,
     &gateway::PART,
@@ -295,6 +296,7 @@ static PARTS: [&Part; 14] = [
     &access::PART,
     &login::PART,
     &operations::PART,
+    &backups::PART,
 ];
 
 /// All rows.

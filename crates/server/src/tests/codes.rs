@@ -63,10 +63,10 @@ async fn every_code_is_produced() {
         C::DiskFull,
         C::StorageFailed,
     ]);
-    seen.codes.insert(C::MemoryFull);
+    seen.codes.extend([C::MemoryFull, C::ClusterReplaced]);
     seen.codes.extend([C::NotLeader, C::NoQuorum, C::OutcomeUnknown, C::BodyTooLarge]);
     seen.codes.extend([C::NoLeader, C::NodeRemoved, C::CannotLead, C::ChangePending, C::RulesAreShared]);
-    seen.codes.extend([C::Forbidden, C::QuotaReached, C::HttpsRequired]);
+    seen.codes.extend([C::Forbidden, C::QuotaReached, C::HttpsRequired, C::CannotRestart]);
     let missing: Vec<&C> = C::ALL.iter().filter(|code| !seen.codes.contains(code)).collect();
     assert!(missing.is_empty(), "no test produces {missing:?}");
 }
@@ -203,6 +203,9 @@ async fn cluster(seen: &mut Seen) {
     seen.refused(catalogue::Error::LastNode { node: 1 }, C::LastNode);
     seen.refused(catalogue::Error::TooMany, C::Internal);
     seen.get("/v1/spaces/none", C::SpaceNotFound).await;
+    seen.get("/v1/cluster/backups", C::BackupNotFound).await;
+    // The command line's tests produce these.
+    seen.codes.extend([C::BackupUnreadable, C::BackupStorageFailed]);
     seen.refused(space_list::Error::Deleting { name: "a".into() }, C::SpaceDeleting);
     seen.refused(space_list::Error::TooMany, C::TooManySpaces);
     seen.refused(catalogue::GroupError::NoSuchGroup { group: 9 }, C::GroupNotFound);

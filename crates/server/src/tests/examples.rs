@@ -94,16 +94,24 @@ async fn every_request_example_succeeds() {
     for id in ["remove_node", "transfer_leader", "backup_cluster", "follow_locks", "follow_items", "forward_auth"] {
         assert!(walk.left.remove(id), "{id}");
     }
+    assert!(walk.left.remove("restart_group"), "it takes several nodes, too");
+    assert!(walk.left.remove("restore_space"), "it takes a file: the command line's tests call it");
     for id in ["get_cluster", "livez", "readyz"] {
         walk.call(id, &[], as_it_is).await;
     }
+    walk.call("start_scrub", &[], as_it_is).await;
+    walk.call("get_scrub", &[], as_it_is).await;
     walk.call("cancel_request", &[], as_it_is).await;
+    for id in ["list_backups", "download_backup", "verify_backup"] {
+        assert!(walk.left.remove(id), "the command line's tests call {id}, because it needs a storage");
+    }
     walk.call("send_calls", &[], as_it_is).await;
     walk.call("parse_query", &[], as_it_is).await;
     walk.call("query_changes", &[], as_it_is).await;
     walk.call("create_space", &[], as_it_is).await;
     walk.call("list_spaces", &[], as_it_is).await;
     walk.call("patch_space", &["team-a"], as_it_is).await;
+    walk.call("erase_value", &["team-a"], as_it_is).await;
     walk.call("isolate_space", &["team-a"], |body| body["nodes"] = json!([1])).await;
     for id in ["get_space", "delete_space"] {
         walk.call(id, &["team-a"], as_it_is).await;

@@ -28,6 +28,7 @@ use super::{
     data_usage::{self, DataUsage},
     record_metrics::{self, QueueRecords},
     startable::{self, Backlog, Series},
+    token_metrics::TokenMetrics,
     worker_metrics::WorkerMetrics,
 };
 use crate::{app::App, convert::refusal, os, reply::Failure};
@@ -52,13 +53,14 @@ pub(crate) async fn scrape(app: &Arc<App>) -> Result<String, Failure> {
         ready: app.backend.health().is_ready(),
         report: app.backend.report(),
         is_memory_full: app.backend.memory_use() != willow_node::MemoryUse::Normal,
-        is_diverged: matches!(outage, Some(Unavailable::Diverged(_))),
+        outage,
         survey,
         queues: queues?,
     };
     let process = Process { started: app.metrics.started };
     let mut registry = Registry::with_prefix("willow");
     registry.register_collector(Box::new(moment));
+    registry.register_collector(Box::new(TokenMetrics::new(&app.backend.directory(), app.backend.now_ms())));
     let mut of_process = Registry::default();
     of_process.register_collector(Box::new(process));
     let mut out = String::with_capacity(16 * 1024);
@@ -223,7 +225,7 @@ struct Moment {
     ready: bool,
     report: NodeReport,
     is_memory_full: bool,
-    is_diverged: bool,
+    outage: Option<Unavailable>,
     survey: Arc<Survey>,
     /// `None` while the node is out of service.
     queues: Option<QueueTotals>,
@@ -231,7 +233,7 @@ struct Moment {
 
 impl Collector for Moment {
     fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> fmt::Result {
-        let Self { stats, ready, report, is_memory_full, is_diverged, survey, queues } = self;
+        let Self { stats, ready, report, is_memory_full, outage, survey, queues } = self;
         let mut out = Out(&mut encoder);
         out.gauge("node_ready", "1 when the node takes writes", u64::from(*ready))?;
         out.gauge("node_applied_index", "Index of the last log entry applied", stats.applied_index)?;
@@ -244,12 +246,7 @@ impl Collector for Moment {
         out.gauge("node_waiters", "Requests that are waiting", stats.waiting_callers)?;
         out.counter("node_overloaded", "Proposals refused because too many were queued", stats.overloaded)?;
         out.counter("node_transfers_aborted", "Stalled transfers between partitions", stats.transfers_aborted)?;
-        out.counter("node_snapshots", "Snapshots written", stats.snapshots)?;
-        out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
-        out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
-        out.gauge("node_payload_bytes", "Bytes of the files of the payload store", stats.payloads.file_bytes)?;
-        out.gauge("node_payloads_missing", "Payloads without an intact copy on this node", stats.payloads.missing)?;
-        out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
+        Self::encode_files(&mut out, stats)?;
         out.gauge(
             "node_memory_full",
             "1 when new items or all new data are rejected, to save memory",
@@ -264,8 +261,10 @@ impl Collector for Moment {
         out.gauge(
             "node_diverged",
             "1 when the node has stopped because its state contradicts others",
-            u64::from(*is_diverged),
+            u64::from(matches!(outage, Some(Unavailable::Diverged(_)))),
         )?;
+        let is_fenced = matches!(outage, Some(Unavailable::Fenced(_)));
+        out.gauge("node_fenced", "1 when a restored cluster has replaced that of the node", u64::from(is_fenced))?;
         out.counter(
             "node_digest_checks",
             "Comparisons of the digests of replicas, as their leader",
@@ -306,6 +305,17 @@ impl Collector for Moment {
 }
 
 impl Moment {
+    fn encode_files(out: &mut Out<'_, '_>, stats: &Stats) -> fmt::Result {
+        out.counter("node_snapshots", "Snapshots written", stats.snapshots)?;
+        out.counter("node_snapshots_failed", "Snapshots that could not be written", stats.snapshots_failed)?;
+        out.gauge("node_snapshot_bytes", "Bytes of the last snapshot", stats.snapshot_bytes)?;
+        out.gauge("node_payload_bytes", "Bytes of the files of the payload store", stats.payloads.file_bytes)?;
+        out.gauge("node_payloads_missing", "Payloads without an intact copy on this node", stats.payloads.missing)?;
+        out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
+        let overdue = Duration::from_millis(stats.scrub_overdue_ms).as_secs_f64();
+        out.seconds("scrub_overdue", "How long deleted data has been due for removal from this disk", overdue)
+    }
+
     fn encode_queues(out: &mut Out<'_, '_>, queues: &QueueTotals) -> fmt::Result {
         out.gauge("queues", "Queues", queues.queues)?;
         out.gauge("queue_spaces_unreachable", "Spaces that the metrics of queues lack", queues.unreachable_spaces)?;

@@ -18,7 +18,19 @@ pub(super) async fn run(world: &World, plan: &Plan, seed: u64, options: &Options
     for fault in &plan.faults {
         time::sleep_until_us(fault.at_us).await;
         options.say(|| format!("{} us: {:?} for {} us", time::now_us(), fault.kind, fault.for_us));
+        if seed % 8 == 5 {
+            scrub(world);
+        }
         strike(world, fault, plan, seed, options, until_us);
+    }
+}
+
+/// Makes all nodes replace their snapshots, purge their whole logs and compact their files during the next faults.
+fn scrub(world: &World) {
+    if let Some((node, life)) = leader(world).and_then(|host| host.node()) {
+        time::spawn(async move {
+            let _over = life.run(async move { node.request_scrub(None, true).await }).await;
+        });
     }
 }
 

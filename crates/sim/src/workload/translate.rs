@@ -208,6 +208,7 @@ pub(super) fn answer(action: &Action, outcome: Outcome) -> Result<Answer, Refuse
         | Outcome::Group(_)
         | Outcome::Identity(_)
         | Outcome::App(_)
+        | Outcome::Erased(_)
         | Outcome::Partition(_) => Answer::Ended,
     })
 }

@@ -751,6 +751,7 @@ class Queue(SubClient[R]):
                 finished.
             backoff (Backoff): The retry backoff: the delay between two attempts.
             content_type (str): The content type of `data_base64`, at most 256 bytes.
+            copy_of (Id): The item that this one is restored from, as by `willow cluster restore --queue`.
             costs (Mapping[str, int]): What it counts under rules with a unit, such as `{"tokens": 1500}`.
             data (Any): Its data: any JSON, which is kept as you write it.
             data_base64 (str): Its data, any bytes up to 1 MiB, in base64 (RFC 4648, section 4).
@@ -1712,6 +1713,29 @@ class Cluster(SubClient[R]):
         """
         return await self._core.change("POST /v1/cluster/groups/{group}/transfer-leader", group, body=request)
 
+    @both
+    async def restart_group(self, group: str, /) -> t.RestartedGroup:
+        """For a partition or an isolated space that has lost its majority for good. It continues as a new group, with
+        the newest intact replica on a running node. **Acknowledged changes that this replica lacks are lost**, and
+        the other members delete theirs. Fencing tokens continue above all earlier ones. The response takes at least
+        eight seconds.
+        """
+        return await self._core.change("POST /v1/cluster/groups/{group}/restart", group)
+
+    @both
+    async def scrub_status(self) -> t.Scrub:
+        """Shows how far each node is with removing deleted data from its log, snapshots and payload files. An erasure
+        and the deletion of a space request such a scrub, which starts within 10 minutes.
+        """
+        return await self._core.repeatable("GET /v1/cluster/scrub")
+
+    @both
+    async def start_scrub(self) -> t.Scrub:
+        """Makes all nodes remove the deleted data of all spaces from their disks now. They have finished when `done` of
+        `GET /v1/cluster/scrub` has reached `requested` of this response.
+        """
+        return await self._core.change("POST /v1/cluster/scrub")
+
 
 class Spaces(SubClient[R]):
     """The calls for spaces."""
@@ -1763,6 +1787,23 @@ class Spaces(SubClient[R]):
             request_id (str): Idempotency key: a retry with the same id is not applied twice.
         """
         return await self._core.change("POST /v1/spaces/{space}/isolate", space, body=request)
+
+    @both
+    async def erase(self, space: str, /, **request: Unpack[t.EraseRequest]) -> t.Erasure:
+        """Removes everything in a space that has one key value: items, dead letters, records with their results and
+        logs, item groups, schedules and the usage of limits. This includes partitions and isolated queues, and cannot
+        be undone. A request works for about two seconds. Repeat it with its `resume_token` until the response has
+        none. Afterwards, the nodes scrub their disks. An erasure that was interrupted can start again without a
+        token.
+
+        Arguments:
+            key_values (KeyValues, required): Exactly one pair.
+            dry_run (bool): Only count what would be erased.
+            now (bool): Let the nodes scrub their disks at once, instead of within ten minutes.
+            request_id (str): Idempotency key: a retry with the same id is not applied twice.
+            resume_token (str): The `resume_token` of the previous response.
+        """
+        return await self._core.change("POST /v1/spaces/{space}/erase", space, body=request)
 
     @both
     async def delete(self, space: str, /, *, force: bool | None = None) -> t.Space:

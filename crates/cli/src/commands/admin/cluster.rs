@@ -1,13 +1,11 @@
 //! `willow cluster`.
 
+mod backups;
+
 use std::{
     fs::File,
     io::{BufWriter, Write},
     path::{Path, PathBuf},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
 };
 
 use anyhow::Context as _;
@@ -18,13 +16,10 @@ use willow_client::{
     Backup, BackupError, Client,
     api::cluster::{Availability, Cluster, Group, HealthState, Node, NodeState, Role},
 };
-use willow_server::{BackupContents, RestoredSpace};
+use willow_server::BackupContents;
 
 use super::{certs, pod_zone, update_pods};
-use crate::{
-    exec::signals::{ENDING, Signals},
-    output::{BACKUP, Columns, Format, Output, failure::Failure, table_of},
-};
+use crate::output::{BACKUP, Columns, Format, Output, failure::Failure, table_of};
 
 #[derive(Subcommand)]
 pub(crate) enum Verb {
@@ -35,6 +30,8 @@ pub(crate) enum Verb {
         /// Node id, as shown by `willow cluster status`
         node: u64,
     },
+    /// Restart a partition or an isolated space that has lost its majority for good, from one intact replica
+    RestartGroup(super::salvage::RestartGroup),
     /// Transfer leadership to a node
     TransferLeader {
         /// Node id, as shown by `willow cluster status`
@@ -45,34 +42,28 @@ pub(crate) enum Verb {
         group: u32,
     },
     /// Back up all or selected spaces to a file; `willow server --restore` creates a new cluster from it
+    #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
     Backup {
+        #[command(subcommand)]
+        verb: Option<backups::Verb>,
         /// Output file, or `-` for stdout; an existing file is replaced only when the new one is complete
-        #[arg(long)]
-        file: PathBuf,
+        #[arg(long, required = true)]
+        file: Option<PathBuf>,
         /// Back up only this space; can be repeated [default: all spaces]
         // It has the id of the global option, and so replaces it.
         #[arg(long = "space", id = "space", value_name = "NAME")]
         spaces: Vec<String>,
+        /// Leave out spaces and partitions that are unavailable, and name them
+        #[arg(long, conflicts_with = "data_dir")]
+        allow_incomplete: bool,
         /// Read from the data directory of a stopped server; for a cluster that has lost its quorum
         #[arg(long, value_name = "DIR")]
         data_dir: Option<PathBuf>,
     },
-    /// Restore one space from a backup into the cluster; run it on the machine of a node
-    Restore {
-        /// Backup file
-        #[arg(long)]
-        file: PathBuf,
-        /// Name of the space in the backup
-        // It has the id of the global option, and so replaces it.
-        #[arg(long = "space", id = "space", value_name = "NAME")]
-        space: String,
-        /// Name of the restored space; it must not be in use [default: the original name]
-        #[arg(long = "as", value_name = "NAME")]
-        name: Option<String>,
-        /// Data directory of the server on this machine
-        #[arg(long, value_name = "DIR", env = "WILLOW_SERVER_DATA_DIR", default_value = "willow-data")]
-        data_dir: PathBuf,
-    },
+    /// Restore one space, or the lost items of one queue, from a backup into the running cluster
+    Restore(super::restore::Arguments),
+    /// Remove deleted data from the disks of all nodes now, and wait until they are done
+    Scrub(super::scrub::Arguments),
     /// Create a node certificate, and the cluster CA if it does not exist
     Certs(certs::Arguments),
     /// Perform a rolling update of the pods of a StatefulSet; the Helm chart runs this in Kubernetes
@@ -105,9 +96,10 @@ const GROUPS: Columns =
 
 pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<(), Failure> {
     match verb {
-        Verb::Certs(arguments) => certs::run(&arguments, output),
+        Verb::Certs(_) => unreachable!("handled before a client is made"),
         Verb::UpdatePods(arguments) => update_pods::run(client, &arguments).await,
         Verb::PodZone(arguments) => pod_zone::run(&arguments),
+        Verb::Scrub(arguments) => super::scrub::run(client, &arguments, output).await,
         Verb::Status => {
             let cluster = client.cluster().await?;
             if output.format() != Format::Table {
@@ -137,7 +129,9 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             }
             Ok(())
         }
-        Verb::Backup { file, spaces, data_dir: Some(data_dir) } => {
+        Verb::Backup { verb: Some(verb), .. } => Box::pin(backups::run(client, verb, output)).await,
+        Verb::Backup { file: None, .. } => unreachable!("clap requires --file or a subcommand"),
+        Verb::Backup { file: Some(file), spaces, data_dir: Some(data_dir), .. } => {
             let (size_bytes, contents) = match file.as_os_str() == "-" {
                 true => offline_backup(&data_dir, &spaces, std::io::stdout()).await?,
                 false => into_file(&file, async |out| offline_backup(&data_dir, &spaces, out).await).await?,
@@ -146,29 +140,46 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             contents.offline.iter().for_each(|offline| eprintln!("{offline}"));
             check_losses(contents.lost_payloads)
         }
-        Verb::Backup { file, spaces, data_dir: None } => online_backup(client, &file, &spaces, output).await,
-        Verb::Restore { file, space, name, data_dir } => {
-            let name = name.unwrap_or_else(|| space.clone());
-            output.one(&restore(file, space, name, data_dir).await?)
+        Verb::Backup { file: Some(file), spaces, allow_incomplete, .. } => {
+            online_backup(client, &file, &spaces, allow_incomplete, output).await
         }
+        Verb::Restore(_) => unreachable!("it makes its own clients"),
+        Verb::RestartGroup(arguments) => super::salvage::restart_group(client, &arguments, output).await,
         Verb::TransferLeader { node, group } => output.one(&client.transfer_leader(group, node).await?),
     }
 }
 
-async fn online_backup(client: &Client, file: &Path, spaces: &[String], output: &Output) -> Result<(), Failure> {
+async fn online_backup(
+    client: &Client,
+    file: &Path,
+    spaces: &[String],
+    allow_incomplete: bool,
+    output: &Output,
+) -> Result<(), Failure> {
+    let download = async |out: &mut (dyn Write + Send)| match allow_incomplete {
+        true => client.backup_available(spaces, out).await.map(|(it, gaps)| (it, gaps.lost_payloads, gaps.missing)),
+        false => client.backup_despite_losses(spaces, out).await.map(|(it, lost)| (it, lost, Vec::new())),
+    };
     let written = match file.as_os_str() == "-" {
-        true => client.backup_despite_losses(spaces, std::io::stdout()).await.map_err(anyhow::Error::from),
-        false => into_file(file, async |out| Ok(client.backup_despite_losses(spaces, out).await?)).await,
+        true => download(&mut std::io::stdout()).await.map_err(anyhow::Error::from),
+        false => into_file(file, async |mut out| Ok(download(&mut out).await?)).await,
     };
-    let failed = |error: anyhow::Error| {
-        if matches!(error.downcast_ref(), Some(BackupError::Call(error)) if error.code().is_none()) {
-            eprintln!("note: a server ends the connection if it cannot complete a backup; its log then says why");
-        }
-        error.downcast::<BackupError>().map_or_else(Failure::Other, Failure::from)
-    };
-    let (Backup { bytes, spaces }, lost_payloads) = written.map_err(failed)?;
+    let (Backup { bytes, spaces }, lost_payloads, missing) = written.map_err(download_failure)?;
     show(file, bytes, &spaces, output)?;
+    if !missing.is_empty() {
+        eprintln!(
+            "warning: the backup lacks these unavailable spaces: {}. Keep your older backups",
+            missing.join(", ")
+        );
+    }
     check_losses(lost_payloads)
+}
+
+fn download_failure(error: anyhow::Error) -> Failure {
+    if matches!(error.downcast_ref(), Some(BackupError::Call(error)) if error.code().is_none()) {
+        eprintln!("note: a server ends the connection if it cannot complete a backup; its log then says why");
+    }
+    error.downcast::<BackupError>().map_or_else(Failure::Other, Failure::from)
 }
 
 /// The file is kept, but a script must not take it for a complete backup.
@@ -180,37 +191,6 @@ fn check_losses(lost_payloads: u64) -> Result<(), Failure> {
         "the backup lacks the data of items or results ({lost_payloads}), because it is damaged on disk. Everything else can be \
          restored from it. Keep your older backups, and see the runbook WillowPayloadsMissing"
     )))
-}
-
-/// Restores a space, and says what this waits for. A signal stops it.
-async fn restore(file: PathBuf, space: String, name: String, data_dir: PathBuf) -> Result<RestoredSpace, Failure> {
-    let mut signals = Signals::listen(ENDING)?;
-    let (is_stopped, failed) = (Arc::new(AtomicBool::new(false)), format!("the space {space} was not restored"));
-    let (done, mut restored) = tokio::sync::oneshot::channel();
-    // The runtime would wait for a thread of its own, even after a second signal.
-    std::thread::spawn({
-        let is_stopped = Arc::clone(&is_stopped);
-        move || {
-            let says = |waits: &str| eprintln!("waiting: {waits}");
-            let is_stopped = || is_stopped.load(Ordering::Relaxed);
-            let _gone = done.send(willow_server::restore_space(&data_dir, &file, (&space, &name), says, is_stopped));
-        }
-    });
-    let signal = tokio::select! {
-        restored = &mut restored => return Ok(restored.context("it has failed")?.context(failed)?),
-        signal = signals.next_ending() => signal,
-    };
-    eprintln!("stopping the restore; a second signal exits immediately");
-    is_stopped.store(true, Ordering::Relaxed);
-    tokio::select! {
-        restored = restored => match restored.context("it has failed")? {
-            // It was complete at this moment.
-            Ok(restored) => return Ok(restored),
-            Err(error) => eprintln!("{failed}: {error}"),
-        },
-        _again = signals.next_ending() => {}
-    }
-    Err(Failure::Interrupted(signal.as_raw()))
 }
 
 /// What was written.

@@ -1,5 +1,6 @@
 //! `willow space`.
 
+mod erase;
 mod partitions;
 
 use std::time::{Duration, Instant};
@@ -103,6 +104,8 @@ pub(crate) enum Verb {
         #[arg(long)]
         no_wait: bool,
     },
+    /// Erase all items, dead letters, results, logs and schedules that have one key value; this cannot be undone
+    Erase(erase::Erase),
     /// Delete a space with all its locks, rules and queues, or give up a lost partition
     Delete {
         /// Space name, or a partition such as shop/3, whose values then start again empty
@@ -128,6 +131,7 @@ impl Verb {
             | Self::List { .. }
             | Self::Get { .. }
             | Self::Update { .. }
+            | Self::Erase(_)
             | Self::Delete { .. } => None,
         }
     }
@@ -217,6 +221,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             }
             arrived(client, space, &place, output).await
         }
+        Verb::Erase(erase) => erase::run(client, erase, output).await,
         Verb::Delete { name, force: false } => output.one(&client.delete_space(&name).await?),
         Verb::Delete { name, force: true } => {
             output.one(&client.delete_lost_space(&name).await?)?;

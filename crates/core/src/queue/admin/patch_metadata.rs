@@ -97,7 +97,12 @@ impl PatchMetadata {
 
 /// Replaces the metadata of a channel and takes it out of its pool. The caller then calls
 /// [`Queues::update_channel`]. A pause that blocks the channel may not match it any more, so it is tried again.
-pub(super) fn set_metadata(queues: &mut Queues, slot: Slot<Channel>, meta: Option<Meta>, limiter: &mut Limiter) {
+pub(in crate::queue) fn set_metadata(
+    queues: &mut Queues,
+    slot: Slot<Channel>,
+    meta: Option<Meta>,
+    limiter: &mut Limiter,
+) {
     queues.leave_pool(slot, limiter);
     let before = queues.channel_row(slot).meta.as_ref().map_or_else(BTreeMap::new, |meta| meta.pairs.clone());
     let empty = BTreeMap::new();

@@ -71,7 +71,7 @@ pub(in crate::queue) fn end_due_pause(
     }
 }
 
-fn end_pauses(
+pub(in crate::queue) fn end_pauses(
     queues: &mut Queues,
     slot: Slot<QueueRow>,
     ends: impl Fn(&PauseRow) -> bool,

@@ -108,6 +108,7 @@ impl NewItem {
             member: None,
             declared: None,
             on_failure: None,
+            copy_of: None,
         }
     }
 
@@ -209,6 +210,10 @@ fn add_or_update(
         return Err(Error::Draining);
     }
     let updated = channel.and_then(|channel| queues.channel_row(channel).state.updatable);
+    let updated = updated.filter(|_| new.copy_of.is_none() || options.updatable);
+    if let Some(newer) = updated.filter(|_| new.copy_of.is_some()).map(|slot| queues.item_row(slot)) {
+        return Ok(Enqueued::new(newer.id, id, newer.revision, How::Duplicate));
+    }
     let after = new.timing.as_ref().and_then(|timing| timing.after.as_ref());
     let held = hold_for(queues, queue, after, updated, cx)?;
     if let Some(updated) = updated.filter(|_| options.in_order && cx.has(Feature::UnbrokenOrder)) {

@@ -144,6 +144,14 @@ impl FairCache {
         self.queries.iter().position(is_it)
     }
 
+    pub(in crate::queue) fn has_query(&self, test: impl Fn(&Query) -> bool) -> bool {
+        self.queries.iter().any(|cached| test(&cached.query))
+    }
+
+    pub(in crate::queue) fn forget_queries(&mut self, test: impl Fn(&Query) -> bool) {
+        self.queries.retain(|cached| !test(&cached.query));
+    }
+
     /// What is known of a query.
     pub(in crate::queue) fn gaps(&self, wanted: &WantedInTurn<'_>) -> Option<&Gaps> {
         self.position(wanted).map(|at| &self.queries[at].gaps)

@@ -85,6 +85,10 @@ impl FairKeys {
         self.caches.get(slot)
     }
 
+    pub(in crate::queue) const fn caches(&self) -> &Table<FairCache> {
+        &self.caches
+    }
+
     /// Frees some of the memory of orders that are no longer used. To free all at once may take long. Nothing that is
     /// replicated depends on this.
     pub(in crate::queue) fn free_old_orders(&mut self) {

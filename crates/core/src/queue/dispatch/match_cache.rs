@@ -169,6 +169,14 @@ impl MatchCache {
         }
     }
 
+    pub(in crate::queue) fn has_query(&self, test: impl Fn(&Query) -> bool) -> bool {
+        self.queries.iter().any(|cached| test(&cached.query))
+    }
+
+    pub(in crate::queue) fn forget_queries(&mut self, test: impl Fn(&Query) -> bool) {
+        self.queries.retain(|cached| !test(&cached.query));
+    }
+
     /// Where to look for the first match.
     pub(in crate::queue) fn first_match(&mut self, wanted: &Wanted<'_>) -> FirstMatch {
         self.uses += 1;

@@ -72,7 +72,7 @@ pub(in crate::queue) fn notes_for(
     new: &NewItem,
     held: Option<&Held>,
 ) -> Result<Option<Box<ItemNotes>>, Error> {
-    if new.member.is_none() && new.dependencies().is_empty() {
+    if new.member.is_none() && new.dependencies().is_empty() && new.copy_of.is_none() {
         return Ok(None);
     }
     let group = |other: &Other| {
@@ -85,6 +85,7 @@ pub(in crate::queue) fn notes_for(
         membership: new.member.as_deref().map(|member| queues.item_groups.place_for(member)).transpose()?,
         awaited_groups: new.dependencies().iter().filter_map(group).collect(),
         awaited_queues: other_queues.into_iter().collect(),
+        copy_of: new.copy_of.as_deref().copied(),
         ..ItemNotes::default()
     };
     Ok((notes != ItemNotes::default()).then(|| notes.into()))

@@ -201,7 +201,7 @@ fn leave_group(queues: &mut Queues, id: Id, cx: &mut Context) {
 }
 
 /// Items that still wait for the group fail.
-pub(super) fn begin_group_deletion(queues: &mut Queues, slot: Slot<ItemGroup>, cx: &mut Context) {
+pub(in crate::queue) fn begin_group_deletion(queues: &mut Queues, slot: Slot<ItemGroup>, cx: &mut Context) {
     queues.item_groups.set_check(slot, None, cx);
     queues.item_groups.set_task(slot, Some(Task::Delete), cx);
     queues.end_dependency(queues.item_groups.get(slot).id, WorkResult::Cancelled, cx);

@@ -239,6 +239,8 @@ struct HistoryIndex {
 #[derive(Clone, Copy, Debug)]
 pub(in crate::queue) struct LastEntry {
     number: u64,
+    /// How many older entries the item or the channel has.
+    older: u32,
     pub(in crate::queue) result: WorkResult,
     /// The revision of the item's data.
     pub(in crate::queue) revision: Revision,
@@ -246,9 +248,10 @@ pub(in crate::queue) struct LastEntry {
 
 impl HistoryIndex {
     fn add(&mut self, entry: &HistoryEntry) {
-        let last = LastEntry { number: entry.number, result: entry.result, revision: entry.revision };
-        self.of_items.insert(entry.item, last);
-        self.of_channels.insert(entry.key_values.clone(), last);
+        let last = LastEntry { number: entry.number, older: 0, result: entry.result, revision: entry.revision };
+        let follow = |old: &mut LastEntry| *old = LastEntry { older: old.older + 1, ..last };
+        self.of_items.entry(entry.item).and_modify(follow).or_insert(last);
+        self.of_channels.entry(entry.key_values.clone()).and_modify(follow).or_insert(last);
     }
 
     fn forget(&mut self, entry: HistoryEntry) {
@@ -258,10 +261,10 @@ impl HistoryIndex {
 }
 
 fn forget_if_last<K: Ord>(entries: &mut BTreeMap<K, LastEntry>, key: K, number: u64) {
-    if let Entry::Occupied(last) = entries.entry(key)
-        && last.get().number == number
-    {
-        last.remove();
+    match entries.entry(key) {
+        Entry::Occupied(last) if last.get().number == number => drop(last.remove()),
+        Entry::Occupied(mut last) => last.get_mut().older = last.get().older.saturating_sub(1),
+        Entry::Vacant(_) => {}
     }
 }
 

@@ -105,6 +105,11 @@ impl IdempotencyKeys {
         &self.rows
     }
 
+    /// One of the keys with which an item was enqueued or updated.
+    pub(in crate::queue) fn any_of(&self, item: Id) -> Option<Slot<IdempotencyKey>> {
+        self.ages.by_item.range((item, Slot::MIN)..=(item, Slot::MAX)).next().map(|(_, slot)| *slot)
+    }
+
     pub(in crate::queue) fn insert(&mut self, row: IdempotencyKey) {
         self.ages.insert(self.rows.vacant(), &row);
         self.rows.insert(row);
@@ -140,6 +145,8 @@ impl IdempotencyKeys {
 #[derive(Debug, Default)]
 struct KeyAges {
     all: BTreeSet<Age>,
+    /// For erasures: a key does not have the key values of its item.
+    by_item: BTreeSet<(Id, Slot<IdempotencyKey>)>,
     bytes: usize,
     /// The keys of each queue, given by the revision at which it was created. Its identities share the capacity.
     by_queue: Quotas<Revision, Option<IdentityNumber>>,
@@ -186,6 +193,7 @@ impl KeyAges {
     fn insert(&mut self, slot: Slot<IdempotencyKey>, row: &IdempotencyKey) {
         let (age, bytes, identity) = ((row.expires_ms, slot), bytes(row), IdentityNumber::of_name(&row.name));
         self.all.insert(age);
+        self.by_item.insert((row.enqueued.item, slot));
         if Period::of_stored_key(&row.name).is_some() {
             self.of_periods += 1;
             *self.of_periods_by_queue.entry(row.queue).or_default() += 1;
@@ -199,6 +207,7 @@ impl KeyAges {
     fn remove(&mut self, slot: Slot<IdempotencyKey>, row: &IdempotencyKey) {
         let (age, bytes, identity) = ((row.expires_ms, slot), bytes(row), IdentityNumber::of_name(&row.name));
         self.all.remove(&age);
+        self.by_item.remove(&(row.enqueued.item, slot));
         if Period::of_stored_key(&row.name).is_some() {
             self.of_periods -= 1;
             if let Entry::Occupied(mut keys) = self.of_periods_by_queue.entry(row.queue) {

@@ -94,7 +94,8 @@ impl Queues {
             Some(Member { group: self.item_groups.by_id(group)?.key_values.clone(), index: Some(index) })
         });
         let after_groups = notes.awaited_groups.iter().map(|(_, key_values)| key_values.clone()).collect();
-        Some(Box::new(ItemDetails { member, after_groups, past: notes.past.clone(), failure: notes.failure.clone() }))
+        let (past, failure) = (notes.past.clone(), notes.failure.clone());
+        Some(Box::new(ItemDetails { member, after_groups, past, failure, copy_of: notes.copy_of }))
     }
 
     pub(super) fn member_ended(&mut self, membership: Membership, result: WorkResult, cx: &mut Context) {

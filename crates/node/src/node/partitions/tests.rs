@@ -1,11 +1,15 @@
 //! Partitioned spaces in simulated clusters. The server's tests compare their answers with those of unpartitioned ones.
 
 mod aborts;
+mod backups;
 mod checks;
 mod deletion;
+mod erasure;
 mod loans;
 mod moves;
 mod records;
+mod restores;
+mod salvage;
 mod scenarios;
 mod sessions;
 mod shop;

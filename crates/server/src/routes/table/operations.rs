@@ -9,10 +9,12 @@ use willow_api::{
     overview::Overview,
     query_text::{ParseQueryReply, ParseQueryRequest},
     request::{CancelReply, CancelRequest},
+    scrub::Scrub,
 };
 
 use crate::{
     access::{ClusterBackup, ClusterManage, ClusterRead, Nothing, Public},
+    routes::scrub,
     routes::{calls, chains, changes, cluster, operations, overview, query_text, requests},
 };
 
@@ -21,6 +23,16 @@ use crate::routes::{
     ReadParams,
     cluster::{BackupFile, BackupParams},
 };
+
+use crate::routes::restart_group;
+#[cfg(test)]
+use willow_api::cluster::RestartedGroup;
+
+#[cfg(test)]
+use crate::restores::route::RestoreParams;
+use crate::restores::route as restore;
+#[cfg(test)]
+use willow_api::restore::RestoreEvent;
 
 endpoints! { "operations"
     /// Get an overview
@@ -127,6 +139,18 @@ endpoints! { "operations"
         errors: [NodeNotFound, GroupNotFound, CannotLead, ChangePending],
     }
 
+    /// Restart a group from one replica
+    ///
+    /// For a partition or an isolated space that has lost its majority for good. It continues as a new group, with the
+    /// newest intact replica on a running node. **Acknowledged changes that this replica lacks are lost**, and the other
+    /// members delete theirs. Fencing tokens continue above all earlier ones. The response takes at least eight seconds.
+    post "/v1/cluster/groups/{group}/restart" restart_group::restart_group {
+        allowed: ClusterManage, effect: Changes, time: Short, reply: Small, batched: false,
+        parameters: [], body: [],
+        answers: [200 "The new group serves" RestartedGroup],
+        errors: [GroupNotFound, CannotRestart, ChangePending],
+    }
+
     /// Make a backup
     ///
     /// Sends all spaces, or the chosen ones. Everything that was acknowledged before the request is included. Spaces of
@@ -137,6 +161,44 @@ endpoints! { "operations"
         parameters: [BackupParams], body: [],
         answers: [200 "The file" BackupFile, content_type = "application/octet-stream"],
         errors: [InvalidParameter, SpaceNotFound],
+    }
+
+    /// Get the progress of scrubs
+    ///
+    /// Shows how far each node is with removing deleted data from its log, snapshots and payload files. An erasure and the
+    /// deletion of a space request such a scrub, which starts within 10 minutes.
+    get "/v1/cluster/scrub" scrub::get_scrub {
+        allowed: ClusterRead, effect: Reads, time: Short, reply: Small, batched: false,
+        parameters: [], body: [],
+        answers: [200 "The progress" Scrub],
+        errors: [],
+    }
+
+    /// Start a scrub
+    ///
+    /// Makes all nodes remove the deleted data of all spaces from their disks now. They have finished when `done` of
+    /// `GET /v1/cluster/scrub` has reached `requested` of this response.
+    post "/v1/cluster/scrub" scrub::start_scrub {
+        allowed: ClusterManage, effect: Changes, time: Short, reply: Small, batched: false,
+        parameters: [], body: [],
+        answers: [202 "The scrub has started" Scrub],
+        errors: [],
+    }
+
+    /// Restore a space
+    ///
+    /// Restores one space of a backup as a new space, with its partitions and isolated queues. Send the backup file as the
+    /// body, with the content type `application/octet-stream`, or name a backup of the server's storage. The response has
+    /// one JSON object on each line, and the last one has the result. If the connection ends before that, the restore is
+    /// cancelled. The space appears only when it is complete.
+    post "/v1/cluster/restore" restore::restore_space {
+        allowed: ClusterManage, effect: Changes, time: Long, reply: File, batched: false,
+        parameters: [RestoreParams], body: [],
+        answers: [200 "The progress, and then the result" RestoreEvent, content_type = "application/x-ndjson"],
+        errors: [
+            AlreadyExists, InvalidName, SpaceDeleting, ChangePending, RequestTimeout, BackupNotFound, BackupUnreadable,
+            BackupStorageFailed,
+        ],
     }
 
     /// Check whether the process is alive

@@ -5,11 +5,13 @@ use willow_api::space::{CreateSpaceRequest, IsolateSpaceRequest, PatchSpaceReque
 
 use crate::{
     access::{SpacesManage, SpacesRead},
-    routes::{isolate, spaces},
+    routes::{erase, isolate, spaces},
 };
 
 #[cfg(test)]
 use crate::routes::spaces::{DeleteParams, ListParams};
+#[cfg(test)]
+use willow_api::erasure::{EraseRequest, Erasure};
 
 endpoints! { "spaces"
     /// Create a space
@@ -63,6 +65,19 @@ endpoints! { "spaces"
         parameters: [DeleteParams], body: [],
         answers: [202 "The space is being deleted" Space],
         errors: [SpaceNotFound, InvalidName, InvalidParameter, PartitionConflict, ChangePending],
+    }
+
+    /// Erase a value
+    ///
+    /// Removes everything in a space that has one key value: items, dead letters, records with their results and logs, item
+    /// groups, schedules and the usage of limits. This includes partitions and isolated queues, and cannot be undone. A request
+    /// works for about two seconds. Repeat it with its `resume_token` until the response has none. Afterwards, the nodes scrub
+    /// their disks. An erasure that was interrupted can start again without a token.
+    post "/v1/spaces/{space}/erase" erase::erase_value {
+        allowed: SpacesManage, effect: Changes, time: Long, reply: Small, batched: false,
+        parameters: [], body: [EraseRequest],
+        answers: [200 "The progress" Erasure],
+        errors: [SpaceNotFound, InvalidKeyValues, ReservedKey, ChangePending],
     }
 
     /// Isolate a space

@@ -43,12 +43,15 @@ pub(super) fn key(text: &str) -> Result<String, String> {
     KeyValues::user([(text, true)]).map(|_| text.to_owned()).map_err(|error| error.to_string())
 }
 
-/// Parses `--where`: a pair, or the query that means the same, because other commands take a query there.
 pub(super) fn value(text: &str) -> Result<KeyValues, Failure> {
-    const CURE: &str = "--where takes one value of the partition key, such as tenant=acme";
+    one_pair(text, "--where takes one value of the partition key, such as tenant=acme")
+}
+
+/// Parses `--where`: a pair, or the query that means the same, because other commands take a query there.
+pub(super) fn one_pair(text: &str, cure: &str) -> Result<KeyValues, Failure> {
     let pair = args::key_values(&[text.to_owned()]);
     if let Some(key) = text.strip_suffix("=*").filter(|key| pair.is_ok() && !key.contains([':', '='])) {
-        return Err(Failure::usage(format!("{CURE}, not a wildcard; for the text *, write '{key}=\"*\"'")));
+        return Err(Failure::usage(format!("{cure}, not a wildcard; for the text *, write '{key}=\"*\"'")));
     }
     // Without white space, it is a pair: `tenant=1.10` is text there, but a number in a query.
     let query = text.parse::<Query>().ok().filter(|_| text.contains(char::is_whitespace));
@@ -56,8 +59,8 @@ pub(super) fn value(text: &str) -> Result<KeyValues, Failure> {
         (Some(Filter::Term { key, op: Op::Eq(value) }), _) => {
             KeyValues::user([(key.as_str(), value)]).map_err(Failure::usage)
         }
-        (Some(_), _) => Err(Failure::usage(format!("{CURE}, not other conditions"))),
-        (None, Err(Failure::Usage(cause))) => Err(Failure::usage(format!("{cause}; {CURE}"))),
+        (Some(_), _) => Err(Failure::usage(format!("{cure}, not other conditions"))),
+        (None, Err(Failure::Usage(cause))) => Err(Failure::usage(format!("{cause}; {cure}"))),
         (None, pair) => pair,
     }
 }

@@ -65,11 +65,11 @@ impl Viewer<'_> {
 
     /// The item as it was at `at_ms`.
     pub(in crate::queue) fn item(&self, record: &Record, at_ms: u64, with_data: bool) -> ItemView {
-        let Details { progress, trace, member, after_groups, version, failure, .. } =
+        let Details { progress, trace, member, after_groups, version, failure, copy_of, .. } =
             record.details.as_deref().cloned().unwrap_or_default();
         let Body { data, mut past, .. } = self.body(record).cloned().unwrap_or_default();
         past.progress.clone_from(&progress);
-        let details = ItemDetails { member, after_groups, past, failure };
+        let details = ItemDetails { member, after_groups, past, failure, copy_of };
         let view = ItemView {
             version,
             id: record.item,

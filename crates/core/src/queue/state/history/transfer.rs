@@ -59,6 +59,13 @@ impl Histories {
         own.drain(..own.len().saturating_sub(ACTIVITY_MINUTES as usize));
     }
 
+    /// The last entry of an item or of a channel must go after the older ones, because the index cannot find those.
+    pub(in crate::queue) fn can_remove_row(&self, row: u64) -> bool {
+        let (queue, entry) = self.at(row);
+        let lasts = [self.last_of_item(queue, entry.item), self.last_of_channel(queue, &entry.key_values)];
+        lasts.into_iter().flatten().all(|last| last.number != entry.number || last.older == 0)
+    }
+
     pub(in crate::queue) fn remove_row(&mut self, row: u64) {
         let (queue, number) = split(row);
         let Some((slot, entry)) = self.entry_from(queue, number).map(|(slot, entry)| (slot, entry.clone())) else {

@@ -174,6 +174,12 @@ impl Meters {
         }
     }
 
+    pub(in crate::queue) fn forget_series(&mut self, slot: Slot<MeterRow>) {
+        if let Some((queue, series)) = self.rows.get(slot).map(Row::key) {
+            self.forget(queue, |row| row.series == series);
+        }
+    }
+
     pub(in crate::queue) fn forget_all(&mut self, queue: Slot<QueueRow>) {
         self.forget(queue, |_| true);
         self.by_queue.remove(&queue);

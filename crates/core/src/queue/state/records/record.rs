@@ -89,6 +89,9 @@ pub(in crate::queue) struct Details {
     /// Set for a failure handler.
     #[serde(rename = "+21 failure")]
     pub(in crate::queue) failure: Option<Box<JobFailure>>,
+    /// The item that it was restored from.
+    #[serde(rename = "+22 copy_of")]
+    pub(in crate::queue) copy_of: Option<Id>,
 }
 
 /// What a redrive needs of a dead letter. Its data and its past attempts are in the body.
@@ -242,6 +245,7 @@ shift_fields! {
     }
     Details {
         progress, used, trace, groups, member, after_groups, is_before_priorities, letter, has_logs, expired_lease, version, failure,
+        copy_of,
     }
     ArchivedLetter { item, died, added_by }
     Body { data, output, traceback, logs, past }

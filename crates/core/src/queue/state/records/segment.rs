@@ -156,6 +156,9 @@ pub(in crate::queue) struct Segment {
     /// For dead letters: their dependencies by id, and whether each has succeeded since the parts were written.
     #[serde(rename = "+21 dependencies")]
     pub(super) dependencies: Vec<(Id, bool)>,
+    /// Set if an erasure has rewritten it in a partition. It then moves with this hash, that of its first anchor.
+    #[serde(rename = "+22 moves_with")]
+    pub(in crate::queue) moves_with: Option<ValueHash>,
 }
 
 /// The bodies of a segment.
@@ -211,6 +214,7 @@ impl Segment {
             anchor: anchor.key_values.clone(),
             common_keys: if anchor.class() == Class::DeadLetters { common_keys(records) } else { Vec::new() },
             hashes: None,
+            moves_with: None,
             dependencies: dependencies.into_iter().map(|id| (id, false)).collect(),
         }
     }

@@ -88,7 +88,7 @@ impl Record {
 impl Queues {
     /// An item with its data, as a job that has not ended.
     fn record_of(&self, item: &Item, key_values: &KeyValues, tag: Tag) -> Record {
-        let ItemDetails { member, after_groups, past, failure } =
+        let ItemDetails { member, after_groups, past, failure, copy_of } =
             self.details_of(item).map(|it| *it).unwrap_or_default();
         let (content_type, trace) = if item.content_type.contains('\0') {
             let (content_type, trace) = item.content_type_and_trace();
@@ -103,6 +103,7 @@ impl Queues {
             member,
             after_groups,
             failure,
+            copy_of,
             is_before_priorities: is_before_priorities(item.position),
             ..Details::default()
         };

@@ -20,6 +20,9 @@ pub(in crate::queue) struct ItemNotes {
     /// It is the merge of its one awaited group: see [`crate::queue::item_groups::merges`].
     #[serde(rename = "+21 is_merge")]
     pub(in crate::queue) is_merge: bool,
+    /// The item that it was restored from.
+    #[serde(rename = "+22 copy_of")]
+    pub(in crate::queue) copy_of: Option<Id>,
 }
 
 /// The place of an item in a group.
