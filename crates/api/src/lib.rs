@@ -41,13 +41,13 @@ pub mod request;
 pub mod schedule;
 mod taint;
 
-pub use admin::{access, changes, cluster, login, partition, restore, space};
-pub use admin::scrub;
+pub use admin::backup;
 pub use admin::erasure;
+pub use admin::scrub;
+pub use admin::{access, changes, cluster, login, partition, restore, space};
 pub use code::ErrorCode;
 pub use keys::{Costs, Id, KeyValues, KeyValuesInput, Revision};
 pub use object::read_reply;
 pub use page::{Consistency, Page, QueryInput};
 pub use problem::Problem;
 pub use reports::{cause, facets, forecast, history, lock_history, overview};
-pub use admin::backup;

@@ -180,7 +180,9 @@ pub(crate) fn all_spaces(catalogue: &Machine) -> Vec<SpaceRecord> {
         state: SpaceState::Active,
         after: Revision(0),
         made_for: None,
-        role: None, planned: None });
+        role: None,
+        planned: None,
+    });
     spaces.sort_unstable_by(|one, other| one.name.cmp(&other.name));
     spaces
 }

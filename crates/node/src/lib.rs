@@ -60,12 +60,12 @@ mod timetable;
 mod write;
 
 pub use backup::accept_loss::{AcceptLossError, accept_data_loss, find_data_loss};
-pub use backup::{BackupPlacement, RESTORE_PREFIX};
 pub use backup::parts::{BackupParts, GroupPart, PartReader, PartSummary, RowChunk};
 pub use backup::{
     Backup, BackupContents, BackupSpace, MadeOffline, OfflineBackupError, RestoreError, RestoreSpaceError,
     offline_backup, restore,
 };
+pub use backup::{BackupPlacement, RESTORE_PREFIX};
 pub use cluster::{
     Availability, ClusterError, ClusterStatus, GroupHealth, GroupReport, NodeReport, NodeStatus, Role, Survey,
 };
@@ -75,16 +75,11 @@ pub use error::{BackupError, PayloadError, ProposeError, ReadError, SnapshotErro
 pub use membership::join::finds_cluster;
 pub use net::transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 pub use net::wire::SpaceRead;
-pub use node::{AccessChanged, Node, PartitionPlace, Partitions};
-pub use node::{NodeScrub, ScrubStatus};
-pub use node::{EraseError, EraseProgress, EraseRequest, EraseState, Erased};
 pub use node::Restored;
+pub use node::{AccessChanged, Node, PartitionPlace, Partitions};
+pub use node::{EraseError, EraseProgress, EraseRequest, EraseState, Erased};
+pub use node::{NodeScrub, ScrubStatus};
 pub use record::RecordError;
-pub use {
-    backup::{Combined, combine, restore_combined},
-    cluster::RestartError,
-    node::Restarted,
-};
 pub use runtime::clock::{Clock, Entropy, ManualClock, Sleep, SystemClock, SystemEntropy};
 #[cfg(feature = "sim")]
 pub use runtime::sim::{Gate, GatedWork};
@@ -97,6 +92,11 @@ pub use willow_core::catalogue::NodeState;
 pub use write::caller::Caller;
 pub use write::pending_outcome::{PendingOutcome, Proposed};
 pub use write::receipt::Receipt;
+pub use {
+    backup::{Combined, combine, restore_combined},
+    cluster::RestartError,
+    node::Restarted,
+};
 
 /// The id of a node in the cluster. It is never zero, and never used again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize, serde::Deserialize)]

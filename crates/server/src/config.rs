@@ -335,6 +335,7 @@ impl Config {
         self.validate_tls()?;
         self.validate_placement()?;
         self.validate_backups()?;
+        self.validate_restore()?;
         self.validate_peering()
     }
 
@@ -436,7 +437,7 @@ impl Config {
         Ok(())
     }
 
-    fn validate_peering(&self) -> Result<(), ConfigError> {
+    fn validate_restore(&self) -> Result<(), ConfigError> {
         let refuse = |name, reason| Err(ConfigError { name, reason });
         if self.restore.is_none() && !self.restore_also.is_empty() {
             return refuse("restore_also", "it adds backups to the first one: set restore, too");
@@ -448,11 +449,19 @@ impl Config {
             return refuse("restore_space", "it chooses spaces of a backup: set restore, too");
         }
         if self.unfence.as_ref().is_some_and(|id| id.parse::<willow_model::Id>().is_err()) {
-            return refuse("unfence", "it is not a cluster id; copy the id from `willow cluster status` on a fenced node");
+            return refuse(
+                "unfence",
+                "it is not a cluster id; copy the id from `willow cluster status` on a fenced node",
+            );
         }
         if !self.fence.iter().all(|addr| is_host_and_port(addr)) {
             return refuse("fence", "write it as host:port");
         }
+        Ok(())
+    }
+
+    fn validate_peering(&self) -> Result<(), ConfigError> {
+        let refuse = |name, reason| Err(ConfigError { name, reason });
         let Some(listen) = self.peer_listen else {
             let set = [
                 ("peer_addr", self.peer_addr.is_some()),

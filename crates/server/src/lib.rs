@@ -50,5 +50,5 @@ pub use lifecycle::peering::PeeringError;
 pub use lifecycle::{Control, RestoreFrom, RunError, Server, recover, restore_space, run};
 pub use resources::memory::give_back as give_memory_back;
 pub use willow_core::access::Role;
-pub use willow_node::{Combined, RestoreError, combine};
 pub use willow_node::{BackupContents, BackupSpace, MadeOffline};
+pub use willow_node::{Combined, RestoreError, combine};

@@ -25,7 +25,11 @@ async fn every_failure_of_a_proposal_has_its_code() {
         (ProposeError::Unavailable(Unavailable::Stopped("x".to_owned())), ErrorCode::StorageFailed, None),
         (ProposeError::Unavailable(Unavailable::NoLeader), ErrorCode::NoLeader, Some(500)),
         (ProposeError::Unavailable(Unavailable::Removed), ErrorCode::NodeRemoved, None),
-        (ProposeError::Unavailable(Unavailable::Fenced(willow_api::Id::from_u128(1))), ErrorCode::ClusterReplaced, None),
+        (
+            ProposeError::Unavailable(Unavailable::Fenced(willow_api::Id::from_u128(1))),
+            ErrorCode::ClusterReplaced,
+            None,
+        ),
         (ProposeError::ShuttingDown, ErrorCode::ShuttingDown, Some(1000)),
         (ProposeError::NotLeader { leader: Some(NodeId(2)) }, ErrorCode::NotLeader, None),
         (ProposeError::TooLarge { bytes: 2, limit: 1 }, ErrorCode::BodyTooLarge, None),

@@ -135,14 +135,8 @@ fn failure_19_no_identity_pushes_out_the_answers_of_others() {
 
 /// A worker whose version declares this limit.
 fn register(limit: u64, lease_ms: u64) -> Command {
-    let limits = vec![DeclaredLimit {
-        limit,
-        per_ms: None,
-        per: Vec::new(),
-        unit: None,
-        name: None,
-        flow: Default::default(),
-    }];
+    let limits =
+        vec![DeclaredLimit { limit, per_ms: None, per: Vec::new(), unit: None, name: None, flow: Default::default() }];
     let name = TaskName { queue: "q".into(), task: "send".into() };
     let task =
         DeclaredTask { name, aliases: Vec::new(), fields: None, schema: None, settings: Default::default(), limits };

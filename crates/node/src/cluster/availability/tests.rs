@@ -49,7 +49,9 @@ fn judge(state: GroupState, replicas: Vec<GroupReport>) -> GroupHealth {
         state: SpaceState::Active,
         after: Revision(0),
         made_for: None,
-        role: Some(PartitionRole::Partition { home: SpaceNumber(1), index: 4 }), planned: None };
+        role: Some(PartitionRole::Partition { home: SpaceNumber(1), index: 4 }),
+        planned: None,
+    };
     let report = |replica| NodeReport {
         version: String::new(),
         health: Health::Ready,

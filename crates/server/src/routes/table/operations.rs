@@ -28,9 +28,9 @@ use crate::routes::restart_group;
 #[cfg(test)]
 use willow_api::cluster::RestartedGroup;
 
+use crate::restores::route as restore;
 #[cfg(test)]
 use crate::restores::route::RestoreParams;
-use crate::restores::route as restore;
 #[cfg(test)]
 use willow_api::restore::RestoreEvent;
 
