@@ -108,6 +108,8 @@ pub enum Bug {
     EveryRefusalLowers,
     /// Adaptive limits: when a probe is due, all waiting work starts.
     BreakerProbesWithAll,
+    /// Erasure: records that are sealed into segments stay.
+    ErasureSkipsSegments,
     /// Timeouts: a heartbeat extends an attempt beyond its maximum runtime.
     HeartbeatOutlivesTimeout,
     /// Groups: a group ends as soon as its members have, although it is not sealed.
@@ -312,6 +314,7 @@ impl Bug {
         Self::EveryRefusalLowers,
         Self::BreakerProbesWithAll,
         Self::HandlerOnlyForGiveUp,
+        Self::ErasureSkipsSegments,
     ];
 
     /// The bug with this name, as [`Debug`](std::fmt::Debug) writes it.

@@ -94,6 +94,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         Bug::LastStartDecides => &["declarations are in force"],
         Bug::HandlerOnlyForGiveUp => &["one handler for each dead letter"],
         Bug::EveryRefusalLowers | Bug::BreakerProbesWithAll => &["limits adapt and pace"],
+        Bug::ErasureSkipsSegments => &["erased data is gone"],
         // These are not in `Bug::ALL`.
         Bug::TornTailAccepted
         | Bug::AppliedEntryOverwritten

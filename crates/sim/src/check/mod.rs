@@ -160,6 +160,7 @@ pub const CHECKERS: &[Checker] = &[
     probed!(FailureHandlers),
     probed!(Maps),
     probed!(FlowControl),
+    probed!(Erasure),
 ];
 
 /// Everything that is wrong with a history.

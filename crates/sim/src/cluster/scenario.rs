@@ -34,6 +34,8 @@ pub(super) enum Finale {
     IdleDays,
     /// The only node of a partition is lost, during its transfer or afterwards.
     LostPartition,
+    /// A partition loses its majority, and is restarted from the remaining replica.
+    LostMajority,
 }
 
 /// Whether the run of this seed has the scenario that a bug needs. A search for the bug skips the others.
@@ -68,7 +70,8 @@ impl Scenario {
             is_partitioned: rng.random_bool(0.4),
             finale: match rng.random_range(0..10) {
                 0..2 => Finale::BadDisks,
-                2..6 => Finale::LastingFault,
+                2..5 => Finale::LastingFault,
+                5 => Finale::LostMajority,
                 6..8 => Finale::IdleDays,
                 _ => Finale::LostPartition,
             },

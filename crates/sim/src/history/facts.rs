@@ -84,6 +84,8 @@ pub enum Property {
     Maps,
     /// An adaptive bucket follows its signals, with one probe at a time, and a paced one spreads its starts.
     FlowControl,
+    /// After an erasure, no job has the value.
+    Erasure,
 }
 
 impl Property {
@@ -106,6 +108,7 @@ impl Property {
             Self::Versions => "versions meet without harm",
             Self::FailureHandlers => "one handler for each dead letter",
             Self::FlowControl => "limits adapt and pace",
+            Self::Erasure => "erased data is gone",
             Self::Maps => "one merge for each map",
         }
     }

@@ -2,7 +2,10 @@
 
 use std::sync::Arc;
 
-use willow_model::Key;
+use willow_model::{
+    Key,
+    bugs::{self, Bug},
+};
 
 use super::forget_keys;
 use crate::{
@@ -53,7 +56,9 @@ fn slot_at(queues: &Queues, at: Position) -> Slot<SegmentRow> {
 
 pub(super) fn may_have(queues: &Queues, at: Position, Selection { key, value }: &Selection) -> bool {
     let segment = queues.records.segment(slot_at(queues, at));
-    segment.may_have_key(key.as_bytes()) && segment.pairs.may_contain(hash_of_pair(key.as_bytes(), &value.encode()))
+    !bugs::is_on(Bug::ErasureSkipsSegments)
+        && segment.may_have_key(key.as_bytes())
+        && segment.pairs.may_contain(hash_of_pair(key.as_bytes(), &value.encode()))
 }
 
 pub(super) fn counts_of(class: Class, records: u64) -> Counts {

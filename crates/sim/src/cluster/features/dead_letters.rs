@@ -5,6 +5,7 @@
 //!  enqueue ──► done
 //!         └──► dead ──► redriven in the next round ──► done
 //!                  ├──► purged in the next round
+//!                  ├──► erased in the next round
 //!                  └──► redriven at the end, after all moves ──► done
 //! ```
 
@@ -12,7 +13,6 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use rand::RngExt;
 use rand::rngs::StdRng;
-use willow_core::Refusal;
 use willow_core::limiter::Selector;
 use willow_core::partition::PartitionError;
 use willow_core::payload::{INLINE_BYTES, PayloadRef};
@@ -20,20 +20,21 @@ use willow_core::queue::{
     CreateQueue, Data, Delivered, Delivery, Dequeue, Enqueue, GetBulkOperation, GetQueue, JobState, NewItem,
     PurgeDeadLetters, QueueConfig, Redrive, Report, Settle, Settlement, Settling,
 };
+use willow_core::{Feature, Refusal};
 use willow_model::{Id, Key, KeyValues};
 use willow_node::Node;
 use willow_query::{Filter, Op, Query};
 
-use super::fan_out;
+use super::{erasure, fan_out};
 use crate::cluster::client::{self, Client, Verdict};
-use crate::cluster::jobs;
 use crate::cluster::scaling::{self, value};
+use crate::cluster::{jobs, lifecycle};
 use crate::history::Micros;
 use crate::time;
 use crate::workload::{PROBE, TENANT, TENANTS};
 
 const QUEUE: &str = "letters";
-/// The key whose value says when a dead letter is redriven or purged. A delayed copy of such a command finds nothing new.
+/// The key whose value says when a dead letter is redriven, purged or erased. A delayed copy of such a command finds nothing new.
 const BATCH: &str = "batch";
 /// The batch of the dead letters that stay until the end.
 const KEPT: &str = "kept";
@@ -60,15 +61,22 @@ struct Item {
 /// Runs rounds from `from_us` until `healed_us`, and at least one. Then it waits until the space has stopped scaling, and redrives what is left.
 pub(super) async fn run(client: Client, mut rng: StdRng, from_us: Micros, healed_us: Micros) -> Verdict {
     time::sleep_until_us(from_us).await;
+    let world = client.world.clone();
     let mut letters = Letters::create(client).await?;
     for round in 0.. {
-        let [redriven, purged] = ["redriven", "purged"].map(|fate| format!("{fate}-{round}"));
-        let batches = [None, Some(&*redriven), Some(&*redriven), Some(&*purged), Some(KEPT), Some(KEPT)];
+        let [redriven, purged, erased] = ["redriven", "purged", "erased"].map(|fate| format!("{fate}-{round}"));
+        let is_erasing = rng.random_bool(0.4) && lifecycle::has_version(&world, Feature::Erasure.since(), 0).await;
+        let last = if is_erasing { &*erased } else { KEPT };
+        let batches = [None, Some(&*redriven), Some(&*redriven), Some(&*purged), Some(KEPT), Some(last)];
         let mut item = |_| (TENANTS[rng.random_range(0..TENANTS.len())], batches[rng.random_range(0..batches.len())]);
         letters.add((0..ITEMS_PER_ROUND).map(&mut item).collect()).await?;
         time::sleep_us(rng.random_range(500_000..3_000_000)).await;
         letters.take(Some(&purged), JobState::Purged).await?;
         letters.take(Some(&redriven), JobState::Waiting).await?;
+        if is_erasing {
+            erasure::erase(&letters.client, BATCH, &erased, QUEUE).await?;
+            letters.items.retain(|_, item| item.batch.as_ref() != Some(&erased));
+        }
         letters.check().await?;
         if time::now_us() >= healed_us {
             break;

@@ -3,6 +3,7 @@
 
 mod apps;
 pub(super) mod dead_letters;
+mod erasure;
 mod failure_handlers;
 mod fan_out;
 mod flow_control;

@@ -2,6 +2,7 @@
 
 mod idle;
 mod lasting;
+mod lost_majority;
 mod lost_partition;
 mod placement;
 
@@ -34,6 +35,7 @@ pub(super) async fn run(scenario: Scenario, world: &World, options: &Options) ->
         Finale::BadDisks => Ok(()),
         Finale::LastingFault => Box::pin(lasting::run(scenario, world, rng, options)).await,
         Finale::IdleDays => Box::pin(idle::run(world, rng)).await,
+        Finale::LostMajority => Box::pin(lost_majority::run(world, rng, options)).await,
         Finale::LostPartition => Box::pin(lost_partition::run(world, rng, options)).await,
     }
 }
