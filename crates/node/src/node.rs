@@ -15,8 +15,8 @@ mod disk;
 mod disk_reserve;
 #[cfg(all(test, feature = "sim"))]
 mod distance_tests;
-mod fencing;
 mod erase;
+mod fencing;
 mod groups;
 mod inspect;
 mod isolate;
@@ -66,7 +66,7 @@ use willow_storage::log::Log;
 use crate::cluster::{ClusterError, NodeReport};
 use crate::disk::identity::Identity;
 use crate::group::Group;
-use crate::group::destination::Destination;
+use crate::group::destination::{Destination, RemoteGroup};
 use crate::net::peers::Peers;
 use crate::net::transport::Lane;
 use crate::net::wire::{Answer, Call, SpaceRead};
@@ -87,10 +87,10 @@ use self::disk::DiskWatch;
 pub use self::erase::{EraseError, EraseProgress, EraseRequest, EraseState, Erased};
 use self::groups::ListedGroups;
 pub use self::partitions::{PartitionPlace, Partitions};
-pub use self::restore_space::Restored;
-pub use self::restart_group::Restarted;
 use self::problems::Seen;
 use self::repair::RepairWatch;
+pub use self::restart_group::Restarted;
+pub use self::restore_space::Restored;
 pub use self::scrub::{NodeScrub, ScrubStatus};
 use self::sleeping::IdleGroups;
 use self::survey::Surveys;
@@ -516,12 +516,16 @@ impl Inner {
         queue().and_then(|queue| moved.get(&(space, queue)).copied()).unwrap_or(space)
     }
 
-    /// Like [`Inner::destination`]. If there is no such group, the space was deleted.
+    /// Like [`Inner::destination`], also for a removed group. A call to that one finds out whether its space was deleted, or is in a
+    /// restarted group.
     async fn space_destination(&self, group: GroupId) -> Result<Destination, ProposeError> {
-        self.destination(group).await.map_err(|error| match error {
-            ProposeError::Refused(_no_such_group) => Refusal::NoSuchSpace.into(),
-            error => error,
-        })
+        match self.destination(group).await {
+            Err(ProposeError::Refused(_)) if self.is_group_removed(group) => {
+                Ok(Destination::Elsewhere(Arc::new(RemoteGroup::new(group, Arc::clone(&self.catalogue)))))
+            }
+            Err(ProposeError::Refused(_no_such_group)) => Err(Refusal::NoSuchSpace.into()),
+            found => found,
+        }
     }
 
     fn update_space_groups(&self) {
