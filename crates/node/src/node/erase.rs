@@ -6,6 +6,7 @@
 //! The caller keeps the progress, so any node can continue, and no node stores the value.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -230,6 +231,7 @@ impl Node {
             self.request_scrub(Some(space), request.is_urgent).await?;
         }
         let scrub = self.request_scrub(Some(request.space), request.is_urgent).await?;
+        self.inner.data.replica.stats.erasures.fetch_add(1, Ordering::Relaxed);
         Ok(EraseState::Done { scrub: Some(scrub), is_in_use: has_found })
     }
 

@@ -9,6 +9,7 @@
 //! the removal. Until that entry, nothing has changed, and a new group without spaces is removed like an unfinished restore.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, join_all};
@@ -186,6 +187,7 @@ impl Inner {
             return Err(pending(error));
         }
         tracing::warn!(group = %id, %new, revision = revision.0, "the group was restarted; changes that this node lacked are lost");
+        self.data.replica.stats.groups_restarted.fetch_add(1, Ordering::Relaxed);
         Ok(new)
     }
 

@@ -15,6 +15,7 @@ mod planned_groups;
 use std::collections::{BTreeMap, VecDeque};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
@@ -94,7 +95,9 @@ impl Node {
             // The catalogue of a new cluster may not have its first node yet.
             inner.announce().await;
             let restored = inner.restore_space(Arc::new(chosen), &name).await;
-            if restored.is_err() {
+            if restored.is_ok() {
+                inner.data.replica.stats.spaces_restored.fetch_add(1, Ordering::Relaxed);
+            } else {
                 inner.remove_unfinished_restores().await;
             }
             restored

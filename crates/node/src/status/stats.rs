@@ -54,6 +54,12 @@ pub struct Stats {
     pub overloaded: u64,
     /// The transfers between partitions that this node has aborted, because they could not go on.
     pub transfers_aborted: u64,
+    /// The spaces that this node has restored into the running cluster.
+    pub spaces_restored: u64,
+    /// The groups that were restarted from a replica of this node.
+    pub groups_restarted: u64,
+    /// The erasures that this node has completed, without dry runs.
+    pub erasures: u64,
     /// How long a scrub has been due on this node and is not finished, in ms.
     pub scrub_overdue_ms: u64,
     /// The snapshots that were written.
@@ -131,6 +137,9 @@ pub(crate) struct Counters {
     pub(crate) apply_us: AtomicHistogram<14>,
     pub(crate) overloaded: AtomicU64,
     pub(crate) transfers_aborted: AtomicU64,
+    pub(crate) spaces_restored: AtomicU64,
+    pub(crate) groups_restarted: AtomicU64,
+    pub(crate) erasures: AtomicU64,
     pub(crate) snapshots: AtomicU64,
     pub(crate) snapshots_failed: AtomicU64,
     pub(crate) snapshot_us: AtomicU64,
@@ -151,6 +160,9 @@ impl Counters {
             apply_us: AtomicHistogram::new(&LATENCY_BOUNDS_US),
             overloaded: AtomicU64::new(0),
             transfers_aborted: AtomicU64::new(0),
+            spaces_restored: AtomicU64::new(0),
+            groups_restarted: AtomicU64::new(0),
+            erasures: AtomicU64::new(0),
             snapshots: AtomicU64::new(0),
             snapshots_failed: AtomicU64::new(0),
             snapshot_us: AtomicU64::new(0),
@@ -175,6 +187,9 @@ impl Counters {
             waiting_callers: count(waiting_callers),
             overloaded: load(&self.overloaded),
             transfers_aborted: load(&self.transfers_aborted),
+            spaces_restored: load(&self.spaces_restored),
+            groups_restarted: load(&self.groups_restarted),
+            erasures: load(&self.erasures),
             snapshots: load(&self.snapshots),
             snapshots_failed: load(&self.snapshots_failed),
             snapshot_us: load(&self.snapshot_us),

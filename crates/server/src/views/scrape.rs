@@ -312,6 +312,9 @@ impl Moment {
         out.gauge("node_payload_bytes", "Bytes of the files of the payload store", stats.payloads.file_bytes)?;
         out.gauge("node_payloads_missing", "Payloads without an intact copy on this node", stats.payloads.missing)?;
         out.gauge("node_log_bytes", "Bytes of log since the last snapshot", stats.log_bytes)?;
+        out.counter("node_spaces_restored", "Spaces restored into the running cluster", stats.spaces_restored)?;
+        out.counter("node_groups_restarted", "Groups restarted from a replica of this node", stats.groups_restarted)?;
+        out.counter("node_erasures", "Completed erasures of a value", stats.erasures)?;
         let overdue = Duration::from_millis(stats.scrub_overdue_ms).as_secs_f64();
         out.seconds("scrub_overdue", "How long deleted data has been due for removal from this disk", overdue)
     }

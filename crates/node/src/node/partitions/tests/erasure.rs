@@ -146,7 +146,9 @@ fn an_erasure_follows_a_queue_into_its_isolation() {
         fill(&shop).await;
         let builds = QueueOfSpace { space: shop.space, queue: "builds".into() };
         cluster.node(1).isolate_queue(builds, "builds", &[], None).await.expect("it moves");
+        count(&shop, 4).await;
         erase(&shop, 4).await;
+        assert_eq!(cluster.running().map(|node| node.stats().erasures).sum::<u64>(), 1);
         jobs(&shop).await == all_but(&[4])
     });
 }

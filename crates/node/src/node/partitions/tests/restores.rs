@@ -28,7 +28,10 @@ async fn save(mut backup: Backup, folder: &tempfile::TempDir) -> PathBuf {
 }
 
 async fn restore_shop(node: &Node, file: &Path, name: &str) -> Restored {
-    node.restore_space(file.to_owned(), "shop".to_owned(), name.to_owned()).await.unwrap()
+    let before = node.stats().spaces_restored;
+    let restored = node.restore_space(file.to_owned(), "shop".to_owned(), name.to_owned()).await.unwrap();
+    assert_eq!(node.stats().spaces_restored, before + 1);
+    restored
 }
 
 /// Takes all items, and returns their numbers in order.

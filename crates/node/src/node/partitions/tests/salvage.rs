@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use willow_core::limiter::Limit;
-use willow_core::partition::{PlanChange, ValueHash};
+use willow_core::partition::{GetPartition, PlanChange, ValueHash};
 use willow_core::queue::{Dequeue, GetQueue};
 use willow_core::snapshot::backup::space_start;
 use willow_storage::log;
 use willow_storage::vfs::{FaultVfs, OpenMode, Vfs};
 
 use super::shop::*;
+use crate::net::wire::SpaceRead;
 use crate::testing::commands::grant;
 use crate::testing::queue::{dequeue, queue};
 use crate::testing::{Cluster, Computer, Network, catches, sleep_ms, until, within};
@@ -293,6 +294,7 @@ fn a_group_restarts_from_one_replica_and_its_old_members_follow() {
         let restarted = restarted.unwrap();
         assert!(restarted.node == NodeId(3) && grant(&held).1 > unknown, "{restarted:?} {held:?}");
         assert_eq!(cluster.node(2).restart_group(group).await, Err(RestartError::NoSuchGroup(group)));
+        assert_eq!(cluster.node(3).stats().groups_restarted, 1);
         until("it has three replicas", || cluster.hosts(restarted.group) == [1, 2, 3]).await;
 
         for id in [4, 5] {
@@ -300,6 +302,11 @@ fn a_group_restarts_from_one_replica_and_its_old_members_follow() {
         }
         until("they have deleted the old group", || cluster.hosts(group).is_empty()).await;
         shop.settled().await;
+        // A request that has looked up the group just before the restart still finds its space.
+        let moved = cluster.node(1).spaces().await.unwrap().into_iter().find(|it| it.group == restarted.group.0);
+        let read = SpaceRead { space: moved.unwrap().space, read: GetPartition.into(), seed: 0, is_stale: false };
+        let late = cluster.node(1).inner.space_destination(group).await.unwrap().read(read).await.unwrap();
+        assert_eq!(late.err(), Some(willow_core::Refusal::SpaceMoved { group: restarted.group.0 }));
         shop.crash(&mut cluster, 3).await;
         for name in [0, 1] {
             assert!(shop.try_run(lock(0, name, 0)).await.is_err(), "the lock is held");
