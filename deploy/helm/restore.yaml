@@ -26,7 +26,7 @@ spec:
   containers:
   # Fails, and is started again, until the whole backup is there.
   - name: willow
-    image: willow:0.2.0
+    image: willow:0.3.0
     args: [server, --restore=/backup/willow.backup, --data-dir=/data/willow]
     securityContext: { allowPrivilegeEscalation: false, capabilities: { drop: [ALL] } }
     volumeMounts:
