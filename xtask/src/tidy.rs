@@ -23,7 +23,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("willow-core", &["willow-encoding", "willow-model", "willow-query"]),
     ("willow-forecast", &["willow-core", "willow-model", "willow-query"]),
     ("willow-storage", &[]),
-    ("willow-archive", &[]),
+    ("willow-archive", &["willow-input"]),
     ("willow-node", &["willow-core", "willow-encoding", "willow-model", "willow-query", "willow-storage"]),
     ("willow-input", &[]),
     ("willow-peer", &["willow-input", "willow-node"]),

@@ -116,8 +116,8 @@ impl Archive {
     /// Chooses a backup. Unless `selector` is an id, one of `prefer_cluster` goes before newer ones of other clusters.
     ///
     /// # Errors
-    /// If none matches. Also if several clusters were writing at the same time, such as production and a trial restore,
-    /// because the newest backup may then be of the wrong one.
+    /// If none matches. Also if the newest backup may be of the wrong cluster: one of several that were writing at the same time, such
+    /// as production and a trial restore, or one that is unrelated to another, such as a server that has started with an empty disk.
     pub fn find(&self, selector: &Selector, prefer_cluster: Option<&str>) -> Result<Entry, Error> {
         let all = self.list(None)?;
         let matches = |entry: &&Entry| match selector {
@@ -133,16 +133,29 @@ impl Archive {
             return Err(self.not_found(selector, &all));
         };
         let began_ms = all.iter().find(|entry| entry.cluster == chosen.cluster).map_or(0, |first| first.time_ms);
-        let concurrent = newest.values().filter(|entry| entry.time_ms >= began_ms);
-        let concurrent: Vec<_> = concurrent.map(|entry| format!("{} of cluster {}", entry.id, entry.cluster)).collect();
-        if concurrent.len() > 1 {
+        let is_rival = |entry: &&&Entry| entry.time_ms >= began_ms || !are_related(&entry.cluster, &chosen.cluster);
+        let describe = |entry: &&Entry| {
+            let times = || all.iter().filter(|other| other.cluster == entry.cluster).map(|other| other.time_ms);
+            let [from, to] = [times().min(), times().max()].map(|time_ms| format_time(time_ms.unwrap_or_default()));
+            format!("{} of cluster {}, which has backups from {from} to {to}", entry.id, entry.cluster)
+        };
+        let rivals: Vec<_> = newest.values().filter(is_rival).map(describe).collect();
+        if rivals.len() > 1 {
             return Err(Error::Ambiguous(format!(
-                "several clusters were writing to {} at the same time; choose a backup by its id: {}",
+                "several clusters have written to {}, and one does not simply continue the other; choose a backup by its id: {}",
                 self.location,
-                concurrent.join(", or ")
+                rivals.join("; or ")
             )));
         }
         Ok((*chosen).clone())
+    }
+
+    /// Another cluster in this location, of which this one is neither a restore nor the origin.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn unrelated_cluster(&self, cluster: &str) -> Result<Option<String>, Error> {
+        Ok(self.store.list("")?.into_iter().find(|other| is_cluster(other) && !are_related(other, cluster)))
     }
 
     fn not_found(&self, selector: &Selector, all: &[Entry]) -> Error {
@@ -169,6 +182,11 @@ impl Archive {
 
 pub(crate) fn is_cluster(name: &str) -> bool {
     name.len() == 32 && name.bytes().all(|c| c.is_ascii_hexdigit())
+}
+
+/// A restore keeps the first 48 bits of a cluster's id.
+fn are_related(one: &str, other: &str) -> bool {
+    one.get(..12) == other.get(..12)
 }
 
 pub(crate) fn path(cluster: &str, kind: &str, name: &str) -> String {

@@ -63,11 +63,19 @@ impl fmt::Debug for Codec {
 
 impl Codec {
     pub(crate) fn with_key_file(path: &Path) -> Result<Self, Error> {
+        let file = path.to_string_lossy();
+        if file.to_ascii_uppercase().contains("AGE-SECRET-KEY-") {
+            return Err(Error::Key(
+                "the backup key file is a key itself; save it in a file, and give that path".into(),
+            ));
+        }
         let invalid = |reason: String| {
-            let file = path.display();
-            Error::Key(format!("the backup key file {file} {reason}; `age-keygen -o FILE` creates one"))
+            Error::Key(format!(
+                "the backup key file {file} {reason}; give the key of the existing backups, or for new ones, create one with \
+                 `age-keygen -o FILE`"
+            ))
         };
-        let text = std::fs::read_to_string(path).map_err(|error| invalid(format!("cannot be read: {error}")))?;
+        let text = willow_input::text::read(path).map_err(|error| invalid(format!("cannot be read: {error}")))?;
         Self::with_keys(&text).map_err(invalid)
     }
 

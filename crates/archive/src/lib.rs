@@ -111,8 +111,8 @@ impl Archive {
     /// The error for an object that cannot be used.
     fn damaged(&self, object: &str, reason: &str) -> Error {
         Error::Damaged(format!(
-            "{}/{object} {reason}; use another backup. If the newest backups are affected, move this object out of the \
-             location, and the next backup uploads its data again",
+            "{}/{object} {reason}; use another backup. If the newest backups are affected and this object is still \
+             there, move it out of the location. The next backup then uploads its data again",
             self.location
         ))
     }

@@ -15,7 +15,7 @@
 //! that a crash has left behind expire after a day.
 
 use std::{
-    collections::{BTreeSet, HashSet},
+    collections::{BTreeSet, HashMap, HashSet},
     time::Duration,
 };
 
@@ -130,8 +130,8 @@ impl Writer {
         Ok(entries)
     }
 
-    /// The trees and packs that exist and are not being deleted, as `kind/name`.
-    pub(crate) fn intact_objects(&self) -> Result<HashSet<String>, Error> {
+    /// The trees and packs that exist and are not being deleted, as `kind/name`, with their sizes.
+    pub(crate) fn intact_objects(&self) -> Result<HashMap<String, u64>, Error> {
         let (archive, mut doomed) = (&self.archive, Vec::new());
         for list in archive.names(&self.cluster, DELETING)? {
             let object = path(&self.cluster, DELETING, &list);
@@ -142,9 +142,10 @@ impl Writer {
                 doomed.extend(archive.decode::<Vec<String>>(&object, &sealed)?);
             }
         }
-        let mut intact = HashSet::new();
+        let mut intact = HashMap::new();
         for kind in [TREES, PACKS] {
-            intact.extend(archive.names(&self.cluster, kind)?.iter().map(|name| format!("{kind}/{name}")));
+            let sizes = archive.store.sizes(&format!("{}/{kind}", self.cluster))?;
+            intact.extend(sizes.into_iter().map(|(name, bytes)| (format!("{kind}/{name}"), bytes)));
         }
         for object in &doomed {
             intact.remove(object);

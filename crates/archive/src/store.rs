@@ -1,4 +1,4 @@
-//! The four operations that an archive needs of its storage.
+//! The operations that an archive needs of its storage.
 
 mod aws_settings;
 mod directory;
@@ -34,6 +34,9 @@ pub(crate) trait Store: Debug + Send + Sync {
     /// The names of the objects and directories in a directory, which need not exist. The root is `""`.
     fn list(&self, directory: &str) -> Result<Vec<String>, Error>;
 
+    /// The names and sizes of the objects in a directory.
+    fn sizes(&self, directory: &str) -> Result<Vec<(String, u64)>, Error>;
+
     /// Deletes an object, if it exists.
     fn delete(&self, path: &str) -> Result<(), Error>;
 }
@@ -66,6 +69,12 @@ impl Store for Memory {
         let names: BTreeSet<_> =
             objects.keys().filter_map(|path| path.strip_prefix(&prefix)?.split('/').next()).collect();
         Ok(names.into_iter().map(str::to_owned).collect())
+    }
+
+    fn sizes(&self, directory: &str) -> Result<Vec<(String, u64)>, Error> {
+        let (prefix, objects) = (format!("{directory}/"), self.0.lock());
+        let sized = |(path, bytes): (&String, &Bytes)| Some((path.strip_prefix(&prefix)?.into(), bytes.len() as u64));
+        Ok(objects.iter().filter_map(sized).collect())
     }
 
     fn delete(&self, path: &str) -> Result<(), Error> {

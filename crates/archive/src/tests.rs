@@ -121,6 +121,11 @@ impl Store for Hooked {
         self.memory.list(directory)
     }
 
+    fn sizes(&self, directory: &str) -> Result<Vec<(String, u64)>, Error> {
+        (self.hook.lock())("list", directory)?;
+        self.memory.sizes(directory)
+    }
+
     fn delete(&self, path: &str) -> Result<(), Error> {
         (self.hook.lock())("delete", path)?;
         self.memory.delete(path)

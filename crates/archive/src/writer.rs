@@ -83,7 +83,7 @@ impl Archive {
     /// A writer that continues from the newest backups of this cluster.
     ///
     /// # Errors
-    /// If the storage fails.
+    /// If the storage fails, or the newest backups are encrypted and there is no key.
     pub fn writer(&self, cluster: &str) -> Result<Writer, Error> {
         if !is_cluster(cluster) {
             return Err(Error::Settings(format!("{cluster} is not the id of a cluster")));
@@ -117,7 +117,15 @@ impl Archive {
 
     /// The packs of a backup. All data of one backup has the same key, so that an old key can be given up.
     fn usable_packs(&self, entry: &Entry) -> Result<Vec<PackRef>, Error> {
-        if self.manifest(entry)?.recipient != self.codec.recipient() {
+        let manifest = self.manifest(entry);
+        if matches!(manifest, Err(Error::Key(_))) && self.codec.recipient().is_none() {
+            return Err(Error::Settings(
+                "the earlier backups are encrypted, but new ones would not be encrypted; set --backup-key-file again, or choose \
+                 another location"
+                    .to_owned(),
+            ));
+        }
+        if manifest?.recipient != self.codec.recipient() {
             return Err(Error::Key("the key has changed".to_owned()));
         }
         Ok(self.tree(&entry.cluster, &entry.tree)?.map(|tree| tree.packs).unwrap_or_default())
@@ -187,13 +195,15 @@ impl Writer {
     /// Writes the manifest, unless garbage collection may take what it refers to. The backup must be pinned.
     fn publish(&mut self, entry: &Entry, tree: &Tree, manifest: &Manifest) -> Result<(), Error> {
         let intact = self.intact_objects()?;
-        let is_gone = |kind: &str, name: &str| !intact.contains(&format!("{kind}/{name}"));
-        self.index.forget(|_, stored| stored.is_some_and(|pack| is_gone(PACKS, &pack.name)));
-        let mut needed = tree.packs.iter().map(|pack| (PACKS, &pack.name)).chain([(TREES, &entry.tree)]);
-        if let Some((kind, name)) = needed.find(|(kind, name)| is_gone(kind, name)) {
+        let size = |kind: &str, name: &str| intact.get(&format!("{kind}/{name}")).copied();
+        let is_gone = |pack: &PackRef| size(PACKS, &pack.name) != Some(pack.bytes);
+        self.index.forget(|_, stored| stored.is_some_and(is_gone));
+        let lost_pack = tree.packs.iter().find(|pack| is_gone(pack)).map(|pack| (PACKS, &pack.name));
+        let lost_tree = size(TREES, &entry.tree).is_none_or(|bytes| bytes == 0).then_some((TREES, &entry.tree));
+        if let Some((kind, name)) = lost_pack.or(lost_tree) {
             self.last = None;
             return Err(Error::Conflict(format!(
-                "{}/{} was deleted, and the next backup uploads its data again; if this recurs, check that no lifecycle \
+                "{}/{} was deleted or truncated, and the next backup uploads its data again; if this recurs, check that no lifecycle \
                  rule deletes objects there",
                 self.archive.location,
                 path(&self.cluster, kind, name)

@@ -341,7 +341,12 @@ impl Config {
 
     /// Refuses paths and names that cannot be intended. With the wrong data directory, a server would start empty.
     fn validate_paths(&self) -> Result<(), ConfigError> {
+        let backup_to = match &self.backup_to {
+            Some(willow_archive::Location::Directory(directory)) => Some(directory),
+            _ => None,
+        };
         let paths = [
+            ("backup_to", backup_to),
             ("data_dir", Some(&self.data_dir)),
             ("tls_cert", self.tls_cert.as_ref()),
             ("tls_key", self.tls_key.as_ref()),

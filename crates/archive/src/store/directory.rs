@@ -65,6 +65,19 @@ impl Store for Directory {
         }
     }
 
+    fn sizes(&self, directory: &str) -> Result<Vec<(String, u64)>, Error> {
+        let mut sizes = Vec::new();
+        for name in self.list(directory)? {
+            let file = self.root.join(directory).join(&name);
+            match file.metadata() {
+                Ok(found) => sizes.push((name, found.len())),
+                Err(error) if error.kind() == ErrorKind::NotFound => {}
+                Err(error) => return Err(failed("list", &file, &error)),
+            }
+        }
+        Ok(sizes)
+    }
+
     fn delete(&self, path: &str) -> Result<(), Error> {
         let file = self.root.join(path);
         // Otherwise, a manifest could return after a crash, without its packs.

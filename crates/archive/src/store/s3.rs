@@ -114,6 +114,13 @@ impl Store for S3 {
         })
     }
 
+    fn sizes(&self, directory: &str) -> Result<Vec<(String, u64)>, Error> {
+        self.run("list", directory, |client, key| async move {
+            let objects = client.list_with_delimiter(Some(&key)).await?.objects;
+            Ok(objects.iter().filter_map(|object| Some((object.location.filename()?.into(), object.size))).collect())
+        })
+    }
+
     fn delete(&self, path: &str) -> Result<(), Error> {
         self.run("delete", path, |client, key| async move {
             match client.delete(&key).await {

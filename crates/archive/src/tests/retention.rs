@@ -106,3 +106,15 @@ fn a_backup_is_chosen_by_id_or_time_and_never_from_a_concurrent_cluster() {
     let refusal = refusal(Selector::Latest);
     assert!(refusal.contains(&production.id) && refusal.contains(&trial.id), "{refusal}");
 }
+
+#[test]
+fn a_server_that_has_started_empty_does_not_hide_the_lost_cluster() {
+    const EMPTY: &str = "f00000000000000000000000000000c3";
+    let archive = Archive::in_memory();
+    let lost = empty_backup(&mut archive.writer(CLUSTER).unwrap(), START_MS, true);
+    assert_eq!(archive.unrelated_cluster(OTHER_CLUSTER), Ok(None));
+    empty_backup(&mut archive.writer(EMPTY).unwrap(), START_MS + 10, true);
+    assert_eq!(archive.unrelated_cluster(EMPTY), Ok(Some(CLUSTER.to_owned())));
+    assert!(matches!(archive.find(&Selector::Latest, None), Err(Error::Ambiguous(text)) if text.contains(&lost.id)));
+    assert_eq!(archive.find(&Selector::At(START_MS + 9), None), Ok(lost));
+}

@@ -125,11 +125,16 @@ fn damage_to_any_object_is_an_error_that_names_it() {
 }
 
 #[test]
-fn a_pack_that_disappears_is_uploaded_again() {
+fn a_pack_that_disappears_or_is_truncated_is_uploaded_again() {
+    is_uploaded_again(|store, pack| store.delete(pack));
+    is_uploaded_again(|store, pack| store.put(pack, Bytes::from_static(b"rest")));
+}
+
+fn is_uploaded_again(damage: impl Fn(&Memory, &str) -> Result<(), Error>) {
     let (storage, data) = (Storage::default(), Data::of(0..300));
     let mut writer = storage.writer();
     let first = data.back_up(&mut writer, START_MS).unwrap();
-    storage.0.delete(&storage.paths("packs")[0]).unwrap();
+    damage(&storage.0, &storage.paths("packs")[0]).unwrap();
     assert!(matches!(read(&storage.archive(), &first, &[&data]), Err(Error::Damaged(_))));
     let mut successor = storage.writer();
 
@@ -156,6 +161,7 @@ fn a_key_hides_the_data_and_can_be_replaced() {
     assert!(!storage.has(b"contents") && !storage.has(&id_of(&data.blobs[3])));
     let refusal = |archive: Archive| read(&archive, &old, &[&data]).unwrap_err().to_string();
     assert!(refusal(storage.archive()).contains("give its key"));
+    assert!(storage.archive().writer(CLUSTER).unwrap_err().to_string().contains("would not be encrypted"));
     assert!(refusal(storage.with_keys(&key)).contains("another key"));
 
     let both = storage.with_keys(&format!("# created: today\n{key}\n\n{old_key}\n"));
@@ -175,4 +181,17 @@ fn a_bad_key_file_is_refused_without_quoting_it() {
     assert!(refusal().contains("has no key"));
     std::fs::write(&file, format!("{}\nhunter2\n", new_key())).unwrap();
     assert!(refusal().contains("in line 2") && !refusal().contains("hunter2"));
+    let key = new_key();
+    assert!(!Archive::open(&location, Some(key.as_ref())).unwrap_err().to_string().contains(&key));
+}
+
+#[test]
+fn a_key_file_from_windows_is_read() {
+    let folder = tempfile::tempdir().unwrap();
+    let (file, location) = (folder.path().join("key"), Location::Directory(folder.path().to_owned()));
+    let text = format!("\u{feff}# created: today\r\n{}\r\n", new_key());
+    for bytes in [text.clone().into_bytes(), text.encode_utf16().flat_map(u16::to_le_bytes).collect()] {
+        std::fs::write(&file, bytes).unwrap();
+        Archive::open(&location, Some(&file)).unwrap();
+    }
 }

@@ -145,6 +145,7 @@ fn backups_work_in_seaweedfs() {
         in_parallel(names, |name| store.put(&format!("many/{name}"), Bytes::from_static(b"four")).unwrap());
     }
     assert_eq!(store.list("many").unwrap(), names);
+    assert_eq!(store.sizes("many").unwrap().len(), names.len());
     let ranges = [1..3, 2..9, 7..9].map(|range| store.get("many/0000", Some(range)).unwrap());
     assert_eq!(ranges, [Some(Bytes::from_static(b"ou")), None, None]);
     store.delete("many/none").unwrap();

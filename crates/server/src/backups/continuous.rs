@@ -117,7 +117,10 @@ impl Continuous {
         }
         // After a failure, this may make room in a full storage.
         let pruned = self.prune().inspect_err(|error| tracing::warn!(%error, "old backups were not deleted"));
-        problem.or_else(|| pruned.err().map(|error| self.storage().not_pruned(error)))
+        let unrelated = || self.archive.unrelated_cluster(&self.source.node.cluster_in_backups()).ok().flatten();
+        problem
+            .or_else(|| pruned.err().map(|error| self.storage().not_pruned(error)))
+            .or_else(|| unrelated().map(|cluster| self.storage().shared_with(&cluster)))
     }
 
     /// Reports a turn that does not end, for example on a network file system that is away.

@@ -46,6 +46,14 @@ impl Storage<'_> {
         format!("old backups cannot be deleted from {}, so it keeps growing: {error}", self.location)
     }
 
+    pub(super) fn shared_with(self, cluster: &str) -> String {
+        format!(
+            "{} also has backups of the unrelated cluster {cluster}. If this cluster has started empty by accident, restore one of \
+             them by its id. Otherwise, move them away, or give this cluster a location of its own",
+            self.location
+        )
+    }
+
     pub(super) fn unreadable(self, node: impl Display, error: impl Display) -> String {
         format!("node {node} cannot read the backups in {}, so it could not take them over: {error}", self.location)
     }

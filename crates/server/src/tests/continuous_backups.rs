@@ -99,12 +99,24 @@ async fn storage_that_is_away_is_a_problem_until_it_returns() {
     until("the problem is gone", async || !problems(&server).await.contains("backup")).await;
 }
 
+#[tokio::test]
+async fn backups_of_an_unrelated_cluster_are_a_problem_until_they_are_moved() {
+    let storage = tempfile::tempdir().unwrap();
+    let other = storage.path().join("f".repeat(32));
+    std::fs::create_dir(&other).unwrap();
+    let server = backing_up_to(storage.path()).await;
+    until("the status names it", async || problems(&server).await.contains("the unrelated cluster ffff")).await;
+    std::fs::remove_dir(&other).unwrap();
+    until("the problem is gone", async || !problems(&server).await.contains("backup")).await;
+}
+
 #[test]
 fn settings_that_would_not_protect_the_data_are_refused() {
     let config = |json: serde_json::Value| serde_json::from_value::<Config>(json).unwrap();
     for (settings, name) in [
         (json!({"backup_interval_ms": 0}), "backup_interval_ms"),
         (json!({"backup_retention_ms": 7}), "backup_retention_ms"),
+        (json!({"backup_to": "~/backups"}), "backup_to"),
         (json!({"backup_key_file": "key.txt"}), "backup_key_file"),
     ] {
         assert_eq!(config(settings).validate().unwrap_err().name, name);
