@@ -10,7 +10,7 @@ use std::{
 };
 
 use anyhow::Context as _;
-use willow_api::{ErrorCode, restore::RestoredSpace};
+use willow_api::{ErrorCode, restore::RestoredSpace, space::SpaceState};
 use willow_client::{BackupSource, Client, Options};
 use willow_server::RestoreFrom;
 
@@ -22,6 +22,9 @@ use crate::{
 
 /// The data directory of a server that was started without options.
 const DEFAULT_DATA_DIR: &str = "willow-data";
+
+/// A number follows it in the name of the temporary space of a merge.
+const TEMPORARY: &str = "restore-";
 
 /// The server that the options choose.
 pub(crate) struct Server {
@@ -64,8 +67,11 @@ async fn merge(
             eprintln!("note: if the queue was deleted, create it again first; the backup gives it only its items");
         }
     })?;
-    let name = format!("restore-{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros());
+    let name = format!("{TEMPORARY}{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros());
     let (cluster, copy) = (server.client(None)?, server.client(Some(&name))?);
+    for other in temporary_spaces(&cluster).await {
+        eprintln!("note: unless another restore is running, remove its leftover with `willow space delete {other}`");
+    }
     let restored = restore(server, arguments, &name, signals).await?;
     eprintln!("comparing the queue with its state {} ago, in the temporary space {name}", human_ms(restored.age_ms));
     let (includes_cancelled, is_dry_run) = (arguments.include_cancelled, arguments.dry_run);
@@ -88,6 +94,20 @@ async fn merge(
         eprintln!("the temporary space is still there; remove it with `willow space delete {name}`");
     }
     merged.and_then(|()| Ok(deleted.map(drop)?))
+}
+
+/// The copies of merges that are running, or were killed. A caller that may not list the spaces gets none.
+pub(crate) async fn temporary_spaces(client: &Client) -> Vec<String> {
+    let is_temporary = |name: &String| {
+        name.strip_prefix(TEMPORARY).is_some_and(|number| number.len() >= 16 && number.parse::<u128>().is_ok())
+    };
+    let spaces = client.spaces().await.map(|list| list.spaces).unwrap_or_default();
+    spaces
+        .into_iter()
+        .filter(|space| space.state == SpaceState::Active)
+        .map(|it| it.name)
+        .filter(is_temporary)
+        .collect()
 }
 
 /// Restores the space with this name, and says what happens meanwhile. A signal stops it.

@@ -139,6 +139,13 @@ fn a_purge_is_undone_once_and_finished_items_stay_finished() {
     assert_eq!(data(&server, "shop"), [2, 3, 5, 6, 8]);
     assert_eq!(merge(&older, "")[0], 0);
     until("the temporary spaces are gone", || !ok(&server, "space list").to_string().contains("restore-"));
+
+    // A merge that is killed leaves its copy, and an erasure must not pass over that.
+    ok(&server, &format!("cluster restore --file {file} --space shop --as restore-1798722751532015"));
+    let error = willow(&server, "", "space erase shop --where tenant=3").unwrap_err();
+    assert!(error.contains("willow space delete restore-1798722751532015"), "{error}");
+    ok(&server, "space delete restore-1798722751532015");
+    ok(&server, "space erase shop --where tenant=3");
 }
 
 #[test]
@@ -160,4 +167,7 @@ fn a_space_and_a_cluster_are_restored_from_the_storage() {
     let restored = start(&["--restore", storage, "--backup", backup.as_str().expect("an id")]);
     assert_eq!(data(&restored, "shop"), [1, 2, 3, 4, 5, 6]);
     assert!(!has_temporary_files(&restored.dir().join("data")));
+    let file = back_up(&server, "purged");
+    let combined = start(&["--restore", &file, "--restore", storage, "--backup", backup.as_str().expect("an id")]);
+    assert!(data(&combined, "shop").is_empty(), "the file is newer");
 }

@@ -84,6 +84,7 @@ impl Reader {
                 String::from_utf8_lossy(version),
                 String::from_utf8_lossy(&MAGIC[ANY_VERSION.len()..]),
             ))),
+            None if magic.starts_with(&[0x1f, 0x8b]) => Err(bad("it is compressed; unpack it with gunzip")),
             None => Err(bad("it is not a backup of Willow")),
         }
     }

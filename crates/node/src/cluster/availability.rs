@@ -297,8 +297,9 @@ fn cure(cause: Cause, first: &GroupHealth, count: usize) -> String {
                 Some(space) => {
                     let others = if count > 1 { ", and likewise for the others" } else { "" };
                     format!(
-                        "continue from an intact replica with `willow cluster restart-group {}`, or, if there is none, give up \
-                         the data with `willow space delete {} --force`{others}",
+                        "and groups 0 and 1 work, continue from an intact replica with `willow cluster restart-group {} \
+                         --accept-data-loss`, or, if there is none, give up the data with `willow space delete {} \
+                         --force`{others}",
                         first.group, space.name
                     )
                 }

@@ -86,7 +86,12 @@ impl Node {
                  `willow cluster backup --data-dir`, and restore these backups together"
             )));
         }
-        self.inner.catalogue.confirm_read().await.map_err(|error| Pending(format!("the catalogue: {error}")))?;
+        self.inner.catalogue.confirm_read().await.map_err(|error| {
+            Pending(format!(
+                "group 0 must work for this: {error}. If it has lost its majority for good, no retry helps: back up each disk \
+                 with `willow cluster backup --data-dir`, and restore these backups together"
+            ))
+        })?;
         if !self.inner.catalogue.has_version(Feature::RestartedGroups.since()) {
             return Err(Refused("some nodes are too old for this; upgrade all nodes, or restore a backup".to_owned()));
         }

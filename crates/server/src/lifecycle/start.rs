@@ -53,6 +53,9 @@ async fn restore(config: &Config, node: &willow_node::Config) -> Result<Option<B
     if willow_node::is_member(node.vfs.as_ref(), &config.data_dir)? {
         // After a restart with the same settings, the node continues with its data.
         ignored("the data directory already has data");
+        if config.restore_backup.is_some() || !crate::backups::read::is_location(&backup) {
+            tracing::warn!("remove --restore, or the loss of this disk can set the data back to that old backup");
+        }
         return Ok(None);
     }
     if willow_node::finds_cluster(node).await {

@@ -107,25 +107,24 @@ impl Stored {
 }
 
 /// The backups from which a server creates its cluster, as files. Those of a storage are downloaded into the data directory, and are
-/// removed with the folders. `restore_backup` chooses that of the first source. Blocks the thread.
+/// removed with the folders. `restore_backup` chooses that of the first storage. Blocks the thread.
 pub(crate) fn files_of(config: &Config, sources: &[PathBuf]) -> Result<(Vec<PathBuf>, Vec<Folder>), RestoreError> {
     let bad = |error: willow_archive::Error| RestoreError::Backup(error.to_string());
     // An interrupted start may have left some.
     Folder::all(&config.data_dir).into_iter().filter(|path| path.join(ACCEPTED).exists()).map(Folder).for_each(drop);
     let (mut files, mut folders) = (Vec::new(), Vec::new());
     let mut chosen = config.restore_backup.as_deref();
+    if let Some(file) = sources.first().filter(|_| chosen.is_some() && !sources.iter().any(|it| is_location(it))) {
+        let why = "is not a backup storage, so --backup cannot choose from it";
+        return Err(RestoreError::Backup(format!("{} {why}", file.display())));
+    }
     for source in sources {
-        let chosen = chosen.take();
         if !is_location(source) {
-            if chosen.is_some() {
-                let why = "is not a backup storage, so --backup cannot choose from it";
-                return Err(RestoreError::Backup(format!("{} {why}", source.display())));
-            }
             files.push(source.clone());
             continue;
         }
         let location: Location = source.to_string_lossy().parse().map_err(bad)?;
-        let selector: Selector = chosen.map(str::parse).transpose().map_err(bad)?.unwrap_or_default();
+        let selector: Selector = chosen.take().map(str::parse).transpose().map_err(bad)?.unwrap_or_default();
         let archive = Archive::open(&location, config.backup_key_file.as_deref()).map_err(bad)?;
         let entry = archive.find(&selector, None).map_err(bad)?;
         tracing::info!(%location, backup = entry.id, "downloading the backup");

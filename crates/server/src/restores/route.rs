@@ -100,7 +100,10 @@ pub(crate) async fn restore_space(
         return Ok(reply::noted(lines(Body::empty()), format!("only a check: {about}")));
     }
     let mut next = upload.next(config.body_timeout()).await?;
-    if next.is_some() == stored.is_some() {
+    if next.is_none() && stored.is_none() {
+        return Err(bad_request("the backup file is empty; send one as the body, or give the parameter `backup`"));
+    }
+    if next.is_some() && stored.is_some() {
         return Err(bad_request("give either the parameter `backup`, or a backup file as the body"));
     }
     let folder = Folder::of_server(&config.data_dir).map_err(write_failure)?;

@@ -131,8 +131,8 @@ fn groups_with_the_same_cause_share_a_problem() {
         problems(&[lost.clone(), judge(GroupState::Active, vec![leader(), follower()])]),
         [
             "partition shop/4 (group 2) cannot commit: node 2 does not answer, node 3 does not answer. A majority of the \
-             replicas must work, so restore these nodes. If they are lost for good, continue from an intact replica with `willow \
-             cluster restart-group 2`, or, if there is none, give up the data with `willow space delete \
+             replicas must work, so restore these nodes. If they are lost for good, and groups 0 and 1 work, continue from an intact \
+             replica with `willow cluster restart-group 2 --accept-data-loss`, or, if there is none, give up the data with `willow space delete \
              shop/4 --force`",
             "node 3 does not answer, so a replica is missing for partition shop/4 (group 2). Start it, or restore its network. \
              If it is lost for good, run `willow cluster remove 3`"

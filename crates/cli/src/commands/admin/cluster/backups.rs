@@ -9,7 +9,10 @@ use anyhow::anyhow;
 use clap::Subcommand;
 use indicatif::{HumanBytes, ProgressBar, ProgressFinish, ProgressStyle};
 use willow_archive::{Archive, Error, Location, Selector};
-use willow_client::{Client, api::backup::Verification};
+use willow_client::{
+    Client,
+    api::backup::{StoredBackups, Verification},
+};
 use willow_server::backups::read::{self, StoredBackup};
 
 use super::{check_losses, download_failure, into_file, show};
@@ -71,11 +74,15 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
     }
 }
 
+async fn listing(client: &Client, source: &Source) -> Result<StoredBackups, Failure> {
+    match source.open()? {
+        Some(archive) => read::list(&archive).map_err(failure),
+        None => Ok(client.stored_backups().await?),
+    }
+}
+
 async fn list(client: &Client, source: &Source, output: &Output) -> Result<(), Failure> {
-    let listed = match source.open()? {
-        Some(archive) => read::list(&archive).map_err(failure)?,
-        None => client.stored_backups().await?,
-    };
+    let listed = listing(client, source).await?;
     if output.format() != Format::Table {
         return output.list(&listed.backups, BACKUPS);
     }
@@ -113,6 +120,11 @@ async fn verify(client: &Client, chosen: &Chosen, output: &Output) -> Result<(),
     }
     if output.format() == Format::Table {
         output.line(&format!("the backup {backup} is intact ({})", HumanBytes(checked_bytes)))?;
+    }
+    if chosen.backup == Selector::Latest
+        && let Some(newest) = listing(client, &chosen.source).await?.backups.pop().filter(|newest| !newest.complete)
+    {
+        eprintln!("warning: the newest backup, {}, is incomplete; see `willow cluster status`", newest.id);
     }
     check_complete(&missing)?;
     check_losses(lost_payloads)

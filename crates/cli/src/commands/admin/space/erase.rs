@@ -7,7 +7,7 @@ use willow_client::Client;
 
 use super::{PATIENCE, partitions::one_pair};
 use crate::{
-    commands::admin::scrub,
+    commands::{admin::scrub, restore::temporary_spaces},
     output::{Format, Output, failure::Failure, printable},
 };
 
@@ -56,6 +56,16 @@ pub(super) async fn run(client: &Client, erase: Erase, output: &Output) -> Resul
         let detail = "the old data is erased, but clients still use the value; stop them, and run this command again";
         return Err(anyhow::anyhow!(detail).into());
     }
+    let copies = temporary_spaces(client).await;
+    let Some(copy) = copies.iter().find(|copy| **copy != name) else { return Ok(()) };
+    let detail = format!(
+        "{copy} is a temporary copy of `willow cluster restore --queue`, and may have the value, too; remove it with `willow space \
+         delete {copy}`, and erase again"
+    );
+    if !dry_run {
+        return Err(anyhow::anyhow!(detail).into());
+    }
+    eprintln!("note: {detail}");
     Ok(())
 }
 

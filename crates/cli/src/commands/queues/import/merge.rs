@@ -23,7 +23,7 @@ use willow_query::Query;
 use super::{Advice, Source, add, read};
 use crate::{
     args::{ms, read_query},
-    output::{Output, failure::Failure},
+    output::{Output, failure::Failure, human_ms},
 };
 
 /// Jobs are searched this far before the backup, too, because the clocks of Raft groups may differ.
@@ -248,16 +248,18 @@ impl Merge<'_> {
             for id in parsed.item.after.iter_mut().filter_map(|other| other.item.as_mut()) {
                 *id = earlier.get(id).copied().unwrap_or(*id);
             }
-            ids.push(it.item.id);
+            ids.push((it.item.id, it.item.updatable));
             items.push(parsed);
         }
         for done in add(self.live, self.queue, items, &HashSet::new(), &Source::default(), &ADVICE).await? {
             match (done.error, done.status) {
                 (Some(error), _) => {
-                    eprintln!("item {} (line {}) was refused: {error}", ids[done.line - 1], done.line);
+                    eprintln!("item {} (line {}) was refused: {error}", ids[done.line - 1].0, done.line);
                     counts.refused += 1;
                 }
-                (None, Some(EnqueueStatus::Duplicate)) => counts.superseded_since += 1,
+                (None, Some(EnqueueStatus::Duplicate)) if ids[done.line - 1].1 => counts.superseded_since += 1,
+                // Another merge is running, and was faster.
+                (None, Some(EnqueueStatus::Duplicate)) => counts.added_earlier += 1,
                 (None, _) => counts.added += 1,
             }
         }
@@ -282,6 +284,13 @@ impl Merge<'_> {
             if count > 0 {
                 eprintln!("note: {note} ({count})");
             }
+        }
+        if counts.added + counts.added_earlier + counts.refused == 0 {
+            let (age, queue) = (human_ms(self.restored.age_ms), self.queue);
+            eprintln!(
+                "note: this backup, from {age} ago, has no item to add to {queue}. To undo a purge, choose a backup from before it; \
+                 `willow changes` shows its time"
+            );
         }
         if self.is_dry_run {
             eprintln!("nothing was added, because of --dry-run");
