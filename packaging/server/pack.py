@@ -30,6 +30,11 @@ class Packer:
     version: str
     folder: Path
     compress: bool
+    for_registry: bool = False
+
+    @property
+    def npm_version(self) -> str:
+        return self.version.replace(".dev", "-dev.")
 
     def wheel(self, program: Path, platform: Platform) -> None:
         """The program is a script of the wheel, as ruff is. Installers put it in the PATH, without a wrapper."""
@@ -68,20 +73,24 @@ class Packer:
         self._npm(npm_name(platform), fields, {"bin/willow": program.read_bytes()})
 
     def npm_launcher(self, platforms: list[Platform]) -> None:
-        """It has an optional dependency for each platform, as esbuild has, and needs no install script."""
+        """In a registry, it has an optional dependency for each platform, as esbuild has, and needs no install script.
+
+        As a file, it has none: npm would look up a missing one in its registry, where anybody may own that name.
+        """
         fields: dict[str, object] = {
             "bin": {"willow": "willow.cjs"},
             "main": "index.cjs",
             "types": "index.d.ts",
             "engines": {"node": ">=20"},
-            "optionalDependencies": {npm_name(platform): self.version for platform in platforms},
         }
+        if self.for_registry:
+            fields["optionalDependencies"] = {npm_name(platform): self.npm_version for platform in platforms}
         self._npm(NAME, fields, files_in(HERE / "npm"))
 
     def _npm(self, name: str, fields: dict[str, object], files: dict[str, bytes]) -> None:
         manifest = {
             "name": name,
-            "version": self.version,
+            "version": self.npm_version,
             "description": SUMMARY,
             "license": "Apache-2.0",
             "repository": {"type": "git", "url": f"git+{REPOSITORY}.git"},
@@ -92,7 +101,7 @@ class Packer:
             "LICENSE": LICENSE.read_bytes(),
             "README.md": README.read_bytes(),
         }
-        path = self.folder / f"{name}-{self.version}.tgz"
+        path = self.folder / f"{name}-{self.npm_version}.tgz"
         with tarfile.open(path, "w:gz", compresslevel=6 if self.compress else 0) as archive:
             for file, data in (common | files).items():
                 entry = tarfile.TarInfo(f"package/{file}")
@@ -128,13 +137,15 @@ def pack(packer: Packer, programs: list[Path], glibc: str | None = None) -> None
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("programs", nargs="+", type=Path, help="one for each processor")
-    parser.add_argument("--version", required=True)
+    parser.add_argument("--version", required=True, help="as pip writes it, such as 0.3.0.dev1")
     parser.add_argument("--folder", required=True, type=Path, help="where to write the packages")
     parser.add_argument("--glibc", help="refuse programs that need a newer glibc than this, such as 2.17")
     parser.add_argument("--no-compression", action="store_true", help="faster, for tests")
+    parser.add_argument("--for-registry", action="store_true", help="make npm's launcher depend on all programs")
     options = parser.parse_args()
+    packer = Packer(options.version, options.folder, not options.no_compression, options.for_registry)
     try:
-        pack(Packer(options.version, options.folder, not options.no_compression), options.programs, options.glibc)
+        pack(packer, options.programs, options.glibc)
     except (UnsuitableProgramError, OSError) as error:
         sys.exit(f"error: {error}")
 

@@ -35,7 +35,8 @@ def manifest(package: Path) -> dict[str, object]:
 
 
 def test_tags_come_from_the_programs(tmp_path: Path) -> None:
-    pack(Packer("1.2.3", tmp_path, True), [program(tmp_path, X86_64, "2.28"), program(tmp_path, AARCH64)])
+    programs = [program(tmp_path, X86_64, "2.28"), program(tmp_path, AARCH64)]
+    pack(Packer("1.2.3", tmp_path, True, for_registry=True), programs)
     assert {path.name for path in tmp_path.glob("*.whl")} == {
         "willow_server-1.2.3-py3-none-manylinux_2_28_x86_64.whl",
         "willow_server-1.2.3-py3-none-manylinux2014_aarch64.manylinux_2_17_aarch64.whl",
@@ -45,6 +46,13 @@ def test_tags_come_from_the_programs(tmp_path: Path) -> None:
     for cpu in ["x64", "arm64"]:
         fields = manifest(tmp_path / f"willow-server-linux-{cpu}-1.2.3.tgz")
         assert (fields["os"], fields["cpu"], fields["libc"]) == (["linux"], [cpu], ["glibc"])
+
+
+def test_files_of_a_development_build_name_no_package_of_a_registry(tmp_path: Path) -> None:
+    pack(Packer("1.2.3.dev7", tmp_path, True), [program(tmp_path), program(tmp_path, AARCH64)])
+    launcher = manifest(tmp_path / "willow-server-1.2.3-dev.7.tgz")
+    assert launcher["version"] == "1.2.3-dev.7"
+    assert not [field for field in launcher if "dependencies" in field.lower()]
 
 
 def test_unsuitable_programs_are_refused(tmp_path: Path) -> None:

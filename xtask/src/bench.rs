@@ -8,6 +8,8 @@ mod rig;
 use clap::Subcommand;
 use xshell::{Shell, cmd};
 
+pub(crate) use clients::train as train_with_clients;
+
 use crate::{console, demo::target, instructions, setup};
 
 /// The others, which only pass their arguments on.
@@ -145,9 +147,11 @@ pub(crate) fn run(sh: &Shell, bench: Bench) -> anyhow::Result<()> {
 }
 
 fn whole_server(sh: &Shell, features: &[&str], task: &str, arguments: &[String]) -> anyhow::Result<()> {
-    cmd!(sh, "cargo build --release --package willow --package willow-bench {features...}").run()?;
     let target = target(sh);
-    let bench = format!("{target}/release/willow-bench");
-    let willow = format!("{target}/release/willow");
-    Ok(cmd!(sh, "{bench} --willow {willow} {task} {arguments...}").run()?)
+    let (bench, willow) = (format!("{target}/release/willow-bench"), format!("{target}/release/willow"));
+    let is_given = arguments.iter().any(|word| word.split('=').next() == Some("--willow"));
+    let (package, option): (&[&str], &[&str]) =
+        if is_given { (&[], &[]) } else { (&["--package", "willow"], &["--willow", &willow]) };
+    cmd!(sh, "cargo build --release {package...} --package willow-bench {features...}").run()?;
+    Ok(cmd!(sh, "{bench} {option...} {task} {arguments...}").run()?)
 }

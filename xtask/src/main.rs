@@ -7,6 +7,7 @@ mod clients;
 mod console;
 mod demo;
 mod deploy;
+mod dist;
 mod fuzz_api;
 mod fuzz_http;
 mod go;
@@ -117,6 +118,8 @@ enum Task {
         /// Such as 0.3.0
         version: String,
     },
+    /// Build the program that users get, with profile-guided optimization. Installs Redis, Zig and llvm-profdata
+    Dist,
     /// Make the programs, packages and documents of a release, in target/dist
     Release(release::Arguments),
     /// Make the pip and npm packages of the clients and of the server for this machine, in target/packages
@@ -173,6 +176,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::SoakWindow => test::soak(&sh, "willow", "it", "soak_window"),
         Task::SoakOutage => test::soak(&sh, "willow", "it", "soak_outage"),
         Task::Version { version } => version::set(&sh, &version),
+        Task::Dist => dist::run(&sh),
         Task::Release(arguments) => release::run(&sh, &arguments),
         Task::Packages { willow } => packages::run(&sh, willow.as_deref()),
         Task::TryPackage { old } => release::try_package(&sh, old.as_deref()),

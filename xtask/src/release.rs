@@ -1,20 +1,14 @@
 //! Makes everything that a release consists of, in `target/dist`.
-//!
-//! The programs are compiled against an old C library, so that they run on distributions since 2014. The linker for this, and
-//! for processors of another kind, is that of Zig, which PyPI has.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, ensure};
 use xshell::{Shell, cmd};
 
-use crate::{demo, packages, setup};
+use crate::{demo, dist::GLIBC, packages, setup, version::Build};
 
-/// The oldest version of the GNU C library that the programs work with.
-const GLIBC: &str = "2.17";
 /// Names of processors: those of Rust, and those of Debian and of container images.
 const PROCESSORS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
-const TOOLS: &str = "target/venv-release";
 /// The folder for all files of a release.
 const FOLDER: &str = "target/dist";
 
@@ -23,23 +17,27 @@ pub(crate) struct Arguments {
     /// Only for these processors
     #[arg(long, value_delimiter = ',', default_value = "x86_64,aarch64")]
     processors: Vec<String>,
+    /// Make npm's launcher depend on the programs of all platforms. Only for a registry in which you own their names
+    #[arg(long)]
+    for_registry: bool,
 }
 
 pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     let dist = sh.current_dir().join(FOLDER);
     sh.remove_path(&dist)?;
     sh.create_dir(&dist)?;
-    let version = version(sh)?;
+    let build = Build::of_checkout(sh)?;
+    let (version, debian_version) = (build.semver(), build.debian());
     let chosen = |(rust, _): &&(&str, &str)| arguments.processors.iter().any(|processor| processor == rust);
     let processors: Vec<_> = PROCESSORS.iter().filter(chosen).collect();
     ensure!(!processors.is_empty(), "there are releases for x86_64 and aarch64");
     tools(sh)?;
-    let programs: Vec<_> =
-        processors.iter().map(|(rust, debian)| Ok((*debian, build(sh, rust)?))).collect::<anyhow::Result<_>>()?;
+    let programs = processors.iter().map(|(rust, debian)| Ok((*debian, crate::dist::build(sh, rust, &build)?)));
+    let programs: Vec<_> = programs.collect::<anyhow::Result<_>>()?;
     let runs_here = |((rust, _), _): &(&&(&str, &str), _)| *rust == std::env::consts::ARCH;
     let (_, (_, willow)) =
         processors.iter().zip(&programs).find(runs_here).context("include this machine's processor")?;
-    documents(sh, &dist, &version, willow)?;
+    documents(sh, &dist, &build, willow)?;
     sh.create_dir(dist.join("image/data"))?;
     for (debian, program) in &programs {
         let image = dist.join("image").join(debian);
@@ -47,10 +45,14 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         sh.copy_file(program, &image)?;
         archive(sh, &dist, program, &format!("willow-{version}-linux-{debian}"))?;
     }
-    for (rust, _) in &processors {
+    for ((rust, _), (_, program)) in processors.iter().zip(&programs) {
         let target = format!("{rust}-unknown-linux-gnu");
+        // This is where `cargo deb` looks for it.
+        sh.copy_file(program, sh.create_dir(format!("{}/{target}/release", demo::target(sh)))?)?;
         // The program is stripped already, and the tool for this may not know the other processor.
-        cmd!(sh, "cargo deb --package willow --no-build --no-strip --target {target} --output {dist}").run()?;
+        cmd!(sh, "cargo deb --package willow --no-build --no-strip --target {target} --output {dist}")
+            .args(["--deb-version", &debian_version])
+            .run()?;
     }
     cmd!(sh, "cargo cyclonedx --quiet --format json --override-filename willow.cdx")
         .run()
@@ -60,7 +62,9 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         sh.remove_path(file)?;
     }
     let programs: Vec<_> = programs.into_iter().map(|(_, program)| program).collect();
-    packages::build(sh, &dist, &programs, &["--glibc", GLIBC])?;
+    let options: Vec<_> =
+        ["--glibc", GLIBC].into_iter().chain(arguments.for_registry.then_some("--for-registry")).collect();
+    packages::build(sh, &dist, &programs, &build, &options)?;
     check_package(sh, &dist)?;
     checksums(sh, &dist)?;
     eprintln!("everything is in {}", dist.display());
@@ -79,8 +83,6 @@ pub(crate) fn version(sh: &Shell) -> anyhow::Result<String> {
 }
 
 fn tools(sh: &Shell) -> anyhow::Result<()> {
-    setup::venv(sh, TOOLS)?;
-    cmd!(sh, "{TOOLS}/bin/pip install --quiet cargo-zigbuild ziglang").run().context("pip install")?;
     for (tool, crate_name) in [("deb", "cargo-deb"), ("cyclonedx", "cargo-cyclonedx")] {
         if cmd!(sh, "cargo {tool} --version").quiet().ignore_stderr().read().is_err() {
             cmd!(sh, "cargo install --debug --locked {crate_name}").run()?;
@@ -89,23 +91,8 @@ fn tools(sh: &Shell) -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Compiles the program for a processor, and returns its path.
-fn build(sh: &Shell, processor: &str) -> anyhow::Result<PathBuf> {
-    let target = format!("{processor}-unknown-linux-gnu");
-    let has_library = cmd!(sh, "rustc --print target-libdir --target {target}").quiet().read()?;
-    if !Path::new(&has_library).exists() {
-        cmd!(sh, "rustup target add {target}").run().with_context(|| {
-            format!("Rust's library for {processor} cannot be installed; leave it out with --processors")
-        })?;
-    }
-    let path = format!("{}:{}", sh.current_dir().join(TOOLS).join("bin").display(), std::env::var("PATH")?);
-    let build = cmd!(sh, "cargo zigbuild --release --package willow --target {target}.{GLIBC}");
-    build.env("PATH", path).env("CARGO_PROFILE_RELEASE_STRIP", "true").run()?;
-    Ok(sh.current_dir().join(demo::target(sh)).join(target).join("release/willow"))
-}
-
 /// Man pages, completion, and what has changed. All of it is the same for every processor.
-fn documents(sh: &Shell, dist: &Path, version: &str, willow: &Path) -> anyhow::Result<()> {
+fn documents(sh: &Shell, dist: &Path, build: &Build, willow: &Path) -> anyhow::Result<()> {
     let man = dist.join("man");
     cmd!(sh, "{willow} man {man}").run()?;
     for (shell, file) in [("bash", "willow.bash"), ("zsh", "_willow"), ("fish", "willow.fish")] {
@@ -113,11 +100,11 @@ fn documents(sh: &Shell, dist: &Path, version: &str, willow: &Path) -> anyhow::R
         sh.write_file(dist.join("completion").join(file), script + "\n")?;
     }
     let changes = sh.read_file("CHANGELOG.md")?;
-    let notes = section(&changes, version).or_else(|| section(&changes, "Unreleased"));
+    let notes = section(&changes, &version(sh)?).or_else(|| section(&changes, "Unreleased"));
     sh.write_file(dist.join("NOTES.md"), notes.context("CHANGELOG.md has no section for this version")?)?;
-    let date = cmd!(sh, "git log -1 --format=%cD").read()?;
+    let (date, version) = (cmd!(sh, "git log -1 --format=%cD").read()?, build.debian());
     let changelog = format!(
-        "willow ({version}-1) stable; urgency=medium\n\n  * See https://github.com/willow-project/willow/releases\n\n \
+        "willow ({version}) stable; urgency=medium\n\n  * See https://github.com/willow-project/willow/releases\n\n \
          -- The Willow developers <maintainers@willow.dev>  {date}\n"
     );
     sh.write_file(dist.join("debian/changelog"), changelog)?;

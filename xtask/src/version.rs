@@ -13,7 +13,7 @@ use crate::{go, tidy};
 /// Files with the version, and the texts right before it.
 const COPIES: [(&str, &[&str]); 8] = [
     ("Cargo.toml", &["[workspace.package]\nversion = \""]),
-    ("clients/python/pyproject.toml", &["name = \"willow-client\"\nversion = \""]),
+    ("clients/python/version.py", &["\nRELEASE = \""]),
     ("clients/typescript/package.json", &["\"name\": \"willow-client\",\n  \"version\": \""]),
     (
         "clients/typescript/package-lock.json",
@@ -27,6 +27,29 @@ const COPIES: [(&str, &[&str]); 8] = [
 
 /// The Go modules of this repository start with this. They need each other in the same version.
 const GO_MODULES: &str = "github.com/willow-project/willow/";
+
+/// The version of the packages that are built from this checkout. Only a release has that of `Cargo.toml`.
+pub(crate) struct Build(String);
+
+impl Build {
+    pub(crate) fn of_checkout(sh: &Shell) -> anyhow::Result<Self> {
+        Ok(Self(cmd!(sh, "python3 clients/python/version.py").quiet().read()?))
+    }
+
+    /// Such as `0.3.0.dev20261231120000`.
+    pub(crate) fn python(&self) -> &str {
+        &self.0
+    }
+
+    /// For npm, archives and `willow --version`.
+    pub(crate) fn semver(&self) -> String {
+        self.0.replace(".dev", "-dev.")
+    }
+
+    pub(crate) fn debian(&self) -> String {
+        format!("{}-1", self.0.replace(".dev", "~dev"))
+    }
+}
 
 /// Sets the version everywhere.
 pub(crate) fn set(sh: &Shell, version: &str) -> anyhow::Result<()> {

@@ -1,5 +1,7 @@
 """What people get who install the package."""
 
+import re
+import runpy
 import shutil
 import subprocess
 import sys
@@ -10,6 +12,7 @@ from email import message_from_bytes
 from html.parser import HTMLParser
 from pathlib import Path
 
+import pytest
 from readme_renderer import markdown
 
 import willow_client
@@ -43,15 +46,41 @@ def test_the_package_is_complete(tmp_path: Path) -> None:
     assert files["licenses/LICENSE"] == licence
     assert {"py.typed", "__init__.py", "testing.py"} <= files.keys()
     about = message_from_bytes(files["METADATA"])
-    assert about["Version"] == settings["version"] == willow_client.__version__
+    assert about["Version"] == runpy.run_path(str(source / "version.py"))["RELEASE"]
+    assert re.fullmatch(r"\d+\.\d+\.\d+(\.dev\d{14})?", willow_client.__version__)
     assert "Typing :: Typed" in about.get_all("Classifier", [])
     readme = files["METADATA"].decode().split("\n\n", 1)[1]
-    check_links(readme, f"{settings['urls']['Repository']}/blob/v{settings['version']}/")
+    check_links(readme, f"{settings['urls']['Repository']}/blob/v{about['Version']}/")
 
     with tarfile.open(next(tmp_path.glob("*.tar.gz"))) as archive:
         # Otherwise, pip refuses it, for example because of a link out of the folder.
         archive.extractall(tmp_path / "extracted", filter="data")
     assert next((tmp_path / "extracted").glob("*/LICENSE")).read_bytes() == licence
+
+
+def test_only_a_clean_tag_has_the_version_of_a_release(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    version = runpy.run_path(str(ROOT / "clients/python/version.py"))["version"]
+    monkeypatch.setenv("GIT_CONFIG_GLOBAL", "/dev/null")
+
+    def git(*words: str) -> None:
+        identity = ["-c", "user.name=Test", "-c", "user.email=test@example.com"]
+        subprocess.run(["git", *identity, *words], cwd=tmp_path, check=True, capture_output=True)
+
+    def commit(day: int) -> None:
+        monkeypatch.setenv("GIT_COMMITTER_DATE", f"2020-01-0{day}T12:00:00+01:00")
+        (tmp_path / "version.py").write_text(str(day))
+        git("add", ".")
+        git("commit", "--message", "A change")
+
+    git("init")
+    commit(1)
+    assert version(tmp_path, "1.2.3") == "1.2.3.dev20200101110000"
+    git("tag", "v1.2.3")
+    assert version(tmp_path, "1.2.3") == "1.2.3"
+    commit(2)
+    assert version(tmp_path, "1.2.3") == "1.2.4.dev20200102110000"
+    (tmp_path / "version.py").write_text("changed")
+    assert version(tmp_path, "1.2.3") > "1.2.4.dev20200102110000"
 
 
 def check_links(readme: str, release: str) -> None:

@@ -52,7 +52,7 @@ const CALLS: &str = "Client options";
 #[derive(Parser)]
 #[command(
     name = "willow",
-    version,
+    version = option_env!("WILLOW_BUILD_VERSION").unwrap_or(env!("CARGO_PKG_VERSION")),
     about = "Locks, limits and a work queue, addressed by key values",
     max_term_width = 100
 )]

@@ -1,4 +1,4 @@
-// Locates the `willow` program. npm installs only the optional dependency that fits the platform.
+// Locates the `willow` program. It is in a package of its own for each platform.
 
 "use strict";
 

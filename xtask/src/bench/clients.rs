@@ -71,6 +71,15 @@ pub(super) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Runs each workload of Willow's clients once, for the counts of `cargo xtask dist`.
+pub(crate) fn train(sh: &Shell, willow: &Path, count: u32) -> anyhow::Result<()> {
+    Language::ALL.into_iter().try_for_each(|language| language.install(sh))?;
+    cells::select(&["willow".to_owned()])?.iter().try_for_each(|cell| {
+        eprintln!("{cell}");
+        measure(sh, willow, cell, count).map(drop)
+    })
+}
+
 /// Uses a new server, so that no measurement pays for the snapshot, log rewrite or vacuum of an earlier one.
 fn measure(sh: &Shell, willow: &Path, cell: &Cell, count: u32) -> anyhow::Result<Sample> {
     cell.backend.with_server(sh, willow, |url| cell.language.measure(sh, cell.system, cell.job, url, count))
