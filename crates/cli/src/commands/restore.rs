@@ -10,21 +10,21 @@ use std::{
 };
 
 use anyhow::Context as _;
-use willow_api::{ErrorCode, restore::RestoredSpace, space::SpaceState};
+use willow_api::{ErrorCode, restore::RestoredSpace};
 use willow_client::{BackupSource, Client, Options};
 use willow_server::RestoreFrom;
 
 use crate::{
-    commands::{admin::restore::Arguments, queues::import::merge::Merge},
+    commands::{
+        admin::restore::{Arguments, TEMPORARY, temporary_spaces},
+        queues::import::merge::Merge,
+    },
     exec::signals::{ENDING, Signals},
     output::{Format, Output, failure::Failure, human_ms},
 };
 
 /// The data directory of a server that was started without options.
 const DEFAULT_DATA_DIR: &str = "willow-data";
-
-/// A number follows it in the name of the temporary space of a merge.
-const TEMPORARY: &str = "restore-";
 
 /// The server that the options choose.
 pub(crate) struct Server {
@@ -94,20 +94,6 @@ async fn merge(
         eprintln!("the temporary space is still there; remove it with `willow space delete {name}`");
     }
     merged.and_then(|()| Ok(deleted.map(drop)?))
-}
-
-/// The copies of merges that are running, or were killed. A caller that may not list the spaces gets none.
-pub(crate) async fn temporary_spaces(client: &Client) -> Vec<String> {
-    let is_temporary = |name: &String| {
-        name.strip_prefix(TEMPORARY).is_some_and(|number| number.len() >= 16 && number.parse::<u128>().is_ok())
-    };
-    let spaces = client.spaces().await.map(|list| list.spaces).unwrap_or_default();
-    spaces
-        .into_iter()
-        .filter(|space| space.state == SpaceState::Active)
-        .map(|it| it.name)
-        .filter(is_temporary)
-        .collect()
 }
 
 /// Restores the space with this name, and says what happens meanwhile. A signal stops it.

@@ -2,6 +2,12 @@
 
 use std::path::PathBuf;
 
+use willow_api::space::SpaceState;
+use willow_client::Client;
+
+/// A number follows it in the name of the temporary space of a merge.
+pub(crate) const TEMPORARY: &str = "restore-";
+
 const EXAMPLES: &str = "\
 Bring a deleted space back:
   willow cluster restore --backup latest --space team-a
@@ -37,4 +43,18 @@ pub(crate) struct Arguments {
     /// it exists and no server is named]
     #[arg(long, value_name = "DIR", env = "WILLOW_SERVER_DATA_DIR")]
     pub(crate) data_dir: Option<PathBuf>,
+}
+
+/// The copies of merges that are running, or were killed. A caller that may not list the spaces gets none.
+pub(crate) async fn temporary_spaces(client: &Client) -> Vec<String> {
+    let is_temporary = |name: &String| {
+        name.strip_prefix(TEMPORARY).is_some_and(|number| number.len() >= 16 && number.parse::<u128>().is_ok())
+    };
+    let spaces = client.spaces().await.map(|list| list.spaces).unwrap_or_default();
+    spaces
+        .into_iter()
+        .filter(|space| space.state == SpaceState::Active)
+        .map(|it| it.name)
+        .filter(is_temporary)
+        .collect()
 }

@@ -7,7 +7,7 @@ use willow_client::Client;
 
 use super::{PATIENCE, partitions::one_pair};
 use crate::{
-    commands::{admin::scrub, restore::temporary_spaces},
+    commands::admin::{restore::temporary_spaces, scrub},
     output::{Format, Output, failure::Failure, printable},
 };
 
