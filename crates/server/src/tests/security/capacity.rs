@@ -82,7 +82,8 @@ async fn one_identity_does_not_get_all_memory_for_bodies() {
     guarded.post(&guarded.admin, "/v1/queues", json!({"name": "q"})).await.ok(201);
     let greedy = guarded.add("greedy", json!({"allow": ["producer"]})).await;
     let other = guarded.add("other", json!({"allow": ["producer"]})).await;
-    let _running = begin(&guarded, (&greedy, "/v1/queues/q/items/batch"), 20, MIB, 20 - 13).await;
-    let item = json!({"key_values": {"a": 1}, "data": "x".repeat(MIB / 2)});
+    let _running = begin(&guarded, (&greedy, "/v1/queues/q/items/batch"), 20, MIB, 20 - 12).await;
+    // This is less than a fiftieth, so it does not matter in which pieces it arrives.
+    let item = json!({"key_values": {"a": 1}, "data": "x".repeat(MIB / 4)});
     guarded.post(&other, "/v1/queues/q/items", item).await.ok(201);
 }
