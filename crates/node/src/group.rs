@@ -284,7 +284,6 @@ impl Group {
 
     /// Waits until this node can serve requests. If the disk is full, it can serve only reads.
     pub(crate) async fn ready(&self) -> Result<(), StartError> {
-        let mut health = self.health.subscribe();
         let is_stalled = |health: &Health| match health {
             Health::ReadOnly(reason) => *reason != Unavailable::NoLeader,
             _ => false,
@@ -298,9 +297,7 @@ impl Group {
             biased;
             recovered = recovered => recovered?,
             // The node applies what is in the log even if it cannot write.
-            changed = health.wait_for(is_stalled) => {
-                changed.map_err(|error| StartError::Raft(error.to_string()))?;
-            }
+            () = self.health.wait_for(is_stalled) => {}
         }
         self.replica.go_live();
         self.health.recovered();

@@ -294,8 +294,7 @@ impl Group {
         let pause_ms = if last == Leader::Unknown { LEADER_TIMEOUT_MS } else { RETRY_PAUSE_MS };
         let limit = Duration::from_millis(pause_ms);
         // A node that returns to a group which has moved never hears of its leader. It leaves, and other nodes serve its callers.
-        let mut health = self.health.subscribe();
-        let has_left = async { drop(health.wait_for(|_| self.elsewhere.get().is_some()).await) };
+        let has_left = self.health.wait_for(|_| self.elsewhere.get().is_some());
         tokio::select! {
             biased;
             _changed = timeout(self.tasks.as_ref(), limit, self.leader.changed_from(last)) => {}

@@ -123,6 +123,7 @@ impl Inner {
                 node.reconcile(&node.data).await;
                 drop(node);
                 tokio::select! {
+                    biased;
                     () = clock.sleep(RECONCILE_MS) => {}
                     () = moves_wanted.notified() => {}
                 }
@@ -136,6 +137,7 @@ impl Inner {
                 node.follow_listed_groups().await;
                 drop(node);
                 tokio::select! {
+                    biased;
                     () = clock.sleep(RECONCILE_MS) => {}
                     () = data.has_new_groups.notified() => {}
                     () = groups_changed.notified() => {}

@@ -1,8 +1,8 @@
 //! Knows whether the node accepts writes.
 
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
-use tokio::sync::watch;
+use tokio::sync::Notify;
 
 use crate::Unavailable;
 
@@ -32,7 +32,9 @@ impl Health {
 /// The current [`Health`]. It follows from the state of the log and of the cluster.
 #[derive(Debug)]
 pub(crate) struct HealthCell {
-    health: watch::Sender<Health>,
+    health: RwLock<Health>,
+    /// A `watch` channel would wake its receivers in a random order, and a simulation could not be repeated.
+    changed: Notify,
     state: Mutex<State>,
 }
 
@@ -67,15 +69,22 @@ impl State {
 
 impl HealthCell {
     pub(crate) fn new() -> Self {
-        Self { health: watch::Sender::new(Health::Starting), state: Mutex::default() }
+        Self { health: RwLock::new(Health::Starting), changed: Notify::new(), state: Mutex::default() }
     }
 
     pub(crate) fn get(&self) -> Health {
-        self.health.borrow().clone()
+        self.health.read().clone()
     }
 
-    pub(crate) fn subscribe(&self) -> watch::Receiver<Health> {
-        self.health.subscribe()
+    /// Tests the condition now, and after each change.
+    pub(crate) async fn wait_for(&self, is_so: impl Fn(&Health) -> bool) {
+        loop {
+            let changed = self.changed.notified();
+            if is_so(&self.get()) {
+                return;
+            }
+            changed.await;
+        }
     }
 
     /// The node has read its log.
@@ -112,13 +121,10 @@ impl HealthCell {
         let mut state = self.state.lock();
         change(&mut state);
         let next = state.health();
-        self.health.send_if_modified(|current| {
-            let is_new = *current != next;
-            if is_new {
-                *current = next;
-            }
-            is_new
-        });
+        if self.get() != next {
+            *self.health.write() = next;
+            self.changed.notify_waiters();
+        }
     }
 }
 
