@@ -16,7 +16,7 @@ use willow_core::{
     snapshot::Restore,
     space_list::{self, IsolateQueue, QueueOfSpace},
 };
-use willow_encoding::{Layout, from_bytes, to_vec};
+use willow_encoding::{Layout, from_marked_bytes, write_marked};
 use willow_model::{Revision, visits};
 
 use crate::script;
@@ -113,7 +113,7 @@ fn failure_28_recordings_of_all_releases_give_the_same_state() {
             vec![spaces()],
         ];
         let recorded: Vec<Recorded> = logs.into_iter().flatten().map(Recorded::new).collect();
-        let bytes = to_vec(Layout::Fixed, &recorded);
+        let bytes = write_marked(Layout::Growing, Vec::new(), &recorded).expect("it can be encoded").bytes;
         fs::create_dir_all(&folder).expect("a folder");
         fs::write(&current, bytes).expect("it is written");
     }
@@ -123,7 +123,7 @@ fn failure_28_recordings_of_all_releases_give_the_same_state() {
     versions.sort();
     for version in &versions {
         let bytes = fs::read(version).expect("it can be read");
-        let recorded: Vec<Recorded> = from_bytes(Layout::Fixed, &bytes).expect("this build reads it");
+        let recorded: Vec<Recorded> = from_marked_bytes(&bytes).expect("this build reads it");
         recorded.into_iter().for_each(Recorded::check);
     }
     assert!(versions.contains(&current), "record this version: see above");
