@@ -136,5 +136,5 @@ fn what_earlier_versions_have_stored_opens_whole() {
         }
         releases += 1;
     }
-    assert!(releases >= 19, "there are recordings of versions 1, 2 and 5 to 21 of the log");
+    assert!(releases >= 20, "there are recordings of versions 1, 2 and 5 to 22 of the log");
 }
