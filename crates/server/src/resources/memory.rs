@@ -141,12 +141,15 @@ pub(crate) fn check(node: &Node, space: SpaceNumber, command: &Command) -> Resul
     Err(Problem::new(ErrorCode::MemoryFull, detail).with(|facts| facts.retry_after_ms = Some(5000)).into())
 }
 
-/// Lets the allocator give memory back that is no longer used. mimalloc waits a second with this, so that it can use
-/// the memory again. Then it looks at everything only when a thread ends. So in a server that has just deleted most of
-/// its data, and is quiet now, the memory would stay full.
+/// Returns unused memory to the system. By itself, mimalloc does this only while the program allocates. So in a server that has just
+/// deleted most of its data, and is quiet now, the memory would stay full.
 pub fn give_back() {
-    // A thread that has allocated nothing has nothing to end. If there can be no thread, the next look tries again.
-    let _started = std::thread::Builder::new().name("memory".to_owned()).spawn(|| drop(black_box(vec![0_u8; 1])));
+    // This can take long. If there can be no thread, the next look tries again.
+    let _started = std::thread::Builder::new().name("memory".to_owned()).spawn(|| {
+        // The allocator ignores a thread that has allocated nothing.
+        drop(black_box(vec![0_u8; 1]));
+        mimalloc::collect(true);
+    });
 }
 
 #[cfg(test)]
