@@ -67,14 +67,15 @@ impl Id {
     /// encoding of key values.
     #[must_use]
     pub fn derive(kind: Kind, parent: Option<Self>, bytes: &[u8]) -> Self {
-        let mut hasher = blake3::Hasher::new();
-        hasher.update(&[kind as u8, u8::from(parent.is_some())]);
+        // To hash one slice is much faster than to feed a hasher.
+        let mut input = Vec::with_capacity(18 + bytes.len());
+        input.extend([kind as u8, u8::from(parent.is_some())]);
         if let Some(parent) = parent {
-            hasher.update(&parent.0);
+            input.extend_from_slice(&parent.0);
         }
-        hasher.update(bytes);
+        input.extend_from_slice(bytes);
         let mut id = [0; 16];
-        id.copy_from_slice(&hasher.finalize().as_bytes()[..16]);
+        id.copy_from_slice(&blake3::hash(&input).as_bytes()[..16]);
         Self(id)
     }
 

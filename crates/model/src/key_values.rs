@@ -294,8 +294,8 @@ impl Builder {
         if let Some(twice) = self.pairs.windows(2).find(|pair| pair[0].0 == pair[1].0) {
             return Err(Error::DuplicateKey { key: twice[0].0.to_string() });
         }
-        let mut out = Vec::new();
-        let mut value_bytes = Vec::new();
+        let mut out = Vec::with_capacity(self.pairs.len() * USUAL_PAIR_BYTES);
+        let mut value_bytes = Vec::with_capacity(USUAL_PAIR_BYTES);
         for (key, value) in &self.pairs {
             out.push(u8::try_from(key.len()).expect("the key's length was checked"));
             out.extend_from_slice(key.as_bytes());
@@ -323,6 +323,9 @@ fn check_reserved_count(len: usize, origin: Origin) -> Result<(), Error> {
     let most = origin.reserved_pairs();
     if len <= most { Ok(()) } else { Err(Error::TooManyReserved { len, most }) }
 }
+
+/// Buffers of this size seldom have to grow.
+const USUAL_PAIR_BYTES: usize = 48;
 
 const LONG: u8 = 0x80;
 
