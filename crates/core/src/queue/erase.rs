@@ -125,7 +125,7 @@ fn is_deleted(group: &ItemGroup) -> bool {
 }
 
 fn is_dependent(item: &Item) -> bool {
-    item.after.is_some() && matches!(item.state, State::Delayed { .. })
+    item.rare.after.is_some() && matches!(item.state, State::Delayed { .. })
 }
 
 /// Whether a pause is for a time, and for nothing but the value. Workers make these when they snooze an item.
@@ -230,7 +230,8 @@ fn forget_keys(queues: &mut Queues, items: impl IntoIterator<Item = Id>, cx: &mu
 fn hold_back(queues: &mut Queues, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
     queues.unlink_item(slot, cx);
     let item = queues.item_mut(slot);
-    (item.after, item.state) = (None, State::Delayed { due_ms: cx.after(HELD_BACK_MS) });
+    item.state = State::Delayed { due_ms: cx.after(HELD_BACK_MS) };
+    item.rare.change(|rare| rare.after = None);
     let channel = item.channel;
     queues.link_item(slot, cx);
     queues.update_channel(channel, limiter, cx);

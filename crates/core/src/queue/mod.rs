@@ -133,10 +133,7 @@ pub(crate) use validate::{check_job_declaration, check_schedule, check_settings}
 pub use willow_model::words::JobState;
 pub use willow_model::words::{ItemGroupState, OnFailure};
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{Id, Kind, Revision};
 use willow_query::{Index, Options};
@@ -175,6 +172,7 @@ use state::{
     item_notes::Ties,
     pauses::PauseIndex,
     query_taints::{CompiledTaints, TaintsByQueue},
+    recent::Recent,
     records::{meters::Meters, store::Records},
     rows::{Channel, Consumer, DeadLetter, Item, LostDeliveries, QueueRow, ResultWait},
     schedules::Schedules,
@@ -266,9 +264,8 @@ struct QueueState {
     /// The same by the identities that have added them.
     dead_letter_capacity: SharedCapacity<Option<IdentityNumber>, (Revision, Slot<DeadLetter>)>,
     dead_letters_by_channel: DeadLettersByChannel,
-    /// Options and content type of the item enqueued last: most are like it and share them.
-    last_options: Arc<ItemOptions>,
-    last_content_type: Arc<str>,
+    options: Recent<ItemOptions>,
+    content_types: Recent<Box<str>>,
 }
 
 impl QueueState {
@@ -277,7 +274,7 @@ impl QueueState {
         self.groups.waiting().saturating_sub(self.consumer_copies) as u64
     }
 
-    fn new(config: &QueueConfig) -> Self {
+    fn new() -> Self {
         Self {
             index: Index::new(Options::default()),
             pools: Pools::default(),
@@ -294,8 +291,8 @@ impl QueueState {
             dead_letters_by_age: BTreeSet::new(),
             dead_letter_capacity: SharedCapacity::default(),
             dead_letters_by_channel: DeadLettersByChannel::default(),
-            last_options: Arc::new(config.defaults.clone()),
-            last_content_type: "".into(),
+            options: Recent::default(),
+            content_types: Recent::default(),
         }
     }
 }

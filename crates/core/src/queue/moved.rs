@@ -344,7 +344,8 @@ fn unblocked(channel: Channel, queue: Slot<QueueRow>) -> Channel {
 }
 
 fn without_group(mut item: Item) -> Item {
-    item.notes.iter_mut().for_each(|notes| notes.is_merge = false);
-    item.notes.iter_mut().for_each(|notes| notes.membership = None);
+    if let Some(notes) = item.rare.notes_mut() {
+        (notes.is_merge, notes.membership) = (false, None);
+    }
     item
 }

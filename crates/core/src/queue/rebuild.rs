@@ -36,7 +36,7 @@ pub(super) fn rebuild(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Conte
     for slot in slots(queues.items.iter()) {
         share_options(queues, slot);
         let item = queues.item_row(slot);
-        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+        if let Some(at_ms) = item.rare.expires_ms.filter(|_| !item.expired) {
             cx.timers.set(at_ms, Timer::ItemExpiry(slot.tag()));
         }
         queues.link_item(slot, cx);
@@ -104,21 +104,13 @@ pub(super) fn index_channel(channels: &Table<Channel>, states: &mut QueueStates,
     states[queue].index.insert(slot.doc(), id, &key_values, &extra);
 }
 
-/// Lets an item share its options and content type with the previous one, as when it was enqueued.
+/// Lets an item share its options and content type with others, as when it was enqueued.
 pub(super) fn share_options(queues: &mut Queues, slot: Slot<Item>) {
     let item = queues.items.get_mut(slot).expect("the caller's item is stored");
     let queue = queues.channels.get(item.channel).expect("an item's channel is stored").queue;
     let state = &mut queues.queue_states[queue];
-    if state.last_options == item.options {
-        item.options = Arc::clone(&state.last_options);
-    } else {
-        state.last_options = Arc::clone(&item.options);
-    }
-    if state.last_content_type == item.content_type {
-        item.content_type = Arc::clone(&state.last_content_type);
-    } else {
-        state.last_content_type = Arc::clone(&item.content_type);
-    }
+    item.options = state.options.share(Arc::clone(&item.options));
+    item.content_type.0 = state.content_types.share(Arc::clone(&item.content_type.0));
 }
 
 fn slots<'a, T: 'a>(rows: impl Iterator<Item = (Slot<T>, &'a T)>) -> Vec<Slot<T>> {

@@ -28,6 +28,7 @@ pub(super) mod positions;
 pub(super) mod query_taints;
 pub(super) mod queues;
 pub(super) mod receipts;
+pub(super) mod recent;
 pub(super) mod records;
 pub(super) mod returned_items;
 pub(crate) mod rows;

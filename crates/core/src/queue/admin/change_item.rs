@@ -43,7 +43,10 @@ pub(super) fn reschedule_item(queues: &mut Queues, slot: Slot<Item>, to: Resched
         RescheduleTo::Front if cx.has(Feature::FrontOfPriorities) => item.position = front_of_priorities(item.sequence),
         RescheduleTo::Front => item.position = front_of_queue(item.sequence),
         // A caller that wants it now does not want it to wait for others.
-        RescheduleTo::Now => (item.state, item.after) = (State::Waiting, None),
+        RescheduleTo::Now => {
+            item.state = State::Waiting;
+            item.rare.change(|rare| rare.after = None);
+        }
     }
     queues.link_item(slot, cx);
     true
@@ -54,7 +57,7 @@ pub(super) fn reschedule_item(queues: &mut Queues, slot: Slot<Item>, to: Resched
 pub(super) fn change_item(queues: &mut Queues, slot: Slot<Item>, change: &ItemChange, cx: &mut Context) -> bool {
     let item = queues.item_row(slot);
     let state = |due_ms: u64| if due_ms > cx.now_ms { State::Delayed { due_ms } } else { State::Waiting };
-    let state = change.due_ms.map(|due_ms| held_state(state(due_ms), item.after.is_some(), cx));
+    let state = change.due_ms.map(|due_ms| held_state(state(due_ms), item.rare.after.is_some(), cx));
     let state = state.filter(|state| *state != item.state);
     let priority = change.priority.filter(|priority| *priority != item.options.priority);
     let is_same = state.is_none() && priority.is_none();
@@ -99,5 +102,5 @@ pub(in crate::queue) fn release_due_item(
 
 /// Whether the item would expire before it is due.
 pub(super) fn expires_before(item: &Item, change: &ItemChange) -> bool {
-    item.expires_ms.is_some_and(|expires_ms| change.due_ms.is_some_and(|due_ms| due_ms >= expires_ms))
+    item.rare.expires_ms.is_some_and(|expires_ms| change.due_ms.is_some_and(|due_ms| due_ms >= expires_ms))
 }

@@ -1,7 +1,5 @@
 //! Moves dead letters back to their channels.
 
-use std::sync::Arc;
-
 use serde::{Deserialize, Serialize};
 use willow_model::{Id, Revision};
 use willow_query::Query;
@@ -149,7 +147,7 @@ fn redrive_corrected(
         // The checkpoint is for the old data.
         letter.item.forget_attempts();
         (letter.item.data, letter.item.payload) = cx.store(data.clone());
-        letter.item.content_type = Arc::from(&**content_type);
+        letter.item.content_type = content_type.clone().into();
         return_dead_letter(queues, letter, added_by, false, limiter, cx);
     }
     Ok(())

@@ -50,9 +50,11 @@ pub(in crate::queue) fn return_dead_letter(
     let older = older.map(|older| displace(queues, older, cx));
     let due_ms = item.due_ms_after_redrive(cx.now_ms);
     let ignores_later_failures = ignores_failures && !cx.has(Feature::RedriveKeepsWaits);
-    let after = hold_again(queues, queue, item.after.take(), ignores_later_failures, cx);
+    let after = hold_again(queues, queue, item.rare.change(|rare| rare.after.take()), ignores_later_failures, cx);
     let sequence = cx.next_revision();
-    let expires_ms = item.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
+    let state = held_state(due_ms.map_or(State::Waiting, |due_ms| State::Delayed { due_ms }), after.is_some(), cx);
+    let expires_ms = item.rare.expires_ms.filter(|at_ms| *at_ms > cx.now_ms);
+    item.rare.change(|rare| (rare.expires_ms, rare.after) = (expires_ms, after));
     let keeps_position = item.options.in_order && cx.has(Feature::UnbrokenOrder);
     let item = Item {
         channel,
@@ -60,10 +62,8 @@ pub(in crate::queue) fn return_dead_letter(
         sequence,
         position: if keeps_position { item.position } else { position_at(Position::Back, sequence) },
         enqueued_ms: cx.now_ms,
-        expires_ms,
         expired: false,
-        state: held_state(due_ms.map_or(State::Waiting, |due_ms| State::Delayed { due_ms }), after.is_some(), cx),
-        after,
+        state,
         is_oversized: false,
         ..item
     };

@@ -24,7 +24,7 @@ use crate::{
             items::{due, earlier, is_due, raise_priority},
             pauses,
             positions::position_at,
-            rows::{Channel, Held, Item, ItemNotes, QueueRow, State},
+            rows::{Channel, ContentType, Held, Item, ItemNotes, QueueRow, Rare, RareFields, State},
             strict_order::note_strict_order,
             waiting_items::check_waiting_items,
         },
@@ -264,11 +264,11 @@ fn update_item(
 ) -> Enqueued {
     let channel = queues.item_row(slot).channel;
     let queue = queues.channel_row(channel).queue;
-    let content_type = shared_content_type(queues.state_mut(queue), &new.content_type);
+    let content_type = ContentType(queues.state_mut(queue).content_types.share(new.content_type.clone()));
     queues.unlink_item(slot, cx);
     let revision = cx.next_revision();
     let item = queues.item_mut(slot);
-    let (expired_before, failures) = (item.expires_ms, item.attempts);
+    let (expired_before, failures) = (item.rare.expires_ms, item.attempts);
     let is_first_version = !cx.has(Feature::UpdateKeepsUrgency);
     let latest_ms = new.postpone_max_ms().map(|ms| item.enqueued_ms.saturating_add(ms));
     let state = match (&item.state, new.state(cx), latest_ms) {
@@ -280,14 +280,12 @@ fn update_item(
     };
     let state = held_state(state, held.is_some(), cx);
     let is_due_now = is_due(&state) && !is_due(&item.state);
-    (item.state, item.after, item.notes) = (state, held, notes);
+    (item.state, item.rare) = (state, rare_fields(&new, (held, notes), cx));
     let priority = item.options.priority;
     item.revision = revision;
     (item.attempts, item.expired_leases) = (0, 0);
-    item.reason = None;
     (item.data, item.payload) = cx.store(new.data);
     item.content_type = content_type;
-    item.trace = new.trace.filter(|_| cx.has(Feature::ItemTraces));
     if options.in_order && !item.options.in_order && cx.has(Feature::UnbrokenOrder) {
         // It joins the strict order now, so it must not pass those that are in it.
         item.position = position_at(Position::Back, revision);
@@ -296,8 +294,7 @@ fn update_item(
     if !is_first_version {
         raise_priority(&mut item.options, priority);
     }
-    item.expires_ms = new.expires_in_ms.map(|ms| cx.after(ms));
-    let (id, expires_ms) = (item.id, item.expires_ms);
+    let (id, expires_ms) = (item.id, item.rare.expires_ms);
     let timer = crate::context::timer::Timer::ItemExpiry(slot.tag());
     if let Some(at_ms) = expired_before {
         cx.timers.clear(at_ms, timer);
@@ -335,13 +332,14 @@ fn add_item(
         return Err(Error::QueueFull { max_items });
     }
     let state = held_state(new.state(cx), held.is_some(), cx);
+    let rare = rare_fields(&new, (held, notes), cx);
     let channel = match channel {
         Some(channel) => channel,
         None => queues.create_channel(queue, id, new.key_values, cx),
     };
     let revision = cx.next_revision();
     let item_id = crate::queue::item_id(id, revision, cx.value_hash, cx.id_salt);
-    let content_type = shared_content_type(&mut queues.queue_states[queue], &new.content_type);
+    let content_type = ContentType(queues.queue_states[queue].content_types.share(new.content_type));
     let (data, payload) = cx.store(new.data);
     let slot = queues.insert_item(
         Item {
@@ -352,20 +350,15 @@ fn add_item(
             position: position_at(Position::Back, revision),
             revision,
             enqueued_ms: cx.now_ms,
-            expires_ms: new.expires_in_ms.map(|ms| cx.after(ms)),
             expired: false,
             state,
             data,
             content_type,
             options,
-            reason: None,
-            // In an older log, snapshots have no field for it.
-            trace: new.trace.filter(|_| cx.has(Feature::ItemTraces)),
-            after: held,
             is_oversized: false,
             expired_leases: 0,
             payload,
-            notes,
+            rare,
         },
         cx,
     );
@@ -374,6 +367,12 @@ fn add_item(
     }
     queues.histories.count(queue, cx, |minute| add(&mut minute.enqueued));
     Ok(Enqueued::new(item_id, id, revision, How::Created))
+}
+
+fn rare_fields(new: &NewItem, (after, notes): (Option<Box<Held>>, Option<Box<ItemNotes>>), cx: &Context) -> Rare {
+    // In an older log, snapshots have no field for it.
+    let trace = new.trace.clone().filter(|_| cx.has(Feature::ItemTraces));
+    RareFields { expires_ms: new.expires_in_ms.map(|ms| cx.after(ms)), reason: None, trace, after, notes }.into()
 }
 
 fn is_draining(
@@ -405,15 +404,5 @@ fn options_of(
         options.make_job(new, row);
     }
     validate::options(&options, version)?;
-    if *state.last_options != options {
-        state.last_options = Arc::new(options);
-    }
-    Ok(Arc::clone(&state.last_options))
-}
-
-fn shared_content_type(state: &mut QueueState, content_type: &str) -> Arc<str> {
-    if &*state.last_content_type != content_type {
-        state.last_content_type = content_type.into();
-    }
-    Arc::clone(&state.last_content_type)
+    Ok(state.options.share(options))
 }

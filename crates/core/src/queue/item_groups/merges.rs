@@ -96,7 +96,7 @@ pub(super) fn return_merge(queues: &mut Queues, group: Slot<ItemGroup>, limiter:
     };
     if !queues.queue_row(letter.queue).deleting {
         // It may have started before, when the group had ended.
-        letter.item.after.get_or_insert_default().others = vec![queues.item_groups.get(group).id];
+        letter.item.rare.to_mut().after.get_or_insert_default().others = vec![queues.item_groups.get(group).id];
         return_dead_letter(queues, letter, added_by, false, limiter, cx);
         plan_redrives(queues, group, id, cx);
     }

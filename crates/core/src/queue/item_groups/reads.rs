@@ -144,7 +144,7 @@ fn member_view(queues: &Queues, index: u32, id: Id) -> MemberView {
         key_values: key_values.clone(),
         result,
         output: ending.and_then(|ending| ending.output.clone()),
-        reason: item.reason.clone().filter(|_| result != Ok(WorkResult::Done)),
+        reason: item.rare.reason.clone().filter(|_| result != Ok(WorkResult::Done)),
     }
 }
 

@@ -115,7 +115,7 @@ fn retry_member(queues: &mut Queues, id: Id, limiter: &mut Limiter, cx: &mut Con
     if let State::Delayed { due_ms } = item.state
         && due_ms > cx.now_ms
     {
-        item.after.get_or_insert_default().due_ms = Some(due_ms);
+        item.rare.to_mut().after.get_or_insert_default().due_ms = Some(due_ms);
     }
     letter.and_then(|letter| queues.remove_dead_letter(letter));
     let (death, died) = (Death::GivenUp, cx.revision());
@@ -173,7 +173,7 @@ fn redrive_dependent(queues: &mut Queues, slot: Slot<DeadLetter>, limiter: &mut 
 fn dead_dependents(queues: &Queues, id: Id) -> BTreeSet<Slot<DeadLetter>> {
     let readers =
         queues.ties.readers_of(id).take(limits::WAITING_FOR_ONE).filter_map(|it| queues.dead_letters.slot(&it));
-    let cause = |slot| queues.dead_letter(slot).item.after.as_ref().and_then(|held| held.failed);
+    let cause = |slot| queues.dead_letter(slot).item.rare.after.as_ref().and_then(|held| held.failed);
     readers.filter(|slot| cause(*slot) == Some(id)).chain(queues.dependents.dead_letters_of(id)).collect()
 }
 

@@ -116,7 +116,7 @@ impl Answer for GetItemResult {
         {
             let (result, blob) = (row.ending.result, row.ending.output.as_ref());
             let (output, payload) = (blob.and_then(Blob::data).cloned(), blob.and_then(Blob::payload));
-            let reason = row.item.reason.clone().filter(|_| result == WorkResult::Dead);
+            let reason = row.item.rare.reason.clone().filter(|_| result == WorkResult::Dead);
             return Ok(Step::Done(ItemResult::Ended { result, output, reason, revision: row.item.revision, payload }));
         }
         let entry = queues.histories.entry_of(queue, self.item).filter(|entry| is_visible(&entry.key_values));
@@ -126,7 +126,7 @@ impl Answer for GetItemResult {
             if !is_visible(key_values) {
                 return Err(Error::NoSuchItem.into());
             }
-            let (reason, revision) = (item.reason.clone(), item.revision);
+            let (reason, revision) = (item.rare.reason.clone(), item.revision);
             let dead = ItemResult::Ended { result: WorkResult::Dead, output: None, reason, revision, payload: None };
             return Ok(Step::Done(entry.map_or(dead, ItemResult::from)));
         }

@@ -241,7 +241,8 @@ pub(in crate::queue) fn state_of(item: &Item) -> ItemState {
 }
 
 fn without_groups(item: &Item, dependencies: &[Id]) -> Vec<Id> {
-    let is_group = |id: &Id| item.notes.iter().flat_map(|notes| &notes.awaited_groups).any(|(group, _)| group == id);
+    let is_group =
+        |id: &Id| item.rare.notes.iter().flat_map(|notes| &notes.awaited_groups).any(|(group, _)| group == id);
     dependencies.iter().copied().filter(|id| !is_group(id)).collect()
 }
 
@@ -264,11 +265,11 @@ pub(super) fn show(queues: &Queues, item: &Item, now_ms: u64) -> ItemView {
         options: (*item.options).clone(),
         age_ms: now_ms.saturating_sub(item.enqueued_ms),
         due_in_ms: due_ms_of(item, now_ms).map(left),
-        expires_in_ms: item.expires_ms.map(left),
+        expires_in_ms: item.rare.expires_ms.map(left),
         lease_expires_in_ms: lease.map(|lease| left(lease.expires_ms)),
         consumer: lease.and_then(|lease| lease.consumer.clone()),
         progress: lease.and_then(|lease| lease.progress.clone()),
-        reason: item.reason.clone(),
+        reason: item.rare.reason.clone(),
         death: None,
         trace,
         after: without_groups(item, item.waits_for()),

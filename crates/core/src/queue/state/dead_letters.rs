@@ -113,7 +113,7 @@ impl Queues {
     }
 
     fn is_tied_to_group(&self, item: &Item) -> bool {
-        let mut awaited = item.notes.iter().flat_map(|notes| &notes.awaited_groups);
+        let mut awaited = item.rare.notes.iter().flat_map(|notes| &notes.awaited_groups);
         item.membership().is_some() || awaited.any(|(group, _)| self.item_groups.by_id(*group).is_some())
     }
 

@@ -58,27 +58,27 @@ impl Held {
 impl Item {
     /// The items for which it waits.
     pub(in crate::queue) fn waits_for(&self) -> &[Id] {
-        self.after.as_ref().filter(|held| held.failed.is_none()).map_or(&[], |held| &held.others)
+        self.rare.after.as_ref().filter(|held| held.failed.is_none()).map_or(&[], |held| &held.others)
     }
 
     /// Whether it is about to become a dead letter, because a dependency has failed.
     pub(in crate::queue) fn has_failed_dependency(&self) -> bool {
-        self.after.as_ref().is_some_and(|held| held.failed.is_some())
+        self.rare.after.as_ref().is_some_and(|held| held.failed.is_some())
     }
 
     /// The items for which it waits, or has waited until one of them failed.
     pub(in crate::queue) fn dependencies(&self) -> &[Id] {
-        self.after.as_ref().map_or(&[], |held| &held.others)
+        self.rare.after.as_ref().map_or(&[], |held| &held.others)
     }
 
     /// The due time of a dead letter that never became due, if that is still in the future.
     pub(in crate::queue) fn due_ms_after_redrive(&self, now_ms: u64) -> Option<u64> {
-        self.after.as_ref()?.due_ms.filter(|due_ms| *due_ms > now_ms)
+        self.rare.after.as_ref()?.due_ms.filter(|due_ms| *due_ms > now_ms)
     }
 
     /// Whether it is delivered even if one of them fails.
     pub(in crate::queue) fn ignores_failures(&self) -> bool {
-        self.after.as_ref().is_some_and(|held| held.ignores_failures)
+        self.rare.after.as_ref().is_some_and(|held| held.ignores_failures)
     }
 }
 
@@ -204,11 +204,11 @@ pub(super) fn dead_letter_after_failure(
     let added_by = queues.extra(slot).added_by;
     let item = queues.item_mut(slot);
     let channel = item.channel;
-    let failed = item.after.as_ref().and_then(|held| held.failed);
-    let groups = item.notes.iter().flat_map(|notes| &notes.awaited_groups);
+    let failed = item.rare.after.as_ref().and_then(|held| held.failed);
+    let groups = item.rare.notes.iter().flat_map(|notes| &notes.awaited_groups);
     let is_group = groups.map(|(group, _)| Some(*group)).any(|group| group == failed);
     let because = failed.map(|failed| why_not_done(queues, failed, is_group, cx).into());
-    queues.item_mut(slot).reason = because;
+    queues.item_mut(slot).rare.change(|rare| rare.reason = because);
     let waited_ms = queues.remember_unworked(slot, WorkResult::Dead, None, cx);
     queues.unlink_fired_item(slot, cx, true);
     if let Some(item) = queues.remove_ended_item(slot, cx) {
@@ -267,7 +267,7 @@ fn check_deadlock(
             return Err(out_of_bounds("after", format!("item {other} waits for this one")));
         }
         let ahead = delayed_before(channels, items, slot).take(if has_order { CHECKED } else { 0 });
-        let ahead = ahead.inspect(|_| cx.work.spend(1)).filter(|item| item.after.is_some() && item.id != own.id);
+        let ahead = ahead.inspect(|_| cx.work.spend(1)).filter(|item| item.rare.after.is_some() && item.id != own.id);
         let next = item.waits_for().iter().copied().chain(ahead.map(|item| item.id));
         unread.extend(next.filter(|next| found.insert(*next)));
         length("items that wait for each other", found.len(), CHECKED)?;

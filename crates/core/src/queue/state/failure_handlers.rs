@@ -13,7 +13,7 @@ use willow_model::{
 use super::{
     history::add,
     positions::position_at,
-    rows::{Item, ItemNotes, QueueRow, State},
+    rows::{Item, ItemNotes, QueueRow, RareFields, State},
 };
 use crate::{
     Context,
@@ -51,7 +51,7 @@ impl Queues {
     /// The handler of the item itself, else that of its task, else that of its queue.
     fn handler_of<'a>(&'a self, item: &'a Item) -> Option<&'a FailureHandler> {
         // Otherwise, handlers could call each other without an end.
-        if item.notes.as_ref().is_some_and(|notes| notes.failure.is_some()) {
+        if item.rare.notes.as_ref().is_some_and(|notes| notes.failure.is_some()) {
             return None;
         }
         let (queue, job) = (self.queue_of(item), item.options.job.as_deref());
@@ -86,7 +86,7 @@ impl Queues {
             item: failed.id,
             queue: self.queue_row(own.queue).name.clone(),
             task: task_of(&own.key_values).map(Into::into),
-            reason: failed.reason.clone(),
+            reason: failed.rare.reason.clone(),
             death,
             attempts: failed.attempts,
         };
@@ -95,6 +95,7 @@ impl Queues {
         let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
         let channel = self.channels.slot(&id).unwrap_or_else(|| self.create_channel(queue, id, key_values, cx));
         let revision = cx.next_revision();
+        let notes = Some(Box::new(ItemNotes { failure: Some(failure.into()), ..ItemNotes::default() }));
         let item = Item {
             // The id of the failed item has the salt of the space.
             id: item_id(id, revision, ValueHash::in_id(failed.id), (failed.id.to_u128() >> 64) as u64),
@@ -104,19 +105,15 @@ impl Queues {
             position: position_at(Position::Back, revision),
             revision,
             enqueued_ms: cx.now_ms,
-            expires_ms: None,
             expired: false,
             state: State::Waiting,
             data: failed.data.clone(),
-            content_type: Arc::clone(&failed.content_type),
+            content_type: failed.content_type.clone(),
             options,
-            reason: None,
-            trace: failed.trace.clone(),
-            after: None,
             is_oversized: false,
             expired_leases: 0,
             payload: failed.payload.clone(),
-            notes: Some(Box::new(ItemNotes { failure: Some(failure.into()), ..ItemNotes::default() })),
+            rare: RareFields { trace: failed.rare.trace.clone(), notes, ..RareFields::default() }.into(),
         };
         let slot = self.insert_item(item, cx);
         self.change_extra(slot, |extra| extra.added_by = added_by);
@@ -144,7 +141,7 @@ impl FailureHandler {
 
 fn note_lost_handler(failed: &mut Item, why: &str) {
     let note = format!(" (the failure handler was not enqueued, because {why})");
-    let reason = failed.reason.as_deref().unwrap_or("failed");
+    let reason = failed.rare.reason.as_deref().unwrap_or("failed");
     let reason = &reason[..reason.floor_char_boundary(limits::LABEL_BYTES - note.len())];
-    failed.reason = Some(format!("{reason}{note}").into());
+    failed.rare.to_mut().reason = Some(format!("{reason}{note}").into());
 }

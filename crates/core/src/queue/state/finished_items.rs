@@ -90,7 +90,7 @@ impl FinishedItem {
     }
 
     fn bytes(&self) -> u64 {
-        let past = self.item.notes.as_ref().map_or(0, |notes| notes.past.bytes());
+        let past = self.item.rare.notes.as_ref().map_or(0, |notes| notes.past.bytes());
         self.item.data_bytes() + (past + self.ending.output.as_ref().map_or(0, Blob::size)) as u64
     }
 }
@@ -238,7 +238,7 @@ impl Queues {
         let mut item = self.item_row(slot).clone();
         let (channel, result, membership) = (self.channel_row(item.channel), ending.result, item.membership());
         let (queue, key_values, channel) = (channel.queue, channel.key_values.clone(), channel.id);
-        if let Some(notes) = item.notes.as_mut().filter(|_| result == WorkResult::Done) {
+        if let Some(notes) = item.rare.notes_mut().filter(|_| result == WorkResult::Done) {
             notes.past.checkpoint = None;
         }
         let cancelled_map = item.merged_group().filter(|_| result == WorkResult::Cancelled);

@@ -73,7 +73,9 @@ pub(in crate::queue) fn break_group_cycles(queues: &mut Queues, slot: Slot<Item>
     while let Some((group, dependent)) = group_cycle_through(queues, slot, cx) {
         cx.work.spend(ROW_CHANGED);
         queues.unlink_item(dependent, cx);
-        if let Item { after: Some(held), state: State::Delayed { due_ms }, .. } = queues.item_mut(dependent) {
+        if let Item { rare, state: State::Delayed { due_ms }, .. } = queues.item_mut(dependent)
+            && let Some(held) = rare.after_mut()
+        {
             held.failed = Some(group);
             held.due_ms = Some(std::mem::replace(due_ms, cx.now_ms)).filter(|ms| *ms > cx.now_ms);
         }

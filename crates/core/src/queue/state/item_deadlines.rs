@@ -30,9 +30,10 @@ pub(in crate::queue) fn lease_expired(queues: &mut Queues, slot: Slot<Item>, lim
     let item = queues.item_mut(slot);
     if let Some(ms) = exceeded_ms {
         let runtime = if ms.is_multiple_of(1000) { format!("{} s", ms / 1000) } else { format!("{ms} ms") };
-        item.reason = Some(format!("timed out: the attempt exceeded its maximum runtime of {runtime}").into());
+        item.rare.to_mut().reason =
+            Some(format!("timed out: the attempt exceeded its maximum runtime of {runtime}").into());
     } else {
-        item.reason = Some("the lease expired".into());
+        item.rare.to_mut().reason = Some("the lease expired".into());
         item.expired_leases = item.expired_leases.saturating_add(cx.has(Feature::CrashSuspects).into());
     }
     queues.fail(slot, delivery, Wishes::default(), cx, limiter);
@@ -41,7 +42,7 @@ pub(in crate::queue) fn lease_expired(queues: &mut Queues, slot: Slot<Item>, lim
 /// Moves a delayed item that is due now to the waiting ones.
 pub(in crate::queue) fn item_due(queues: &mut Queues, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
     let Some(item) = queues.items.get(slot) else { return };
-    if item.after.is_some() {
+    if item.rare.after.is_some() {
         return dead_letter_after_failure(queues, slot, limiter, cx);
     }
     let channel = item.channel;

@@ -50,11 +50,11 @@ pub(in crate::queue) fn of_item<'a>(item: &'a Item, field: &str, at_ms: u64) -> 
         "max_attempts" => {
             item.options.max_attempts.map_or(Some(ValueRef::String("unlimited")), |most| number(most.into()))
         }
-        "reason" => item.reason.as_deref().map(ValueRef::String),
+        "reason" => item.rare.reason.as_deref().map(ValueRef::String),
         "consumer" => lease?.consumer.as_deref().map(ValueRef::String),
         "age_ms" => number(at_ms.saturating_sub(item.enqueued_ms)),
         "due_in_ms" => until(due_ms_of(item, at_ms)?),
-        "expires_in_ms" => until(item.expires_ms?),
+        "expires_in_ms" => until(item.rare.expires_ms?),
         "lease_expires_in_ms" => until(lease?.expires_ms),
         "lease_ms" => number(item.options.lease_ms),
         "updatable" => Some(ValueRef::Bool(item.options.updatable)),

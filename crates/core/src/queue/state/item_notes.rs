@@ -16,28 +16,30 @@ use crate::{
 
 impl Item {
     pub(in crate::queue) fn notes_mut(&mut self) -> &mut ItemNotes {
-        self.notes.get_or_insert_default()
+        self.rare.to_mut().notes.get_or_insert_default()
     }
 
     pub(in crate::queue) fn membership(&self) -> Option<Membership> {
-        self.notes.as_ref()?.membership
+        self.rare.notes.as_ref()?.membership
     }
 
     /// The group whose merge it is.
     pub(in crate::queue) fn merged_group(&self) -> Option<Id> {
-        Some(self.notes.as_ref().filter(|notes| notes.is_merge)?.awaited_groups.first()?.0)
+        Some(self.rare.notes.as_ref().filter(|notes| notes.is_merge)?.awaited_groups.first()?.0)
     }
 
     pub(in crate::queue) fn group_ties(&self) -> Option<Box<GroupTies>> {
-        let after = self.notes.as_ref()?.awaited_groups.iter().map(|(group, _)| *group).collect();
+        let after = self.rare.notes.as_ref()?.awaited_groups.iter().map(|(group, _)| *group).collect();
         let ties = GroupTies { member_of: self.membership().map(|of| of.group), after };
         (ties != GroupTies::default()).then(|| ties.into())
     }
 
     /// The work starts afresh.
     pub(in crate::queue) fn forget_attempts(&mut self) {
-        self.notes.iter_mut().for_each(|notes| notes.past = Default::default());
-        self.notes.take_if(|notes| **notes == ItemNotes::default());
+        self.rare.change(|rare| {
+            rare.notes.iter_mut().for_each(|notes| notes.past = Default::default());
+            rare.notes.take_if(|notes| **notes == ItemNotes::default());
+        });
     }
 }
 
@@ -52,13 +54,13 @@ pub(in crate::queue) struct Ties {
 impl Ties {
     /// `queue` is only called for an item with ties.
     pub(in crate::queue) fn insert(&mut self, item: &Item, queue: impl FnOnce() -> Id) {
-        let Some(notes) = &item.notes else { return };
+        let Some(notes) = &item.rare.notes else { return };
         tied_queues(notes, queue).for_each(|queue| *self.by_queue.entry(queue).or_default() += 1);
         self.readers.extend(notes.awaited_groups.iter().map(|(group, _)| (*group, item.id)));
     }
 
     pub(in crate::queue) fn remove(&mut self, item: &Item, queue: impl FnOnce() -> Id) {
-        let Some(notes) = &item.notes else { return };
+        let Some(notes) = &item.rare.notes else { return };
         for queue in tied_queues(notes, queue) {
             let count =
                 self.by_queue.get_mut(&queue).expect("the ties of an item do not change while they are counted");
@@ -89,7 +91,7 @@ fn tied_queues(notes: &ItemNotes, own: impl FnOnce() -> Id) -> impl Iterator<Ite
 
 impl Queues {
     pub(in crate::queue) fn details_of(&self, item: &Item) -> Option<Box<ItemDetails>> {
-        let notes = item.notes.as_deref()?;
+        let notes = item.rare.notes.as_deref()?;
         let member = notes.membership.and_then(|Membership { group, index }| {
             Some(Member { group: self.item_groups.by_id(group)?.key_values.clone(), index: Some(index) })
         });

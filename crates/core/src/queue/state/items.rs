@@ -79,7 +79,7 @@ impl Queues {
 
     /// Stores an item and puts it into the list of its state.
     pub(in crate::queue) fn insert_item(&mut self, item: Item, cx: &mut Context) -> Slot<Item> {
-        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+        if let Some(at_ms) = item.rare.expires_ms.filter(|_| !item.expired) {
             cx.timers.set(at_ms, Timer::ItemExpiry(self.items.vacant().tag()));
         }
         note_change(&mut self.changes, &self.channels, &item);
@@ -95,7 +95,7 @@ impl Queues {
         let item = self.items.remove(slot)?;
         note_change(&mut self.changes, &self.channels, &item);
         self.extras.remove(item.id);
-        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+        if let Some(at_ms) = item.rare.expires_ms.filter(|_| !item.expired) {
             cx.timers.clear(at_ms, Timer::ItemExpiry(slot.tag()));
         }
         Some(item)
@@ -243,7 +243,7 @@ impl Queues {
         let item = self.items.remove(slot)?;
         note_change(&mut self.changes, &self.channels, &item);
         self.extras.remove(item.id);
-        if let Some(at_ms) = item.expires_ms.filter(|_| !item.expired) {
+        if let Some(at_ms) = item.rare.expires_ms.filter(|_| !item.expired) {
             cx.timers.clear(at_ms, Timer::ItemExpiry(slot.tag()));
         }
         Some(item)
@@ -414,7 +414,8 @@ impl Queues {
             let sequence = cx.next_revision();
             let now_ms = cx.now_ms;
             let item = self.item_mut(slot);
-            (item.attempts, item.reason, item.expired_leases) = (0, None, 0);
+            (item.attempts, item.expired_leases) = (0, 0);
+            item.rare.change(|rare| rare.reason = None);
             item.forget_attempts();
             // It stands behind the others, as if it had just been enqueued.
             (item.sequence, item.enqueued_ms) = (sequence, now_ms);
@@ -451,7 +452,7 @@ impl Queues {
         self.unlink_item(newer, cx);
         let due = due(delay_ms, cx);
         let item = self.item_mut(newer);
-        let state = held_state(earlier(&item.state, due), item.after.is_some(), cx);
+        let state = held_state(earlier(&item.state, due), item.rare.after.is_some(), cx);
         let is_due_now = is_due(&state) && !is_due(&item.state);
         item.state = state;
         raise_priority(&mut item.options, priority);
@@ -509,7 +510,9 @@ impl Queues {
         let lease_ms = dequeue.lease_ms.unwrap_or(item.options.lease_ms);
         item.attempts = item.attempts.saturating_add(1);
         item.is_oversized = false;
-        item.reason.take_if(|reason| reason.starts_with(NO_COMPATIBLE_WORKER) && cx.has(Feature::Declarations));
+        let is_outdated =
+            |reason: &mut Box<str>| reason.starts_with(NO_COMPATIBLE_WORKER) && cx.has(Feature::Declarations);
+        item.rare.change(|rare| rare.reason.take_if(is_outdated));
         item.state = State::InFlight(Box::new(Lease {
             token: LeaseToken { revision, nonce: mix(u128::from(nonce), revision.0) as u32 },
             expires_ms: cx.after(lease_ms),

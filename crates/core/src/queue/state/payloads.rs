@@ -50,7 +50,7 @@ pub(crate) fn collect(table: u8, layout: Layout, row: &[u8], found: &mut Vec<Pay
 
 impl Item {
     pub(in crate::queue) fn payloads(&self) -> impl Iterator<Item = PayloadRef> {
-        let past = self.notes.iter().flat_map(|notes| notes.past.blobs()).filter_map(HasPayload::payload);
+        let past = self.rare.notes.iter().flat_map(|notes| notes.past.blobs()).filter_map(HasPayload::payload);
         self.payload.as_deref().copied().into_iter().chain(past)
     }
 }

@@ -58,7 +58,7 @@ impl Queues {
     /// Sets up what is derived from a stored queue.
     pub(in crate::queue) fn link_queue(&mut self, slot: Slot<QueueRow>, cx: &mut Context) {
         let row = self.queues.get(slot).expect("the caller's queue is stored");
-        self.queue_states.insert(slot, QueueState::new(&row.config));
+        self.queue_states.insert(slot, QueueState::new());
         self.directory.insert(slot, row);
         if row.has_job {
             cx.jobs.add(Job::Queue(slot.tag()));

@@ -1,8 +1,11 @@
 //! The rows that the Queue stores. Fields marked `skip` are derived, and rebuilt after a restore.
 
+mod content_type;
+mod item_layout;
 pub(in crate::queue) mod item_list;
 mod notes;
 mod purge;
+mod rare;
 mod search;
 
 use std::{collections::BTreeMap, num::NonZeroI64, sync::Arc};
@@ -11,8 +14,10 @@ use serde::{Deserialize, Serialize};
 use willow_model::{Id, Key, KeyValues, Origin, Revision, Value};
 use willow_query::Query;
 
+pub(in crate::queue) use self::content_type::ContentType;
 pub(in crate::queue) use self::notes::{ItemNotes, Membership};
 pub(in crate::queue) use self::purge::{ArchivePosition, PurgePosition, PurgeRow, PurgedList, RedrivePass};
+pub(in crate::queue) use self::rare::{Rare, RareFields};
 pub(in crate::queue) use self::search::{BackgroundSearch, ConsumerSweep};
 use super::{
     positions::{FRONT_OF_QUEUE_END, front_of_priorities, inverse, is_before_priorities, oversized},
@@ -265,8 +270,8 @@ impl Channel {
     }
 }
 
-/// An item.
-#[derive(Clone, Debug, Serialize, Deserialize)]
+/// An item. A queue can have millions, so the row is small; [`item_layout`] says how it is stored.
+#[derive(Clone, Debug)]
 pub(crate) struct Item {
     pub(in crate::queue) id: Id,
     /// The row of its channel.
@@ -279,33 +284,20 @@ pub(crate) struct Item {
     /// The revision of its data.
     pub(in crate::queue) revision: Revision,
     pub(in crate::queue) enqueued_ms: u64,
-    /// Its timer is set unless it has fired, which `expired` says.
-    pub(in crate::queue) expires_ms: Option<u64>,
     /// Whether the item expired while it was in flight.
     pub(in crate::queue) expired: bool,
     pub(in crate::queue) state: State,
     pub(in crate::queue) data: Data,
-    pub(in crate::queue) content_type: Arc<str>,
+    pub(in crate::queue) content_type: ContentType,
     pub(in crate::queue) options: Arc<ItemOptions>,
-    pub(in crate::queue) reason: Option<Box<str>>,
-    /// See [`super::trace`].
-    #[serde(rename = "+4 trace")]
-    pub(in crate::queue) trace: Option<Arc<str>>,
-    /// What holds it back while it is delayed.
-    #[serde(rename = "+5 after")]
-    pub(in crate::queue) after: Option<Box<Held>>,
     /// Whether its weight exceeded a limit when this was last checked. It then stands behind the other items of its channel, unless
     /// it is in strict order.
-    #[serde(rename = "+9 is_oversized")]
     pub(in crate::queue) is_oversized: bool,
     /// How many of its latest attempts in a row ended with an expired lease: see [`crate::queue::dispatch::crash_suspects`].
-    #[serde(rename = "+10 expired_leases")]
     pub(in crate::queue) expired_leases: u8,
     /// Its data, if that is in the payload store. Then `data` is empty.
-    #[serde(rename = "+13 payload")]
     pub(in crate::queue) payload: Option<Box<PayloadRef>>,
-    #[serde(rename = "+14 notes")]
-    pub(in crate::queue) notes: Option<Box<ItemNotes>>,
+    pub(in crate::queue) rare: Rare,
 }
 
 /// The state of an item.
@@ -377,7 +369,8 @@ impl Item {
 
     /// Its worker has reported a failure, and so has survived the attempt.
     pub(in crate::queue) fn note_nack(&mut self, reason: Option<Box<str>>) {
-        (self.reason, self.expired_leases) = (reason, 0);
+        self.rare.change(|rare| rare.reason = reason);
+        self.expired_leases = 0;
     }
 
     /// Whether no other item of its channel is in flight beside it.

@@ -5,7 +5,10 @@ use super::{
     history::{HistoryEntry, Minute, WorkResult},
     idempotency_keys::IdempotencyKey,
     query_taints::QueryTaints,
-    rows::{Channel, DeadLetter, Held, Item, ItemNotes, Lease, Membership, Meta, PauseRow, QueueRow, State},
+    rows::{
+        Channel, ContentType, DeadLetter, Held, Item, ItemNotes, Lease, Membership, Meta, PauseRow, QueueRow, Rare,
+        RareFields, State,
+    },
     schedules::Schedule,
 };
 use crate::{
@@ -13,7 +16,7 @@ use crate::{
     time_shift::{Shift, TimeShift, shift_fields, timeless},
 };
 
-timeless!(WorkResult, PauseKind);
+timeless!(WorkResult, PauseKind, ContentType);
 
 shift_fields! {
     QueueRow {
@@ -30,9 +33,10 @@ shift_fields! {
     }
     Meta { pairs, taints }
     Item {
-        id, channel, attempts, sequence, position, revision, enqueued_ms: log_time, expires_ms: log_time, expired, state, data,
-        content_type, options, reason, trace, after, is_oversized, expired_leases, payload, notes,
+        id, channel, attempts, sequence, position, revision, enqueued_ms: log_time, expired, state, data, content_type, options,
+        is_oversized, expired_leases, payload, rare,
     }
+    RareFields { expires_ms: log_time, reason, trace, after, notes }
     Lease {
         token, expires_ms: log_time, lease_ms: duration, consumer, progress, request, windows, timeout_ms: log_time, version,
     }
@@ -52,6 +56,12 @@ shift_fields! {
     }
     Schedule { channel, queue, item, timetable, revision, due_ms: wall_time, last, set_by, is_paused, owner, is_unplanned }
     IdempotencyKey { queue, name, enqueued, expires_ms: log_time, fingerprint: count, value_hash }
+}
+
+impl Shift for Rare {
+    fn shift(&mut self, by: TimeShift) {
+        self.change(|rare| rare.shift(by));
+    }
 }
 
 impl Shift for State {

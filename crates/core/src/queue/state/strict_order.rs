@@ -30,7 +30,7 @@ impl Channel {
         let waiting = &self.state.waiting;
         let next = waiting.first()?;
         let Some(holder) = self.holding_back(items) else { return Some(next.item) };
-        if !self.is_strict || holder.after.is_none() {
+        if !self.is_strict || holder.rare.after.is_none() {
             return None;
         }
         let mut candidates = waiting.iter().take(LOOKED_AT).map(|entry| entry.item).chain(waiting.oldest_item());

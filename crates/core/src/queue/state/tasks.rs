@@ -209,7 +209,7 @@ impl Queues {
         let delay_ms = (cx.now_ms.saturating_sub(item.enqueued_ms) / 8).clamp(least_ms, most_ms);
         let mut reason = format!("{NO_COMPATIBLE_WORKER}{why}");
         reason.truncate(reason.floor_char_boundary(limits::LABEL_BYTES));
-        self.item_mut(slot).reason = Some(reason.into());
+        self.item_mut(slot).rare.to_mut().reason = Some(reason.into());
         delay_ms
     }
 

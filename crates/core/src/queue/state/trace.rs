@@ -11,6 +11,6 @@ impl Item {
     /// The content type of its data, and its trace.
     pub(in crate::queue) fn content_type_and_trace(&self) -> (Box<str>, Option<Arc<str>>) {
         let (content_type, old_trace) = split_old_trace(&self.content_type);
-        (content_type.into(), self.trace.clone().or_else(|| old_trace.map(Into::into)))
+        (content_type.into(), self.rare.trace.clone().or_else(|| old_trace.map(Into::into)))
     }
 }

@@ -114,7 +114,7 @@ impl Tally {
             self.rows += item_rows;
             let mut item = queues.item_row(entry.item);
             if let Some(barrier) = barrier.filter(|barrier| *barrier < entry) {
-                if !channel.is_strict || queues.item_row(barrier.item).after.is_none() {
+                if !channel.is_strict || queues.item_row(barrier.item).rare.after.is_none() {
                     return None;
                 }
                 if passed == LOOKED_AT {

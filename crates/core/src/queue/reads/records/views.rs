@@ -174,7 +174,7 @@ pub(super) fn record_of_entry(entry: &HistoryEntry, options: &ItemOptions) -> Re
         data_bytes: 0,
         output_bytes: 0,
         options: Arc::new(ItemOptions { priority: entry.priority, weight: entry.weight, ..options.clone() }),
-        content_type: Arc::default(),
+        content_type: Box::<str>::default().into(),
         details: None,
         body: None,
     }

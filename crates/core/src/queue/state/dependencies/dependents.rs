@@ -149,7 +149,7 @@ impl Queues {
 
     /// Dependents that have failed meanwhile no longer need this item. The history may have forgotten it when they are redriven.
     fn note_success_for_redrive(&mut self, done: Id, cx: &mut Context) {
-        let remove = |item: &mut Item| item.after.iter_mut().for_each(|held| held.end(done, false));
+        let remove = |item: &mut Item| item.rare.after_mut().into_iter().for_each(|held| held.end(done, false));
         for slot in
             self.dependents.of(done).filter(|slot| self.item_row(*slot).has_failed_dependency()).collect::<Vec<_>>()
         {
@@ -176,10 +176,10 @@ impl Queues {
         let is_waiting = |item: &Item| !item.waits_for().is_empty() && item.revision.max(item.sequence) <= at;
         for slot in self.dependents.of(id).filter(|slot| is_waiting(self.item_row(*slot))).collect::<Vec<_>>() {
             cx.work.spend(if cx.has(Feature::ItemGroups) { NOTIFIED } else { 1 });
-            let Item { after, state: State::Delayed { due_ms }, .. } = self.item_mut(slot) else {
+            let Item { rare, state: State::Delayed { due_ms }, .. } = self.item_mut(slot) else {
                 unreachable!("an item that waits for another is delayed")
             };
-            let held = after.as_mut().expect("it waits for an item");
+            let held = rare.after_mut().expect("it waits for an item");
             change(slot, held);
             let (has_failed, has_old) = (held.failed.is_some(), held.others.contains(&id));
             let added = added.filter(|added| held.others.contains(added));
@@ -188,7 +188,7 @@ impl Queues {
                 *due_ms = if has_failed { cx.now_ms } else { cx.now_ms.max(*due_ms) };
                 cx.timers.set(*due_ms, Timer::ItemDue(slot.tag()));
                 if !has_failed {
-                    *after = None;
+                    rare.change(|rare| rare.after = None);
                     self.dependents.released.push(slot);
                 }
             }
@@ -205,7 +205,7 @@ impl Queues {
         let is_held_back = cx.has(Feature::UnbrokenOrder)
             && delayed_before(&self.channels, &self.items, newer)
                 .take(limits::WAITED_FOR)
-                .any(|ahead| ahead.after.is_some());
+                .any(|ahead| ahead.rare.after.is_some());
         let (id, has_others) = (item.id, is_held_back || item.waits_for().iter().any(|other| *other != old));
         self.change_held(old, Some(id), cx.revision(), cx, |slot, held| {
             // If the newer one waits for others, these could be the same.
@@ -224,7 +224,7 @@ impl Queues {
         for slot in std::mem::take(&mut self.dependents.released) {
             let Some(item) = self.items.get(slot).filter(|_| !cx.work.is_spent()) else { continue };
             let channel = item.channel;
-            if item.after.is_none() && matches!(item.state, State::Delayed { due_ms } if due_ms <= cx.now_ms) {
+            if item.rare.after.is_none() && matches!(item.state, State::Delayed { due_ms } if due_ms <= cx.now_ms) {
                 cx.work.spend(ROW_CHANGED);
                 self.unlink_item(slot, cx);
                 self.item_mut(slot).state = State::Waiting;

@@ -119,7 +119,7 @@ impl Queues {
             item: item.id,
             key_values: self.channel_row(item.channel).key_values.clone(),
             result,
-            reason: item.reason.clone().filter(|_| has_failed),
+            reason: item.rare.reason.clone().filter(|_| has_failed),
             consumer,
             attempt: item.attempts,
             waited_ms: started_ms.saturating_sub(due_ms),

@@ -70,7 +70,7 @@ impl Queues {
             consumer: delivery.consumer.clone(),
             started_ms: delivery.started_ms,
             ended_ms: cx.now_ms,
-            reason: item.reason.clone(),
+            reason: item.rare.reason.clone(),
             traceback: delivery.traceback.take().map(|text| cx.store_blob(text)),
         };
         let past = &mut item.notes_mut().past;

@@ -12,7 +12,7 @@ use crate::{
     access::identity::IdentityNumber,
     limiter::Costs,
     payload::{Blob, HasPayload, PayloadRef},
-    queue::state::rows::Item,
+    queue::state::rows::{ContentType, Item},
     time_shift::{shift_fields, timeless},
     types::{
         attempt::PastAttempts,
@@ -48,7 +48,7 @@ pub(in crate::queue) struct Record {
     pub(in crate::queue) data_bytes: u32,
     pub(in crate::queue) output_bytes: u32,
     pub(in crate::queue) options: Arc<ItemOptions>,
-    pub(in crate::queue) content_type: Arc<str>,
+    pub(in crate::queue) content_type: ContentType,
     pub(in crate::queue) details: Option<Box<Details>>,
     pub(in crate::queue) body: Option<Body>,
 }
@@ -165,7 +165,7 @@ impl Record {
     }
 
     pub(super) fn drop_dependencies(&mut self, has_succeeded: impl Fn(Id) -> bool) {
-        let held = self.details.as_mut().and_then(|details| details.letter.as_mut()?.item.after.as_mut());
+        let held = self.details.as_mut().and_then(|details| details.letter.as_mut()?.item.rare.after_mut());
         held.into_iter().for_each(|held| held.others.retain(|other| !has_succeeded(*other)));
     }
 

@@ -94,7 +94,7 @@ impl Queues {
             let (content_type, trace) = item.content_type_and_trace();
             (content_type.into(), trace)
         } else {
-            (Arc::clone(&item.content_type), item.trace.clone())
+            (item.content_type.clone(), item.rare.trace.clone())
         };
         let details = Details {
             progress: past.progress.clone(),
@@ -121,7 +121,7 @@ impl Queues {
             waited_ms: 0,
             worked_ms: 0,
             consumer: None,
-            reason: item.reason.clone(),
+            reason: item.rare.reason.clone(),
             data_bytes: item.data_bytes() as u32,
             output_bytes: 0,
             options: Arc::clone(&item.options),
@@ -153,7 +153,7 @@ impl Queues {
 
     pub(in crate::queue) fn record_of_dead_letter(&self, letter: &DeadLetter) -> Record {
         let DeadLetter { item, key_values, death, died_ms, waited_ms, .. } = letter;
-        let last = item.notes.as_ref().and_then(|notes| notes.past.failures.last());
+        let last = item.rare.notes.as_ref().and_then(|notes| notes.past.failures.last());
         let tag = Tag { death: Some(*death), ..Tag::of_job(JobState::Dead, last.is_some()) };
         // Older logs did not store the time.
         let ended_ms = died_ms.or_else(|| Some(last?.ended_ms)).unwrap_or(item.enqueued_ms);
