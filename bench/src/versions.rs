@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use comfy_table::Table;
+use willow_bench::usage::processor_seconds;
 use willow_harness::Server;
 use willow_load::Span;
 
 use crate::{
     jobs::{BATCHES, COUNTER, LIMIT, LOCK, PAYLOAD, QUEUE, WORKER, measure, willow},
-    willow::{create_queue, processor_seconds},
+    willow::create_queue,
 };
 
 const JOBS: [&str; 7] = [LOCK, LIBRARY_LOCK, QUEUE, WORKER, COUNTER, LIMIT, BATCHES];

@@ -1,8 +1,5 @@
 //! Willow as the tested server, used through its own Rust client over HTTP. Every reply comes after the fsync.
 
-use std::fs;
-
-use anyhow::Context as _;
 use willow_api::queue::CreateQueueRequest;
 use willow_client::{Client, Options};
 use willow_harness::Server;
@@ -30,16 +27,4 @@ pub(crate) fn key_values(text: &str) -> anyhow::Result<KeyValues> {
 pub(crate) async fn create_queue(server: &Server) -> anyhow::Result<()> {
     client(server)?.queues().create(&CreateQueueRequest::new(QUEUE)).await?;
     Ok(())
-}
-
-/// Ticks of the kernel's clock for processes, per second.
-const TICKS: f64 = 100.0;
-
-/// The processor time that a process has used so far.
-pub(crate) fn processor_seconds(pid: u32) -> anyhow::Result<f64> {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat"))?;
-    // The name of the program is in brackets, and may contain spaces.
-    let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
-    let ticks = |at: usize| fields.get(at).and_then(|field| field.parse::<f64>().ok()).context("stat");
-    Ok((ticks(11)? + ticks(12)?) / TICKS)
 }

@@ -14,15 +14,13 @@ use std::{
 
 use anyhow::{Context as _, ensure};
 use comfy_table::Table;
+use willow_bench::usage::processor_seconds;
 use willow_client::Client;
 use willow_harness::{Cluster, ClusterOptions, Server};
 use willow_load::{Report, Span};
 
 use super::{Decision, Rule, envoy::Channel, protocols::Checker, table};
-use crate::{
-    jobs::{connect_all, socket::Connection, start_redis},
-    willow::processor_seconds,
-};
+use crate::jobs::{connect_all, socket::Connection, start_redis};
 
 /// Nothing leaves the window during a run.
 const WINDOW: Duration = Duration::from_secs(24 * 3600);

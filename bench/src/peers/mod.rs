@@ -8,12 +8,13 @@ mod one_process;
 mod redis;
 
 use comfy_table::{CellAlignment, Table};
+use willow_bench::usage::Cpu;
 use willow_harness::Server;
 use willow_load::{Client, Report, Span};
 
 use crate::{
     jobs::{self, BATCHES, COUNTER, LIMIT, LOCK, PAYLOAD, QUEUE, WORKER, WORKER_LIMIT, willow},
-    willow::{create_queue, processor_seconds},
+    willow::create_queue,
 };
 
 /// One row of the table.
@@ -23,8 +24,8 @@ struct Row {
     report: Report,
     /// Number of items in one cycle.
     items: usize,
-    /// How many cores the server kept busy, if this was measured.
-    cores: Option<f64>,
+    /// What a cycle costs the server, if this was measured.
+    cost: Option<Cpu>,
 }
 
 /// Runs all measurements. With `only`, runs the jobs whose name contains this text.
@@ -35,14 +36,11 @@ pub(crate) async fn run(
     rounds: usize,
     only: Option<&str>,
 ) -> anyhow::Result<()> {
-    let mut of_each_row: Vec<Vec<Row>> = Vec::new();
+    let mut measured = Vec::new();
     for _ in 0..rounds {
-        let rows = round(program, clients, span, only).await?;
-        of_each_row.resize_with(rows.len(), Vec::new);
-        of_each_row.iter_mut().zip(rows).for_each(|(so_far, row)| so_far.push(row));
+        measured.push(round(program, clients, span, only).await?);
     }
-    let median = |rows: Vec<Row>| crate::median(rows, |row| row.report.per_second);
-    crate::print(&table(&of_each_row.into_iter().map(median).collect::<Vec<_>>()));
+    crate::print(&table(&measured));
     Ok(())
 }
 
@@ -179,40 +177,51 @@ async fn measure<C: Client>(
     let clients = jobs::connect_all(count, connect).await?;
     let used = async {
         tokio::time::sleep(span.warm_up).await;
-        let before = processor_seconds(process.id())?;
+        let before = Cpu::of(process.id())?;
         tokio::time::sleep(span.measured).await;
-        anyhow::Ok(processor_seconds(process.id())? - before)
+        anyhow::Ok((before, Cpu::of(process.id())?))
     };
     let name = format!("{job}, {server}");
-    let (report, used) = tokio::try_join!(willow_load::run(&name, clients, span), used)?;
-    Ok(Row { job, server, report, items: 1, cores: Some(used / span.measured.as_secs_f64()) })
+    let (report, (before, after)) = tokio::try_join!(willow_load::run(&name, clients, span), used)?;
+    let cost = after.since(before, report.per_second * span.measured.as_secs_f64());
+    Ok(Row { job, server, report, items: 1, cost: Some(cost) })
 }
 
-/// A table in which each ratio is Willow's rate divided by the row's rate, for the same job and number of clients. The
-/// processor time is that of the server, for one cycle.
-fn table(rows: &[Row]) -> Table {
+/// A table with the median round of each row. A ratio is Willow's rate divided by the row's rate, for the same job and number of
+/// clients, and its range is that of the rounds. Times and wake-ups are those of the server, for one item or cycle.
+fn table(rounds: &[Vec<Row>]) -> Table {
     let mut table = Table::new();
     table.load_style(comfy_table::presets::ASCII_MARKDOWN);
-    table.set_header(["job", "clients", "server", "per second", "p50 ms", "p99 ms", "processor µs", "willow is"]);
+    let header =
+        ["job", "clients", "server", "per second", "p50 ms", "p99 ms", "user µs", "kernel µs", "wake-ups", "willow is"];
+    table.set_header(header);
     // Some jobs do not measure single cycles.
     let ms = |us: u64| if us == 0 { "-".to_owned() } else { format!("{:.2}", us as f64 / 1000.0) };
-    for row in rows {
-        let same = |other: &&Row| other.job == row.job && other.report.clients == row.report.clients;
+    let median = |at: usize| crate::median(rounds.iter().map(|rows| &rows[at]), |row| row.report.per_second);
+    for at in 0..rounds[0].len() {
+        let row = median(at);
+        let same = |other: &Row| other.job == row.job && other.report.clients == row.report.clients;
         // The last row of a group is the reference.
-        let willow = rows.iter().rfind(same).map_or(row.report.per_second, |row| row.report.per_second);
-        let per_second = row.report.per_second * row.items as f64;
+        let willow = rounds[0].iter().rposition(same).unwrap_or(at);
+        let ratios = rounds.iter().map(|rows| rows[willow].report.per_second / rows[at].report.per_second);
+        let (least, most) = (ratios.clone().fold(f64::INFINITY, f64::min), ratios.fold(0.0, f64::max));
+        let cost = |part: fn(Cpu) -> f64| {
+            row.cost.map_or_else(|| "-".to_owned(), |cost| format!("{:.2}", part(cost) / row.items as f64))
+        };
         table.add_row([
             row.job.to_owned(),
             row.report.clients.to_string(),
             row.server.to_owned(),
-            format!("{per_second:.0}"),
+            format!("{:.0}", row.report.per_second * row.items as f64),
             ms(row.report.p50_us),
             ms(row.report.p99_us),
-            row.cores.map_or("-".to_owned(), |cores| format!("{:.1}", cores * 1e6 / per_second)),
-            format!("{:.2}x", willow / row.report.per_second),
+            cost(|cost| cost.user_seconds * 1e6),
+            cost(|cost| cost.kernel_seconds * 1e6),
+            cost(|cost| cost.wakeups),
+            format!("{:.2}x ({least:.2}–{most:.2})", median(willow).report.per_second / row.report.per_second),
         ]);
     }
-    for column in [1, 3, 4, 5, 6, 7] {
+    for column in (1..header.len()).filter(|column| header[*column] != "server") {
         if let Some(column) = table.column_mut(column) {
             column.set_cell_alignment(CellAlignment::Right);
         }

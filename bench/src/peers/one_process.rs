@@ -52,7 +52,7 @@ pub(super) async fn rows(program: &str, workers: usize, span: Span) -> anyhow::R
     let row = |server, per_second| {
         eprintln!("{JOB}, {server}, {workers} workers: {per_second:.0}/s");
         let report = Report { clients: workers, per_second, p50_us: 0, p90_us: 0, p99_us: 0, max_us: 0 };
-        Row { job: JOB, server, report, items: 1, cores: None }
+        Row { job: JOB, server, report, items: 1, cost: None }
     };
     Ok(vec![
         row("redis streams (always)", on_redis(size, false).await?),

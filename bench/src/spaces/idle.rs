@@ -6,7 +6,9 @@ use comfy_table::Table;
 use willow_harness::Cluster;
 
 use super::{client, create, isolate};
-use crate::{calls::increment, willow, willow::processor_seconds};
+use willow_bench::usage::processor_seconds;
+
+use crate::{calls::increment, willow};
 
 /// Length of each measurement.
 const MEASURED: Duration = Duration::from_secs(20);

@@ -121,7 +121,7 @@ impl Testbed {
 
     /// The CPU time of each node so far.
     fn cpu_seconds(&self) -> anyhow::Result<Vec<f64>> {
-        self.pids.iter().copied().map(willow::processor_seconds).collect()
+        self.pids.iter().copied().map(willow_bench::usage::processor_seconds).collect()
     }
 
     /// A client that knows all nodes. Each number starts with another node.
