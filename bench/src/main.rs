@@ -98,8 +98,8 @@ enum Task {
     Scale(spaces::Scale),
     /// Resident bytes per lock, counter and waiting item
     Memory {
-        /// Number of resources of each kind
-        #[arg(long, default_value_t = 200_000)]
+        /// Number of resources of each kind that are measured, after as many others
+        #[arg(long, default_value_t = 1_000_000)]
         count: u64,
     },
 }
