@@ -113,6 +113,12 @@ impl Client {
         reply.map_err(|refusal| self.broken(format!("{} is refused: {refusal}", name_of::<O>())))
     }
 
+    /// Takes a lock that must be free. Returns its fencing token.
+    pub(super) async fn lock(&self, tenant: &str, probe: &str, ttl_ms: u64) -> Verdict<u64> {
+        let acquired = self.run(acquire(tenant, probe, ttl_ms)).await?;
+        acquired.locks.first().map(|grant| grant.token.0).ok_or_else(|| self.broken("there is no grant"))
+    }
+
     /// Enqueues an item that must not be refused. Returns its id.
     pub(super) async fn enqueue(&self, item: NewItem) -> Verdict<Id> {
         match self.run(Enqueue { queue: queue(), items: vec![item] }).await?.pop() {

@@ -9,7 +9,7 @@ use willow_core::locker::Error::Held;
 use willow_node::{GroupId, Node, RestartError};
 
 use super::{SHOP, open_shop, partition_of};
-use crate::cluster::client::{self, Client, Verdict};
+use crate::cluster::client::{self, Verdict};
 use crate::cluster::endpoint::World;
 use crate::cluster::features::dead_letters::Letters;
 use crate::cluster::nemesis::role;
@@ -45,7 +45,7 @@ pub(super) async fn run(world: &World, mut rng: StdRng, options: &Options) -> Ve
     }
     time::sleep_us(rng.random_range(1_000_000..2_000_000)).await;
 
-    let token = take_lock(&shop, "before").await?;
+    let token = shop.lock(TENANT, "before", TTL_MS).await?;
     let victim = &members[0];
     victim.crash(Crash::LoseUnsynced);
     options.say(|| format!("{} us: n{} is lost", time::now_us(), victim.place()));
@@ -62,13 +62,7 @@ pub(super) async fn run(world: &World, mut rng: StdRng, options: &Options) -> Ve
     let again = shop.send(shop.new_request(), client::acquire(TENANT, "before", TTL_MS)).await?.reply;
     let is_held = matches!(again, Err(Refusal::Lock(Held { .. })));
     shop.probing(Property::Tokens).ensure(is_held, || format!("a lock that is held gets {again:?}"))?;
-    let next = take_lock(&shop, "after").await?;
+    let next = shop.lock(TENANT, "after", TTL_MS).await?;
     shop.probing(Property::Tokens).ensure(next > token, || format!("token {next} came after {token}"))?;
     Box::pin(letters.check()).await
-}
-
-/// Returns the fencing token.
-async fn take_lock(shop: &Client, name: &str) -> Verdict<u64> {
-    let acquired = shop.run(client::acquire(TENANT, name, TTL_MS)).await?;
-    acquired.locks.first().map(|grant| grant.token.0).ok_or_else(|| shop.broken("there is no grant"))
 }

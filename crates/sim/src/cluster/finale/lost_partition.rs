@@ -71,9 +71,7 @@ pub(super) async fn run(world: &World, mut rng: StdRng, options: &Options) -> Ve
 }
 
 async fn next_token(shop: &Client) -> Verdict<u64> {
-    let probe = format!("lock-{}", shop.world.next_number());
-    let acquired = shop.run(client::acquire(LOST, &probe, 60_000)).await?;
-    acquired.locks.first().map(|grant| grant.token.0).ok_or_else(|| shop.broken("there is no grant"))
+    shop.lock(LOST, &format!("lock-{}", shop.world.next_number()), 60_000).await
 }
 
 /// Takes locks until the tokens of the tenant are ahead of those of the home.
