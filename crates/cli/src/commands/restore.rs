@@ -69,7 +69,8 @@ async fn merge(
     })?;
     let name = format!("{TEMPORARY}{}", SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_micros());
     let (cluster, copy) = (server.client(None)?, server.client(Some(&name))?);
-    for other in temporary_spaces(&cluster).await {
+    // This is only a hint, and the restore reports its own errors.
+    for other in temporary_spaces(&cluster).await.unwrap_or_default() {
         eprintln!("note: unless another restore is running, remove its leftover with `willow space delete {other}`");
     }
     let restored = restore(server, arguments, &name, signals).await?;

@@ -45,16 +45,11 @@ pub(crate) struct Arguments {
     pub(crate) data_dir: Option<PathBuf>,
 }
 
-/// The copies of merges that are running, or were killed. A caller that may not list the spaces gets none.
-pub(crate) async fn temporary_spaces(client: &Client) -> Vec<String> {
+/// The copies of merges that are running, or were killed.
+pub(crate) async fn temporary_spaces(client: &Client) -> Result<Vec<String>, willow_client::Error> {
     let is_temporary = |name: &String| {
         name.strip_prefix(TEMPORARY).is_some_and(|number| number.len() >= 16 && number.parse::<u128>().is_ok())
     };
-    let spaces = client.spaces().await.map(|list| list.spaces).unwrap_or_default();
-    spaces
-        .into_iter()
-        .filter(|space| space.state == SpaceState::Active)
-        .map(|it| it.name)
-        .filter(is_temporary)
-        .collect()
+    let spaces = client.spaces().await?.spaces.into_iter();
+    Ok(spaces.filter(|space| space.state == SpaceState::Active).map(|it| it.name).filter(is_temporary).collect())
 }

@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, time::Instant};
 
-use willow_api::erasure::{EraseRequest, ErasedCounts, Erasure, KeptResource};
+use willow_api::{
+    ErrorCode,
+    erasure::{EraseRequest, ErasedCounts, Erasure, KeptResource},
+};
 use willow_client::Client;
 
 use super::{PATIENCE, partitions::one_pair};
@@ -56,7 +59,10 @@ pub(super) async fn run(client: &Client, erase: Erase, output: &Output) -> Resul
         let detail = "the old data is erased, but clients still use the value; stop them, and run this command again";
         return Err(anyhow::anyhow!(detail).into());
     }
-    let copies = temporary_spaces(client).await;
+    let copies = temporary_spaces(client).await.or_else(|error| {
+        eprintln!("note: the spaces cannot be listed, so the temporary copy of a restore may still have the value");
+        if error.code() == Some(ErrorCode::Forbidden) { Ok(Vec::new()) } else { Err(error) }
+    })?;
     let Some(copy) = copies.iter().find(|copy| **copy != name) else { return Ok(()) };
     let detail = format!(
         "{copy} is a temporary copy of `willow cluster restore --queue`, and may have the value, too; remove it with `willow space \
