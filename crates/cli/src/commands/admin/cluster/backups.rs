@@ -122,7 +122,8 @@ async fn verify(client: &Client, chosen: &Chosen, output: &Output) -> Result<(),
         output.line(&format!("the backup {backup} is intact ({})", HumanBytes(checked_bytes)))?;
     }
     if chosen.backup == Selector::Latest
-        && let Some(newest) = listing(client, &chosen.source).await?.backups.pop().filter(|newest| !newest.complete)
+        && let Ok(mut listed) = listing(client, &chosen.source).await
+        && let Some(newest) = listed.backups.pop().filter(|newest| !newest.complete)
     {
         eprintln!("warning: the newest backup, {}, is incomplete; see `willow cluster status`", newest.id);
     }
