@@ -25,7 +25,7 @@ export interface Executor {
   execute(task: Definition, calls: Call<Item>[]): Promise<Promise<unknown>[]>;
 }
 
-interface AttemptOptions {
+export interface AttemptOptions {
   queue: string;
   otherFields(): string[];
   /** Brings `otherFields` up to date. */
@@ -34,32 +34,45 @@ interface AttemptOptions {
   executor?: Executor;
 }
 
-/** Returns the outcome of each item, once all have one. The worker of the client logs unexpected errors and timeouts. */
-export async function runAttempts(
+/**
+ * Returns the output of an item. The worker of the client logs unexpected errors and timeouts. This is no batch of one, because
+ * `AsyncLocalStorage` makes each promise costly.
+ */
+export async function runAttempt(registry: Registry, task: Definition, item: Item, options: AttemptOptions): Promise<unknown> {
+  const { queue, executor } = options;
+  const began = performance.now();
+  warnOfEscape(registry, task, queue, item);
+  try {
+    const calls = [callOf(item, await inputOf(registry, task, item, options), options)];
+    const output = await (executor ? await executor.execute(task, calls) : executeAll(registry, task, calls))[0];
+    logDone(registry, item, began, options);
+    return output;
+  } catch (error) {
+    logEnd(registry, task, queue, item, error);
+    throw error;
+  }
+}
+
+/** Returns the outcome of each item of a batch, once all have one. */
+export async function runBatch(
   registry: Registry,
   task: Definition,
   items: Item[],
   options: AttemptOptions,
 ): Promise<Promise<unknown>[]> {
-  const { queue, logJobs, executor } = options;
+  const { queue, executor } = options;
   const began = performance.now();
   const inputs = await Promise.allSettled(items.map((item) => inputOf(registry, task, item, options)));
-  const otherFields = options.otherFields();
-  const calls = inputs.flatMap((input, at) => {
-    const attempt = items[at]!;
-    const isMerge = !attempt.failure && attempt.afterGroups.length > 0;
-    return input.status === "fulfilled" ? [{ attempt, data: input.value, otherFields, isMerge }] : [];
-  });
+  const calls = inputs.flatMap((input, at) => (input.status === "fulfilled" ? [callOf(items[at]!, input.value, options)] : []));
   const results = executor && calls.length ? await executor.execute(task, calls) : executeAll(registry, task, calls);
   let next = 0;
   const outcomes = items.map(async (item, at) => {
-    if (task.limits.length) warnOfEscape(registry, task, queue, item);
+    warnOfEscape(registry, task, queue, item);
     try {
       const input = inputs[at]!;
       if (input.status === "rejected") throw input.reason;
       const output = await results[next++];
-      if (logJobs && !item.isLost)
-        registry.logger.info(logLine(queue, item, `done in ${Math.round(performance.now() - began)} ms`));
+      logDone(registry, item, began, options);
       return output;
     } catch (error) {
       logEnd(registry, task, queue, item, error);
@@ -68,6 +81,14 @@ export async function runAttempts(
   });
   await Promise.allSettled(outcomes);
   return outcomes;
+}
+
+function callOf(attempt: Item, data: unknown, options: AttemptOptions): Call<Item> {
+  return { attempt, data, otherFields: options.otherFields(), isMerge: !attempt.failure && attempt.afterGroups.length > 0 };
+}
+
+function logDone({ logger }: Registry, item: Item, began: number, { queue, logJobs }: AttemptOptions): void {
+  if (logJobs && !item.isLost) logger.info(logLine(queue, item, `done in ${Math.round(performance.now() - began)} ms`));
 }
 
 function logEnd(registry: Registry, task: Definition, queue: string, item: Item, error: unknown): void {

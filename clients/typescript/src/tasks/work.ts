@@ -9,7 +9,7 @@ import type { Item } from "../workers/item.js";
 import { checkKeepLogs } from "../workers/logs.js";
 import { type Handler, Worker, type WorkerOptions } from "../workers/worker.js";
 import { byQueue, declarationOf } from "./apply.js";
-import { type Executor, runAttempts } from "./attempts.js";
+import { type AttemptOptions, type Executor, runAttempt, runBatch } from "./attempts.js";
 import type { Definition } from "./definition.js";
 import { ofNames } from "./find.js";
 import { checkInteger, optionalMs, refuseUnknown, type WorkOptions } from "./options.js";
@@ -206,26 +206,23 @@ class TaskWorker {
 
   private handlerOf({ queue, batch, tasks }: Subscription): Handler<unknown> {
     const { registry, running, options } = this;
-    const work = async (items: Item[]) => {
-      const task = tasks.get(items[0]!.keyValues.task as string)!;
+    const { logJobs, executor } = options;
+    const renew = (signal: AbortSignal) => this.registration.renew(signal);
+    const work = async <T>(first: Item, run: (task: Definition, options: AttemptOptions) => Promise<T>) => {
+      const task = tasks.get(first.keyValues.task as string)!;
       this.hasStartedJob = true;
       running.set(task, (running.get(task) ?? 0) + 1);
       try {
-        return await runAttempts(registry, task, items, {
-          ...options,
-          queue,
-          otherFields: () => this.otherFields.get(task) ?? [],
-          renew: (signal) => this.registration.renew(signal),
-        });
+        return await run(task, { queue, logJobs, executor, renew, otherFields: () => this.otherFields.get(task) ?? [] });
       } finally {
         running.set(task, running.get(task)! - 1);
       }
     };
-    const hooks = options.executor?.hooks;
-    if (!batch) return { ...hooks, work: async (item: Item) => (await work([item]))[0] };
+    const hooks = executor?.hooks;
+    if (!batch) return { ...hooks, work: (item: Item) => work(item, (task, it) => runAttempt(registry, task, item, it)) };
     return {
       ...hooks,
-      work,
+      work: (items: Item[]) => work(items[0]!, (task, it) => runBatch(registry, task, items, it)),
       batch: { max_items: batch.size, batch_wait_ms: batch.wait || undefined, batch_key: batch.key },
     };
   }

@@ -7,7 +7,7 @@ import { after, onAbort } from "../../common/time.js";
 import type { Delivery, Settlement } from "../../common/types.js";
 import { Item } from "../../workers/item.js";
 import { Settlements } from "../../workers/settlements.js";
-import { runAttempts } from "../attempts.js";
+import { runAttempt } from "../attempts.js";
 import { logLine } from "../job.js";
 import { checkInteger, type HandlerOptions, refuseUnknown } from "../options.js";
 import type { Registry } from "../registry.js";
@@ -109,5 +109,5 @@ async function run(registry: Registry, item: PushedItem, logJobs: boolean): Prom
     throw new Decline(reason);
   }
   // Without a registration, the server says nothing about other versions.
-  return (await runAttempts(registry, task, [item], { queue, logJobs, otherFields: () => [], async renew() {} }))[0];
+  return runAttempt(registry, task, item, { queue, logJobs, otherFields: () => [], async renew() {} });
 }
