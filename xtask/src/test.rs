@@ -39,12 +39,12 @@ impl Arguments {
     }
 }
 
-/// The first two rows wait for servers much of the time, and the third begins by computing, with a low priority. `docs` uses what
+/// The first two rows wait for servers much of the time, and the third begins by computing. `docs` uses what
 /// `clients` and `console` have installed. Clippy comes late, because other commands of Cargo wait while it runs.
 const SIDE_BY_SIDE: [&[Lane]; 3] = [
     &[Lane::Clients, Lane::Docs],
     &[Lane::Console, Lane::Process, Lane::Go, Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies, Lane::Push],
-    &[Lane::Sim, Lane::Lints, Lane::Tasks],
+    &[Lane::Slow, Lane::Sim, Lane::Lints, Lane::Tasks],
 ];
 
 /// How often a lane whose output is captured shows where it is. Otherwise, one that hangs would leave no trace.
