@@ -27,6 +27,8 @@ jobs:
           - cargo build --package willow && cargo xtask proxies
           - cargo build --package willow && cargo xtask alerts
           - cargo build --package willow && cargo xtask kubernetes
+          # conda-forge lacks these versions, so they are compiled.
+          - cargo build --package willow && cargo xtask kubernetes 1.37.3 1.35.12
           - cargo build --package willow && cargo xtask keycloak
           - cargo build --package willow && cargo xtask tasks --seeds 50
           # These only check that the benchmark programs work.
@@ -40,13 +42,14 @@ jobs:
           # `cargo xtask tasks` takes released clients from the history.
           fetch-depth: 0
       - uses: Swatinem/rust-cache@v2
-      - if: contains(matrix.command, 'proxies') || contains(matrix.command, 's3')
+      - if: contains(matrix.command, 'proxies') || contains(matrix.command, 's3') || contains(matrix.command, 'kubernetes')
         uses: mamba-org/setup-micromamba@v2
       - run: ${{ matrix.command }}
 
   macos:
     runs-on: macos-15
-    timeout-minutes: 30
+    timeout-minutes: 60
     steps:
       - uses: actions/checkout@v4
       - run: cargo check --workspace
+      - run: cargo build --package willow && cargo xtask packages --willow target/debug/willow

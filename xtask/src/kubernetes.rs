@@ -19,9 +19,9 @@ use crate::demo;
 /// Where the programs are, and what the servers write.
 const FOLDER: &str = "target/kubernetes";
 const MODULE: &str = "clients/go/deployments";
-/// The newest version, the oldest one that still gets patches, and the oldest one that the policy works with.
+/// The newest version on conda-forge, and the oldest one that the policy works with. Neither has to be compiled.
 /// `docs/kubernetes/rollout-situations.md` names them, and those that were tried.
-const VERSIONS: [&str; 3] = ["1.37.3", "1.35.12", "1.30.3"];
+const VERSIONS: [&str; 2] = ["1.34.3", "1.30.3"];
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
