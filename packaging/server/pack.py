@@ -47,7 +47,7 @@ class Packer:
             "License-Expression: Apache-2.0",
             "License-File: LICENSE",
             f"Project-URL: Repository, {REPOSITORY}",
-            "Classifier: Operating System :: POSIX :: Linux",
+            f"Classifier: Operating System :: {'MacOS' if platform.system == 'darwin' else 'POSIX :: Linux'}",
             "Requires-Python: >=3.8",
             "Description-Content-Type: text/markdown",
             "",
@@ -69,7 +69,9 @@ class Packer:
 
     def npm_program(self, program: Path, platform: Platform) -> None:
         # Without `preferUnplugged`, Yarn keeps the program in an archive, where it cannot run.
-        fields = {"os": ["linux"], "cpu": [platform.npm_processor], "libc": ["glibc"], "preferUnplugged": True}
+        fields: dict[str, object] = {"os": [platform.system], "cpu": [platform.npm_processor], "preferUnplugged": True}
+        if platform.system == "linux":
+            fields["libc"] = ["glibc"]
         self._npm(npm_name(platform), fields, {"bin/willow": program.read_bytes()})
 
     def npm_launcher(self, platforms: list[Platform]) -> None:
@@ -110,7 +112,7 @@ class Packer:
 
 
 def npm_name(platform: Platform) -> str:
-    return f"{NAME}-linux-{platform.npm_processor}"
+    return f"{NAME}-{platform.system}-{platform.npm_processor}"
 
 
 def files_in(folder: Path) -> dict[str, bytes]:
@@ -124,10 +126,10 @@ def permissions(name: str) -> int:
 def pack(packer: Packer, programs: list[Path], glibc: str | None = None) -> None:
     platforms = [platform_of(program) for program in programs]
     if len({npm_name(platform) for platform in platforms}) < len(platforms):
-        raise UnsuitableProgramError("two programs are for the same processor; pass one for each")
+        raise UnsuitableProgramError("two programs are for the same system and processor; pass one for each")
     for program, platform in zip(programs, platforms, strict=True):
-        if glibc and platform.glibc > tuple(map(int, glibc.split("."))):
-            needed = "{}.{}".format(*platform.glibc)
+        if glibc and platform.system == "linux" and platform.minimum > tuple(map(int, glibc.split("."))):
+            needed = "{}.{}".format(*platform.minimum)
             raise UnsuitableProgramError(f"{program} needs glibc {needed}; link it against {glibc}")
         packer.wheel(program, platform)
         packer.npm_program(program, platform)
@@ -136,7 +138,7 @@ def pack(packer: Packer, programs: list[Path], glibc: str | None = None) -> None
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("programs", nargs="+", type=Path, help="one for each processor")
+    parser.add_argument("programs", nargs="+", type=Path, help="one for each system and processor")
     parser.add_argument("--version", required=True, help="as pip writes it, such as 0.3.0.dev1")
     parser.add_argument("--folder", required=True, type=Path, help="where to write the packages")
     parser.add_argument("--glibc", help="refuse programs that need a newer glibc than this, such as 2.17")

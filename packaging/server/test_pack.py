@@ -3,6 +3,7 @@
 import json
 import re
 import shutil
+import struct
 import subprocess
 import sys
 import tarfile
@@ -13,10 +14,11 @@ import pytest
 from pack import Packer, pack
 from platforms import UnsuitableProgramError
 
-pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="the packages are for Linux")
+pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="it makes its programs from those of Linux")
 
 SHELL = Path("/bin/sh")
 X86_64, AARCH64, RISCV = 62, 183, 243
+INTEL_MAC, ARM_MAC = 0x0100_0007, 0x0100_000C
 
 
 def program(folder: Path, machine: int = X86_64, glibc: str = "2.17", library: str = "libc.so.6") -> Path:
@@ -24,6 +26,15 @@ def program(folder: Path, machine: int = X86_64, glibc: str = "2.17", library: s
     data = re.sub(rb"GLIBC_2\.\d\d", f"GLIBC_{glibc}".encode(), Path("/bin/true").read_bytes())
     path = folder / f"program-{machine}"
     path.write_bytes(data[:18] + machine.to_bytes(2, "little") + data[20:].replace(b"libc.so.6", library.encode()))
+    return path
+
+
+def mac_program(folder: Path, cpu: int, macos: int, library: str = "/usr/lib/libSystem.B.dylib") -> Path:
+    """Writes the headers of a Mach-O program. The version 12.3 is 0x0C03."""
+    version = struct.pack("<6I", 0x32, 24, 1, macos << 8, macos << 8, 0)
+    load = struct.pack("<6I64s", 0xC, 88, 24, 0, 0, 0, library.encode())
+    path = folder / f"mac-program-{cpu}"
+    path.write_bytes(struct.pack("<8I", 0xFEEDFACF, cpu, 0, 2, 2, len(version + load), 0, 0) + version + load)
     return path
 
 
@@ -48,6 +59,22 @@ def test_tags_come_from_the_programs(tmp_path: Path) -> None:
         assert (fields["os"], fields["cpu"], fields["libc"]) == (["linux"], [cpu], ["glibc"])
 
 
+@pytest.mark.parametrize(
+    ("cpu", "macos", "tag", "npm"),
+    [
+        (ARM_MAC, 0x0B00, "11_0_arm64", "arm64"),
+        (ARM_MAC, 0x0C03, "13_0_arm64", "arm64"),
+        (INTEL_MAC, 0x0A0C, "10_12_x86_64", "x64"),
+    ],
+)
+def test_macos_has_packages_beside_those_of_linux(tmp_path: Path, cpu: int, macos: int, tag: str, npm: str) -> None:
+    programs = [mac_program(tmp_path, cpu, macos), program(tmp_path, X86_64), program(tmp_path, AARCH64)]
+    pack(Packer("1.2.3", tmp_path, True), programs, glibc="2.17")
+    assert (tmp_path / f"willow_server-1.2.3-py3-none-macosx_{tag}.whl").exists()
+    fields = manifest(tmp_path / f"willow-server-darwin-{npm}-1.2.3.tgz")
+    assert (fields["os"], fields["cpu"], fields.get("libc")) == (["darwin"], [npm], None)
+
+
 def test_files_of_a_development_build_name_no_package_of_a_registry(tmp_path: Path) -> None:
     pack(Packer("1.2.3.dev7", tmp_path, True), [program(tmp_path), program(tmp_path, AARCH64)])
     launcher = manifest(tmp_path / "willow-server-1.2.3-dev.7.tgz")
@@ -63,8 +90,9 @@ def test_unsuitable_programs_are_refused(tmp_path: Path) -> None:
     check("needs glibc 2.28", program(tmp_path, glibc="2.28"))
     check("needs libx.so.1", program(tmp_path, library="libx.so.1"))
     check("is for EM_RISCV", program(tmp_path, RISCV))
-    check("same processor", program(tmp_path), program(tmp_path))
-    check("not a Linux program", Path(__file__))
+    check("needs /opt/lib/libz.dylib", mac_program(tmp_path, ARM_MAC, 0x0B00, "/opt/lib/libz.dylib"))
+    check("same system and processor", program(tmp_path), program(tmp_path))
+    check("not a program for Linux or macOS", Path(__file__))
 
 
 def test_python_finds_the_program_in_a_target_folder(tmp_path: Path) -> None:

@@ -29,6 +29,10 @@ pub(crate) struct Arguments {
 /// Duration of a build while leaders are killed. All builds together then take longer than several leaders live.
 const OUTLASTS_LEADERS_MS: &str = "500";
 
+/// The examples are built once and not debugged, so incremental caches, debug information and optimization would only delay them.
+const BUILT_ONCE: [(&str, &str); 3] =
+    [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_DEV_OPT_LEVEL", "0")];
+
 pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     let (profile, folder) = if arguments.release { ("release", "release") } else { ("dev", "debug") };
     let built = format!("{}/{folder}", target(sh));
@@ -39,10 +43,7 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
         let host = [format!("{built}/willow-chaos"), "host".into(), "--kill-leader-every".into(), every.clone()];
         around.extend(host);
     }
-    // The demo is built once and not debugged, so incremental caches, debug information and optimization would only delay it.
-    let settings =
-        [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_DEV_OPT_LEVEL", "0")];
-    cmd!(sh, "cargo build --profile {profile} {packages...}").envs(settings).run()?;
+    cmd!(sh, "cargo build --profile {profile} {packages...}").envs(BUILT_ONCE).run()?;
     let mut ci: Vec<&OsStr> = vec![OsStr::new("--repo"), arguments.repo.as_os_str()];
     if arguments.kill_leader_every.is_some() {
         ci.extend(["--build-ms", OUTLASTS_LEADERS_MS].map(OsStr::new));
@@ -57,6 +58,12 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     }
     eprintln!("\nTo explore Willow, start `{built}/willow dev`, and open its console at http://127.0.0.1:7070");
     Ok(())
+}
+
+/// Runs a short version of the demo on a server of this program.
+pub(crate) fn main_job(sh: &Shell, willow: &Path) -> anyhow::Result<()> {
+    let job = cmd!(sh, "cargo run --quiet --package willow-examples --bin ci -- --commits 20 --willow {willow}");
+    Ok(job.envs(BUILT_ONCE).ignore_stdout().run()?)
 }
 
 /// Runs an example. `around` is a program that starts a cluster for it, if there is one.

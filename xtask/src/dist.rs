@@ -3,8 +3,8 @@
 //! ```text
 //!  build with counters ─► run the benchmarks on it ─► merge the counts ─► build again with them
 //! ```
-//! It is compiled against an old C library, so that it runs on distributions since 2014. The linker for this, and for processors of
-//! another kind, is that of Zig, which PyPI has.
+//! For Linux, it is compiled against an old C library, so that it runs on distributions since 2014. The linker for this, and for
+//! processors of another kind, is that of Zig, which PyPI has. The program for macOS needs Apple's SDK, and so a Mac.
 
 use std::path::{Path, PathBuf};
 
@@ -35,22 +35,30 @@ const TRAINING: [&str; 6] = [
 const CLIENT_JOBS: u32 = 2500;
 
 pub(crate) fn run(sh: &Shell) -> anyhow::Result<()> {
-    let program = build(sh, std::env::consts::ARCH, &version::Build::of_checkout(sh)?)?;
+    let program = build(sh, &own_target(sh)?, &version::Build::of_checkout(sh)?)?;
     eprintln!("the program is {}", program.display());
     Ok(())
 }
 
-/// Compiles the program for a processor, and returns its path. Counts fit only the processor that they were taken on, so the program
-/// for another one is compiled without them.
-pub(crate) fn build(sh: &Shell, processor: &str, version: &version::Build) -> anyhow::Result<PathBuf> {
-    ensure!(cfg!(target_os = "linux"), "this task needs Linux; `cargo build --release` builds for this machine");
-    let (target, folder) = (format!("{processor}-unknown-linux-gnu"), sh.current_dir().join(FOLDER));
-    install_tools(sh, &target)?;
+/// Rust's name for the platform of this machine.
+pub(crate) fn own_target(sh: &Shell) -> anyhow::Result<String> {
+    Ok(cmd!(sh, "rustc --print host-tuple").quiet().read()?)
+}
+
+/// Compiles the program for a target, and returns its path. Counts fit only the target that they were taken on, and the training
+/// needs Linux. Other programs are compiled without them.
+pub(crate) fn build(sh: &Shell, target: &str, version: &version::Build) -> anyhow::Result<PathBuf> {
     let _version = sh.push_env("WILLOW_BUILD_VERSION", version.semver());
-    let options = ["--profile", "dist", "--package", "willow", "--target-dir"];
-    let program_in = |folder: &Path| folder.join(&target).join("dist/willow");
+    let (folder, options) =
+        (sh.current_dir().join(FOLDER), ["--profile", "dist", "--package", "willow", "--target-dir"]);
+    let program_in = |folder: &Path| folder.join(target).join("dist/willow");
+    if cfg!(not(target_os = "linux")) {
+        cmd!(sh, "cargo build {options...} {folder} --target {target}").run()?;
+        return Ok(program_in(&folder));
+    }
+    install_tools(sh, target)?;
     let mut flags = String::new();
-    if processor == std::env::consts::ARCH {
+    if target == own_target(sh)? {
         let (profdata, counting, counts) =
             (llvm_profdata(sh, &folder)?, folder.join("counting"), folder.join("counts"));
         eprintln!("[1/3] building with counters");

@@ -10,6 +10,7 @@ use crate::{clients, demo, setup, version::Build};
 const TOOLS: &str = "target/venv-packages";
 /// Has the packages of one platform and one version only, so that `*.whl` and `*.tgz` can be installed.
 const FOLDER: &str = "target/packages";
+const NODE_PLATFORM: &str = "`${process.platform}-${process.arch}`";
 /// What `pack.py` needs.
 pub(crate) const REQUIREMENTS: &str = "packaging/server/requirements.txt";
 
@@ -17,12 +18,7 @@ pub(crate) const REQUIREMENTS: &str = "packaging/server/requirements.txt";
 pub(crate) fn run(sh: &Shell, willow: Option<&Path>) -> anyhow::Result<()> {
     let version = Build::of_checkout(sh)?;
     let _version = sh.push_env("WILLOW_BUILD_VERSION", version.semver());
-    let programs = if cfg!(target_os = "linux") || willow.is_some() {
-        vec![demo::release_willow(sh, willow)?]
-    } else {
-        eprintln!("the server's packages are for Linux, so only the clients are packed");
-        Vec::new()
-    };
+    let programs = [demo::release_willow(sh, willow)?];
     sh.remove_path(FOLDER)?;
     let folder = sh.create_dir(FOLDER)?;
     build(sh, &folder, &programs, &version, &[])?;
@@ -40,10 +36,8 @@ pub(crate) fn build(
 ) -> anyhow::Result<()> {
     setup::venv(sh, TOOLS)?;
     cmd!(sh, "{TOOLS}/bin/pip install --quiet build --requirement {REQUIREMENTS}").run().context("pip install")?;
-    if !programs.is_empty() {
-        server(sh, TOOLS, dist, programs, version, options)?;
-        check(sh, dist, version)?;
-    }
+    server(sh, TOOLS, dist, programs, version, options)?;
+    check(sh, dist, version)?;
     cmd!(sh, "{TOOLS}/bin/python -m build --outdir {dist} clients/python").run()?;
     let _client = sh.push_dir("clients/typescript");
     // Files that the client no longer has would be packed, too.
@@ -82,20 +76,22 @@ fn server(
     Ok(pack.args(options).args(programs).run()?)
 }
 
-/// Installs the server's packages for this machine, without a registry, and runs their program.
+/// Installs the server's packages for this machine, without a registry, and runs the main job with each.
 fn check(sh: &Shell, dist: &Path, version: &Build) -> anyhow::Result<()> {
     let (pip, folder) = (sh.current_dir().join(TOOLS).join("bin/pip"), sh.create_temp_dir()?);
-    let _folder = sh.push_dir(folder.path());
+    let outside = sh.push_dir(folder.path());
     cmd!(sh, "{pip} install --quiet --no-index --pre --find-links {dist} --target python willow-server").run()?;
-    let (version, processor) = (version.semver(), cmd!(sh, "node --print process.arch").read()?);
-    let files = [format!("willow-server-{version}.tgz"), format!("willow-server-linux-{processor}-{version}.tgz")];
+    let (version, platform) = (version.semver(), cmd!(sh, "node --print {NODE_PLATFORM}").read()?);
+    let files = [format!("willow-server-{version}.tgz"), format!("willow-server-{platform}-{version}.tgz")];
     sh.write_file("package.json", "{}")?;
     cmd!(sh, "npm install --offline --no-audit --no-fund").args(files.map(|file| dist.join(file))).run()?;
-    for program in ["python/bin/willow", "node_modules/.bin/willow"] {
-        let printed = sh.cmd(folder.path().join(program)).arg("--version").read()?;
+    drop(outside);
+    for program in ["python/bin/willow", "node_modules/.bin/willow"].map(|program| folder.path().join(program)) {
+        let printed = cmd!(sh, "{program} --version").read()?;
         // A program from `cargo build` has only the version of the sources.
         let fits = [&version, env!("CARGO_PKG_VERSION")].iter().any(|version| printed.ends_with(version));
         ensure!(fits, "the packages have version {version}, but contain {printed}; rebuild it");
+        demo::main_job(sh, &program)?;
     }
     Ok(())
 }

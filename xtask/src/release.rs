@@ -1,58 +1,74 @@
 //! Makes everything that a release consists of, in `target/dist`.
 
-use std::path::Path;
+use std::{
+    os::unix::fs::PermissionsExt as _,
+    path::{Path, PathBuf},
+};
 
 use anyhow::{Context, ensure};
 use xshell::{Shell, cmd};
 
-use crate::{demo, dist::GLIBC, packages, setup, version::Build};
+use crate::{
+    demo,
+    dist::{self, GLIBC},
+    packages, setup,
+    version::Build,
+};
 
-/// Names of processors: those of Rust, and those of Debian and of container images.
-const PROCESSORS: [(&str, &str); 2] = [("x86_64", "amd64"), ("aarch64", "arm64")];
+/// A platform that a release has a program for.
+struct Platform {
+    /// Its name in Rust.
+    target: &'static str,
+    system: &'static str,
+    /// As Debian and container images name it.
+    processor: &'static str,
+}
+
+const PLATFORMS: [Platform; 4] = [
+    Platform { target: "x86_64-unknown-linux-gnu", system: "linux", processor: "amd64" },
+    Platform { target: "aarch64-unknown-linux-gnu", system: "linux", processor: "arm64" },
+    Platform { target: "x86_64-apple-darwin", system: "macos", processor: "amd64" },
+    Platform { target: "aarch64-apple-darwin", system: "macos", processor: "arm64" },
+];
 /// The folder for all files of a release.
 const FOLDER: &str = "target/dist";
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// Only for these processors
+    /// Build programs for Linux only for these processors
     #[arg(long, value_delimiter = ',', default_value = "x86_64,aarch64")]
     processors: Vec<String>,
+    /// Programs that `cargo xtask dist` has built on other machines, each as TARGET/willow in this folder. Without it, the release has
+    /// none for macOS
+    #[arg(long, value_name = "FOLDER")]
+    programs: Option<PathBuf>,
     /// Make npm's launcher depend on the programs of all platforms. Only for a registry in which you own their names
     #[arg(long)]
     for_registry: bool,
 }
 
 pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
-    let dist = sh.current_dir().join(FOLDER);
-    sh.remove_path(&dist)?;
-    sh.create_dir(&dist)?;
-    let build = Build::of_checkout(sh)?;
-    let (version, debian_version) = (build.semver(), build.debian());
-    let chosen = |(rust, _): &&(&str, &str)| arguments.processors.iter().any(|processor| processor == rust);
-    let processors: Vec<_> = PROCESSORS.iter().filter(chosen).collect();
-    ensure!(!processors.is_empty(), "there are releases for x86_64 and aarch64");
+    ensure!(cfg!(target_os = "linux"), "this task needs Linux; `cargo xtask packages` makes packages for this machine");
+    let (dist, build, own) = (sh.current_dir().join(FOLDER), Build::of_checkout(sh)?, dist::own_target(sh)?);
+    let version = build.semver();
+    let sources = sources(arguments)?;
+    let own = sources.iter().position(|(platform, _)| platform.target == own);
+    let own = own.context("a release needs a program that runs here; add this machine's processor to --processors")?;
     tools(sh)?;
-    let programs = processors.iter().map(|(rust, debian)| Ok((*debian, crate::dist::build(sh, rust, &build)?)));
-    let programs: Vec<_> = programs.collect::<anyhow::Result<_>>()?;
-    let runs_here = |((rust, _), _): &(&&(&str, &str), _)| *rust == std::env::consts::ARCH;
-    let (_, (_, willow)) =
-        processors.iter().zip(&programs).find(runs_here).context("include this machine's processor")?;
-    documents(sh, &dist, &build, willow)?;
+    let program =
+        |(platform, given): &Source| given.clone().map_or_else(|| dist::build(sh, platform.target, &build), Ok);
+    let programs: Vec<_> = sources.iter().map(program).collect::<anyhow::Result<_>>()?;
+    sh.remove_path(&dist)?;
     sh.create_dir(dist.join("image/data"))?;
-    for (debian, program) in &programs {
-        let image = dist.join("image").join(debian);
-        sh.create_dir(&image)?;
-        sh.copy_file(program, &image)?;
-        archive(sh, &dist, program, &format!("willow-{version}-linux-{debian}"))?;
-    }
-    for ((rust, _), (_, program)) in processors.iter().zip(&programs) {
-        let target = format!("{rust}-unknown-linux-gnu");
-        // This is where `cargo deb` looks for it.
-        sh.copy_file(program, sh.create_dir(format!("{}/{target}/release", demo::target(sh)))?)?;
-        // The program is stripped already, and the tool for this may not know the other processor.
-        cmd!(sh, "cargo deb --package willow --no-build --no-strip --target {target} --output {dist}")
-            .args(["--deb-version", &debian_version])
-            .run()?;
+    documents(sh, &dist, &build, &programs[own])?;
+    for ((platform, _), program) in sources.iter().zip(&programs) {
+        let name = format!("willow-{version}-{}-{}", platform.system, platform.processor);
+        let archive = archive(sh, &dist, program, &name)?;
+        if platform.system == "linux" {
+            sh.copy_file(program, sh.create_dir(dist.join("image").join(platform.processor))?)?;
+            debian_package(sh, &dist, platform, program, &build)?;
+            try_archive(sh, &archive, platform)?;
+        }
     }
     cmd!(sh, "cargo cyclonedx --quiet --format json --override-filename willow.cdx")
         .run()
@@ -61,7 +77,6 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     for file in cmd!(sh, "git ls-files --others --exclude-standard -- *.cdx.json").read()?.lines() {
         sh.remove_path(file)?;
     }
-    let programs: Vec<_> = programs.into_iter().map(|(_, program)| program).collect();
     let options: Vec<_> =
         ["--glibc", GLIBC].into_iter().chain(arguments.for_registry.then_some("--for-registry")).collect();
     packages::build(sh, &dist, &programs, &build, &options)?;
@@ -69,6 +84,59 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     checksums(sh, &dist)?;
     eprintln!("everything is in {}", dist.display());
     Ok(())
+}
+
+/// A platform, and its program unless that has to be built.
+type Source = (&'static Platform, Option<PathBuf>);
+
+fn sources(arguments: &Arguments) -> anyhow::Result<Vec<Source>> {
+    let mut sources = Vec::new();
+    for platform in &PLATFORMS {
+        let given = arguments
+            .programs
+            .as_ref()
+            .and_then(|folder| folder.join(platform.target).join("willow").canonicalize().ok());
+        let is_chosen = arguments.processors.iter().any(|name| platform.target == format!("{name}-unknown-linux-gnu"));
+        if let Some(program) = &given {
+            // A download may have lost them.
+            std::fs::set_permissions(program, std::fs::Permissions::from_mode(0o755))?;
+        } else if !is_chosen {
+            eprintln!("this release has no program for {}", platform.target);
+            continue;
+        }
+        sources.push((platform, given));
+    }
+    let is_known = |name: &String| ["x86_64", "aarch64"].contains(&name.as_str());
+    ensure!(arguments.processors.iter().all(is_known), "--processors: there are releases for x86_64 and aarch64");
+    let is_used = arguments.programs.is_none() || sources.iter().any(|(_, given)| given.is_some());
+    ensure!(is_used, "--programs: this folder has no program such as {}/willow", PLATFORMS[3].target);
+    Ok(sources)
+}
+
+fn debian_package(sh: &Shell, dist: &Path, platform: &Platform, program: &Path, build: &Build) -> anyhow::Result<()> {
+    let (target, version) = (platform.target, build.debian());
+    // This is where `cargo deb` looks for it.
+    sh.copy_file(program, sh.create_dir(format!("{}/{target}/release", demo::target(sh)))?)?;
+    // The program is stripped already, and the tool for this may not know the other processor.
+    let deb = cmd!(sh, "cargo deb --package willow --no-build --no-strip --target {target} --output {dist}");
+    Ok(deb.args(["--deb-version", &version]).run()?)
+}
+
+/// Runs the main job with the program of an archive: under emulation, if it is for another processor.
+fn try_archive(sh: &Shell, archive: &Path, platform: &Platform) -> anyhow::Result<()> {
+    let folder = sh.create_temp_dir()?;
+    let (folder, mut program) = (folder.path(), folder.path().join("willow"));
+    cmd!(sh, "tar --extract --file {archive} --directory {folder} --strip-components 1").run()?;
+    if platform.target != dist::own_target(sh)? {
+        setup::emulator(sh, platform.processor)?;
+        let processor = platform.target.split('-').next().unwrap_or_default();
+        let script =
+            format!("#!/bin/sh\nexec qemu-{processor} -L /usr/{processor}-linux-gnu \"${{0%/*}}/willow\" \"$@\"\n");
+        program = folder.join("emulated");
+        sh.write_file(&program, script)?;
+        cmd!(sh, "chmod +x {program}").quiet().run()?;
+    }
+    demo::main_job(sh, &program)
 }
 
 /// Tries the release on a Debian of its own.
@@ -122,16 +190,17 @@ fn section(changes: &str, version: &str) -> Option<String> {
 }
 
 /// A folder with the program and all that belongs to it, in one file.
-fn archive(sh: &Shell, dist: &Path, program: &Path, name: &str) -> anyhow::Result<()> {
-    let folder = dist.join(name);
+fn archive(sh: &Shell, dist: &Path, program: &Path, name: &str) -> anyhow::Result<PathBuf> {
+    let (folder, file) = (dist.join(name), dist.join(format!("{name}.tar.gz")));
     sh.create_dir(&folder)?;
     for file in [program, Path::new("LICENSE"), Path::new("README.md")] {
         sh.copy_file(file, &folder)?;
     }
     let (man, completion) = (dist.join("man"), dist.join("completion"));
     cmd!(sh, "cp --recursive {man} {completion} {folder}").run()?;
-    cmd!(sh, "tar --create --gzip --owner=0 --group=0 --file {folder}.tar.gz --directory {dist} {name}").run()?;
-    Ok(sh.remove_path(folder)?)
+    cmd!(sh, "tar --create --gzip --owner=0 --group=0 --file {file} --directory {dist} {name}").run()?;
+    sh.remove_path(folder)?;
+    Ok(file)
 }
 
 /// Debian's own checks, as far as this machine has them.

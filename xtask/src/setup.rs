@@ -90,6 +90,11 @@ pub(crate) fn debian(sh: &Shell) -> anyhow::Result<()> {
     apt(sh, &["mmdebstrap", "systemd-container", "debian-archive-keyring"])
 }
 
+/// Installs QEMU, and the C library of a processor with this name in Debian.
+pub(crate) fn emulator(sh: &Shell, processor: &str) -> anyhow::Result<()> {
+    apt(sh, &["qemu-user", &format!("libc6-{processor}-cross"), &format!("libgcc-s1-{processor}-cross")])
+}
+
 /// Installs callgrind.
 pub(crate) fn valgrind(sh: &Shell) -> anyhow::Result<()> {
     apt(sh, &["valgrind"])

@@ -9,8 +9,8 @@ exports.program = function program() {
     return require.resolve(`${name}/bin/willow`);
   } catch (cause) {
     throw new Error(
-      `the package ${name}, which contains the willow program, is not installed. On Linux with glibc (x64 or arm64), ` +
-        "install it beside willow-server, without --omit=optional. On other platforms, build Willow from source",
+      `the package ${name}, which contains the willow program, is not installed. On macOS, and on Linux with ` +
+        "glibc (x64 or arm64), install it beside willow-server, without --omit=optional. Elsewhere, build Willow from source",
       { cause },
     );
   }
