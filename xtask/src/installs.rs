@@ -23,6 +23,25 @@ func main() {
 }
 ";
 
+/// The `package.json` in the root of the repository must offer all that the client's own one does.
+const NODE_PROGRAM: &str = "
+import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
+import { createRequire } from 'node:module';
+import { Willow } from 'willow-client';
+
+new Willow('http://127.0.0.1:7070');
+const require = createRequire(`${process.cwd()}/`);
+const [own, installed] = [require(process.argv[1]), require('willow-client/package.json')];
+for (const field of ['exports', 'bin', 'dependencies', 'peerDependencies'])
+  assert.deepEqual(Object.keys(installed[field] ?? {}), Object.keys(own[field] ?? {}), `${field} in package.json`);
+for (const name of Object.keys(own.exports).filter((name) => !name.endsWith('.json'))) {
+  const module = `willow-client${name.slice(1)}`;
+  assert.deepEqual(Object.keys(require(module)).sort(), Object.keys(await import(module)));
+  assert(existsSync(require.resolve(module).replace(/js$/, 'd.ts')), `the types of ${module}`);
+}
+";
+
 pub(crate) fn python(sh: &Shell) -> anyhow::Result<()> {
     let place = Place::new(sh)?;
     let tools = place.path("venv");
@@ -38,9 +57,13 @@ pub(crate) fn typescript(sh: &Shell) -> anyhow::Result<()> {
     place.sh.set_var("npm_config_cache", place.path("cache"));
     // Without this file, npm looks for a program in the folders above.
     place.sh.write_file("package.json", "{}")?;
-    place.install("clients/typescript/README.md")?;
-    let program = "import { Willow } from 'willow-client'; new Willow('http://127.0.0.1:7070');";
-    Ok(cmd!(place.sh, "node --input-type=module --eval {program}").run()?)
+    // npm would download from the public address by itself, without git.
+    let repository = format!("file://{}", place.path("repository").display());
+    let commands = place.commands("clients/typescript/README.md")?.replace(site::REPOSITORY, &repository);
+    cmd!(place.sh, "bash -euc {commands}").run()?;
+    let manifest = place.root.join("clients/typescript/package.json");
+    cmd!(place.sh, "node --input-type=module --eval {NODE_PROGRAM} {manifest}").quiet().run()?;
+    Ok(cmd!(place.sh, "node_modules/.bin/willow-worker --help").ignore_stdout().run()?)
 }
 
 /// Only adds the client to a program. It is compiled in this workspace, where most of what it needs is compiled
@@ -125,8 +148,12 @@ impl Place {
 
     /// Runs the first commands of the page.
     fn install(&self, page: &str) -> anyhow::Result<()> {
-        let text = self.sh.read_file(self.root.join(page))?;
-        let commands = site::first_commands(&text).with_context(|| format!("{page}: no commands"))?;
+        let commands = self.commands(page)?;
         cmd!(self.sh, "bash -euc {commands}").run().with_context(|| page.to_owned())
+    }
+
+    fn commands(&self, page: &str) -> anyhow::Result<String> {
+        let text = self.sh.read_file(self.root.join(page))?;
+        site::first_commands(&text).with_context(|| format!("{page}: no commands"))
     }
 }
