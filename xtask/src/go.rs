@@ -1,5 +1,7 @@
 //! Tests all Go modules of this repository, with a real server and the race detector.
 
+pub(crate) mod pins;
+
 use std::path::{Path, PathBuf};
 
 use willow_harness::promises;
@@ -8,7 +10,10 @@ use xshell::{Shell, cmd};
 use crate::{demo, installs, skip};
 
 /// The folders with the Go modules.
-pub(crate) const FOLDERS: [&str; 3] = ["clients/go", "examples/worker", BENCHMARK];
+const FOLDERS: [&str; 3] = [IMPORTABLE, "examples/worker", BENCHMARK];
+
+/// The folder with the modules that programs can import.
+const IMPORTABLE: &str = "clients/go";
 
 /// The libraries that this module compares Willow with take a minute to compile.
 const BENCHMARK: &str = "bench/clients/go";
@@ -59,6 +64,9 @@ fn test_modules(sh: &Shell, with_kubernetes: bool) -> anyhow::Result<()> {
         // `go vet` would compile everything again, without the race detector. That takes minutes for Kubernetes.
         let race: &[&str] = if module.ends_with(WITH_API_SERVER) { &[] } else { &["-race"] };
         test_module(sh, &module, race)?;
+        if module.starts_with(sh.current_dir().join(IMPORTABLE)) && !module.ends_with(WITH_API_SERVER) {
+            pins::check(sh, &module, race)?;
+        }
     }
     Ok(())
 }

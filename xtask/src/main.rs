@@ -118,6 +118,8 @@ enum Task {
         /// Such as 0.3.0
         version: String,
     },
+    /// Make the Go modules require each other at the current commit
+    PinGo,
     /// Build the program that users get, with profile-guided optimization. Installs Redis, Zig and llvm-profdata
     Dist,
     /// Make the programs, packages and documents of a release, in target/dist
@@ -176,6 +178,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::SoakWindow => test::soak(&sh, "willow", "it", "soak_window"),
         Task::SoakOutage => test::soak(&sh, "willow", "it", "soak_outage"),
         Task::Version { version } => version::set(&sh, &version),
+        Task::PinGo => go::pins::set(&sh),
         Task::Dist => dist::run(&sh),
         Task::Release(arguments) => release::run(&sh, &arguments),
         Task::Packages { willow } => packages::run(&sh, willow.as_deref()),

@@ -8,11 +8,10 @@ use std::{
 use anyhow::{Context, ensure};
 use xshell::{Shell, cmd};
 
-use crate::{go, tidy};
-
 /// Files with the version, and the texts right before it.
-const COPIES: [(&str, &[&str]); 8] = [
+const COPIES: [(&str, &[&str]); 9] = [
     ("Cargo.toml", &["[workspace.package]\nversion = \""]),
+    ("package.json", &["\"name\": \"willow-client\",\n  \"version\": \""]),
     ("clients/python/version.py", &["\nRELEASE = \""]),
     ("clients/typescript/package.json", &["\"name\": \"willow-client\",\n  \"version\": \""]),
     (
@@ -24,9 +23,6 @@ const COPIES: [(&str, &[&str]); 8] = [
     ("deploy/helm/restore.yaml", &["image: willow:"]),
     ("api/openapi.json", &["\"title\": \"Willow\",\n    \"version\": \""]),
 ];
-
-/// The Go modules of this repository start with this. They need each other in the same version.
-const GO_MODULES: &str = "github.com/willow-project/willow/";
 
 /// The version of the packages that are built from this checkout. Only a release has that of `Cargo.toml`.
 pub(crate) struct Build(String);
@@ -90,14 +86,6 @@ fn copies(root: &Path, version: &str) -> anyhow::Result<Vec<(PathBuf, String)>> 
         }
         copies.push((file.into(), text));
     }
-    for file in tidy::files_in(&go::FOLDERS.map(|folder| root.join(folder)), &["mod"])? {
-        let text = fs::read_to_string(&file)?;
-        let line = |line: &str| match line.split_once(GO_MODULES).and_then(|(_, rest)| rest.split_once(" v")) {
-            Some((module, _)) => with_version(line, &format!("{GO_MODULES}{module} v"), version),
-            None => line.to_owned(),
-        };
-        copies.push((file.strip_prefix(root)?.into(), text.split_inclusive('\n').map(line).collect()));
-    }
     Ok(copies)
 }
 
@@ -128,8 +116,7 @@ mod tests {
             let right = fs::read_to_string(&path).expect("read");
             fs::write(&path, &text).expect("write");
             let named = faults(folder.path(), "9.8.7").expect("faults");
-            let has_version = text != right;
-            assert_eq!(named.len(), usize::from(has_version), "{named:?}");
+            assert_eq!(named.len(), 1, "{named:?}");
             assert!(named.iter().all(|fault| fault.starts_with(&format!("{}: ", file.display()))), "{named:?}");
             fs::write(path, right).expect("write");
         }
