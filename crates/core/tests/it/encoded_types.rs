@@ -39,10 +39,10 @@ fn is_encoded(attributes: &[Attribute]) -> bool {
         == 2
 }
 
-/// The name that the encoding sees: `#[serde(rename = "…")]` replaces that of the field.
-fn name_of(field: &syn::Field) -> String {
-    let mut name = field.ident.as_ref().map(ToString::to_string).unwrap_or_default();
-    for attribute in field.attrs.iter().filter(|attribute| attribute.path().is_ident("serde")) {
+/// The name that the encoding sees: `#[serde(rename = "…")]` replaces that of a field or a struct.
+fn name_of(ident: Option<&syn::Ident>, attributes: &[Attribute]) -> String {
+    let mut name = ident.map(ToString::to_string).unwrap_or_default();
+    for attribute in attributes.iter().filter(|attribute| attribute.path().is_ident("serde")) {
         let renamed = attribute.parse_nested_meta(|meta| {
             if meta.path.is_ident("rename") {
                 name = meta.value()?.parse::<syn::LitStr>()?.value();
@@ -56,10 +56,16 @@ fn name_of(field: &syn::Field) -> String {
     name
 }
 
+/// A `Cow` is encoded like what it has.
+fn type_of(field: &syn::Field) -> String {
+    let text = field.ty.to_token_stream().to_string();
+    text.strip_prefix("Cow < 'a , ").and_then(|rest| rest.strip_suffix(" >")).unwrap_or(&text).to_owned()
+}
+
 fn parts_of(fields: &Fields) -> Vec<String> {
-    let part = |field: &syn::Field| match name_of(field) {
-        name if name.is_empty() => field.ty.to_token_stream().to_string(),
-        name => format!("{name}: {}", field.ty.to_token_stream()),
+    let part = |field: &syn::Field| match name_of(field.ident.as_ref(), &field.attrs) {
+        name if name.is_empty() => type_of(field),
+        name => format!("{name}: {}", type_of(field)),
     };
     fields.iter().map(part).collect()
 }
@@ -76,7 +82,9 @@ fn types_in(file: &Path, name: &str, types: &mut Types) {
     let source = fs::read_to_string(file).expect("a source file");
     for item in syn::parse_file(&source).expect("it compiles").items {
         let (ident, parts) = match item {
-            Item::Struct(item) if is_encoded(&item.attrs) => (item.ident.to_string(), parts_of(&item.fields)),
+            Item::Struct(item) if is_encoded(&item.attrs) => {
+                (name_of(Some(&item.ident), &item.attrs), parts_of(&item.fields))
+            }
             Item::Enum(item) if is_encoded(&item.attrs) => {
                 let variant = |variant: &syn::Variant| match &variant.fields {
                     Fields::Unit => variant.ident.to_string(),
