@@ -1,4 +1,4 @@
-//! Tests the Python and the TypeScript client with real servers, and how these and the Rust client are installed.
+//! Tests the Python and the TypeScript client with real servers.
 
 use std::path::Path;
 
@@ -6,7 +6,7 @@ use anyhow::Context as _;
 use willow_harness::promises;
 use xshell::{Shell, cmd};
 
-use crate::{demo, installs, packages, setup, skip, tasks};
+use crate::{demo, packages, setup, skip, tasks};
 
 /// The folder of the Python tools for the client.
 pub(crate) const VENV: &str = "target/venv-clients";
@@ -22,8 +22,7 @@ const JAVASCRIPT: [&str; 2] = ["../../bench/clients/typescript/main.mjs", "../..
 pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
     let _program = sh.push_env("WILLOW_BIN", demo::willow(sh)?);
     python(sh)?;
-    typescript(sh)?;
-    installs::rust(sh)
+    typescript(sh)
 }
 
 fn python(sh: &Shell) -> anyhow::Result<()> {
@@ -35,7 +34,6 @@ fn python(sh: &Shell) -> anyhow::Result<()> {
     // Container images often set this. Each process that a test starts would then compile its modules again.
     let _bytecode = sh.push_env("PYTHONDONTWRITEBYTECODE", "");
     setup::postgres(sh)?;
-    installs::python(sh)?;
     setup::venv(sh, VENV)?;
     let tools = sh.current_dir().join(VENV).join("bin");
     let others = ["-r", packages::REQUIREMENTS, "-r", "bench/clients/python/requirements.txt"];
@@ -70,7 +68,6 @@ fn typescript(sh: &Shell) -> anyhow::Result<()> {
         skip::note("Node.js is missing, so the TypeScript client is not tested");
         return Ok(());
     }
-    installs::typescript(sh)?;
     let _client = sh.push_dir("clients/typescript");
     cmd!(sh, "npm ci --no-audit --no-fund --ignore-scripts").run()?;
     cmd!(sh, "npm test").run()?;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use willow_harness::promises;
 use xshell::{Shell, cmd};
 
-use crate::{demo, installs, skip};
+use crate::{demo, skip};
 
 /// The folders with the Go modules.
 const FOLDERS: [&str; 3] = [IMPORTABLE, "examples/worker", BENCHMARK];
@@ -29,8 +29,7 @@ pub(crate) fn test_client(sh: &Shell) -> anyhow::Result<()> {
     }
     let offered = cmd!(sh, "go run clients/promises/golang.go clients/go").quiet().read()?;
     promises::check("go.txt", &offered)?;
-    test_modules(sh, false)?;
-    installs::go(sh)
+    test_modules(sh, false)
 }
 
 /// The same for the modules that use Kubernetes' libraries, which take minutes to compile.

@@ -10,7 +10,7 @@ use std::{env, path::PathBuf};
 use anyhow::Context;
 use xshell::{Shell, TempDir, cmd};
 
-use crate::{release, setup, site};
+use crate::{release, setup, site, skip};
 
 const GO_PROGRAM: &str = "package main
 
@@ -42,7 +42,27 @@ for (const name of Object.keys(own.exports).filter((name) => !name.endsWith('.js
 }
 ";
 
-pub(crate) fn python(sh: &Shell) -> anyhow::Result<()> {
+pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
+    let has = |tool: &str, arguments: &[&str]| {
+        let works = cmd!(sh, "{tool} {arguments...}").quiet().ignore_stderr().read().is_ok();
+        if !works {
+            skip::note(&format!("`{tool}` is missing or too old, so the installation of its client is not tested"));
+        }
+        works
+    };
+    if has("python3", &["-c", "import sys; sys.exit(sys.version_info < (3, 11))"]) {
+        python(sh)?;
+    }
+    if has("npm", &["--version"]) {
+        typescript(sh)?;
+    }
+    if has("go", &["version"]) {
+        go(sh)?;
+    }
+    rust(sh)
+}
+
+fn python(sh: &Shell) -> anyhow::Result<()> {
     let place = Place::new(sh)?;
     let tools = place.path("venv");
     setup::venv(&place.sh, &tools.to_string_lossy())?;
@@ -52,7 +72,7 @@ pub(crate) fn python(sh: &Shell) -> anyhow::Result<()> {
     Ok(cmd!(place.sh, "python -c {program}").run()?)
 }
 
-pub(crate) fn typescript(sh: &Shell) -> anyhow::Result<()> {
+fn typescript(sh: &Shell) -> anyhow::Result<()> {
     let place = Place::new(sh)?;
     place.sh.set_var("npm_config_cache", place.path("cache"));
     // Without this file, npm looks for a program in the folders above.
@@ -68,7 +88,7 @@ pub(crate) fn typescript(sh: &Shell) -> anyhow::Result<()> {
 
 /// Only adds the client to a program. It is compiled in this workspace, where most of what it needs is compiled
 /// already.
-pub(crate) fn rust(sh: &Shell) -> anyhow::Result<()> {
+fn rust(sh: &Shell) -> anyhow::Result<()> {
     let place = Place::new(sh)?;
     let home = place.path("cargo");
     let usual_home = env::var_os("CARGO_HOME").map(PathBuf::from).or_else(|| Some(env::home_dir()?.join(".cargo")));
@@ -86,7 +106,7 @@ pub(crate) fn rust(sh: &Shell) -> anyhow::Result<()> {
 }
 
 /// Also finds all Go modules of a release by their tags.
-pub(crate) fn go(sh: &Shell) -> anyhow::Result<()> {
+fn go(sh: &Shell) -> anyhow::Result<()> {
     let (place, version) = (Place::new(sh)?, release::version(sh)?);
     let setting = |name: &str| cmd!(sh, "go env {name}").quiet().read();
     let address = site::REPOSITORY.trim_start_matches("https://");

@@ -44,7 +44,7 @@ impl Arguments {
 const SIDE_BY_SIDE: [&[Lane]; 3] = [
     &[Lane::Clients, Lane::Docs],
     &[Lane::Console, Lane::Process, Lane::Go, Lane::Controllers, Lane::Java, Lane::Deploy, Lane::Proxies, Lane::Push],
-    &[Lane::Slow, Lane::Sim, Lane::Lints, Lane::Tasks],
+    &[Lane::Slow, Lane::Installs, Lane::Sim, Lane::Lints, Lane::Tasks],
 ];
 
 /// How often a lane whose output is captured shows where it is. Otherwise, one that hangs would leave no trace.

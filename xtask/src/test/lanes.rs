@@ -3,7 +3,7 @@
 use clap::ValueEnum;
 use xshell::{Shell, cmd};
 
-use crate::{clients, console, deploy, go, java, proxies, setup, simulate, site, skip, tasks};
+use crate::{clients, console, deploy, go, installs, java, proxies, setup, simulate, site, skip, tasks};
 
 /// Each takes several seconds of CPU time.
 const SEEDS: [&str; 2] = ["--seeds", "30"];
@@ -50,8 +50,10 @@ pub(crate) enum Lane {
     Process,
     /// The console, in a browser. Needs Node.js and Chromium
     Console,
-    /// The Python and TypeScript clients, and how clients are installed. Needs Python and Node.js
+    /// The Python and TypeScript clients. Needs Python and Node.js
     Clients,
+    /// How the four clients are installed from git. Needs Python, Node.js and Go
+    Installs,
     /// The documentation site, and the commands on its pages. Uses what `console` and `clients` install
     Docs,
     /// 30 seeds of the simulator
@@ -79,7 +81,7 @@ impl Lane {
 
     /// Whether it uses what [`build_programs`] makes.
     pub(super) fn needs_programs(self) -> bool {
-        !matches!(self, Self::Format | Self::Lints | Self::Unit | Self::Slow)
+        !matches!(self, Self::Format | Self::Lints | Self::Unit | Self::Slow | Self::Installs)
     }
 
     /// Whether it only computes, so that it can use the time in which other lanes wait for their servers.
@@ -104,6 +106,7 @@ impl Lane {
             }
             Self::Console => console::test(sh),
             Self::Clients => clients::test(sh),
+            Self::Installs => installs::test(sh),
             Self::Docs => site::test(sh),
             Self::Sim => simulate::run_built(sh, &SEEDS),
             Self::Tasks => tasks::test(sh, &[]),
