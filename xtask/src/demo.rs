@@ -62,7 +62,7 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
 
 /// Runs a short version of the demo on a server of this program.
 pub(crate) fn main_job(sh: &Shell, willow: &Path) -> anyhow::Result<()> {
-    let job = cmd!(sh, "cargo run --quiet --package willow-examples --bin ci -- --commits 20 --willow {willow}");
+    let job = cmd!(sh, "cargo run --package willow-examples --bin ci -- --commits 20 --willow {willow}");
     Ok(job.envs(BUILT_ONCE).ignore_stdout().run()?)
 }
 
