@@ -145,10 +145,8 @@ type rollouts struct {
 	tolerations []willow.Toleration
 	restores    *restores
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
-	items willowqueue.Leaver[reconcile.Request]
-	// refusals are those of Kubernetes.
-	refusals refusals
-	places   places
+	items  willowqueue.Leaver[reconcile.Request]
+	places places
 }
 
 // newQueue remembers the queue of the controller.
@@ -181,7 +179,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		r.items.Leave(request)
 		return reconcile.Result{}, nil
 	}
-	if r.refusals.say(ctx, err) {
+	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}
 	return reconcile.Result{}, err

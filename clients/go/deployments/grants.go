@@ -48,6 +48,9 @@ const pausedAgainCure = "write this identity into its condition not-by-the-contr
 // refusals remembers what the log has said about missing permissions in Kubernetes.
 type refusals struct{ said sync.Map }
 
+// processRefusals is shared by the controllers of all kinds, because they have one identity and one log.
+var processRefusals refusals
+
 // say logs how to give this controller a permission that it lacks, once for each. It reports whether this is why a call has failed.
 func (r *refusals) say(ctx context.Context, err error) bool {
 	cure := cureOf(err)

@@ -59,7 +59,7 @@ func (l *leftovers) Reconcile(ctx context.Context, request reconcile.Request) (r
 		// The newer version comes here, too. Often, another replica was faster.
 		return reconcile.Result{}, nil
 	}
-	if l.refusals.say(ctx, err) {
+	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}
 	return reconcile.Result{}, client.IgnoreNotFound(err)

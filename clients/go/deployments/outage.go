@@ -55,7 +55,7 @@ func (o *outage) note(ctx context.Context, r *rollouts, failure error) {
 		if left--; left < 0 {
 			return
 		}
-		if err := o.tell(ctx, r, key, text, failure); err != nil && !r.refusals.say(ctx, err) {
+		if err := o.tell(ctx, r, key, text, failure); err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).V(1).Info(err.Error())
 		}
 	}

@@ -97,7 +97,7 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 		if r.isCounted(i, len(page.Items)) {
 			// Without this permission, the numbers in the status stay as they were.
-			r.refusals.say(ctx, r.count(ctx, object))
+			processRefusals.say(ctx, r.count(ctx, object))
 		}
 		explanation, err := r.queue.ExplainItem(ctx, item.ID)
 		if err != nil {
@@ -106,7 +106,7 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 		withoutTolerated(explanation, r.allTolerations(object))
 		line := r.starts.line(item.ID, r.restores.explain(explanation), time.Now())
-		if err := r.annotate(ctx, object, line); err != nil && !r.refusals.say(ctx, err) {
+		if err := r.annotate(ctx, object, line); err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).V(1).Info(err.Error())
 		}
 	}

@@ -89,7 +89,7 @@ func (r *restores) check(ctx context.Context) error {
 	record.Namespace, record.Name = r.namespace, recordName
 	err = r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
 	// Without the permission, a replica still notices the restores that happen while it runs.
-	if client.IgnoreNotFound(err) != nil && !r.refusals.say(ctx, err) {
+	if client.IgnoreNotFound(err) != nil && !processRefusals.say(ctx, err) {
 		return fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
 	}
 	mayStore := !apierrors.IsForbidden(err)
@@ -100,7 +100,7 @@ func (r *restores) check(ctx context.Context) error {
 	}
 	r.known = origin
 	if mayStore && record.Data[key] != origin {
-		if err := r.store(ctx, record, key, origin); err != nil && !r.refusals.say(ctx, err) {
+		if err := r.store(ctx, record, key, origin); err != nil && !processRefusals.say(ctx, err) {
 			// The next check tries again. Meanwhile, the taint is in place.
 			r.isStored = false
 			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
