@@ -1,14 +1,20 @@
 package deployments
 
 import (
+	"context"
+	"errors"
+	"io"
 	"net/http"
 	"net/http/httptest"
 	"testing"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
 	"k8s.io/client-go/tools/events"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
@@ -110,6 +116,38 @@ func TestATurnEndsWithItsObject(t *testing.T) {
 	mustEnd(t, ended)
 	if !isHeld(Deployment, r.get(t)) {
 		t.Error("the new object has not waited for its turn")
+	}
+}
+
+// restarting is an API server that crashes after it has stored a change. Then it refuses changes, and its cache is behind.
+type restarting struct {
+	client.Client
+	cached     *unstructured.Unstructured
+	hasCrashed bool
+}
+
+func (s *restarting) Get(_ context.Context, _ client.ObjectKey, object client.Object, _ ...client.GetOption) error {
+	s.cached.DeepCopyInto(object.(*unstructured.Unstructured))
+	return nil
+}
+
+func (s *restarting) Patch(ctx context.Context, object client.Object, patch client.Patch, options ...client.PatchOption) error {
+	if s.hasCrashed {
+		return apierrors.NewForbidden(schema.GroupResource{}, object.GetName(), errors.New("the roles are not loaded yet"))
+	}
+	if err := s.Client.Patch(ctx, object, patch, options...); err != nil || len(options) > 0 {
+		return err
+	}
+	s.hasCrashed = true
+	return io.ErrUnexpectedEOF
+}
+
+func TestARolloutKeepsItsTurnIfTheResponseToItsStartIsLost(t *testing.T) {
+	r := newRollouts(t, held("a", 2))
+	r.objects = &restarting{Client: r.objects, cached: r.get(t)}
+	object, _, err := r.begin(t.Context(), request)
+	if err != nil || isHeld(Deployment, object) {
+		t.Errorf("the rollout runs, but its turn ends with %v", err)
 	}
 }
 

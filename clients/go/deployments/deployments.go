@@ -190,9 +190,9 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 func (r *rollouts) begin(
 	ctx context.Context, request reconcile.Request,
 ) (object *unstructured.Unstructured, oldFailure time.Time, err error) {
-	for {
-		object := r.kind.object()
-		if err := r.objects.Get(ctx, request.NamespacedName, object); err != nil {
+	for isInDoubt := false; ; {
+		object, err := r.read(ctx, request.NamespacedName, isInDoubt)
+		if err != nil {
 			return nil, oldFailure, client.IgnoreNotFound(err)
 		}
 		item, hasIt := r.items.Item(request)
@@ -213,16 +213,33 @@ func (r *rollouts) begin(
 			return nil, oldFailure, fmt.Errorf("%w: %w", errNotAdmitted, err)
 		}
 		oldFailure = time.Now().Add(oldStatus)
-		err := r.release(ctx, object, item)
+		err = r.release(ctx, object, item)
 		if err == nil {
 			return object, oldFailure, nil
 		}
 		if ctx.Err() != nil || isRefusal(err) && !apierrors.IsConflict(err) {
 			return nil, oldFailure, err
 		}
-		// The cache soon shows the newer version, and whether the object was let go. Until then, the object keeps its turn.
+		// The object keeps its turn until a read shows the newer version, and whether it was let go.
+		isInDoubt = !isRefusal(err)
 		wait.For(ctx.Done(), lookEvery)
 	}
+}
+
+// read gets an object from the cache. If a change of it may have taken effect, it waits until the API server says so itself. One that
+// has just restarted refuses everything for a moment, and the cache is behind then.
+func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt bool) (*unstructured.Unstructured, error) {
+	object := r.kind.object()
+	if !isInDoubt {
+		return object, r.objects.Get(ctx, key, object)
+	}
+	for ctx.Err() == nil {
+		if err := r.live.Get(ctx, key, object); client.IgnoreNotFound(err) == nil {
+			return object, err
+		}
+		wait.For(ctx.Done(), lookEvery)
+	}
+	return nil, ctx.Err()
 }
 
 // isRefusal reports whether the API server has certainly changed nothing.
