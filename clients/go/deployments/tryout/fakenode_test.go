@@ -107,6 +107,8 @@ func (f *fakeNode) run(ctx context.Context, pod *core.Pod) {
 		time.Sleep(readyAfter)
 	}
 	f.setStatus(ctx, pod, core.PodRunning, core.ConditionTrue)
+	// After a restart of the API server, the informer lists all pods by name, so it may see a later rollout before the end of this one.
+	f.count(pod, false)
 	if pod.Spec.RestartPolicy != core.RestartPolicyAlways {
 		time.Sleep(doneAfter)
 		f.setStatus(ctx, pod, core.PodSucceeded, core.ConditionFalse)

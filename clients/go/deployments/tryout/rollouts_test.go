@@ -244,7 +244,7 @@ func firstCreation(s *stage) string {
 }
 
 func clusterLimit(s *stage) string {
-	spaces := make([]string, 8)
+	spaces := make([]string, 6)
 	for i := range spaces {
 		spaces[i] = s.space(fmt.Sprintf("%s-%d", s.namespace, i))
 	}
@@ -254,15 +254,18 @@ func clusterLimit(s *stage) string {
 			do()
 		}
 	}
-	s.plane.node.mostAtOnce("")
-	each(func() { s.deploy("web", slow) })
-	s.until("three at once", func() bool { return s.plane.node.mostAtOnce("") == 3 })
-	s.never("more than three at once", func() bool { return s.plane.node.mostAtOnce("") > 3 })
-	s.run("willow rule update per-cluster --limit 5")
-	s.until("five at once", func() bool { return s.plane.node.mostAtOnce("") == 5 })
-	each(func() { s.untilDone("web", slow) })
-	if most := s.plane.node.mostAtOnce(""); most > 5 {
-		s.fail("%d at once", most)
+	for _, limit := range []int{3, 5} {
+		// All are queued first, however long this takes.
+		image := fmt.Sprintf("%d-%s", limit, slow)
+		s.run("willow rule update per-cluster --limit 0")
+		each(func() { s.deploy("web", image) })
+		each(func() { s.untilHeld("web") })
+		s.plane.node.mostAtOnce("")
+		s.run("willow rule update per-cluster --limit %d", limit)
+		each(func() { s.untilDone("web", image) })
+		if most := s.plane.node.mostAtOnce(""); most != limit {
+			s.fail("%d at once under a limit of %d", most, limit)
+		}
 	}
 	s.run("willow rule delete per-cluster")
 	return "3 at once, then 5"
