@@ -399,9 +399,11 @@ mod tests {
     fn failure_55_deleted_data_needs_no_memory() {
         let resident = || os::resident_kb().unwrap();
         let before = resident();
-        let items: Vec<_> = (0..1_000_000_u64).map(|number| vec![number; 12]).collect();
+        let mut items: Vec<_> = (0..1_000_000_u64).map(|number| vec![number; 12]).collect();
         assert!(resident() > before + 90_000);
-        drop(items);
+        // Other data stays in between: a block in each megabyte.
+        items.retain(|item| item[0] % 10_000 == 0);
+        items.shrink_to_fit();
         let started = std::time::Instant::now();
         while resident() > before + 30_000 {
             assert!(started.elapsed() < Duration::from_secs(60), "{} kB of {before} kB", resident());
