@@ -19,9 +19,12 @@ pub(crate) fn run(sh: &Shell, willow: Option<&Path>) -> anyhow::Result<()> {
     let version = Build::of_checkout(sh)?;
     let _version = sh.push_env("WILLOW_BUILD_VERSION", version.semver());
     let programs = [demo::release_willow(sh, willow)?];
-    sh.remove_path(FOLDER)?;
-    let folder = sh.create_dir(FOLDER)?;
-    build(sh, &folder, &programs, &version, &[])?;
+    let (folder, new) = (sh.current_dir().join(FOLDER), sh.current_dir().join(format!("{FOLDER}.new")));
+    sh.remove_path(&new)?;
+    build(sh, &sh.create_dir(&new)?, &programs, &version, &[])?;
+    // After a failure, the earlier packages stay.
+    sh.remove_path(&folder)?;
+    std::fs::rename(new, &folder)?;
     eprintln!("to install them as docs/start/packages.md says: export PACKAGES={}", folder.display());
     Ok(())
 }

@@ -90,12 +90,16 @@ pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
 type Source = (&'static Platform, Option<PathBuf>);
 
 fn sources(arguments: &Arguments) -> anyhow::Result<Vec<Source>> {
+    let is_known = |name: &String| ["x86_64", "aarch64"].contains(&name.as_str());
+    ensure!(arguments.processors.iter().all(is_known), "--processors: there are releases for x86_64 and aarch64");
+    let given =
+        |platform: &Platform| arguments.programs.as_ref()?.join(platform.target).join("willow").canonicalize().ok();
+    if let Some(folder) = arguments.programs.as_ref().filter(|_| PLATFORMS.iter().all(|it| given(it).is_none())) {
+        anyhow::bail!("--programs: there is no program such as {}/{}/willow", folder.display(), PLATFORMS[3].target);
+    }
     let mut sources = Vec::new();
     for platform in &PLATFORMS {
-        let given = arguments
-            .programs
-            .as_ref()
-            .and_then(|folder| folder.join(platform.target).join("willow").canonicalize().ok());
+        let given = given(platform);
         let is_chosen = arguments.processors.iter().any(|name| platform.target == format!("{name}-unknown-linux-gnu"));
         if let Some(program) = &given {
             // A download may have lost them.
@@ -106,10 +110,6 @@ fn sources(arguments: &Arguments) -> anyhow::Result<Vec<Source>> {
         }
         sources.push((platform, given));
     }
-    let is_known = |name: &String| ["x86_64", "aarch64"].contains(&name.as_str());
-    ensure!(arguments.processors.iter().all(is_known), "--processors: there are releases for x86_64 and aarch64");
-    let is_used = arguments.programs.is_none() || sources.iter().any(|(_, given)| given.is_some());
-    ensure!(is_used, "--programs: this folder has no program such as {}/willow", PLATFORMS[3].target);
     Ok(sources)
 }
 
