@@ -114,7 +114,12 @@ def test_the_npm_command_is_the_program(tmp_path: Path) -> None:
         assert (int(process.communicate()[0]), process.returncode) == (process.pid, 7)
     assert subprocess.run(["node", command, "-c", "exit 7"]).returncode == 7
 
-    shutil.rmtree(next(tmp_path.glob("node_modules/willow-server-linux-*")))
+    package = next(tmp_path.glob("node_modules/willow-server-linux-*"))
+    (package / "package.json").write_text('{"version": "1.2.2"}')
+    stale = subprocess.run([command], capture_output=True, text=True)
+    assert (stale.returncode, "has 1.2.2; install both" in stale.stderr) == (1, True)
+
+    shutil.rmtree(package)
     failed = subprocess.run([command], capture_output=True, text=True)
     assert failed.returncode == 1
     assert failed.stderr.startswith("error: the package willow-server-linux-")
