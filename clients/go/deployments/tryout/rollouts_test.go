@@ -256,13 +256,13 @@ func clusterLimit(s *stage) string {
 	}
 	for _, limit := range []int{3, 5} {
 		// All are queued first, however long this takes.
-		image := fmt.Sprintf("%d-%s", limit, slow)
+		name := fmt.Sprintf("web-%d", limit)
 		s.run("willow rule update per-cluster --limit 0")
-		each(func() { s.deploy("web", image) })
-		each(func() { s.untilHeld("web") })
+		each(func() { s.deploy(name, slow) })
+		each(func() { s.untilHeld(name) })
 		s.plane.node.mostAtOnce("")
 		s.run("willow rule update per-cluster --limit %d", limit)
-		each(func() { s.untilDone("web", image) })
+		each(func() { s.untilDone(name, slow) })
 		if most := s.plane.node.mostAtOnce(""); most != limit {
 			s.fail("%d at once under a limit of %d", most, limit)
 		}
