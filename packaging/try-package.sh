@@ -18,6 +18,7 @@ fail() { echo "FAILED: $*" >&2; exit 1; }
 
 say "an empty Debian 11"
 mmdebstrap --quiet --variant=minbase --include=systemd,systemd-sysv,dbus,adduser bullseye "$root"
+echo "127.0.0.1 localhost" >"$root/etc/hosts"
 systemd-nspawn --quiet --register=no --keep-unit --directory="$root" --boot >"$work/boot.log" 2>&1 &
 booted=$!
 inside() { nsenter --target "$(pgrep --parent "$booted" | head -1)" --all -- "$@"; }
@@ -54,7 +55,7 @@ inside systemctl show willow --property=MainPID,User,MemoryCurrent
 
 say "rotated logs"
 inside sh -c 'sed --in-place "s/^# audit_log/audit_log/" /etc/willow/willow.toml && systemctl restart willow'
-inside willow rule create rotated 'repo=*' --limit 4
+inside willow rule create rotated 'team=*' --limit 4
 log=/var/log/willow/audit.log
 inside sh -c "mv $log $log.1 && install --owner willow --mode 600 /dev/null $log && systemctl reload willow"
 is_active "after the reload"
