@@ -190,6 +190,7 @@ enum Command {
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
+    os::allow_huge_pages();
     if let Some(code) = exec::supervisor::run_if_asked() {
         return code;
     }

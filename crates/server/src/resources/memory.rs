@@ -30,8 +30,6 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 /// Below its limit, a server with more resident bytes than this returns freed memory to the system at this interval.
 const GIVE_BACK_BYTES: u64 = 64 << 20;
 const GIVE_BACK_INTERVAL: Duration = Duration::from_secs(10);
-/// The smallest free range that is returned.
-const GIVE_BACK_RANGE_KIB: std::ffi::c_long = 64;
 
 /// The memory of this process.
 #[derive(Debug)]
@@ -146,8 +144,6 @@ pub(crate) fn check(node: &Node, space: SpaceNumber, command: &Command) -> Resul
 /// Returns unused memory to the system. By itself, mimalloc does this only while the program allocates. So in a server that has just
 /// deleted most of its data, and is quiet now, the memory would stay full.
 pub fn give_back() {
-    // With transparent huge pages, the default is 2 MiB. Most ranges of that size still have a few blocks in use.
-    mimalloc::option_set(mimalloc::sys::mi_option_arena_purge_min_size, GIVE_BACK_RANGE_KIB);
     // This can take long. If there can be no thread, the next look tries again.
     let _started = std::thread::Builder::new().name("memory".to_owned()).spawn(|| {
         // The allocator ignores a thread that has allocated nothing.
