@@ -88,13 +88,13 @@ fn read_text(path: PathBuf) -> Option<String> {
     Some(String::from_utf8_lossy(&std::fs::read(path).ok()?).into_owned())
 }
 
-/// The resident memory of this process in kB, if the system reports it.
 /// The allocator forbids transparent huge pages for the whole process, and the commands of users would inherit that.
 pub(crate) fn allow_huge_pages() {
     #[cfg(target_os = "linux")]
     let _unsupported = rustix::thread::disable_transparent_huge_pages(false);
 }
 
+/// The resident memory of this process in kB, if the system reports it.
 #[cfg(test)]
 pub(crate) fn resident_kb() -> Option<u64> {
     let status = read_text("/proc/self/status".into())?;
