@@ -7,7 +7,7 @@
 
 use rustix::time::{ClockId, clock_gettime};
 use willow_core::{
-    Batch, Command, Envelope, Machine, SpaceNumber,
+    Batch, Command, Envelope, LogVersion, Machine, SpaceNumber,
     limiter::{CreateRule, Increment, Limit, RuleMode, Selector},
     limits,
     locker::{Acquire, LockRequest, Mode},
@@ -39,7 +39,7 @@ fn main() {
 
 /// Applies `count` commands. Whenever the number has doubled, prints the slowest command since the last time.
 fn fill(name: &str, count: u64, command: fn(u64) -> Command) {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     apply(&mut machine, 0, create_queue());
     apply(&mut machine, 0, create_rule());
     let (mut slowest, mut at, mut until) = (0, 0, count.min(125_000));

@@ -8,7 +8,7 @@
 use std::time::Instant;
 
 use willow_core::{
-    Batch, Command, Envelope, Machine, SpaceNumber,
+    Batch, Command, Envelope, LogVersion, Machine, SpaceNumber,
     limiter::{self, CreateOverride, CreateRule, Decrement, DeleteRule, Increment, Limit, RuleMode, Selector},
     snapshot::Restore,
 };
@@ -22,7 +22,8 @@ fn main() {
         return;
     }
     println!("{:<58} {:>9} {:>9} {:>11}", "increment, then decrement (each timed)", "p50 ns", "p99 ns", "pairs/s");
-    let plain = cycle("no rules, the counter comes and goes", &mut Machine::default(), &job(5, 7), ROUNDS);
+    let plain =
+        cycle("no rules, the counter comes and goes", &mut Machine::new(LogVersion::NEWEST), &job(5, 7), ROUNDS);
     let mut machine = hundred_by_hundred();
     let one = cycle("100 rules x 100 overrides, one matches", &mut machine, &job(5, 7), ROUNDS);
     let mut machine = ten_match();
@@ -123,7 +124,7 @@ fn job(service: usize, user: usize) -> KeyValues {
 
 /// Each rule is for one service, and its overrides are for users of that service. So a counter matches one of them.
 fn hundred_by_hundred() -> Machine {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     for service in 0..100 {
         let pairs = |user| [("service", Value::from(format!("s{service}"))), ("user", user)];
         let name = format!("r{service}");
@@ -138,7 +139,7 @@ fn hundred_by_hundred() -> Machine {
 
 /// As in `cargo xtask bench peers`: every tenth rule applies to the counter.
 fn ten_match() -> Machine {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     for rule_number in 0..100 {
         let pairs = |tier: Option<usize>| {
             let own = if rule_number % 10 == 0 {
@@ -165,7 +166,7 @@ fn wide(keys: usize, value: usize) -> KeyValues {
 /// Every rule has two or three of ten keys, and its overrides name one value. So a counter with all keys matches an
 /// override of each of the hundred rules.
 fn all_match() -> Machine {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let triples = (0..10).flat_map(|a| (0..a).flat_map(move |b| (0..=b).map(move |c| [a, b, c])));
     for (at, mut keys) in triples.take(100).map(|keys| keys.to_vec()).enumerate() {
         keys.sort_unstable();
@@ -187,7 +188,7 @@ fn all_match() -> Machine {
 /// Rules with 3 to 32 of 32 keys, in 200 different sets. A third of the values are `any`; the others are one of ten.
 /// The counter matches few rules.
 fn many_rules(count: usize) -> (Machine, usize) {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let mut state = 1_u64;
     let mut below = |end: u64| {
         state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
@@ -247,7 +248,7 @@ fn in_steps(name: &str, machine: &mut Machine, command: limiter::Command) {
 /// Memory per counter with three pairs. Also the time for a new rule over a million of them, and for a restore.
 fn million() {
     const COUNTERS: usize = 1_000_000;
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     apply(&mut machine, rule("user".into(), KeyValues::pattern([("user", Value::Any)]).unwrap()));
     let before = resident_bytes();
     let begin = Instant::now();

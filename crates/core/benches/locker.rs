@@ -8,7 +8,7 @@
 use std::time::Instant;
 
 use willow_core::{
-    Batch, CallId, Command, Effect, Envelope, Machine, Outcome, Reply, Request, RequestId, SpaceNumber,
+    Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Outcome, Reply, Request, RequestId, SpaceNumber,
     locker::{self, Acquire, CreateSession, HeartbeatSession, LockRequest, Mode, Release, SessionId},
 };
 use willow_model::KeyValues;
@@ -16,11 +16,16 @@ use willow_model::KeyValues;
 const ROUNDS: u64 = 20_000;
 
 /// A machine, and the times of its commands by name.
-#[derive(Default)]
 struct Bench {
     machine: Machine,
     entropy: u128,
     times: Vec<(&'static str, Vec<u128>)>,
+}
+
+impl Default for Bench {
+    fn default() -> Self {
+        Self { machine: Machine::new(LogVersion::NEWEST), entropy: 0, times: Vec::new() }
+    }
 }
 
 fn main() {

@@ -8,7 +8,7 @@
 use std::time::{Duration, Instant};
 
 use willow_core::{
-    Applied, Batch, Command, Effect, Envelope, Machine, Outcome, Reading, SpaceNumber,
+    Applied, Batch, Command, Effect, Envelope, LogVersion, Machine, Outcome, Reading, SpaceNumber,
     limiter::{CreateRule, Limit, RuleMode, Selector},
     queue::{
         self, Ack, Backoff, CreateQueue, Delivered, Delivery, Dequeue, Enqueue, ItemOptions, NewItem, Order, Position,
@@ -54,7 +54,7 @@ struct Bench {
 
 impl Bench {
     fn new() -> Self {
-        let mut bench = Self { machine: Machine::default(), time_ms: 1_700_000_000_000, entropy: 1 };
+        let mut bench = Self { machine: Machine::new(LogVersion::NEWEST), time_ms: 1_700_000_000_000, entropy: 1 };
         let defaults = ItemOptions {
             updatable: false,
             max_attempts: None,

@@ -53,7 +53,9 @@ pub struct Applied {
 }
 
 /// The replicated state of one Raft group.
-#[derive(Debug, Default)]
+///
+/// It has no `Default`, so that no test or benchmark runs at an old log version without saying so.
+#[derive(Debug)]
 pub struct Machine {
     /// What all spaces share.
     pub(crate) shared: Shared,
@@ -97,6 +99,25 @@ impl OtherSpace {
 }
 
 impl Machine {
+    /// An empty machine. One that applies a log from its first entry must start at [`LogVersion::FIRST`].
+    #[must_use]
+    pub fn new(version: LogVersion) -> Self {
+        Self {
+            shared: Shared { version, ..Shared::default() },
+            default: Space::default(),
+            others: BTreeMap::new(),
+            due: BTreeSet::new(),
+            changing_leader: None,
+            removed_revision: Revision::default(),
+            snapshots: snapshot::Progress::default(),
+            changes: Changes::default(),
+            removed: Vec::new(),
+            detached: Vec::new(),
+            tape: None,
+            is_digest_due: false,
+        }
+    }
+
     /// Applies a log entry. First handles deadlines, then continues jobs, then executes the commands in order.
     pub fn apply(&mut self, batch: Batch) -> Applied {
         self.is_digest_due = false;

@@ -38,7 +38,7 @@ pub(crate) struct Stage {
 
 impl Stage {
     pub(crate) fn new(now_ms: u64) -> Self {
-        let mut stage = Self { machine: Machine::default(), now_ms, resolved: Vec::new(), work: 0 };
+        let mut stage = Self { machine: Machine::new(LogVersion::FIRST), now_ms, resolved: Vec::new(), work: 0 };
         drop(stage.send(machine::Command::RaiseVersion { to: LogVersion::NEWEST }));
         stage
     }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use willow_core::{Command, Outcome};
+use willow_core::{Command, LogVersion, Outcome, machine};
 use willow_storage::log::Log;
 
 use crate::group::Group;
@@ -65,13 +65,15 @@ impl Groups {
         Ok(Self { groups, log })
     }
 
-    /// Makes all nodes voters of every group, then distributes the leadership of the groups. Only for the first of
-    /// `nodes`.
+    /// Raises every group to the newest log version, and makes all nodes its voters. Then distributes the leadership of the
+    /// groups. Only for the first of `nodes`.
     ///
     /// If a group cannot be changed.
     pub async fn spread(&self, nodes: &[(NodeId, String)]) -> Result<(), StartError> {
         for (index, group) in self.groups.iter().enumerate() {
             group.ready().await?;
+            let raise = machine::Command::RaiseVersion { to: LogVersion::NEWEST };
+            self.propose(index, raise.into()).await.map_err(|error| StartError::Raft(error.to_string()))?;
             for (node, addr) in nodes.iter().skip(1) {
                 for change in [MemberChange::AddLearner(*node, addr.clone()), MemberChange::Promote(*node)] {
                     group.consensus.change(change).await.map_err(StartError::Raft)?;

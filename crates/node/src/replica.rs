@@ -35,7 +35,7 @@ use crate::write::waiting_callers::WaitingCallers;
 use crate::{Config, GroupId, ProposeError};
 
 /// The state after one entry of the log. A snapshot contains exactly this.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct State {
     pub(crate) machine: Machine,
     /// The last entry that was applied.
@@ -48,6 +48,19 @@ pub(crate) struct State {
     pub(crate) founding: BTreeSet<GroupId>,
     /// The data of the machine was dropped, to free memory for a snapshot: see [`Replica::unload`].
     pub(crate) is_unloaded: bool,
+}
+
+impl Default for State {
+    fn default() -> Self {
+        Self {
+            machine: Machine::new(LogVersion::FIRST),
+            applied: None,
+            members_at: None,
+            members: Members::default(),
+            founding: BTreeSet::new(),
+            is_unloaded: false,
+        }
+    }
 }
 
 /// What a new group begins with.

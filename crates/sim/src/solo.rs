@@ -14,7 +14,8 @@ use rand::{RngExt, SeedableRng};
 use tokio::sync::oneshot;
 use willow_core::command::{CallerGone, Initialize};
 use willow_core::{
-    Batch, CallId, Command, Effect, Envelope, Machine, Outcome, Reply, Request, RequestId, SpaceNumber, WaiterId,
+    Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Outcome, Reply, Request, RequestId, SpaceNumber,
+    WaiterId,
 };
 
 use crate::history::{History, Micros};
@@ -93,7 +94,9 @@ struct Inner {
 impl Solo {
     fn new(seed: u64) -> Self {
         let rng = StdRng::seed_from_u64(seed ^ 0x50_10);
-        let solo = Self { inner: Mutex::new(Inner { machine: Machine::default(), rng, waiters: BTreeMap::new() }) };
+        let solo = Self {
+            inner: Mutex::new(Inner { machine: Machine::new(LogVersion::NEWEST), rng, waiters: BTreeMap::new() }),
+        };
         let _reply = solo.apply(Command::Initialize(Initialize { cluster: 1, secret: [7; 32] }), None);
         solo
     }

@@ -7,7 +7,7 @@ use willow_model::{Origin, Revision};
 use super::*;
 use crate::SpaceNumber;
 use crate::{
-    Batch, Command, Envelope, Listing, Machine, Outcome, Reading, Reply,
+    Batch, Command, Envelope, Listing, LogVersion, Machine, Outcome, Reading, Reply,
     locker::{self, Acquire, Downgrade, HeartbeatSession, LockRequest, QueryLocks, Release},
     machine::snapshot::Restore,
     queue::{self, Ack, CreateQueue, Enqueue, ItemState, Nack, Position, Purge, QueryItems},
@@ -33,7 +33,7 @@ struct World {
 
 impl World {
     fn new(seed: u64) -> Self {
-        let (machine, random) = (Machine::default(), 1 + 2 * seed);
+        let (machine, random) = (Machine::new(LogVersion::NEWEST), 1 + 2 * seed);
         let mut world = Self { machine, time_ms: 1000, index: 0, random, acquired: vec![], delivered: vec![] };
         world.create_queue();
         world

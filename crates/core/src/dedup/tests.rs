@@ -2,7 +2,7 @@ use willow_model::Revision;
 
 use super::*;
 use crate::{
-    Batch, Command, Envelope, Machine, Refusal, SpaceNumber,
+    Batch, Command, Envelope, LogVersion, Machine, Refusal, SpaceNumber,
     command::machine::AddSpace,
     locker::{CreateSession, EndSession},
     machine::{self},
@@ -245,7 +245,7 @@ fn space_with_requests(machine: &mut Machine, number: u64, bytes: usize) {
 /// No client uses the space any more, so nothing but its own deadlines makes it forget.
 #[test]
 fn an_idle_space_forgets_its_requests() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     space_with_requests(&mut machine, 1, 10 * limits::REQUEST_COST);
     let records = |machine: &Machine| machine.space(SpaceNumber(1)).unwrap().dedup.records.len();
     assert_eq!(records(&machine), 10);
@@ -257,7 +257,7 @@ fn an_idle_space_forgets_its_requests() {
 
 #[test]
 fn bytes_are_bounded_for_all_spaces_together_and_the_largest_one_pays() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let (small, large) = (limits::REQUEST_BYTES / 10, limits::REQUEST_BYTES / 2);
     for (number, bytes) in [(1, small), (2, large), (3, large)] {
         space_with_requests(&mut machine, number, bytes);

@@ -12,7 +12,8 @@ use willow_query::{Pick, Query};
 
 use super::*;
 use crate::{
-    Batch, CallId, Command, Envelope, Machine, Outcome, Reading, Refusal, Reply, Request, RequestId, SpaceNumber,
+    Batch, CallId, Command, Envelope, LogVersion, Machine, Outcome, Reading, Refusal, Reply, Request, RequestId,
+    SpaceNumber,
     answer::Step,
     command::CallerGone,
     limiter::{self, CreateOverride, CreateRule, DeleteRule, RuleMode, Selector},
@@ -35,14 +36,23 @@ const TTL_MS: u64 = lease_max_ms(LogVersion::FIRST);
 const WAIT_MS: u64 = wait_max_ms(LogVersion::FIRST);
 
 /// A machine with a source of random bits, and a millisecond between commands.
-#[derive(Default)]
 struct World {
     machine: Machine,
     now_ms: u64,
     entropy: u128,
 }
 
+impl Default for World {
+    fn default() -> Self {
+        Self { machine: Machine::new(LogVersion::NEWEST), now_ms: 0, entropy: 0 }
+    }
+}
+
 impl World {
+    fn with_version(version: LogVersion) -> Self {
+        Self { machine: Machine::new(version), ..Self::default() }
+    }
+
     fn apply(&mut self, command: Command) -> Reply {
         self.apply_with(None, command)
     }
@@ -415,7 +425,8 @@ fn the_number_of_lookup_cursors_is_limited() {
     };
     assert_eq!(next(&mut world, "old"), ids[0]);
     assert_eq!(next(&mut world, "recorded"), ids[0]);
-    for number in 2..CURSORS {
+    // Each name has a cursor for its query, and one that it shares with other queries.
+    for number in 2..CURSORS / 2 {
         next(&mut world, &number.to_string());
     }
     assert_eq!(next(&mut world, "recorded"), ids[1], "all fit");
@@ -455,7 +466,8 @@ fn the_number_of_dequeue_cursors_is_limited() {
     ids.sort_unstable();
     assert_eq!(next_in_turn(&mut world, "old"), ids[0]);
     assert_eq!(next_in_turn(&mut world, "recorded"), ids[0]);
-    for number in 2..CURSORS {
+    // Each name has a cursor for its query, and one that it shares with other queries.
+    for number in 2..CURSORS / 2 {
         next_in_turn(&mut world, &number.to_string());
     }
     assert_eq!(next_in_turn(&mut world, "recorded"), ids[1], "all fit");
@@ -512,7 +524,6 @@ fn the_number_of_idempotency_keys_is_limited() {
 #[test]
 fn items_that_are_added_once_in_a_period_are_never_forgotten_too_early() {
     let mut world = World::default();
-    world.apply(crate::machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into()).unwrap();
     world.queue();
     let day = Period { start_ms: 0, end_ms: 24 * 60 * 60 * 1000 };
     let add = |world: &mut World, job: usize, key: &str| match world.apply(enqueue(&format!("job={job}"), Some(key))) {

@@ -98,7 +98,7 @@ impl Machine {
         // Each group has a range of its own, so an id is never given twice in a cluster.
         let last_waiter = u64::from(group) << 48;
         let shared = Shared { version: self.shared.version, last_waiter, ..Shared::default() };
-        Self { shared, default, removed_revision: self.removed_revision, ..Self::default() }
+        Self { shared, default, removed_revision: self.removed_revision, ..Self::new(self.version()) }
     }
 
     /// About how many rows a new group would have to copy for a space, or for one of its queues.

@@ -422,7 +422,7 @@ impl Restore {
     /// Restores a snapshot for a node that can follow this version of the log.
     #[must_use]
     pub fn new(newest: LogVersion) -> Self {
-        Self { machine: Machine::default(), newest, space: None }
+        Self { machine: Machine::new(LogVersion::FIRST), newest, space: None }
     }
 
     /// Reads the next chunk.

@@ -17,7 +17,6 @@ use crate::{
     ids::id_of,
     limiter::{CreateOverride, CreateRule, NamedBucket, RuleMode, Selector},
     locker::{self, Acquire, LockRequest},
-    machine,
     paging::facets::FacetsOf,
     queue::{
         ChangeItemGroup, CreateItemGroup, CreateQueue, Enqueue, GroupChange, IfMissed, ItemState, Member, OnFailure,
@@ -122,8 +121,7 @@ fn machine() -> Machine {
     let cancel = ChangeItemGroup { key_values: kv("g=1"), change: GroupChange::Cancel };
     let member = Some(Member { group: kv("g=1"), index: None }.into());
     let member = Enqueue { queue: named("q"), items: vec![NewItem { member, ..enqueue.items[0].clone() }] };
-    let commands: [Command; 13] = [
-        machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into(),
+    let commands: [Command; 12] = [
         rule.into(),
         override_.into(),
         increment.into(),
@@ -156,7 +154,7 @@ fn app() -> ApplyDeclaration {
 }
 
 fn machine_after(commands: impl IntoIterator<Item = Command>) -> Machine {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     for (time_ms, command) in (1..).zip(commands) {
         let envelope = Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: time_ms.into(), command };
         let applied = machine.apply(Batch { time_ms, envelopes: vec![envelope] });
@@ -350,7 +348,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         }
         .into(),
     ];
-    let (check, empty) = (Read::from(CheckPartitioning(Key::new("job").unwrap())), Machine::default());
+    let (check, empty) = (Read::from(CheckPartitioning(Key::new("job").unwrap())), Machine::new(LogVersion::NEWEST));
     let reads = [reads, reads_of_partitions(), vec![check.clone()]].concat();
     let kinds = reads.iter().filter_map(|read| format!("{read:?}").split('(').next().map(str::to_owned));
     assert_eq!(kinds.collect::<BTreeSet<_>>().len(), Read::KINDS, "one of each");

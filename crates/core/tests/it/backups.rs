@@ -3,7 +3,7 @@
 use willow_core::access::AccessControl;
 use willow_core::{
     Command, Envelope, LogVersion, Machine, Outcome, SpaceNumber,
-    catalogue::{self, AddNode, CreateGroup, GroupCommand, GroupOrigin, NodeFacts},
+    catalogue::{self, AddNode, CreateGroup, GroupCommand, GroupOrigin},
     command::Initialize,
     detach::Detached,
     locker::{self, Acquire, LockRequest, Mode},
@@ -16,7 +16,7 @@ use willow_core::{
 };
 use willow_model::Revision;
 
-use crate::support::{EPOCH_MS, Logged, kv};
+use crate::support::{EPOCH_MS, Logged, kv, node_facts};
 
 fn add(number: u64, after: u64) -> Command {
     let (space, name) = (SpaceNumber(number), format!("space-{number}").into());
@@ -68,7 +68,7 @@ fn spaces_of_several_groups_continue_in_one_machine() {
 
     let (facts, mut chunks) = back_up(&mut one.machine);
     let (facts_of_five, of_five) = back_up(&mut five.machine);
-    assert_eq!(facts, GroupFacts { time_ms: EPOCH_MS, log_version: LogVersion::FIRST, last_waiter: 0 });
+    assert_eq!(facts, GroupFacts { time_ms: EPOCH_MS, log_version: LogVersion::NEWEST, last_waiter: 0 });
     assert_eq!(facts_of_five, GroupFacts { last_waiter: 5 << 48, ..facts });
     // Group 5 has nothing in its space `default`, so its only chunk is left out.
     chunks.extend(of_five.into_iter().skip(1));
@@ -80,7 +80,7 @@ fn spaces_of_several_groups_continue_in_one_machine() {
     assert_eq!(found, expected);
 
     let to = Initialize { cluster: 9, secret: [3; 32] };
-    let new = NewCluster::new(&to, LogVersion::FIRST, facts_of_five.last_waiter, Revision(5000)).unwrap();
+    let new = NewCluster::new(&to, LogVersion::NEWEST, facts_of_five.last_waiter, Revision(5000)).unwrap();
     chunks.iter().for_each(|chunk| backup::check(chunk).unwrap());
     let mut restored = Logged::default();
     restored.machine = restore(chunks.into_iter().map(|chunk| new.convert(chunk).unwrap()));
@@ -109,7 +109,7 @@ fn the_catalogue_lists_the_spaces_and_gives_new_groups_new_numbers() {
     };
     let spaces = || [(0, "default"), (4, "a")].into_iter().map(space);
     for (last_waiter, next_group) in [(7, 2), ((5 << 48) + 7, 6)] {
-        let new = NewCluster::new(&to, LogVersion::FIRST, last_waiter, Revision(70)).unwrap();
+        let new = NewCluster::new(&to, LogVersion::NEWEST, last_waiter, Revision(70)).unwrap();
         let mut catalogue = Logged::default();
         catalogue.machine = new.catalogue(spaces(), 1, SpaceNumber(6), AccessControl::default());
         let list = catalogue.machine.space_list();
@@ -117,7 +117,7 @@ fn the_catalogue_lists_the_spaces_and_gives_new_groups_new_numbers() {
         assert_eq!(listed, [("a", 4, 1)]);
         assert_eq!(list.deleted_revision(), Revision(70));
         assert_eq!(list.last_number(), SpaceNumber(6), "rows may still name a space that was not restored");
-        let node = AddNode { identity: 1, facts: NodeFacts::default(), is_founder: true };
+        let node = AddNode { identity: 1, facts: node_facts(), is_founder: true };
         catalogue.apply(Command::Catalogue(catalogue::Command::Add(node))).unwrap();
         let create = CreateGroup { key: 1, nodes: vec![1], origin: GroupOrigin::Empty, pin: true };
         let created = catalogue.apply(Command::Group(GroupCommand::Create(create)));
@@ -132,7 +132,7 @@ fn a_backup_without_the_space_default_begins_with_an_empty_one() {
     lock(&mut logged, 0, "a=1");
     lock(&mut logged, 1, "a=1");
     let to = Initialize { cluster: 9, secret: [3; 32] };
-    let new = NewCluster::new(&to, LogVersion::FIRST, 0, Revision(70)).unwrap();
+    let new = NewCluster::new(&to, LogVersion::NEWEST, 0, Revision(70)).unwrap();
     let (facts, chunks) = back_up(&mut logged.machine);
     let is_other = |chunk: &&Vec<u8>| backup::space_start(chunk).unwrap().is_none_or(|start| start.space.0 != 1);
     let others = chunks.iter().skip_while(is_other).map(|chunk| new.convert(chunk.clone()).unwrap());

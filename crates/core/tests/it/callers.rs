@@ -1,4 +1,4 @@
-//! A caller that goes away gets nothing. If it comes back within 15 s, it gets its old place. If it cancels, its wait
+//! A caller that goes away gets nothing. If it comes back in time, it gets its old place. If it cancels, its wait
 //! ends at once.
 
 use willow_core::{
@@ -7,7 +7,6 @@ use willow_core::{
     limiter::{self, CreateRule, Decrement, Increment, Limit, RuleMode},
     limits::{CALLER_AWAY_MS, CALLER_RETURNS_MS},
     locker::{self, Acquire, Acquired, CreateSession, HeartbeatSession, LockRequest, Mode, Release, Session},
-    machine,
     queue::{self, CreateQueue, Enqueue, GetQueue, Settle, SettleReply, Settled, Settlement, Settling},
 };
 use willow_model::visits;
@@ -102,12 +101,16 @@ struct Scarce {
 
 /// One for each service: a lock, capacity under a limit, and an item.
 fn each() -> Vec<Scarce> {
-    let mut logged = Logged::default();
+    each_at(LogVersion::NEWEST)
+}
+
+fn each_at(version: LogVersion) -> Vec<Scarce> {
+    let mut logged = Logged::with_version(version);
     let held = acquired(&logged.apply(lock(0)));
     let free = Box::new(move |logged: &mut Logged| drop(logged.apply(unlock(&held)).expect("it is held")));
     let locks = Scarce { logged, wait: || lock(WAIT_MS), free };
 
-    let mut logged = Logged::default();
+    let mut logged = Logged::with_version(version);
     let rule = CreateRule {
         name: "one".into(),
         key_values: pattern("a=*"),
@@ -129,7 +132,7 @@ fn each() -> Vec<Scarce> {
     });
     let limits = Scarce { logged, wait: || increment(WAIT_MS), free };
 
-    let logged = Bench::new(config()).logged;
+    let logged = Bench::with_version(version, config()).logged;
     let free = Box::new(|logged: &mut Logged| {
         let enqueue = Enqueue { queue: q(), items: vec![item("job=a", "1")] };
         logged.apply(enqueue).expect("it is taken in");
@@ -141,9 +144,8 @@ fn each() -> Vec<Scarce> {
 #[test]
 fn failure_15_a_wait_whose_caller_is_away_is_passed_over() {
     for version in [LogVersion::FIRST, LogVersion::NEWEST] {
-        for (seed, mut of) in (3..).zip(each()) {
+        for (seed, mut of) in (3..).zip(each_at(version)) {
             let logged = &mut of.logged;
-            logged.apply(machine::Command::RaiseVersion { to: version }).expect("it can follow");
             let (first, reply) = call(logged, "first", (of.wait)());
             let away = waits(&reply);
             let there = waits(&call(logged, "second", (of.wait)()).1);
@@ -164,7 +166,6 @@ fn failure_15_a_wait_whose_caller_is_away_is_passed_over() {
 fn who_comes_back_within_a_moment_was_not_overtaken() {
     for (seed, mut of) in (50..).zip(each().into_iter().take(2)) {
         let logged = &mut of.logged;
-        logged.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("it can follow");
         let (first, reply) = call(logged, "first", (of.wait)());
         call(logged, "second", (of.wait)()).1.expect("it waits");
         gone(logged, first);
@@ -216,7 +217,10 @@ fn a_caller_that_stays_away_is_forgotten() {
         let logged = &mut of.logged;
         let (first, reply) = call(logged, "first", (of.wait)());
         gone(logged, first);
-        logged.pass(CALLER_AWAY_MS);
+        logged.pass(CALLER_RETURNS_MS);
+        logged.pass(CALLER_AWAY_MS - 1);
+        assert_eq!(logged.take_resolved(), []);
+        logged.pass(1);
         assert_eq!(logged.take_resolved(), [(waits(&reply), Err(Refusal::WaitCancelled))]);
         assert_eq!(logged.machine.waiting(), 0);
         let anew = waits(&call(logged, "first", (of.wait)()).1);
@@ -232,9 +236,8 @@ fn a_caller_that_stays_away_is_forgotten() {
 #[test]
 fn failure_56_the_first_in_line_has_a_moment_to_come_back_to_a_new_leader() {
     for (version, is_overtaken) in [(LogVersion(3), true), (LogVersion::NEWEST, false)] {
-        for (seed, mut of) in (20..).zip(each().into_iter().take(2)) {
+        for (seed, mut of) in (20..).zip(each_at(version).into_iter().take(2)) {
             let logged = &mut of.logged;
-            logged.apply(machine::Command::RaiseVersion { to: version }).expect("it is newer");
             let first = waits(&call(logged, "first", (of.wait)()).1);
             let second = waits(&call(logged, "second", (of.wait)()).1);
             logged.new_leader();
@@ -261,7 +264,6 @@ fn failure_56_the_first_in_line_has_a_moment_to_come_back_to_a_new_leader() {
 fn who_does_not_come_back_to_a_new_leader_holds_up_the_others_only_for_a_moment() {
     for (seed, mut of) in (30..).zip(each().into_iter().take(2)) {
         let logged = &mut of.logged;
-        logged.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("it is newer");
         let first = waits(&call(logged, "first", (of.wait)()).1);
         let second = waits(&call(logged, "second", (of.wait)()).1);
         // A server that crashes again takes nobody's chance to come back.
@@ -292,6 +294,7 @@ fn under_a_new_leader_only_callers_that_come_back_are_served() {
         // Reports about the call under the previous leader no longer count.
         let back = waits(&call(logged, "second", (of.wait)()).1);
         gone(logged, first);
+        logged.pass(CALLER_RETURNS_MS);
         (of.free)(logged);
         assert_eq!((served(logged), back), (vec![second], second), "passed over the older one");
         logged.pass(CALLER_AWAY_MS);
@@ -305,7 +308,6 @@ fn under_a_new_leader_only_callers_that_come_back_are_served() {
 fn the_time_for_absent_callers_begins_with_the_new_leader() {
     for (seed, mut of) in (8..).zip(each()) {
         let logged = &mut of.logged;
-        logged.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("it is newer");
         let first = waits(&call(logged, "first", (of.wait)()).1);
         let second = waits(&call(logged, "second", (of.wait)()).1);
         logged.new_leader();
@@ -341,6 +343,7 @@ fn a_new_leader_begins_before_time_goes_on() {
     logged.now_ms += 1000;
     logged.new_leader();
     logged.pass(0);
+    logged.pass(CALLER_RETURNS_MS);
     assert_eq!(served(&mut logged), []);
     acquired(&logged.apply(lock(0)));
     check_replay_and_restore(&mut logged, 3);
@@ -466,6 +469,7 @@ fn a_wait_that_became_impossible_ends_when_its_caller_is_back() {
     let held = acquired(&logged.apply(semaphore(0)));
     let (first, reply) = call(&mut logged, "first", semaphore(WAIT_MS));
     gone(&mut logged, first);
+    logged.pass(CALLER_RETURNS_MS);
     logged.apply(unlock(&held)).expect("it is held");
     let exclusive = acquired(&logged.apply(lock(0)));
     call(&mut logged, "first", semaphore(WAIT_MS)).1.expect("it waited");
@@ -496,7 +500,7 @@ fn failure_16_items_whose_answer_was_lost_go_back_in_steps() {
 
 #[test]
 fn a_lost_answer_returns_the_next_items_but_what_was_settled_stays() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
     logged.call(Enqueue { queue: q(), items: vec![item("a=1", "one"), item("a=2", "two")] });
     let first = logged.call(dequeue("", 1, 0)).pop().expect("an item");

@@ -6,7 +6,6 @@ use willow_core::{
     chain::{Awaited, Chain, Denial, End, FindDeadlocks, GetItemChain, GetLockChain, Holding, PartyKind},
     limiter::{self, Increment},
     locker::{self, Acquire, LockRequest, Mode},
-    machine,
     queue::{AwaitResult, Dequeue},
 };
 
@@ -17,12 +16,6 @@ use crate::support::{
 };
 
 const WAIT_MS: u64 = 500;
-
-fn bench() -> Bench {
-    let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
-    bench
-}
 
 fn lock_in(mode: Mode, name: &str, owner: &str, within: &[Holding]) -> Acquire {
     let (locks, owner) = (vec![LockRequest { key_values: kv(name), mode }], (!owner.is_empty()).then(|| owner.into()));
@@ -111,7 +104,7 @@ fn deadlocks(bench: &mut Bench) -> Vec<String> {
 
 #[test]
 fn failure_59_a_circle_through_an_item_a_lock_and_a_limit_is_refused() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.rule("gpu", "pool=*", 1);
     let running = work(&mut bench, "pool=a job=1", "worker-3");
     let next = bench.enqueue(item("pool=a job=2", "data")).item;
@@ -129,7 +122,7 @@ fn failure_59_a_circle_through_an_item_a_lock_and_a_limit_is_refused() {
 
 #[test]
 fn a_circle_that_a_lower_limit_makes_is_listed_and_shown() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.rule("gpu", "pool=*", 2);
     let running = work(&mut bench, "pool=a job=1", "worker-3");
     granted(bench.apply(hold("pool=a", "busy", &[])));
@@ -158,7 +151,7 @@ fn a_circle_that_a_lower_limit_makes_is_listed_and_shown() {
 
 #[test]
 fn only_the_last_of_many_who_want_a_second_place_is_refused() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.rule("gpu", "pool=*", 150);
     let holds: Vec<_> = (0..150).map(|_| granted(bench.apply(hold("pool=a", "one", &[])))).collect();
     let circles: Vec<_> = holds.iter().map(|own| wait(&mut bench, hold("pool=a", "one", &[*own]))).collect();
@@ -168,7 +161,7 @@ fn only_the_last_of_many_who_want_a_second_place_is_refused() {
 
 #[test]
 fn a_reader_behind_a_writer_waits_for_itself() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let read = granted(bench.apply(lock_in(Mode::Shared, "file=a", "reader", &[])));
     assert_eq!(wait(&mut bench, lock("file=a", "writer", &[])), None);
     let circle = wait(&mut bench, lock_in(Mode::Shared, "file=a", "reader", &[read]));
@@ -177,7 +170,7 @@ fn a_reader_behind_a_writer_waits_for_itself() {
 
 #[test]
 fn the_first_in_line_is_overtaken_once_it_waits_for_another_limit() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.rule("all", "pool=*", 3);
     bench.rule("team", "team=*", 2);
     let own = granted(bench.apply(hold("pool=a team=1", "small", &[])));
@@ -188,7 +181,7 @@ fn the_first_in_line_is_overtaken_once_it_waits_for_another_limit() {
 
 #[test]
 fn the_same_lock_and_token_in_another_space_is_somebody_else() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let here = granted(bench.apply(lock("deploy=prod", "anna", &[])));
     let Holding::Lock { lock: id, token, session_end } = here else { panic!() };
     let elsewhere = Holding::Lock { lock: id, token, session_end: !session_end };
@@ -198,7 +191,7 @@ fn the_same_lock_and_token_in_another_space_is_somebody_else() {
 
 #[test]
 fn locks_are_found_by_their_holders_and_waiters() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     for (name, owner) in [("db=1", "anna"), ("db=2", "ben"), ("db=3", "anna")] {
         granted(bench.apply(lock(name, owner, &[])));
         bench.logged.pass(10);
@@ -217,7 +210,7 @@ fn locks_are_found_by_their_holders_and_waiters() {
 #[test]
 fn a_search_pays_for_each_limit_of_a_wait() {
     let circle_of = |programs: u64, rules: u64| {
-        let mut bench = bench();
+        let mut bench = Bench::new(config());
         bench.rule("turn", "turn=*", 1);
         (0..rules).for_each(|rule| bench.rule(&format!("wide-{rule}"), &format!("k{rule}=*"), 1000));
         let wide: String = (0..rules).map(|rule| format!(" k{rule}=1")).collect();
@@ -232,7 +225,7 @@ fn a_search_pays_for_each_limit_of_a_wait() {
 
 #[test]
 fn tasks_of_one_item_take_turns_at_a_lock() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let running = work(&mut bench, "job=1", "worker");
     granted(bench.apply(lock("file=a", "worker", &[running])));
     assert_eq!(wait(&mut bench, lock("file=a", "worker", &[running])), None);
@@ -240,7 +233,7 @@ fn tasks_of_one_item_take_turns_at_a_lock() {
 
 #[test]
 fn whoever_waits_for_a_circle_is_no_part_of_it() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.rule("gpu", "pool=*", 2);
     let own = granted(bench.apply(hold("pool=a", "stuck", &[])));
     granted(bench.apply(hold("pool=a", "busy", &[])));
@@ -255,7 +248,7 @@ fn whoever_waits_for_a_circle_is_no_part_of_it() {
 
 #[test]
 fn time_frees_capacity_under_a_window() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let limit = limiter::Limit::new(Some(1), Some(200));
     bench.rule_with("mails", "to=*", limit);
     let first = granted(bench.apply(hold("to=a", "sender", &[])));
@@ -266,7 +259,7 @@ fn time_frees_capacity_under_a_window() {
 
 #[test]
 fn a_chain_says_why_it_ends() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let of_lock = |bench: &Bench, name| bench.logged.look(&GetLockChain { lock: locker::id(&kv(name)) }).end;
     granted(bench.apply(lock("a=1", "", &[])));
     assert_eq!(of_lock(&bench, "a=1"), End::Unnamed);
@@ -299,7 +292,7 @@ fn result_of(item: willow_model::Id, within: Holding) -> AwaitResult {
 
 #[test]
 fn parents_that_fill_a_limit_and_wait_for_their_children_are_a_deadlock() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.rule("pool", "pool=*", 2);
     let parents = ["1", "2"].map(|n| work(&mut bench, &format!("pool=a parent={n}"), &format!("worker-{n}")));
     let children = ["1", "2"].map(|n| bench.enqueue(item(&format!("pool=a child={n}"), "data")).item);
@@ -326,7 +319,7 @@ fn parents_that_fill_a_limit_and_wait_for_their_children_are_a_deadlock() {
 
 #[test]
 fn a_chain_goes_from_a_result_to_the_worker_of_its_item() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let deploy = granted(bench.apply(lock("deploy=prod", "ci-7", &[])));
     let of_lock = |bench: &Bench| text(&bench.logged.look(&GetLockChain { lock: locker::id(&kv("deploy=prod")) }));
     let child = bench.enqueue(item("job=1", "data")).item;

@@ -4,11 +4,11 @@
 
 use proptest::prelude::*;
 use willow_core::{
-    Command, LogVersion, Outcome, Refusal, Reply, WaiterId,
+    Command, Outcome, Refusal, Reply, WaiterId,
     chain::{FindDeadlocks, Holding},
     limiter::{self, Increment, ReleaseHold},
     locker::{self, Acquire, EndSession, LockRequest, Mode},
-    machine, queue,
+    queue,
 };
 
 use crate::support;
@@ -60,7 +60,6 @@ struct World {
 impl World {
     fn new() -> Self {
         let mut bench = Bench::new(config());
-        bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
         bench.rule("all", "pool=*", 3);
         bench.rule("team", "team=*", 2);
         Self { bench, programs: vec![Program::default(); PROGRAMS], refused: Vec::new() }

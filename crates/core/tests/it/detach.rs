@@ -1,8 +1,8 @@
 //! A space leaves the machine and goes on in one of its own.
 
 use willow_core::{
-    Batch, Command, Envelope, Machine, Outcome, Refusal, Reply, SpaceNumber,
-    catalogue::{AddNode, GroupCommand, GroupError, GroupMembers, GroupState, NodeFacts},
+    Batch, Command, Envelope, LogVersion, Machine, Outcome, Refusal, Reply, SpaceNumber,
+    catalogue::{AddNode, GroupCommand, GroupError, GroupMembers, GroupState},
     detach::Detached,
     locker::{self, Acquire, LockRequest, Mode},
     machine::{self, AddSpace},
@@ -11,7 +11,7 @@ use willow_core::{
 };
 use willow_model::Revision;
 
-use crate::support::{EPOCH_MS, Logged, check_replay_and_restore, kv};
+use crate::support::{EPOCH_MS, Logged, check_replay_and_restore, kv, node_facts};
 
 const TTL_MS: u64 = 1000;
 const SPACE: SpaceNumber = SpaceNumber(1);
@@ -80,7 +80,7 @@ fn a_detached_space_goes_on_where_it_was() {
     let mut machine = taken(&mut logged.machine);
     // The other members write the same first snapshot.
     assert_eq!(restored(&mut machine).digest(), machine.digest());
-    let mut other = Machine::default();
+    let mut other = Machine::new(LogVersion::FIRST);
     logged.log.iter().for_each(|batch| drop(other.apply(batch.clone())));
     assert_eq!(taken(&mut other).digest(), machine.digest());
 
@@ -130,7 +130,7 @@ fn record(reply: Reply) -> SpaceRecord {
 fn the_catalogue_knows_where_a_space_is() {
     let mut logged = Logged::default();
     for identity in 1..=4 {
-        let add = AddNode { identity, facts: NodeFacts::default(), is_founder: identity == 1 };
+        let add = AddNode { identity, facts: node_facts(), is_founder: identity == 1 };
         logged.apply(Command::Catalogue(willow_core::catalogue::Command::Add(add))).unwrap();
     }
     let isolate = |name: &str, nodes: &[u64]| -> Command {

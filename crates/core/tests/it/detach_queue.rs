@@ -3,8 +3,8 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use willow_core::{
-    Command, LogVersion, Outcome, Refusal, Reply, SpaceNumber,
-    catalogue::{self, AddNode, GroupCommand, GroupError, GroupMembers, NodeFacts},
+    Command, Outcome, Refusal, Reply, SpaceNumber,
+    catalogue::{self, AddNode, GroupCommand, GroupError, GroupMembers},
     detach::queue::{DetachQueue, MovedQueue},
     limiter::{CreateOverride, Increment, Limit, QueryCounters, QueryOverrides, QueryRules, Selector},
     locker::{Acquire, LockRequest, Mode, QueryLocks},
@@ -19,7 +19,7 @@ use crate::support;
 use crate::support::{
     Logged, check_replay_and_restore,
     isolation::{WAYS, Way, detached_queue},
-    pattern,
+    node_facts, pattern,
     queue::{Bench, config, data, dequeue, item, q},
 };
 
@@ -41,17 +41,11 @@ fn only_what_belongs_to_the_queue_goes_with_it() {
     WAYS.into_iter().for_each(only_what_belongs_goes_with_it);
 }
 
-fn newest() -> Bench {
-    let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
-    bench
-}
-
 /// Nothing that others hold or wait for goes with the queue, and nothing is granted by the move itself.
 #[test]
 fn a_queue_leaves_a_busy_space() {
     for way in WAYS {
-        let mut bench = newest();
+        let mut bench = Bench::new(config());
         bench.rule("all", "a=*", 3);
         for name in ["gone", "large"] {
             bench.apply(CreateQueue { name: name.into(), key_values: None, config: config() }).unwrap();
@@ -99,7 +93,7 @@ fn a_queue_leaves_a_busy_space() {
 
 #[test]
 fn a_mirror_that_falls_too_far_behind_is_given_up() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     let mirror = bench.logged.machine.begin_mirror(SpaceNumber::DEFAULT, 2).unwrap();
     let large = "x".repeat(500_000);
     for _ in 0..=willow_core::limits::TAPE_BYTES / large.len() {
@@ -120,7 +114,7 @@ fn a_mirror_that_falls_too_far_behind_is_given_up() {
 }
 
 fn only_what_belongs_goes_with_it(way: Way) {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     bench.apply(CreateQueue { name: "other".into(), key_values: None, config: config() }).unwrap();
     bench.apply(Enqueue { queue: named("other"), items: vec![item("a=1", "stays")] }).unwrap();
     let locks = vec![LockRequest { key_values: support::kv("a=1"), mode: Mode::Exclusive }];
@@ -272,7 +266,7 @@ fn record(reply: Reply) -> SpaceRecord {
 fn the_catalogue_gives_a_queue_a_space_and_a_group() {
     let mut logged = Logged::default();
     for identity in 1..=3 {
-        let add = AddNode { identity, facts: NodeFacts::default(), is_founder: identity == 1 };
+        let add = AddNode { identity, facts: node_facts(), is_founder: identity == 1 };
         logged.apply(Command::Catalogue(catalogue::Command::Add(add))).unwrap();
     }
     let isolate = |space, name: &str, nodes: &[u64]| -> Command {

@@ -5,7 +5,8 @@
 use willow_core::access::{IdentityNumber, Right};
 use willow_core::locker::{Acquire, LockRequest, Mode};
 use willow_core::{
-    Batch, CallId, Command, Effect, Envelope, Machine, Outcome, Refusal, Reply, Request, SpaceNumber, machine,
+    Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Outcome, Refusal, Reply, Request, SpaceNumber,
+    machine,
 };
 use willow_model::{KeyValues, Origin};
 
@@ -35,7 +36,7 @@ fn fence(machine: &mut Machine, right: Right) -> (Reply, Vec<Effect>) {
 
 #[test]
 fn failure_24_waits_end_and_later_commands_are_refused() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let other = Right { identity: IdentityNumber(8), epoch: 0 };
     assert!(matches!(apply(&mut machine, 1, other, acquire(0)).0, Ok(Outcome::Lock(_))));
     let Ok(Outcome::Waiting(waiter)) = apply(&mut machine, 2, OLD, acquire(9000)).0 else { panic!("it must wait") };
@@ -62,7 +63,7 @@ fn failure_24_waits_end_and_later_commands_are_refused() {
 
 #[test]
 fn many_waits_end_in_several_entries() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     apply(&mut machine, 0, Right { identity: IdentityNumber(8), epoch: 0 }, acquire(0)).0.unwrap();
     for number in 1..=700 {
         apply(&mut machine, number, OLD, acquire(9000)).0.unwrap();

@@ -33,12 +33,6 @@ fn named(name: &str) -> Selector {
 }
 
 /// A queue in a log that has a journal. The first entry is about the queue.
-fn bench() -> Bench {
-    let mut bench = Bench { logged: Logged::with_version(LogVersion::NEWEST) };
-    bench.logged.call(willow_core::queue::CreateQueue { name: "q".into(), key_values: None, config: config() });
-    bench
-}
-
 fn create_rule(name: &str, limit: u64) -> CreateRule {
     let key_values = pattern(&format!("{name}=*"));
     CreateRule {
@@ -89,7 +83,7 @@ fn added(logged: &Logged, since: &mut u64) -> Vec<(Kind, Action)> {
 
 #[test]
 fn the_first_version_of_the_log_has_no_journal() {
-    let mut logged = Logged::default();
+    let mut logged = Logged::with_version(LogVersion::FIRST);
     logged.apply(create_rule("a", 1)).unwrap();
     assert_eq!(logged.look(&ALL), []);
     logged.apply(machine::Command::RaiseVersion { to: LogVersion(2) }).unwrap();
@@ -99,7 +93,7 @@ fn the_first_version_of_the_log_has_no_journal() {
 
 #[test]
 fn settings_are_there_as_they_were_and_as_they_are() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.pass(5000);
     logged.apply(create_rule("a", 4)).unwrap();
     let identity = Identity {
@@ -141,7 +135,7 @@ fn settings_are_there_as_they_were_and_as_they_are() {
 
 #[test]
 fn normal_work_and_refused_commands_leave_nothing() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let mut since = 1;
     bench.enqueue(item("a=1", "x"));
     let taken = bench.take_one("");
@@ -186,7 +180,7 @@ fn prepare_channel(owner: &str) -> PrepareChannel {
 
 #[test]
 fn settings_of_a_queue_are_there_if_they_are_different() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     let patch = |max_items| PatchQueue {
         max_bytes: None,
         queue: q(),
@@ -239,7 +233,7 @@ fn settings_of_a_queue_are_there_if_they_are_different() {
 
 #[test]
 fn what_people_do_with_many_items_is_there() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.apply(prepare_channel("ann")).unwrap();
     let channel = bench.logged.look(&ALL)[0].thing.id.unwrap();
     let purge_dead = PurgeDeadLetters { queue: q(), query: None, max_items: 10, operation: None };
@@ -281,7 +275,7 @@ fn what_people_do_with_many_items_is_there() {
 
 #[test]
 fn overrides_and_forced_locks_are_there() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.apply(create_rule("a", 4)).unwrap();
     let create = CreateOverride {
         rule: named("a"),
@@ -317,7 +311,7 @@ fn overrides_and_forced_locks_are_there() {
 
 #[test]
 fn a_queue_takes_its_entries_along() {
-    let mut bench = bench();
+    let mut bench = Bench::new(config());
     bench.apply(create_rule("a", 4)).unwrap();
     bench.apply(Pause { queue: q(), query: None, kind: PauseKind::Dequeue, for_ms: None }).unwrap();
     let old = bench.logged.isolate("q");

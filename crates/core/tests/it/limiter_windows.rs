@@ -206,7 +206,7 @@ fn a_queue_that_moves_takes_its_windows_along() {
 
 #[test]
 fn who_gets_a_quota_back_can_go_on_at_once() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.apply(per_minute("team=*", 2)).expect("a new rule");
     logged.apply(CreateRule { name: "all".into(), ..per_minute("team=* job=*", 1) }).expect("a new rule");
     for _ in 0..2 {
@@ -229,7 +229,7 @@ fn who_gets_a_quota_back_can_go_on_at_once() {
 
 #[test]
 fn a_quota_for_a_month_begins_on_its_first_day() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     let limit = Limit::each(CalendarPeriod::Month, Some(2));
     // Two hours ahead of UTC.
     let zone = Some(Box::new(Zone { name: "here".into(), offsets: vec![(0, 7200)] }));
@@ -250,7 +250,7 @@ fn a_quota_for_a_month_begins_on_its_first_day() {
 
 #[test]
 fn rules_with_the_same_keys_count_side_by_side() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     let per_minute = per_minute("team=*", 3);
     let at_once = CreateRule { name: "at once".into(), limit: Limit::At(2), ..per_minute.clone() };
     logged.apply(per_minute.clone()).expect("a new rule");

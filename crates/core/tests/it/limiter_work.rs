@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use willow_core::{
-    Batch, Effect, Envelope, Machine, Outcome, ReadOperation, Reading, Refusal, Reply, SpaceNumber, WaiterId,
+    Batch, Effect, Envelope, LogVersion, Machine, Outcome, ReadOperation, Reading, Refusal, Reply, SpaceNumber,
+    WaiterId,
     limiter::{
         Command, CreateOverride, CreateRule, Decrement, DeleteOverride, DeleteRule, Error, ExplainLimits, GetRule,
         Increment, Limit, QueryOverrides, RuleMode, Selector, SetCounter, State, UpdateRule,
@@ -21,13 +22,18 @@ const COUNTERS: u64 = 50_000;
 const WAITERS: u64 = 10_000;
 const OVERRIDES: u64 = 3_000;
 
-#[derive(Default)]
 struct Log {
     machine: Machine,
     now_ms: u64,
     answers: BTreeMap<WaiterId, Reply>,
     /// Most rows that an entry has read.
     most: u64,
+}
+
+impl Default for Log {
+    fn default() -> Self {
+        Self { machine: Machine::new(LogVersion::NEWEST), now_ms: 0, answers: BTreeMap::new(), most: 0 }
+    }
 }
 
 impl Log {

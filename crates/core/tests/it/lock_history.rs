@@ -28,7 +28,7 @@ fn history(logged: &mut Logged, query: &str) -> Vec<(String, u64, GrantEnd)> {
 
 #[test]
 fn it_is_known_who_had_a_lock_and_how_this_ended() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     let lock = locker::id(&kv("deploy=prod"));
     let session = take(&mut logged, "deploy=prod", "anna", 9000).session;
     logged.pass(1000);
@@ -57,7 +57,7 @@ fn it_is_known_who_had_a_lock_and_how_this_ended() {
 
 #[test]
 fn busy_locks_do_not_push_out_one_that_was_held_for_long() {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     have(&mut logged, "deploy=prod", "anna", 60_000);
     for _ in 0..limits::PAST_HOLDERS + 5 {
         have(&mut logged, "busy=1", "program", 1);

@@ -2,7 +2,7 @@
 
 use proptest::{prelude::*, test_runner::RngSeed};
 use willow_core::{
-    Command, LogVersion, Outcome, Refusal, Reply, WaiterId,
+    Command, Outcome, Refusal, Reply, WaiterId,
     locker::{
         self, Acquire, EndSession, Error, ForceRelease, GetLock, HeartbeatSession, LockRequest, Mode, Release,
         SessionId,
@@ -395,7 +395,7 @@ impl Run {
 
 /// The log of a random run, for [`crate::recorded_runs`].
 pub(crate) fn random_log(seed: u64) -> Vec<willow_core::Batch> {
-    let mut run = Run { logged: Logged::with_version(LogVersion::NEWEST), naive: Naive::default() };
+    let mut run = Run { logged: Logged::default(), naive: Naive::default() };
     recording::play(seed, recording::STEPS, &op(), |op| run.step(op));
     run.logged.log
 }
@@ -410,7 +410,7 @@ proptest! {
         divisor in prop::sample::select(vec![1, 400, 16_000]),
     ) {
         visits::divide_budgets(divisor);
-        let mut run = Run { logged: Logged::with_version(LogVersion::NEWEST), naive: Naive::default() };
+        let mut run = Run { logged: Logged::default(), naive: Naive::default() };
         for op in &ops {
             run.step(op);
         }

@@ -1,7 +1,7 @@
 //! Basics of the machine: time while too many deadlines are due, cursors, and cancelled snapshots.
 
 use willow_core::{
-    Batch, Command, Envelope, Machine, Outcome, Reading, Refusal, SpaceNumber,
+    Batch, Command, Envelope, LogVersion, Machine, Outcome, Reading, Refusal, SpaceNumber,
     command::Initialize,
     cursor::{AdvanceCursor, Advanced},
     limits,
@@ -39,7 +39,7 @@ fn heartbeat(session: SessionId) -> Command {
 
 #[test]
 fn time_stands_still_at_the_oldest_deadline_not_fired() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let count = DEADLINES + 10;
     let envelopes = (0..count).map(|number| envelope(number as u128, create_session())).collect();
     let replies = machine.apply(Batch { time_ms: EPOCH_MS, envelopes }).replies;
@@ -67,7 +67,7 @@ fn time_stands_still_at_the_oldest_deadline_not_fired() {
 
 #[test]
 fn a_batch_from_the_past_does_not_take_time_back() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     machine.apply(Batch { time_ms: EPOCH_MS, envelopes: vec![envelope(1, create_session())] });
     machine.apply(Batch { time_ms: EPOCH_MS - 60_000, envelopes: vec![envelope(2, create_session())] });
     assert_eq!(machine.now_ms(), EPOCH_MS);
@@ -77,7 +77,7 @@ fn a_batch_from_the_past_does_not_take_time_back() {
 
 #[test]
 fn the_same_entropy_twice_gives_two_sessions() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let envelopes = vec![envelope(7, create_session()), envelope(7, create_session())];
     let replies = machine.apply(Batch { time_ms: EPOCH_MS, envelopes }).replies;
     assert_ne!(session_of(replies[0].as_ref().unwrap()), session_of(replies[1].as_ref().unwrap()));
@@ -200,7 +200,7 @@ fn a_digest_in_steps_is_that_of_the_state_at_its_beginning() {
 
 #[test]
 fn a_snapshot_that_is_not_one_is_refused() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let mut reader = machine.snapshot_begin();
     let header = machine.snapshot_next(&mut reader, 100).unwrap();
     assert!(Restore::default().finish().is_err(), "no header");

@@ -161,7 +161,6 @@ fn a_round_robin_with_a_large_limit_works_in_steps() {
         let envelopes = vec![willow_core::Envelope { space, request_id: None, entropy: 1, command }];
         machine.apply(willow_core::Batch { time_ms: support::EPOCH_MS, envelopes });
     };
-    apply(&mut machine, willow_core::machine::Command::RaiseVersion { to: willow_core::LogVersion::NEWEST }.into());
     let query: Query = "not (n < 20000) pick round robin \"c\" limit 1000".parse().expect("a well-formed query");
     let mut reading = Reading::new(items(&query).into(), 0);
     let page = loop {

@@ -8,8 +8,8 @@ use std::{fs, path::Path};
 
 use serde::{Deserialize, Serialize};
 use willow_core::{
-    Batch, Command, Machine, SpaceNumber,
-    catalogue::{self, AddNode, GroupCommand, GroupMembers, NodeFacts},
+    Batch, Command, LogVersion, Machine, SpaceNumber,
+    catalogue::{self, AddNode, GroupCommand, GroupMembers},
     locker::{Acquire, LockRequest, Mode},
     machine::{self, AddSpace},
     queue::CreateQueue,
@@ -20,7 +20,7 @@ use willow_encoding::{Layout, from_marked_bytes, write_marked};
 use willow_model::{Revision, visits};
 
 use crate::script;
-use crate::support::{Logged, kv, queue::config};
+use crate::support::{Logged, kv, node_facts, queue::config};
 
 /// A log, and the state after it.
 #[derive(Serialize, Deserialize)]
@@ -34,7 +34,7 @@ struct Recorded {
 impl Recorded {
     fn new((name, log): (String, Vec<Batch>)) -> Self {
         visits::use_small_bounds(true);
-        let mut machine = Machine::default();
+        let mut machine = Machine::new(LogVersion::FIRST);
         log.iter().for_each(|batch| drop(machine.apply(batch.clone())));
         let mut snapshot = Vec::new();
         let mut reader = machine.snapshot_begin();
@@ -48,7 +48,7 @@ impl Recorded {
         // They were recorded with these bounds.
         visits::use_small_bounds(true);
         let Self { name, log, snapshot, digest } = self;
-        let mut machine = Machine::default();
+        let mut machine = Machine::new(LogVersion::FIRST);
         log.into_iter().for_each(|batch| drop(machine.apply(batch)));
         assert_eq!(machine.digest(), digest, "{name}: the log gives another state");
         let mut restore = Restore::default();
@@ -63,7 +63,7 @@ fn spaces() -> (String, Vec<Batch>) {
     let mut logged = Logged::default();
     let mut apply = |command: Command| drop(logged.apply(command));
     for identity in 1..=3 {
-        let add = AddNode { identity, facts: NodeFacts::default(), is_founder: identity == 1 };
+        let add = AddNode { identity, facts: node_facts(), is_founder: identity == 1 };
         apply(Command::Catalogue(catalogue::Command::Add(add)));
     }
     for name in ["a", "b"] {

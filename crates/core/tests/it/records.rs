@@ -11,7 +11,7 @@ mod model;
 mod retention;
 
 use willow_core::{
-    Listing, LogVersion, ReadOperation,
+    Listing, ReadOperation,
     queue::{
         CreateQueue, Delivery, GetJob, JobState, JobView, NewItem, PatchQueue, QueryJobs, QueueConfig, Report, Settle,
         Settlement, Settling, SomeItemOptions,
@@ -30,7 +30,7 @@ use crate::support::{
 /// A queue whose segments have 8 records, or 4 dead letters.
 fn bench(config: QueueConfig) -> Bench {
     visits::use_small_bounds(true);
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.call(CreateQueue { name: "q".into(), key_values: None, config });
     Bench { logged }
 }

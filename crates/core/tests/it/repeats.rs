@@ -177,7 +177,7 @@ fn key_values_are_not_remembered_with_answers() {
 fn while_time_stands_still_no_ended_lease_is_renewed_and_a_new_one_is_told_whole() {
     let mut bench = Bench::new(config());
     bench.try_enqueue(vec![item("job=a", "1"), item("job=b", "2")]);
-    let mut machine = std::mem::take(&mut bench.logged.machine);
+    let mut machine = bench.logged.machine;
     let mut entropy = 0;
     let mut apply = |time_ms: u64, commands: Vec<Command>| {
         let envelope = |command| {

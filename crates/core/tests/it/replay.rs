@@ -1,7 +1,10 @@
 //! A log gives the same state in every build. A debug build and a release build may use the same data directory, or belong to
 //! the same cluster. So nothing that is replicated may depend on how a program was built.
 
-use willow_core::queue::{Dequeue, Order, Release};
+use willow_core::{
+    LogVersion,
+    queue::{Dequeue, Order, Release},
+};
 use willow_model::{Key, visits};
 
 use crate::support::queue::{Bench, config, dequeue, item, of, q};
@@ -14,8 +17,8 @@ const QUERIES: usize = 40;
 const MATCHES: usize = 600;
 
 /// The digest of the state after many searches. What a queue remembers of them is replicated, and has bounds.
-fn digest_after_searches() -> String {
-    let mut bench = Bench::new(config());
+fn digest_after_searches(version: LogVersion) -> String {
+    let mut bench = Bench::with_version(version, config());
     for os in ["linux", "mac"] {
         let items = (0..CHANNELS).map(|at| item(&format!("os={os} team=t{} at={at}", at % 100), os)).collect();
         assert!(bench.try_enqueue(items).iter().all(Result::is_ok));
@@ -42,12 +45,18 @@ fn digest_after_searches() -> String {
     bench.logged.machine.digest().iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// If you change this digest, also run the test with `--release`.
+/// The second digest changes with the log version. If you change it, also run the test with `--profile quick`, which has neither
+/// optimization nor debug assertions.
 #[test]
 fn every_build_gets_the_same_state_from_a_log() {
-    const DIGEST: &str = "77e7015382f13b1ca40b38bf9d92254245c3111e99672b05964872461d801bdf";
-    assert_eq!(digest_after_searches(), DIGEST);
-    // The log shows it if a build has other bounds.
-    visits::use_small_bounds(true);
-    assert_ne!(digest_after_searches(), DIGEST);
+    for (version, digest) in [
+        (LogVersion::FIRST, "77e7015382f13b1ca40b38bf9d92254245c3111e99672b05964872461d801bdf"),
+        (LogVersion::NEWEST, "ad82c1dea9065fbc1c0dbf25c89c0580c0797fc649bbba5335ad4e6dd8afdb89"),
+    ] {
+        visits::use_small_bounds(false);
+        assert_eq!(digest_after_searches(version), digest);
+        // The log shows it if a build has other bounds.
+        visits::use_small_bounds(true);
+        assert_ne!(digest_after_searches(version), digest);
+    }
 }

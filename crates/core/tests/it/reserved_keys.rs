@@ -38,16 +38,12 @@ fn outside(hold_ttl_ms: Option<u64>) -> Increment {
     }
 }
 
-fn raise(logged: &mut Logged) {
-    logged.apply(machine::Command::RaiseVersion { to: VERSION }).expect("this build can follow");
-}
-
 #[test]
 fn a_lock_can_have_them_from_version_2_on() {
-    let mut logged = Logged::default();
+    let mut logged = Logged::with_version(LogVersion::FIRST);
     let refused = logged.apply(lock("a=1 _ci_run=5"));
     assert!(matches!(refused, Err(Refusal::Lock(locker::Error::OutOfBounds { .. }))), "{refused:?}");
-    raise(&mut logged);
+    logged.apply(machine::Command::RaiseVersion { to: VERSION }).expect("this build can follow");
     logged.call(lock("a=1 _ci_run=5"));
     logged.call(lock("a=1 _ci_run=6"));
     let held = logged.apply(lock("a=1 _ci_run=5"));
@@ -103,7 +99,6 @@ fn commands_with_them_need_version_2() {
 #[test]
 fn items_can_have_them_and_limits_see_them() {
     let mut bench = Bench::new(config());
-    raise(&mut bench.logged);
     bench.rule("one for each run", "_ci_run=*", 1);
     let full = "_a=1 _b=1 _c=1 _d=1 _e=1 _ci_run=1";
     for (key_values, text) in [(full, "first"), ("a=1 _ci_run=1", "same run"), ("a=1 _ci_run=2", "other run")] {
@@ -120,7 +115,6 @@ fn items_can_have_them_and_limits_see_them() {
 #[test]
 fn somebody_outside_of_a_queue_uses_its_limit() {
     let mut bench = Bench::new(config());
-    raise(&mut bench.logged);
     bench.rule("two", "_willow_queue_name=q", 2);
     bench.logged.call(outside(None));
     for text in ["first", "second"] {
@@ -141,7 +135,6 @@ fn somebody_outside_of_a_queue_uses_its_limit() {
 #[test]
 fn slots_taken_from_outside_stay_when_the_queue_gets_a_space() {
     let mut bench = Bench::new(config());
-    raise(&mut bench.logged);
     bench.rule("four", "_willow_queue_name=q", 4);
     bench.enqueue(item("a=1", "in flight"));
     bench.take_one("");

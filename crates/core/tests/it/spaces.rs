@@ -90,7 +90,7 @@ fn waits_of_different_spaces_are_told_apart() {
 
 #[test]
 fn an_entry_touches_only_the_spaces_that_it_is_about() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     machine.apply(Batch { time_ms: EPOCH_MS, envelopes: vec![envelope(0, add(1, 0)), envelope(0, add(2, 0))] });
     machine.apply(Batch { time_ms: EPOCH_MS + 50, envelopes: vec![envelope(2, lock("a=1", 0))] });
     let now_ms = |number| machine.space(SpaceNumber(number)).unwrap().now_ms();
@@ -101,7 +101,7 @@ fn an_entry_touches_only_the_spaces_that_it_is_about() {
 /// If leases end in more spaces than one entry handles, the others follow in the next entries.
 #[test]
 fn deadlines_of_many_spaces_take_several_entries() {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let spaces = 1..=2 * limits::SPACES_DUE as u64;
     let begin = spaces.clone().flat_map(|space| [envelope(0, add(space, 0)), envelope(space, lock("a=1", 0))]);
     machine.apply(Batch { time_ms: EPOCH_MS, envelopes: begin.collect() });
@@ -198,6 +198,7 @@ fn a_new_leader_sets_the_waits_of_all_spaces_aside() {
     logged.pass(TTL_MS);
     assert!([0, 1, 2].iter().all(|space| logged.machine.space(SpaceNumber(*space)).unwrap().waiting() == 1));
     assert_eq!(logged.take_resolved(), [], "nobody gets a lock while its caller is away");
+    logged.pass(limits::CALLER_RETURNS_MS);
     logged.pass(limits::CALLER_AWAY_MS);
     assert_eq!(logged.take_resolved().len(), 3);
     check_replay_and_restore(&mut logged, 9);
@@ -211,7 +212,7 @@ fn add_node(identity: u128, log_version: u32) -> Command {
 #[test]
 fn the_version_of_the_log_rises_when_every_node_can_follow() {
     let raise = |to| Command::from(machine::Command::RaiseVersion { to: LogVersion(to) });
-    let mut logged = Logged::default();
+    let mut logged = Logged::with_version(LogVersion::FIRST);
     assert!(logged.apply(add_node(1, 3)).is_ok() && logged.apply(add_node(2, 2)).is_ok());
     assert_eq!(logged.apply(raise(3)), Err(Refusal::NodeTooOld { version: LogVersion(3) }));
     assert_eq!(logged.machine.version(), LogVersion::FIRST);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::{prelude::*, test_runner::RngSeed};
 use willow_core::{
-    Batch, Command, Effect, Envelope, Machine, Outcome, Reply, SpaceNumber, WaiterId,
+    Batch, Command, Effect, Envelope, LogVersion, Machine, Outcome, Reply, SpaceNumber, WaiterId,
     limiter::{CreateRule, Increment, Limit, RuleMode},
     locker::{Acquire, CreateSession, LockRequest, Mode},
     machine::{self, AddSpace},
@@ -130,7 +130,7 @@ fn together(logged: &mut Logged, steps: &[(usize, u64, Op)]) -> Vec<Answers> {
 
 /// What one space answers in a machine of its own.
 fn alone(space: usize, steps: &[(usize, u64, Op)]) -> Answers {
-    let (mut machine, mut answers, mut time_ms) = (Machine::default(), Answers::default(), EPOCH_MS);
+    let (mut machine, mut answers, mut time_ms) = (Machine::new(LogVersion::NEWEST), Answers::default(), EPOCH_MS);
     let mut batch = |machine: &mut Machine, time_ms: u64, envelopes: Vec<Envelope>| {
         let applied = machine.apply(Batch { time_ms, envelopes });
         applied.replies.into_iter().for_each(|reply| answers.reply(reply));

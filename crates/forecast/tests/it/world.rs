@@ -10,7 +10,6 @@ use willow_core::{
     SpaceNumber, WaiterId,
     limiter::{Costs, CreateOverride, CreateRule, FlowControl, Limit, RuleMode, Selector, Zone},
     limits::{HISTORY_BYTES_OF_QUEUE, LEASE_MAX_MS, WAIT_MAX_MS},
-    machine,
     payload::PayloadRef,
     queue::{
         Backoff, ConfigureQueue, CreateQueue, Data, Delivered, Dequeue, Enqueue, ItemOptions, NewItem, Order, Position,
@@ -46,7 +45,6 @@ impl Job {
     }
 }
 
-#[derive(Default)]
 pub(crate) struct World {
     pub(crate) machine: Machine,
     /// In ms after the start, like all times here.
@@ -64,11 +62,28 @@ pub(crate) struct World {
     payloads: BTreeMap<PayloadRef, Data>,
 }
 
+impl Default for World {
+    fn default() -> Self {
+        Self {
+            machine: Machine::new(LogVersion::NEWEST),
+            now_ms: 0,
+            to_come: VecDeque::new(),
+            items: Vec::new(),
+            started_ms: BTreeMap::new(),
+            work_ms: BTreeMap::new(),
+            asking: BTreeMap::new(),
+            running: BTreeMap::new(),
+            answered: VecDeque::new(),
+            used: Costs::default(),
+            payloads: BTreeMap::new(),
+        }
+    }
+}
+
 impl World {
     /// A world with the queue `q`.
     pub(crate) fn new() -> Self {
         let mut world = Self::default();
-        world.send(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
         world.queue("q", HISTORY_BYTES_OF_QUEUE);
         world
     }

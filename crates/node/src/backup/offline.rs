@@ -16,7 +16,7 @@ use willow_core::detach::Detached;
 use willow_core::snapshot::Restore;
 use willow_core::space_list::PartitionRole;
 use willow_core::space_list::{SpaceRecord, SpaceState};
-use willow_core::{Applied, Batch, Command, Effect, Envelope, Machine, SpaceNumber};
+use willow_core::{Applied, Batch, Command, Effect, Envelope, LogVersion, Machine, SpaceNumber};
 use willow_model::Revision;
 use willow_storage::OpenError;
 use willow_storage::log::Log;
@@ -205,7 +205,8 @@ fn read_all(config: &Config) -> Result<StoredData, OfflineBackupError> {
     let read = Payloads::open(config, None).and_then(|payloads| Ok((read_groups(config, &log, &payloads)?, payloads)));
     log.close();
     let (mut groups, payloads) = read?;
-    let catalogue = groups.remove(&GroupId::CATALOGUE).map(|replica| replica.machine).unwrap_or_default();
+    let catalogue = groups.remove(&GroupId::CATALOGUE).map(|replica| replica.machine);
+    let catalogue = catalogue.unwrap_or_else(|| Box::new(Machine::new(LogVersion::FIRST)));
     Ok(StoredData { identity, catalogue, groups, payloads })
 }
 
@@ -357,7 +358,7 @@ fn read_snapshot(
     config: &Config,
     snapshot: Option<SnapshotReader>,
 ) -> Result<(Machine, Option<SnapshotHead>), StartError> {
-    let Some(mut reader) = snapshot else { return Ok((Machine::default(), None)) };
+    let Some(mut reader) = snapshot else { return Ok((Machine::new(LogVersion::FIRST), None)) };
     let head = record::decode(reader.meta())?;
     let mut restore = Restore::new(config.log_version);
     while let Some(chunk) = reader.next_chunk().map_err(failed)? {

@@ -21,7 +21,7 @@ use willow_core::catalogue::{
     CreateGroup, FIRST_GROUP, GroupCommand, GroupError, GroupOrigin, GroupRecord, GroupState,
 };
 use willow_core::partition::Expectation;
-use willow_core::{Command, Machine, Outcome, Read, ReadReply, Refusal, RequestId, SpaceNumber};
+use willow_core::{Command, LogVersion, Machine, Outcome, Read, ReadReply, Refusal, RequestId, SpaceNumber};
 use willow_model::bugs::{self, Bug};
 use willow_storage::log::Log;
 
@@ -162,7 +162,7 @@ impl Inner {
     /// Creates a group without data, together with the other nodes in the catalogue.
     async fn found(self: &Arc<Self>, group: GroupId, nodes: &[u64]) -> Result<(), StartError> {
         let members = Members::founders(nodes.iter().copied().collect());
-        self.write_first_snapshot(group, members, Box::default()).await?;
+        self.write_first_snapshot(group, members, Box::new(Machine::new(LogVersion::FIRST))).await?;
         self.open_listed(group).await
     }
 

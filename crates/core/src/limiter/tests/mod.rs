@@ -17,10 +17,16 @@ use crate::{LogVersion, Outcome as Answer, Refusal, WaiterId, table::EncodedRow}
 const LAYOUT: Layout = Layout::Growing;
 
 /// A Limiter with its context, used in the same way as by the machine.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct World {
     limiter: Limiter,
     cx: Context,
+}
+
+impl Default for World {
+    fn default() -> Self {
+        Self { limiter: Limiter::default(), cx: Context { version: LogVersion::NEWEST, ..Context::default() } }
+    }
 }
 
 fn counter(pairs: &[(&str, &str)]) -> KeyValues {
@@ -40,7 +46,7 @@ fn by_name(name: &str) -> Selector {
 impl World {
     fn at(now_ms: u64) -> Self {
         let mut world = Self::default();
-        (world.cx.now_ms, world.cx.version) = (now_ms, LogVersion::NEWEST);
+        world.cx.now_ms = now_ms;
         world
     }
 
@@ -209,7 +215,7 @@ impl World {
     }
 
     fn explain(&self, key_values: &KeyValues, amount: u64, what_if: &[CreateRule]) -> Result<Explanation, Error> {
-        let machine = crate::Machine::default();
+        let machine = crate::Machine::new(LogVersion::NEWEST);
         let lookup =
             crate::read::Lookup { now_ms: self.cx.now_ms, revision: self.cx.revision(), ..machine.default.lookup(0) };
         let read = ExplainLimits {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    LogVersion, machine,
+    machine,
     queue::{DueSchedule, IfMissed, SetSchedule},
     types::queue::Timetable,
 };
@@ -10,7 +10,6 @@ use crate::{
 #[test]
 fn each_space_is_looked_at_once() {
     let mut world = World::default();
-    world.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into()).unwrap();
     world.queue();
     let config = world.machine.read(&queue::GetQueue { queue: named("q") }).unwrap().config;
     let spaces: Vec<SpaceNumber> = (0..8).map(SpaceNumber).collect();

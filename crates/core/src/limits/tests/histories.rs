@@ -36,9 +36,8 @@ fn entries(machine: &Machine, name: &str, space: SpaceNumber) -> u64 {
 
 #[test]
 fn a_busy_queue_does_not_push_out_the_histories_of_others() {
-    let mut world = World::default();
     // With records, a read would also find the entries that have left the memory.
-    world.apply(machine::Command::RaiseVersion { to: LogVersion(19) }.into()).unwrap();
+    let mut world = World::with_version(LogVersion(19));
     let (default, other) = (SpaceNumber::DEFAULT, SpaceNumber(1));
     let add = machine::AddSpace { space: other, name: "other".into(), after: willow_model::Revision(0) };
     world.apply(machine::Command::AddSpace(add).into()).unwrap();

@@ -5,7 +5,6 @@ use crate::{
     Feature, LogVersion,
     access::{Right, identity::IdentityNumber},
     apps::{AppDeclaration, DeclaredLimit, DeclaredTask, RegisterWorker, Rights, TaskName},
-    machine,
 };
 
 const LOUD: IdentityNumber = IdentityNumber(1);
@@ -14,7 +13,6 @@ const QUIET: IdentityNumber = IdentityNumber(2);
 /// A machine with identities.
 fn world() -> World {
     let mut world = World::default();
-    world.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into()).unwrap();
     world.queue();
     world
 }
@@ -167,8 +165,7 @@ fn register(limit: u64, lease_ms: u64) -> Command {
 #[test]
 fn a_rollback_at_a_deadline_does_not_belong_to_the_sender_of_the_last_command() {
     let replicas_agree = |version: LogVersion| {
-        let mut world = World::default();
-        world.apply(machine::Command::RaiseVersion { to: version }.into()).unwrap();
+        let mut world = World::with_version(version);
         world.apply(register(1, 60_000)).unwrap();
         world.apply(register(2, 5_000)).unwrap();
         let digests = [world.restored(), world.machine].map(|mut machine| {

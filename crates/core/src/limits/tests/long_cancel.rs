@@ -2,7 +2,6 @@
 
 use super::*;
 use crate::{
-    LogVersion, machine,
     queue::{Cancel, Nack},
     types::queue_outcome::{Delivered, Nacked},
 };
@@ -11,7 +10,6 @@ use crate::{
 #[test]
 fn work_that_ends_meanwhile_does_not_come_back() {
     let mut world = World::default();
-    world.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into()).unwrap();
     world.queue();
     world.apply(enqueue("job=a", None)).unwrap();
     let taken = match world.apply(dequeue(Order::Oldest, 0)) {

@@ -1,13 +1,11 @@
 //! All items of a large batch are refused, because too many wait.
 
 use super::*;
-use crate::{LogVersion, machine};
 
 /// The refusals cost more than the entry has time for.
 #[test]
 fn every_item_is_refused_and_the_last_ones_name_one_limit() {
     let mut world = World::default();
-    world.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into()).unwrap();
     world.queue();
     for (name, key) in [("a", "a"), ("b", "b"), ("c", "c")] {
         world.apply(rule(name, &format!("_willow_queue_waiting=true {key}=*"), 0)).unwrap();

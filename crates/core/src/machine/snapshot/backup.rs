@@ -22,7 +22,6 @@ use crate::{
     access::AccessControl,
     catalogue::{Catalogue, FIRST_GROUP},
     command::Initialize,
-    context::Shared,
     space::{Cluster, SpaceHeader},
     space_list::{DEFAULT_NAME, RestoredSpace, SpaceList},
     table::EncodedRow,
@@ -190,8 +189,7 @@ impl NewCluster {
             catalogue.begin_after(last_group, self.cluster.id);
         }
         let default = Space { cluster: self.cluster, space_list, catalogue, access, ..Space::default() };
-        let shared = Shared { version: self.log_version, ..Shared::default() };
-        Machine { shared, default, ..Machine::default() }
+        Machine { default, ..Machine::new(self.log_version) }
     }
 }
 

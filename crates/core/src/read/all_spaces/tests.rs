@@ -8,7 +8,7 @@ use willow_query::{Pick, Position, Query};
 
 use super::{Merge, Part, PartOf};
 use crate::{
-    Batch, Command, Envelope, Machine, SpaceNumber,
+    Batch, Command, Envelope, LogVersion, Machine, SpaceNumber,
     command::machine::AddSpace,
     limiter::{Decrement, QueryCounters},
     machine::{self},
@@ -39,12 +39,22 @@ fn key_values(number: u8) -> KeyValues {
 }
 
 /// Some spaces with counters, and those counters that were there since the start.
-#[derive(Default)]
 struct World {
     machine: Machine,
     counters: BTreeMap<SpaceNumber, BTreeMap<Id, KeyValues>>,
     throughout: BTreeSet<(SpaceNumber, Id)>,
     spaces: u64,
+}
+
+impl Default for World {
+    fn default() -> Self {
+        Self {
+            machine: Machine::new(LogVersion::NEWEST),
+            counters: BTreeMap::new(),
+            throughout: BTreeSet::new(),
+            spaces: 0,
+        }
+    }
 }
 
 impl World {

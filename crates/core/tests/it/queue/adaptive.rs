@@ -3,12 +3,11 @@
 mod closed_loop;
 
 use willow_core::{
-    LogVersion, Refusal,
+    Refusal,
     limiter::{
         AdaptiveView, BreakerState, Check, CheckEntry, Costs, CreateRule, Feedback, FlowControl, Limit, QueryBuckets,
         ResetRule, RuleMode, Selector, Signal, WindowBound,
     },
-    machine,
     queue::{Delivery, Dequeue, NewItem, Report, Settle, Settled, Settlement, Settling},
 };
 use willow_query::Filter;
@@ -39,7 +38,6 @@ fn rule(limit: Limit, flow: FlowControl) -> CreateRule {
 
 fn bench_with(rule: CreateRule, items: usize) -> Bench {
     let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("no node is older");
     bench.logged.call(rule);
     (0..items).for_each(|number| _ = bench.enqueue(item("host=a", &number.to_string())));
     bench

@@ -1,9 +1,7 @@
 //! A new rule on waiting items, when there are very many of them.
 
 use willow_core::{
-    LogVersion,
     limiter::{CounterView, GetRule, QueryCounters, Selector, State},
-    machine,
     queue::{Ack, Error},
 };
 use willow_query::Query;
@@ -30,7 +28,6 @@ fn counters(bench: &Bench) -> Vec<CounterView> {
 #[test]
 fn a_new_rule_counts_very_many_channels_in_steps() {
     let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion(2) }).expect("there are no older nodes");
     let key_values = |number: usize| format!("job={number} team={}", ["a", "b", "c", "d"][number % 4]);
     for number in 0..CHANNELS {
         bench.enqueue(item(&key_values(number), ""));
@@ -64,7 +61,6 @@ fn a_new_rule_counts_very_many_channels_in_steps() {
 #[test]
 fn all_replicas_count_the_waiting_items_for_a_new_rule_in_the_same_entries() {
     let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
     bench.enqueue(item("team=a", "stays"));
     for number in 0..200 {
         bench.try_enqueue((0..100).map(|other| item(&format!("b={number} c={other}"), "x")).collect());

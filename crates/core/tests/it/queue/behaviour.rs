@@ -214,10 +214,11 @@ fn a_full_queue_takes_updates_and_an_idempotency_key_is_remembered() {
     let mut bench = Bench::new(QueueConfig { max_items: Some(2), ..config() });
     let key = |text: &str| NewItem { idempotency_key: Some("k".into()), ..item("job=a", text) };
     let first = bench.enqueue(key("1"));
-    let repeat = bench.enqueue(key("other"));
+    assert_eq!(bench.try_enqueue(vec![key("other")]), [Err(queue::Error::IdempotencyKeyReused { item: first.item })]);
+    let repeat = bench.enqueue(key("1"));
     assert_eq!((repeat.how, repeat.item, repeat.revision), (How::Duplicate, first.item, first.revision));
     bench.enqueue(updatable("job=b", "2"));
-    let answers = bench.try_enqueue(vec![item("job=c", "3"), updatable("job=b", "4"), key("5")]);
+    let answers = bench.try_enqueue(vec![item("job=c", "3"), updatable("job=b", "4"), key("1")]);
     assert_eq!(answers[0], Err(queue::Error::QueueFull { max_items: 2 }));
     assert_eq!(answers[1].as_ref().map(|enqueued| enqueued.how), Ok(How::Updated));
     assert_eq!(answers[2].as_ref().map(|enqueued| enqueued.how), Ok(How::Duplicate));

@@ -1,12 +1,10 @@
 //! What the model of invariants leaves out: holds with costs, quotas with anchor dates, and several units.
 
 use willow_core::{
-    LogVersion,
     limiter::{
         AnchorDate, CalendarPeriod, Costs, CreateOverride, CreateRule, Increment, Limit, ReleaseHold, RuleMode,
         Selector,
     },
-    machine,
     queue::NewItem,
 };
 
@@ -24,7 +22,6 @@ fn tokens(amount: u64) -> Costs {
 #[test]
 fn items_get_what_a_hold_has_not_used_and_more_on_the_billing_day_of_their_tenant() {
     let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
     // The test starts on 14 November.
     bench.logged.call(CreateRule {
         name: "plan".into(),
@@ -78,7 +75,6 @@ fn items_get_what_a_hold_has_not_used_and_more_on_the_billing_day_of_their_tenan
 #[test]
 fn an_item_starts_when_its_own_limit_is_raised_whatever_else_is_oversized() {
     let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).unwrap();
     for (unit, limit) in [("gpu", 0), ("tokens", 100)] {
         let (name, key_values, limit) = (unit.into(), pattern("tenant=*"), Limit::At(limit));
         let (mode, unit) = (RuleMode::Enforce, Some(unit.into()));

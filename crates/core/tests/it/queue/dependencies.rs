@@ -3,12 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use proptest::{prelude::*, test_runner::RngSeed};
-use willow_core::{
-    LogVersion,
-    queue::{
-        After, CancelItem, CreateQueue, Death, Delivered, Enqueue, How, ItemState, ItemView, NewItem, Other, Purge,
-        QueryDeadLetters, QueryItems, Redrive, Settle, Settlement, Settling, Timing,
-    },
+use willow_core::queue::{
+    After, CancelItem, CreateQueue, Death, Delivered, Enqueue, How, ItemState, ItemView, NewItem, Other, Purge,
+    QueryDeadLetters, QueryItems, Redrive, Settle, Settlement, Settling, Timing,
 };
 use willow_model::Id;
 use willow_query::Query;
@@ -65,7 +62,7 @@ fn op() -> impl Strategy<Value = Op> {
 
 /// A machine of the newest version with the queue `q`.
 fn bench() -> Bench {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
     Bench { logged }
 }

@@ -1,7 +1,7 @@
 //! Known failures of queues. The numbers are those in docs/internals/known-failures.md.
 
 use willow_core::{
-    Command, LogVersion, Outcome, machine,
+    Command, LogVersion, Outcome,
     queue::{
         self, Ack, DeleteChannel, DeleteQueue, Delivery, Dequeue, Enqueue, GetQueue, How, Nacked, NewItem, Order,
         PauseKind, Purge, QueueConfig, Redrive,
@@ -235,7 +235,10 @@ const OBSTACLES: [Obstacle; 10] = [
     (
         "a heavier item before it",
         |bench| {
-            bench.rule("r", "os=linux", 1);
+            // An item that is heavier than the whole limit would hold nothing back.
+            bench.rule("r", "os=linux", 2);
+            bench.enqueue(item("job=b os=linux", "running"));
+            bench.take_one("");
             bench.enqueue(with(NewItem { expires_in_ms: Some(500), ..item("job=a os=linux", "heavy") }, |options| {
                 options.weight = Some(2)
             }));
@@ -355,7 +358,7 @@ fn failure_11_adding_again_while_it_runs_gives_exactly_one_later_run() {
 
 #[test]
 fn failure_21_a_newer_version_never_postpones_work() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     let urgent = |item| with(item, |options| options.priority = Some(5));
     bench.enqueue(urgent(updatable("job=a", "1")));
     bench.enqueue(NewItem { delay_ms: 600_000, ..updatable("job=a", "2") });
@@ -438,15 +441,9 @@ fn failure_17_an_item_that_needs_two_limits_does_not_starve() {
     panic!("250 others went first");
 }
 
-fn newest() -> Bench {
-    let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("there are no older nodes");
-    bench
-}
-
 #[test]
 fn failure_74_moving_an_item_to_the_front_keeps_the_strict_order() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     bench.enqueue(with(item("job=other", "other"), |options| options.priority = Some(9)));
     let strict = |data| with(item("job=a", data), |options| options.in_order = Some(true));
     let [_, second, _] = ["1", "2", "3"].map(|data| bench.enqueue(strict(data)).item);
@@ -470,7 +467,7 @@ fn failure_74_moving_an_item_to_the_front_keeps_the_strict_order() {
 /// Two light items always run, and they never finish at the same moment.
 #[test]
 fn failure_74_no_item_of_a_batch_gets_ahead_of_a_refused_one() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     let strict = |key_values, data| with(item(key_values, data), |options| options.in_order = Some(true));
     let invalid = with(strict("job=a", "2"), |options| options.weight = Some(0));
     let batch = vec![strict("job=a", "1"), invalid, strict("job=a", "3"), item("job=a", "loose"), strict("job=b", "4")];
@@ -517,6 +514,6 @@ fn failure_75_light_items_do_not_starve_a_heavy_one() {
         check_replay_and_restore(&mut bench.logged, 7);
         started
     };
-    assert_eq!(overtaken(newest()), 0);
-    assert_eq!(overtaken(Bench::new(config())), 38, "an older log keeps its behaviour");
+    assert_eq!(overtaken(Bench::new(config())), 0);
+    assert_eq!(overtaken(Bench::with_version(LogVersion::FIRST, config())), 38, "an older log keeps its behaviour");
 }

@@ -151,9 +151,10 @@ fn a_queue_sorts_its_channels_in_steps_and_forgets_the_order_when_nobody_uses_it
     assert_eq!(small_ones(&turns(&mut bench, &fair, 20)), 10);
     let taken = bench.take(fair.clone());
     bench.release(&taken[0]);
-    // Only the checks of the order are left to do, and they end when nobody uses it.
+    // The checks of the order end when nobody uses it. Then only the records of the finished items have a deadline.
     (0..3).for_each(|_| bench.logged.pass(limits::FAIR_KEY_UNUSED_MS));
-    assert_eq!(bench.logged.machine.next_deadline_ms(), None);
+    let next_ms = bench.logged.machine.next_deadline_ms().expect("the records expire");
+    assert!(next_ms > bench.logged.now_ms + limits::FAIR_KEY_UNUSED_MS);
     assert_eq!(turns(&mut bench, &fair, 1), ["large"]);
     assert!(bench.logged.machine.has_jobs(), "it sorts them again");
 }

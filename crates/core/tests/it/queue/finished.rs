@@ -1,11 +1,8 @@
 //! What becomes of items after their end.
 
-use willow_core::{
-    LogVersion,
-    queue::{
-        After, ChangeItemGroup, CreateItemGroup, CreateQueue, GroupChange, Member, NewItem, OnFailure, Other,
-        QueueConfig, Redrive, Settle, Settlement, Settling, Timing,
-    },
+use willow_core::queue::{
+    After, ChangeItemGroup, CreateItemGroup, CreateQueue, GroupChange, Member, NewItem, OnFailure, Other, QueueConfig,
+    Redrive, Settle, Settlement, Settling, Timing,
 };
 
 use crate::support::{
@@ -14,7 +11,7 @@ use crate::support::{
 };
 
 fn bench() -> Bench {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     logged.call(CreateQueue {
         name: "q".into(),
         key_values: None,

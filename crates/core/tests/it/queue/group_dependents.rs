@@ -1,11 +1,8 @@
 //! The dependents of groups: none waits for a group that waits for it, and a retry brings all of them back.
 
-use willow_core::{
-    LogVersion, machine,
-    queue::{
-        After, ChangeItemGroup, CreateItemGroup, GroupChange, Member, NewItem, OnFailure, Other, QueueConfig, Redrive,
-        Settle, Settlement, Settling, Timing,
-    },
+use willow_core::queue::{
+    After, ChangeItemGroup, CreateItemGroup, GroupChange, Member, NewItem, OnFailure, Other, QueueConfig, Redrive,
+    Settle, Settlement, Settling, Timing,
 };
 
 use crate::support::{
@@ -15,7 +12,6 @@ use crate::support::{
 
 fn bench() -> Bench {
     let mut bench = Bench::new(QueueConfig { max_dead_letters: 2000, ..config() });
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("there are no older nodes");
     for group in ["g=1", "g=2"] {
         bench.logged.call(CreateItemGroup { key_values: kv(group), on_failure: OnFailure::Continue, keep_ms: 60_000 });
     }

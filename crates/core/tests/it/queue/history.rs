@@ -23,9 +23,7 @@ use crate::support::{
 const WITHOUT_RECORDS: LogVersion = LogVersion(19);
 
 fn bench(version: LogVersion) -> Bench {
-    let mut bench = Bench { logged: Logged::with_version(version) };
-    bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
-    bench
+    Bench::with_version(version, config())
 }
 
 fn remember(bench: &mut Bench, history_bytes: u64) {
@@ -245,7 +243,7 @@ fn a_long_history_is_forgotten_in_steps() {
 
 #[test]
 fn the_first_version_of_the_log_has_no_history() {
-    let mut bench = Bench::new(config());
+    let mut bench = Bench::with_version(LogVersion::FIRST, config());
     let delivery = {
         bench.enqueue(item("job=a", "x"));
         bench.take_one("")

@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_core::{
-    Listing, LogVersion, ReadOperation, Reading,
-    queue::{CreateQueue, ItemState, ItemView, NewItem, QueryItems},
+    Listing, ReadOperation, Reading,
+    queue::{ItemState, ItemView, NewItem, QueryItems},
     read::Step,
 };
 use willow_model::Id;
 use willow_query::{Count, Pick, Query};
 
 use crate::support::{
-    Logged, check_replay_and_restore,
+    check_replay_and_restore,
     queue::{Bench, config, item, q},
 };
 
@@ -168,8 +168,7 @@ fn a_random_item_is_any_with_equal_chance() {
 #[test]
 fn a_round_robin_reaches_every_channel_although_one_grows() {
     for growing in 0..5 {
-        let mut bench = Bench { logged: Logged::with_version(LogVersion::NEWEST) };
-        bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
+        let mut bench = Bench::new(config());
         let add = |bench: &mut Bench, number| bench.enqueue(item(&format!("c={number}"), "x")).channel;
         let channels: BTreeSet<Id> = (0..5).map(|number| add(&mut bench, number)).collect();
         let read = QueryItems { queue: q(), query: query("pick round robin \"c\""), states: vec![], with_data: false };

@@ -5,14 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use willow_core::{
     Feature, LogVersion, Read, ReadOperation, Reading,
     limiter::QueryRules,
-    queue::{CreateQueue, Dequeue, ItemView, Order, QueryChannels, QueryHistory, QueryItems},
+    queue::{Dequeue, ItemView, Order, QueryChannels, QueryHistory, QueryItems},
     read::Step,
 };
 use willow_model::Id;
 use willow_query::Query;
 
 use crate::support::{
-    Logged, check_replay_and_restore,
+    check_replay_and_restore,
     queue::{Bench, config, dequeue, item, q},
 };
 
@@ -21,8 +21,7 @@ const OLD: LogVersion = LogVersion(Feature::CursorsByQuery.since().0 - 1);
 
 /// A queue with the channels `k=0` and so on. Each has one item.
 fn bench(version: LogVersion, channels: usize) -> Bench {
-    let mut bench = Bench { logged: Logged::with_version(version) };
-    bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config: config() });
+    let mut bench = Bench::with_version(version, config());
     add(&mut bench, (0..channels).map(|k| format!("k={k}")), "x");
     bench
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use proptest::{prelude::*, test_runner::RngSeed};
 use willow_core::{
-    LogVersion, WaiterId,
+    WaiterId,
     limiter::{CreateOverride, Limit, Selector},
     queue::{CreateQueue, Delivered, Delivery, Extend, ItemState, LeaseToken, Order, QueryItems, QueueConfig},
 };
@@ -72,7 +72,7 @@ struct Run {
 impl Run {
     fn new(guarantee: usize) -> Self {
         let defaults = willow_core::queue::ItemOptions { max_attempts: None, ..options() };
-        let mut bench = Bench { logged: Logged::with_version(LogVersion::NEWEST) };
+        let mut bench = Bench { logged: Logged::default() };
         let config = QueueConfig { defaults, ..config() };
         bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config });
         bench.rule("all", "pool=a", LIMIT as u64);

@@ -4,9 +4,7 @@ use std::collections::BTreeMap;
 
 use proptest::test_runner::Config;
 use willow_core::{
-    LogVersion,
     limiter::{CalendarPeriod, Costs, CreateOverride, CreateRule, Increment, Limit, RuleMode, Selector, UpdateRule},
-    machine,
     queue::{After, CountStartable, Delivery, NewItem, Other, PauseKind, Reason, Resume, Startable, Timing},
 };
 use willow_model::Id;
@@ -18,12 +16,6 @@ use crate::support::{
 
 /// Enough for 100 channels by priority.
 const SMALL_BUDGET: usize = 4400;
-
-fn newest() -> Bench {
-    let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("the version is known");
-    bench
-}
 
 fn count(bench: &mut Bench, max_rows: usize) -> Startable {
     bench.logged.finish_jobs();
@@ -212,7 +204,8 @@ fn kept_from_lighter(bench: &Bench) -> usize {
 fn compare(seed: u64) -> (u32, u32) {
     let (mut held_back, mut partly_started) = (0, 0);
     let shape = [Shape::Nested, Shape::Separate, Shape::Overlapping][seed as usize % 3];
-    let mut world = World { bench: newest(), shape, random: seed, items: vec![], running: vec![], rules: vec![] };
+    let mut world =
+        World { bench: Bench::new(config()), shape, random: seed, items: vec![], running: vec![], rules: vec![] };
     for round in 0..4 {
         (0..20).for_each(|step| world.step(round * 20 + step));
         let (counted, hurried) = (count(&mut world.bench, usize::MAX), count(&mut world.bench, 130));
@@ -253,7 +246,7 @@ fn enqueue_jobs(bench: &mut Bench, tenant: &str, jobs: std::ops::Range<u32>) {
 
 #[test]
 fn large_blocked_tenants_do_not_hide_a_small_one() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     bench.rule("each", "tenant=*", 3);
     bench.pause(Some(r#"tenant = "paused""#), PauseKind::Dequeue);
     for (tenant, jobs) in [("paused", 0..900), ("large", 0..900), ("small", 0..2), ("large", 900..1800)] {
@@ -266,7 +259,7 @@ fn large_blocked_tenants_do_not_hide_a_small_one() {
 
 #[test]
 fn a_full_limit_of_the_whole_queue_ends_the_count() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     bench.rule("all", "_willow_queue_name=q", 2);
     enqueue_jobs(&mut bench, "a", 0..300);
     let counted = count(&mut bench, SMALL_BUDGET);
@@ -275,7 +268,7 @@ fn a_full_limit_of_the_whole_queue_ends_the_count() {
 
 #[test]
 fn an_incomplete_count_says_so_until_a_worker_has_tried_the_channels() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     bench.rule("none", "job=*", 0);
     enqueue_jobs(&mut bench, "a", 0..300);
     let counted = count(&mut bench, SMALL_BUDGET);
@@ -287,7 +280,7 @@ fn an_incomplete_count_says_so_until_a_worker_has_tried_the_channels() {
 
 #[test]
 fn a_long_channel_is_extrapolated_within_its_limits() {
-    let mut bench = newest();
+    let mut bench = Bench::new(config());
     let items: Vec<NewItem> = vec![item("tenant=a", ""); 700];
     (0..2).for_each(|_| drop(bench.try_enqueue(items.clone())));
     assert_eq!(count(&mut bench, SMALL_BUDGET).items, 1400);

@@ -3,7 +3,6 @@
 use willow_core::{
     Command, LogVersion, Outcome,
     limiter::{Check, CheckEntry, Increment, Limit, WindowBound},
-    machine,
     queue::{self, Delivery, Dequeue, Order},
 };
 use willow_model::Key;
@@ -103,8 +102,7 @@ impl Scenario {
 }
 
 fn with_limit(version: LogVersion, limit: u64) -> Bench {
-    let mut bench = Bench::new(config());
-    bench.apply(machine::Command::RaiseVersion { to: version }).expect("there are no older nodes");
+    let mut bench = Bench::with_version(version, config());
     bench.rule("db", "pool=db", limit);
     bench
 }

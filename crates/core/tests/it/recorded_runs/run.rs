@@ -140,10 +140,15 @@ impl Run {
 }
 
 /// A machine that follows an isolated queue like [`crate::support::Logged`]: from the next new leader on, the log is that of the queue.
-#[derive(Default)]
 struct Replica {
     machine: Machine,
     isolated: Option<Machine>,
+}
+
+impl Default for Replica {
+    fn default() -> Self {
+        Self { machine: Machine::new(LogVersion::FIRST), isolated: None }
+    }
 }
 
 impl Replica {

@@ -2,20 +2,16 @@
 
 use willow_core::{
     LogVersion,
-    queue::{CreateQueue, Dequeue, Report},
+    queue::{Dequeue, Report},
 };
 
 use super::{ack, nack, without_dead_letters_in_memory};
-use crate::support::{
-    Logged,
-    queue::{Bench, dequeue, item, with},
-};
+use crate::support::queue::{Bench, dequeue, item, with};
 
 /// If this fails, replicas with different builds would diverge. Another format needs a `Feature`.
 #[test]
 fn version_20_seals_these_bytes() {
-    let mut bench = Bench { logged: Logged::with_version(LogVersion(20)) };
-    bench.logged.call(CreateQueue { name: "q".into(), key_values: None, config: without_dead_letters_in_memory() });
+    let mut bench = Bench::with_version(LogVersion(20), without_dead_letters_in_memory());
     for number in 0..128_usize {
         let keys = format!("task=t{} doc=d{number} k{}={}", number % 3, number % 70, number % 2);
         let priority = Some(number as i32 % 3 - 1);

@@ -22,7 +22,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use willow_core::{Batch, LogVersion, WaiterId};
+use willow_core::{Batch, WaiterId};
 
 use crate::support::{Logged, check_replay_and_restore, recording};
 
@@ -132,7 +132,7 @@ pub(crate) fn random_log<V: Vocabulary + Default>(file: &Path, seed: u64) -> Vec
     let golden = fs::read_to_string(file).expect("a readable script");
     let input = golden.trim().split("\n\n").flat_map(|block| block.lines().take_while(|line| *line != RULE));
     let lines: Vec<&str> = input.filter(|line| !line.starts_with('#')).collect();
-    let (mut vocabulary, mut logged) = (V::default(), Logged::with_version(LogVersion::NEWEST));
+    let (mut vocabulary, mut logged) = (V::default(), Logged::default());
     let mut run = |line: &str| drop(run_block(line, &mut vocabulary, &mut logged));
     for line in &lines {
         recording::attempt(|| run(line));
@@ -153,7 +153,7 @@ pub(crate) fn files(folder: &str) -> Vec<PathBuf> {
 
 /// Runs a script. Returns it with the actual results, and the machine.
 fn play(golden: &str, vocabulary: &mut impl Vocabulary) -> (String, Logged) {
-    let mut logged = Logged::with_version(LogVersion::NEWEST);
+    let mut logged = Logged::default();
     let blocks: Vec<String> =
         golden.trim().split("\n\n").map(|block| run_block(block, vocabulary, &mut logged)).collect();
     (blocks.join("\n\n") + "\n", logged)

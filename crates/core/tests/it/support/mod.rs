@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use willow_core::{
     Applied, Batch, CallId, Command, Effect, Envelope, LogVersion, Machine, Operation, Outcome, ReadOperation, Reading,
     Refusal, Reply, Request, RequestId, SpaceNumber, WaiterId,
+    catalogue::NodeFacts,
     command::CancelRequest,
     machine,
     payload::PayloadRef,
@@ -49,8 +50,15 @@ pub(crate) struct Logged {
 
 impl Default for Logged {
     fn default() -> Self {
+        Self::with_version(LogVersion::NEWEST)
+    }
+}
+
+impl Logged {
+    /// A machine before the first entry of its log.
+    fn empty() -> Self {
         Self {
-            machine: Machine::default(),
+            machine: Machine::new(LogVersion::FIRST),
             log: Vec::new(),
             now_ms: EPOCH_MS,
             entropy: 0x1234_5678_9abc_def0_1234_5678_9abc_def0,
@@ -64,20 +72,20 @@ impl Default for Logged {
             beginning: None,
         }
     }
-}
 
-impl Logged {
-    /// A machine whose log has this version.
+    /// A machine whose log has this version. Only tests of an old version or of an upgrade need this.
     pub(crate) fn with_version(version: LogVersion) -> Self {
-        let mut logged = Self::default();
-        logged.apply(machine::Command::RaiseVersion { to: version }).expect("there are no older nodes");
+        let mut logged = Self::empty();
+        if version > LogVersion::FIRST {
+            logged.apply(machine::Command::RaiseVersion { to: version }).expect("there are no older nodes");
+        }
         logged
     }
 
     /// Continues with this machine. Its earlier log is not known.
     pub(crate) fn of(mut machine: Machine) -> Self {
         let (now_ms, beginning) = (machine.now_ms(), Some((0, isolation::snapshot_of(&mut machine))));
-        Self { machine, now_ms, beginning, ..Self::default() }
+        Self { machine, now_ms, beginning, ..Self::empty() }
     }
 
     /// Applies one command.
@@ -175,7 +183,7 @@ impl Logged {
 
     /// The machine as it was at the beginning, and the log since then.
     fn beginning(&self) -> (Machine, &[Batch]) {
-        let Some((from, chunks)) = &self.beginning else { return (Machine::default(), &self.log) };
+        let Some((from, chunks)) = &self.beginning else { return (Machine::new(LogVersion::FIRST), &self.log) };
         (isolation::restored(chunks), &self.log[*from..])
     }
 
@@ -257,6 +265,11 @@ pub(crate) fn check_replay_and_restore(logged: &mut Logged, seed: u64) {
         assert_eq!(restored.apply(batch.clone()), expected, "the restored machine answers differently (cut {cut})");
     }
     assert_eq!(restored.digest(), digest, "the restored machine ends differently (cut {cut})");
+}
+
+/// What a node of this build says about itself.
+pub(crate) fn node_facts() -> NodeFacts {
+    NodeFacts { log_version: LogVersion::NEWEST, ..NodeFacts::default() }
 }
 
 /// A request id without a client.

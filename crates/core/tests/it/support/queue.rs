@@ -1,7 +1,7 @@
 //! A machine with queues, with short functions for tests.
 
 use willow_core::{
-    Command, Outcome, Refusal, Reply, WaiterId,
+    Command, LogVersion, Outcome, Refusal, Reply, WaiterId,
     limiter::{CreateRule, DeleteRule, Limit, QueryCounters, RuleMode, Selector, UpdateRule},
     queue::{
         self, Ack, Backoff, ChannelExplanation, CreateQueue, Delivered, Delivery, Dequeue, Enqueue, Enqueued,
@@ -97,7 +97,11 @@ pub(crate) fn data(delivery: &Delivery) -> &str {
 
 impl Bench {
     pub(crate) fn new(config: QueueConfig) -> Self {
-        let mut bench = Self { logged: Logged::default() };
+        Self::with_version(LogVersion::NEWEST, config)
+    }
+
+    pub(crate) fn with_version(version: LogVersion, config: QueueConfig) -> Self {
+        let mut bench = Self { logged: Logged::with_version(version) };
         let create = CreateQueue { name: "q".into(), key_values: None, config };
         bench.logged.call(create);
         bench

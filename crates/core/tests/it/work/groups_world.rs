@@ -1,9 +1,9 @@
 //! Large item groups, many dependents, many costs and many timed pauses.
 
 use willow_core::{
-    Command, LogVersion, Outcome,
+    Command, Outcome,
     limiter::{CreateRule, Limit, RuleMode},
-    limits, machine,
+    limits,
     queue::{
         self, Ack, After, ChangeItemGroup, CreateItemGroup, CreateQueue, DeleteQueue, Delivery, Enqueue, GetItemGroup,
         GetQueue, GroupChange, ItemGroupState, Member, NewItem, OnFailure, Other, Pause, PauseKind, QueueConfig,
@@ -24,10 +24,7 @@ const KEEP_MS: u64 = limits::GROUP_KEEP_MIN_MS;
 fn world() -> World {
     let mut world = World::new();
     let config = QueueConfig { max_dead_letters: 100_000, ..config() };
-    world.fill([
-        machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into(),
-        CreateQueue { name: "q".into(), key_values: None, config }.into(),
-    ]);
+    world.fill([CreateQueue { name: "q".into(), key_values: None, config }.into()]);
     world
 }
 

@@ -12,7 +12,7 @@ mod records_world;
 use std::collections::BTreeMap;
 
 use willow_core::{
-    Applied, Batch, Command, Effect, Envelope, Machine, Reply, SpaceNumber, limits,
+    Applied, Batch, Command, Effect, Envelope, LogVersion, Machine, Reply, SpaceNumber, limits,
     payload::PayloadRef,
     queue::{Data, SupplySegment},
 };
@@ -42,7 +42,7 @@ pub(crate) struct World {
 impl World {
     pub(crate) fn new() -> Self {
         Self {
-            machine: Machine::default(),
+            machine: Machine::new(LogVersion::NEWEST),
             now_ms: EPOCH_MS,
             entropy: 0x5eed,
             payloads: BTreeMap::new(),

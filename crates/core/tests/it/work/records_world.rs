@@ -1,7 +1,7 @@
 //! Many records: sealing, reading and expiring them, and redriving archived dead letters.
 
 use willow_core::{
-    Command, LogVersion, Outcome, Read, Reading, limits, machine,
+    Command, Outcome, Read, Reading, limits,
     queue::{
         self, CountArchivedLetters, CreateQueue, DeleteQueue, Enqueue, GetQueue, GetStats, Purge, PurgeDeadLetters,
         QueryHistory, QueryJobs, QueueConfig, RecordCounts, Redrive, Settle, Settlement, Settling, StatsOf,
@@ -19,10 +19,7 @@ const JOBS: usize = 12_000;
 fn with_items(count: usize) -> World {
     let mut world = World::new();
     let config = QueueConfig { max_dead_letters: 10, ..config() };
-    world.fill([
-        machine::Command::RaiseVersion { to: LogVersion::NEWEST }.into(),
-        CreateQueue { name: "q".into(), key_values: None, config }.into(),
-    ]);
+    world.fill([CreateQueue { name: "q".into(), key_values: None, config }.into()]);
     let items: Vec<_> = (0..count).map(|at| item(&format!("task=t{} n={}", at % 3, at % 100), "x")).collect();
     world.fill(items.chunks(1000).map(|items| Enqueue { queue: q(), items: items.to_vec() }.into()));
     world

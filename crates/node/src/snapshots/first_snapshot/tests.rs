@@ -3,7 +3,7 @@
 use openraft::AsyncRuntime;
 use openraft_rt_sim::SimRuntime;
 use willow_core::command::Initialize;
-use willow_core::{Batch, Command, Envelope, Outcome, SpaceNumber};
+use willow_core::{Batch, Command, Envelope, LogVersion, Outcome, SpaceNumber};
 use willow_storage::vfs::CrashMode;
 
 use super::*;
@@ -21,7 +21,7 @@ const MODES: [CrashMode; 3] = [CrashMode::KeepAll, CrashMode::LoseUnsynced, Cras
 
 /// A machine that holds a lock, as if it was taken out of another group.
 fn detached() -> (Machine, Outcome) {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let initialize = Command::Initialize(Initialize { cluster: 1, secret: [1; 32] });
     let envelope = |command| Envelope { space: SpaceNumber::DEFAULT, request_id: None, entropy: 7, command };
     let envelopes = vec![envelope(initialize), envelope(take_lock("old"))];

@@ -7,7 +7,7 @@ use willow_query::{Count, Query};
 
 use super::BUDGET;
 use crate::{
-    Batch, Command, Envelope, Listing, Machine, SpaceNumber,
+    Batch, Command, Envelope, Listing, LogVersion, Machine, SpaceNumber,
     limiter::Selector,
     queue::{self, CreateQueue, Enqueue, ItemState, ItemView, Position, QueryItems},
     types::{
@@ -57,7 +57,7 @@ fn config() -> QueueConfig {
 
 /// Channels `n=0`… with two items each. Every second one also has `even=1`.
 fn machine() -> Machine {
-    let mut machine = Machine::default();
+    let mut machine = Machine::new(LogVersion::NEWEST);
     let create = queue::Command::CreateQueue(CreateQueue { name: "q".into(), key_values: None, config: config() });
     let text = |n: usize| if n.is_multiple_of(2) { format!("n={n} even=1") } else { format!("n={n} odd=1") };
     let items = (0..CHANNELS).flat_map(|n| [item(&text(n)), item(&text(n))]).collect();

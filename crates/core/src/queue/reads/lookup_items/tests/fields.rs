@@ -7,7 +7,7 @@ use willow_query::{Pick, Position, Query};
 
 use super::{item, q};
 use crate::{
-    Batch, Command, Envelope, Listing, Machine, Outcome, ReadOperation, Reading, SpaceNumber,
+    Batch, Command, Envelope, Listing, LogVersion, Machine, Outcome, ReadOperation, Reading, SpaceNumber,
     answer::Step,
     paging::draw::Draw,
     queue::{
@@ -30,7 +30,7 @@ struct World {
 impl World {
     fn new(seed: u64) -> Self {
         let config = QueueConfig { max_dead_letters: 100, ..super::config() };
-        let mut world = Self { machine: Machine::default(), random: Draw::new(seed), time_ms: 1 };
+        let mut world = Self { machine: Machine::new(LogVersion::NEWEST), random: Draw::new(seed), time_ms: 1 };
         world.apply(queue::Command::CreateQueue(CreateQueue { name: "q".into(), key_values: None, config }));
         world
     }
