@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	record = flag.String("record", "", "replace the baseline with the API of the client in this folder")
+	record = flag.String("record", "", "add a baseline with the API of the client in this folder")
 	commit = flag.String("commit", "", "the commit from which -record reads")
 )
 
@@ -28,14 +28,20 @@ func TestTheAPIIsCompatible(t *testing.T) {
 	if *record != "" {
 		recordBaseline(t, *record, *commit)
 	}
+	releases, err := os.ReadDir("testdata")
+	if err != nil || len(releases) == 0 {
+		t.Fatal("there is no baseline", err)
+	}
 	for _, folder := range moduleFolders {
 		current := loadModule(t, filepath.Join(clientFolder, folder))
-		report := apidiff.ModuleChanges(
-			&apidiff.Module{Path: clientPath, Packages: readBaseline(t, folder, current)},
-			&apidiff.Module{Path: clientPath, Packages: current.published(t)},
-		)
-		for _, change := range incompatible(report) {
-			t.Error(change)
+		for _, release := range releases {
+			report := apidiff.ModuleChanges(
+				&apidiff.Module{Path: clientPath, Packages: readBaseline(t, release.Name(), folder, current)},
+				&apidiff.Module{Path: clientPath, Packages: current.published(t)},
+			)
+			for _, change := range incompatible(report) {
+				t.Errorf("since %s: %s", release.Name(), change)
+			}
 		}
 	}
 }
@@ -50,8 +56,8 @@ func incompatible(report apidiff.Report) (messages []string) {
 }
 
 // baselineFolder has one file for each package of a module.
-func baselineFolder(module string) string {
-	return filepath.Join("testdata", filepath.Base(filepath.Join("willow", module)))
+func baselineFolder(commit, module string) string {
+	return filepath.Join("testdata", commit, filepath.Base(filepath.Join("willow", module)))
 }
 
 func recordBaseline(t *testing.T, client, commit string) {
@@ -59,7 +65,7 @@ func recordBaseline(t *testing.T, client, commit string) {
 		t.Fatal("-record needs -commit")
 	}
 	for _, folder := range moduleFolders {
-		packages, target := loadModule(t, filepath.Join(client, folder)).published(t), baselineFolder(folder)
+		packages, target := loadModule(t, filepath.Join(client, folder)).published(t), baselineFolder(commit, folder)
 		if err := os.RemoveAll(target); err != nil {
 			t.Fatal(err)
 		}
@@ -67,7 +73,7 @@ func recordBaseline(t *testing.T, client, commit string) {
 			t.Fatal(err)
 		}
 		for _, recorded := range packages {
-			text := fmt.Sprintf("// The API at commit %s. Do not edit: see ../../doc.go.\n\n%s", commit, stubOf(recorded))
+			text := fmt.Sprintf("// The API at commit %s. Do not edit: see ../../../doc.go.\n\n%s", commit, stubOf(recorded))
 			if err := os.WriteFile(filepath.Join(target, recorded.Name()+".txt"), []byte(text), 0o666); err != nil {
 				t.Fatal(err)
 			}
@@ -75,9 +81,9 @@ func recordBaseline(t *testing.T, client, commit string) {
 	}
 }
 
-func readBaseline(t *testing.T, module string, imports types.Importer) []*types.Package {
+func readBaseline(t *testing.T, commit, module string, imports types.Importer) []*types.Package {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(baselineFolder(module), "*.txt"))
+	files, err := filepath.Glob(filepath.Join(baselineFolder(commit, module), "*.txt"))
 	if err != nil || len(files) == 0 {
 		t.Fatal("there is no baseline for", module, err)
 	}

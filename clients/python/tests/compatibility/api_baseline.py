@@ -1,11 +1,11 @@
-"""The API of an earlier commit, with which `test_public_api.py` compares the client.
+"""The API of each release, with which `test_public_api.py` compares the client.
 
-`baseline.json.xz` has that commit's id, and its modules without docstrings and function bodies. It is Python source,
-so it does not depend on a version of griffe. To replace it after a release, run this in a clone that has the commit:
+A file in `baselines` has a commit's id, and its modules without docstrings and function bodies. It is Python source,
+so it does not depend on a version of griffe. To add one after a release, run this in a clone that has the commit:
 
-    python3 clients/python/tests/compatibility/api_baseline.py 4a30eaf4
+    python3 clients/python/tests/compatibility/api_baseline.py COMMIT
 
-Never replace it to make the test pass.
+Never change one to make the test pass.
 """
 
 import ast
@@ -15,13 +15,21 @@ import subprocess
 import sys
 from pathlib import Path
 
-BASELINE = Path(__file__).with_name("baseline.json.xz")
+BASELINES = Path(__file__).with_name("baselines")
 SOURCE = Path(__file__).resolve().parents[2] / "src"
 
 
-def unpack(folder: Path) -> None:
-    """Writes the package `willow_client` of the baseline into a folder."""
-    for name, text in json.loads(lzma.decompress(BASELINE.read_bytes()))["modules"].items():
+def commits() -> list[str]:
+    return sorted(path.name.removesuffix(".json.xz") for path in BASELINES.glob("*.json.xz"))
+
+
+def path_of(commit: str) -> Path:
+    return BASELINES / f"{commit}.json.xz"
+
+
+def unpack(commit: str, folder: Path) -> None:
+    """Writes the package `willow_client` of a baseline into a folder."""
+    for name, text in json.loads(lzma.decompress(path_of(commit).read_bytes()))["modules"].items():
         (folder / name).parent.mkdir(parents=True, exist_ok=True)
         (folder / name).write_text(text, "utf-8")
 
@@ -32,7 +40,7 @@ def record(commit: str) -> None:
 
     names = [name for name in git("ls-tree", "-r", "--name-only", commit).splitlines() if name.endswith(".py")]
     modules = {name: ast.unparse(Stubs().visit(ast.parse(git("show", f"{commit}:./{name}")))) for name in names}
-    BASELINE.write_bytes(
+    path_of(commit).write_bytes(
         lzma.compress(json.dumps({"commit": git("rev-parse", commit).strip(), "modules": modules}).encode())
     )
 

@@ -1,4 +1,4 @@
-"""Compares the public API with that of an earlier commit, with griffe. `api_baseline.py` says which.
+"""Compares the public API with that of each release, with griffe: see `api_baseline.py`.
 
 griffe compares names, kinds, bases, parameters and defaults, but not types or the values of constants.
 """
@@ -11,6 +11,7 @@ from typing import Any
 
 import api_baseline
 import griffe
+import pytest
 
 INTERNAL = {"core", "part", "app", "task", "map", "attempt"}
 """A constructor with one of these parameters is not for users, as in clients/promises/python.py."""
@@ -18,14 +19,15 @@ INTERNAL = {"core", "part", "app", "task", "map", "attempt"}
 ANSI_STYLE = re.compile(r"\x1b\[\d+m")
 
 
-def test_the_public_api_has_no_breaking_change(tmp_path: Path) -> None:
-    api_baseline.unpack(tmp_path)
+@pytest.mark.parametrize("commit", api_baseline.commits())
+def test_the_public_api_has_no_breaking_change(commit: str, tmp_path: Path) -> None:
+    api_baseline.unpack(commit, tmp_path)
     assert breaking_changes(tmp_path, api_baseline.SOURCE) == []
 
 
 def test_breaking_changes_are_found(tmp_path: Path) -> None:
-    api_baseline.unpack(tmp_path / "old")
-    api_baseline.unpack(tmp_path / "new")
+    api_baseline.unpack("4a30eaf4", tmp_path / "old")
+    api_baseline.unpack("4a30eaf4", tmp_path / "new")
     planted = [
         ("__init__.py", "import outside, ", "import ", "outside: Public object was removed"),
         ("errors.py", "Error(WillowError, TimeoutError)", "Error(WillowError)", "UnfinishedError: Base class"),

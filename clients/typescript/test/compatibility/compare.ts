@@ -1,10 +1,14 @@
-// Compares the built declarations with `baseline.ts`.
+// Compares the built declarations with those of a release, in `baselines`.
 
+import { readdirSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
 import ts from "typescript";
 
-const baseline = fileURLToPath(new URL("../../../test/compatibility/baseline.ts", import.meta.url));
+const baselines = fileURLToPath(new URL("../../../test/compatibility/baselines", import.meta.url));
+/** The commits that have a baseline. */
+export const commits: string[] = readdirSync(baselines).flatMap((name) => /^(\w+)\.ts$/.exec(name)?.[1] ?? []);
+
 const options: ts.CompilerOptions = {
   strict: true,
   noEmit: true,
@@ -19,7 +23,8 @@ const options: ts.CompilerOptions = {
 const libraries = new Map<string, ts.SourceFile | undefined>();
 
 /** Returns each break as `Old_Name: reason`. `edit` changes the text of the package's declarations before they are read. */
-export function findBreaks(edit: (text: string) => string = (text) => text): string[] {
+export function findBreaks(commit: string, edit: (text: string) => string = (text) => text): string[] {
+  const baseline = `${baselines}/${commit}.ts`;
   const host = ts.createCompilerHost(options);
   const { getSourceFile } = host;
   host.getSourceFile = (name, version) => {

@@ -1,14 +1,16 @@
-// Code that compiled against the declarations in `baseline.ts` must still compile.
+// Code that compiled against the declarations in `baselines` must still compile.
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { findBreaks } from "./compare.js";
+import { commits, findBreaks } from "./compare.js";
 
-test("the declarations are compatible with the baseline", () => {
-  const breaks = findBreaks();
-  assert(!breaks.length, `programs would no longer compile:\n${breaks.join("\n")}`);
-});
+for (const commit of commits) {
+  test(`the declarations are compatible with those of ${commit}`, () => {
+    const breaks = findBreaks(commit);
+    assert(!breaks.length, `programs would no longer compile:\n${breaks.join("\n")}`);
+  });
+}
 
 /** What an edit does, the text that it replaces, the new text, and the declaration that it breaks, if any. */
 const edits: [what: string, from: string | RegExp, to: string, broken?: string][] = [
@@ -37,7 +39,7 @@ const edits: [what: string, from: string | RegExp, to: string, broken?: string][
 
 test("the comparison reports each kind of break, and allows additions", () => {
   const unused = new Set(edits.map(([what]) => what));
-  const breaks = findBreaks((text) => {
+  const breaks = findBreaks("4a30eaf4", (text) => {
     for (const [what, from, to] of edits) {
       const edited = text.replace(from, to);
       if (edited !== text) unused.delete(what);

@@ -1,4 +1,4 @@
-// Prints `baseline.ts` for the built package in the given folder. The README says when and how to run it.
+// Prints the baseline for the built package in the given folder. The README says when and how to run it.
 //
 // Each line has an old declaration, and an assertion that the compiler checks. A reference to a published name means the current
 // declaration, as it does in a user's program. So a break is reported once, on the line of the declaration that has changed.
@@ -55,12 +55,18 @@ declare function equals<Current extends Old, Old extends Same, Same = Current>()
 for (const { symbol } of published) copyOf(symbol);
 for (const [symbol, name] of copies) {
   const exported = published.filter((one) => one.symbol === symbol);
-  const declaration = print(symbol.declarations![0]!, name, exported.some(({ isValue }) => isValue));
+  const declaration = print(symbol.declarations![0]!, name, exported.some(({ isValue }) => isValue) || lendsConstructor(symbol));
   console.log([declaration, ...exported.flatMap(assertions)].join(" "));
 }
 
 function target(symbol: ts.Symbol): ts.Symbol {
   return symbol.flags & ts.SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol;
+}
+
+/** Whether users call the constructor of this class through a published subclass that has none. */
+function lendsConstructor(base: ts.Symbol): boolean {
+  const constructors = published.flatMap(({ symbol, isValue }) => (isValue ? checker.getTypeOfSymbol(symbol).getConstructSignatures() : []));
+  return constructors.some(({ declaration }) => declaration?.parent === base.declarations![0]);
 }
 
 function copyOf(symbol: ts.Symbol): string {
@@ -102,11 +108,17 @@ function print(declaration: ts.Declaration, name: string, isValue: boolean): str
     // The compiler compares the parameters of methods bivariantly, and those of function properties strictly.
     if (ts.isMethodDeclaration(node) || ts.isMethodSignature(node)) {
       const head = `${node.modifiers?.map(text).join(" ") ?? ""} ${node.name.getText()}${node.questionToken ? "?" : ""}`;
-      const generics = node.typeParameters ? `<${node.typeParameters.map(text).join(", ")}>` : "";
-      return ` ${head.trim()}: ${generics}(${node.parameters.map(text).join(", ")}) => ${text(node.type!)};`;
+      const overloads = checker.getSymbolAtLocation(node.name)!.declarations as (typeof node)[];
+      if (node !== overloads[0]) return "";
+      const types = overloads.map(functionType);
+      return ` ${head.trim()}: ${types.length > 1 ? `(${types.join(") & (")})` : types[0]};`;
     }
     const children = node.getChildren();
     return children.length ? children.map(text).join("") : space(node) + node.getText();
+  };
+  const functionType = (method: ts.MethodDeclaration | ts.MethodSignature): string => {
+    const generics = method.typeParameters ? `<${method.typeParameters.map(text).join(", ")}>` : "";
+    return `${generics}(${method.parameters.map(text).join(", ")}) => ${text(method.type!)}`;
   };
   const line = text(declaration).replace(/\s+/g, " ").replace(/([(<]) /g, "$1").trim();
   return ts.isVariableDeclaration(declaration) ? `declare const ${line};` : line;
