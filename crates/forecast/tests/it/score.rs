@@ -66,7 +66,7 @@ pub(crate) fn ask_for_all(world: &mut World, every_ms: u64, times: u64) -> Vec<A
     asked
 }
 
-/// The rules and runners of `examples/src/bin/ci.rs`, with all builds of these branches' commits at the start. A build for Linux
+/// The rules and runners of `examples/src/bin/ci`, with all builds of these branches' commits at the start. A build for Linux
 /// takes about `build_ms`. With a `spread`, the others take longer, and the logarithms of the durations have this deviation.
 pub(crate) fn ci(branches: &[String], runners: usize, build_ms: u64, spread: f64, seed: u64) -> World {
     let mut world = World::new();

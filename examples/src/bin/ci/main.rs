@@ -5,6 +5,8 @@
 //! the end, the program proves from its own records that no limit was ever exceeded, that every allowed build ran
 //! exactly once, and that forbidden builds did not run, and why.
 
+mod report;
+
 use std::{
     collections::{BTreeMap, BTreeSet},
     path::PathBuf,
@@ -31,7 +33,6 @@ use willow_client::{Client, WorkEnd};
 use willow_examples::{
     print,
     server::{self, Server},
-    table,
     timeline::{Span, peaks},
 };
 use willow_model::{KeyValues, Origin};
@@ -55,6 +56,9 @@ struct Args {
     /// Duration of a build in ms
     #[arg(long, default_value_t = 20)]
     build_ms: u64,
+    /// Also print the builds of each branch and each runner
+    #[arg(long)]
+    tables: bool,
     #[command(flatten)]
     server: server::Arguments,
 }
@@ -89,9 +93,7 @@ async fn main() -> anyhow::Result<()> {
         builds.len()
     );
     if history.invented {
-        eprintln!(
-            "the history has only one branch, so each commit is also built on a topic branch named after its folder"
-        );
+        eprintln!("The history has one branch, so each commit also gets a topic branch.");
     }
 
     let server = Server::start(&args.server)?;
@@ -101,12 +103,17 @@ async fn main() -> anyhow::Result<()> {
     enqueue(&client, &history.repo, &builds).await?;
     let done = run(&args, &client, began, allowed.len()).await?;
 
-    report(&done, &history.main);
+    if args.tables {
+        report::tables(&done, &history.main);
+    }
+    report::summary(&done, &history.main);
     check_limits(&done, &history.main)?;
     check_completeness(&done, &allowed)?;
-    check_forbidden(&client, &forbidden).await?;
+    report::held_back(&check_forbidden(&client, &forbidden).await?);
+    report::dry_run(&client, &history.main).await?;
+    report::ordered_query(&client).await?;
     print(format_args!(
-        "\nchecked: {} builds ran exactly once, {} forbidden ones did not run, no limit was exceeded ({:.1} s)",
+        "\nChecked    {} builds ran exactly once, and {} forbidden ones did not run\n           no limit was exceeded ({:.1} s)",
         done.len(),
         forbidden.len(),
         began.elapsed().as_secs_f64()
@@ -309,33 +316,6 @@ impl Runner {
     }
 }
 
-/// Prints which builds ran where.
-fn report(done: &[Done], main: &str) {
-    let spans: Vec<Span> = done.iter().map(|done| done.span.clone()).collect();
-    let peaks = peaks(&spans);
-    let mut branches: BTreeMap<&str, BTreeMap<&str, usize>> = BTreeMap::new();
-    let mut runners: BTreeMap<&str, usize> = BTreeMap::new();
-    for done in done {
-        *branches.entry(&done.build.branch).or_default().entry(done.build.os).or_default() += 1;
-        *runners.entry(&done.runner).or_default() += 1;
-    }
-    let mut rows = table(["branch", "limit", "linux", "windows", "mac", "most at once"]);
-    for (branch, systems) in branches {
-        let limit = if branch == main { "unlimited" } else { "1" };
-        let count = |os| systems.get(os).copied().unwrap_or(0).to_string();
-        let peak = peaks.get(branch).copied().unwrap_or(0).to_string();
-        rows.add_row([branch.to_owned(), limit.into(), count("linux"), count("windows"), count("mac"), peak]);
-    }
-    print(format_args!("\nBuilds that ran, by branch and system. `limit` is how many of a branch may run at once:"));
-    print(rows);
-    let mut rows = table(["runner", "builds"]);
-    for (runner, count) in runners {
-        rows.add_row([runner.to_owned(), count.to_string()]);
-    }
-    print("\nWho ran them:");
-    print(rows);
-}
-
 fn check_limits(done: &[Done], main: &str) -> anyhow::Result<()> {
     let spans: Vec<Span> = done.iter().map(|done| done.span.clone()).collect();
     for (branch, peak) in peaks(&spans) {
@@ -356,7 +336,8 @@ fn check_completeness(done: &[Done], allowed: &[Build]) -> anyhow::Result<()> {
 }
 
 /// Checks that the forbidden builds still wait, and that the server names the rules that forbid them.
-async fn check_forbidden(client: &Client, forbidden: &[Build]) -> anyhow::Result<()> {
+/// Returns the number of builds that each rule holds back.
+async fn check_forbidden(client: &Client, forbidden: &[Build]) -> anyhow::Result<BTreeMap<String, usize>> {
     let queue = client.queue(QUEUE);
     let channels = queue.channels().query_all(Query::default()).collect().await?;
     let waiting: u64 = channels.iter().map(|channel| channel.counts.waiting).sum();
@@ -373,13 +354,7 @@ async fn check_forbidden(client: &Client, forbidden: &[Build]) -> anyhow::Result
             }
         }
     }
-    let mut rows = table(["rule in the way", "builds it holds back"]);
-    for (rule, count) in &reasons {
-        rows.add_row([rule.clone(), count.to_string()]);
-    }
-    print("\nBuilds that did not run, by what the server gives as the reason:");
-    print(rows);
     let blamed = ["no-windows-builds", "no-mac-builds"].iter().all(|rule| reasons.contains_key(*rule));
     ensure!(forbidden.is_empty() || blamed, "the server does not name the rules that forbid the builds");
-    Ok(())
+    Ok(reasons)
 }
