@@ -19,7 +19,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lanes: [format lints, unit slow, process, console clients docs, sim tasks installs, go controllers, java, deploy, proxies, push]
+        lanes: [quick, format lints, unit slow, process, console clients docs, sim tasks installs, go controllers, java, deploy, proxies, push]
     env:
       CARGO_PROFILE_DEV_DEBUG: "false"
     steps:

@@ -7,6 +7,8 @@ use std::{
 
 use xshell::{Shell, cmd};
 
+use crate::quick_build;
+
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
     /// The git repository whose history is built
@@ -21,6 +23,9 @@ pub(crate) struct Arguments {
     /// Run on three servers, and kill the leader this often, such as every `5s`
     #[arg(long)]
     kill_leader_every: Option<String>,
+    /// Also print the builds of each branch and each runner
+    #[arg(long)]
+    tables: bool,
     /// Build with all optimizations. This takes more than twice as long, and pays off for large inputs
     #[arg(long)]
     release: bool,
@@ -29,41 +34,53 @@ pub(crate) struct Arguments {
 /// Duration of a build while leaders are killed. All builds together then take longer than several leaders live.
 const OUTLASTS_LEADERS_MS: &str = "500";
 
-/// The examples are built once and not debugged, so incremental caches, debug information and optimization would only delay them.
-const BUILT_ONCE: [(&str, &str); 3] =
-    [("CARGO_INCREMENTAL", "0"), ("CARGO_PROFILE_DEV_DEBUG", "false"), ("CARGO_PROFILE_DEV_OPT_LEVEL", "0")];
-
 pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
-    let (profile, folder) = if arguments.release { ("release", "release") } else { ("dev", "debug") };
-    let built = format!("{}/{folder}", target(sh));
-    let mut packages = vec!["--package", "willow", "--package", "willow-examples"];
+    let built = build(sh, arguments)?;
     let mut around = Vec::new();
     if let Some(every) = &arguments.kill_leader_every {
-        packages.extend(["--package", "willow-chaos"]);
         let host = [format!("{built}/willow-chaos"), "host".into(), "--kill-leader-every".into(), every.clone()];
         around.extend(host);
     }
-    cmd!(sh, "cargo build --profile {profile} {packages...}").envs(BUILT_ONCE).run()?;
     let mut ci: Vec<&OsStr> = vec![OsStr::new("--repo"), arguments.repo.as_os_str()];
     if arguments.kill_leader_every.is_some() {
         ci.extend(["--build-ms", OUTLASTS_LEADERS_MS].map(OsStr::new));
     }
+    ci.extend(arguments.tables.then_some(OsStr::new("--tables")));
     run_example(sh, &around, &format!("{built}/ci"), &ci)?;
-    match (&arguments.pods, &arguments.nodes) {
-        (Some(pods), Some(nodes)) => {
-            let files = ["--pods".as_ref(), pods.as_os_str(), "--nodes".as_ref(), nodes.as_os_str()];
-            run_example(sh, &around, &format!("{built}/cluster-trace"), &files)?;
-        }
-        _ => eprintln!("cluster trace skipped: pass its files with --pods and --nodes"),
+    if let (Some(pods), Some(nodes)) = (&arguments.pods, &arguments.nodes) {
+        let files = ["--pods".as_ref(), pods.as_os_str(), "--nodes".as_ref(), nodes.as_os_str()];
+        run_example(sh, &around, &format!("{built}/cluster-trace"), &files)?;
     }
-    eprintln!("\nTo explore Willow, start `{built}/willow dev`, and open its console at http://127.0.0.1:7070");
+    eprintln!("\nNext: `{built}/willow dev` serves a console at http://127.0.0.1:7070");
     Ok(())
+}
+
+/// Builds the programs that this run needs, and returns their folder.
+fn build(sh: &Shell, arguments: &Arguments) -> anyhow::Result<String> {
+    let mut cargo = cmd!(sh, "cargo build --bin=willow --bin=ci");
+    if arguments.pods.is_some() {
+        cargo = cargo.arg("--bin=cluster-trace");
+    }
+    if arguments.kill_leader_every.is_some() {
+        cargo = cargo.args(["--package=willow-chaos", "--bin=willow-chaos"]);
+    }
+    if arguments.release {
+        cargo
+            .args(["--release", "--package=willow", "--package=willow-examples"])
+            .env("CARGO_INCREMENTAL", "0")
+            .run()?;
+        return Ok(format!("{}/release", target(sh)));
+    }
+    cargo.args(quick_build::options()).arg(quick_build::WITH_TEST_FEATURES).run()?;
+    Ok(format!("{}/{}", target(sh), quick_build::PROFILE))
 }
 
 /// Runs a short version of the demo on a server of this program.
 pub(crate) fn main_job(sh: &Shell, willow: &Path) -> anyhow::Result<()> {
-    let job = cmd!(sh, "cargo run --package willow-examples --bin ci -- --commits 20 --willow {willow}");
-    Ok(job.envs(BUILT_ONCE).ignore_stdout().run()?)
+    let profile = quick_build::PROFILE;
+    let job =
+        cmd!(sh, "cargo run --profile {profile} --package willow-examples --bin ci -- --commits 20 --willow {willow}");
+    Ok(job.ignore_stdout().run()?)
 }
 
 /// Runs an example. `around` is a program that starts a cluster for it, if there is one.

@@ -15,5 +15,8 @@ pub(crate) fn test(sh: &Shell) -> anyhow::Result<()> {
         skip::note("Go is missing, so the Helm charts are not tested; get it from https://go.dev/dl");
         return Ok(());
     }
+    if cmd!(sh, "systemd-analyze --version").quiet().ignore_stderr().read().is_err() {
+        skip::leave_out("the check of the systemd unit, because systemd-analyze is missing");
+    }
     go::test_module(sh, Path::new("deploy/check"), &[])
 }

@@ -52,11 +52,11 @@ fn test_modules(sh: &Shell, with_kubernetes: bool) -> anyhow::Result<()> {
             continue;
         }
         if module.ends_with(WITH_API_SERVER) && std::env::var_os("CI").is_some() {
-            eprintln!("{}: left out, because CI has no time to compile an API server", module.display());
+            skip::leave_out("the tests with a Kubernetes API server, because the variable CI is set");
             continue;
         }
         if module.ends_with(BENCHMARK) && std::env::var_os("CI").is_some() {
-            eprintln!("{BENCHMARK}: only the format is checked; the nightly workflow vets and runs it");
+            skip::leave_out(&format!("compiling {BENCHMARK}, because the variable CI is set"));
             check_format(sh, &module)?;
             continue;
         }

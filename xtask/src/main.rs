@@ -20,6 +20,7 @@ mod packages;
 #[cfg(test)]
 mod promises;
 mod proxies;
+mod quick_build;
 mod release;
 mod s3;
 mod setup;
@@ -144,7 +145,12 @@ enum Task {
     Test(test::Arguments),
     /// Run one lane in this process
     #[command(hide = true)]
-    Lane { lane: test::Lane },
+    Lane {
+        lane: test::Lane,
+        /// Write what the lane leaves out to this file
+        #[arg(long)]
+        left_out: Option<std::path::PathBuf>,
+    },
     /// Check the repository conventions: dependencies between crates, import cycles, file lengths, dependency list, versions
     Tidy,
 }
@@ -185,7 +191,7 @@ fn main() -> anyhow::Result<std::process::ExitCode> {
         Task::TryPackage { old } => release::try_package(&sh, old.as_deref()),
         Task::TryUpgrade { old } => try_upgrade::run(&sh, &old),
         Task::Test(arguments) => test::run(&sh, &arguments),
-        Task::Lane { lane } => lane.run(&sh),
+        Task::Lane { lane, left_out } => lane.run(&sh).and_then(|()| skip::save(left_out.as_deref())),
         Task::Tidy => tidy::run(&root()),
     }?;
     Ok(skip::exit_code())

@@ -1,6 +1,8 @@
 //! Runs the tests, in lanes. CONTRIBUTING.md lists the lanes and what each needs.
 
 mod lanes;
+mod quick;
+mod report;
 
 use std::{
     fs::File,
@@ -15,12 +17,12 @@ use anyhow::ensure;
 use clap::ValueEnum as _;
 use xshell::{Shell, cmd};
 
-use crate::skip;
 pub(crate) use lanes::Lane;
+use report::{Report, Verdict};
 
 #[derive(clap::Args)]
 pub(crate) struct Arguments {
-    /// The lanes to run. By default `format` and `unit`, which need only Rust and a C compiler
+    /// The lanes to run. By default `quick`, which needs only Rust and a C compiler
     #[arg(conflicts_with = "all", value_delimiter = ',')]
     lanes: Vec<Lane>,
     /// Run every lane
@@ -33,7 +35,7 @@ pub(crate) struct Arguments {
 
 impl Arguments {
     fn chosen(&self) -> Vec<Lane> {
-        let named: &[Lane] = if self.lanes.is_empty() { &[Lane::Format, Lane::Unit] } else { &self.lanes };
+        let named: &[Lane] = if self.lanes.is_empty() { &[Lane::Quick] } else { &self.lanes };
         let is_chosen = |lane: &Lane| (self.all || named.contains(lane)) && !self.except.contains(lane);
         Lane::value_variants().iter().copied().filter(is_chosen).collect()
     }
@@ -50,54 +52,20 @@ const SIDE_BY_SIDE: [&[Lane]; 3] = [
 /// How often a lane whose output is captured shows where it is. Otherwise, one that hangs would leave no trace.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(300);
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Verdict {
-    Passed,
-    /// A tool is missing, so the lane ran only in part or not at all.
-    Skipped,
-    Failed,
-}
-
-impl Verdict {
-    fn of(exit_code: Option<i32>) -> Self {
-        match exit_code {
-            Some(0) => Self::Passed,
-            Some(code) if code == i32::from(skip::EXIT_CODE) => Self::Skipped,
-            _ => Self::Failed,
-        }
-    }
-
-    fn is_acceptable(self, is_ci: bool) -> bool {
-        self == Self::Passed || self == Self::Skipped && !is_ci
-    }
-}
-
-struct Report {
-    lane: Lane,
-    seconds: u64,
-    verdict: Verdict,
-}
-
 pub(crate) fn run(sh: &Shell, arguments: &Arguments) -> anyhow::Result<()> {
     let chosen = arguments.chosen();
     ensure!(!chosen.is_empty(), "--except leaves no lane to run");
     let mut reports = Vec::new();
+    let has_full_build = chosen.iter().any(|lane| lane.needs_programs() || matches!(lane, Lane::Unit | Lane::Slow));
+    let _build = has_full_build.then(|| sh.push_env(quick::FULL_BUILD, "1"));
     if chosen.iter().any(|lane| lane.needs_programs()) {
         lanes::build_programs(sh)?;
     }
     for lane in chosen.iter().filter(|lane| !SIDE_BY_SIDE.concat().contains(lane)) {
-        reports.push(run_lane(*lane, None)?);
+        reports.push(run_lane(sh, *lane, None)?);
     }
     reports.extend(side_by_side(sh, &chosen)?);
-    eprintln!();
-    for Report { lane, seconds, verdict } in &reports {
-        let verdict = match verdict {
-            Verdict::Passed => "passed",
-            Verdict::Skipped => "SKIPPED",
-            Verdict::Failed => "FAILED",
-        };
-        eprintln!("{:<11} {seconds:>5} s  {verdict}", lane.name());
-    }
+    eprintln!("\n{}", report::summary(&reports));
     let is_ci = std::env::var_os("CI").is_some();
     let bad = reports.iter().filter(|report| !report.verdict.is_acceptable(is_ci));
     let bad: Vec<String> = bad.map(|report| report.lane.name()).collect();
@@ -113,7 +81,8 @@ fn side_by_side(sh: &Shell, chosen: &[Lane]) -> anyhow::Result<Vec<Report>> {
     let folder = sh.create_dir("target/test-output")?;
     let captured = (chosen.len() > 1).then_some(folder.as_path());
     let run = |lanes: &[Lane]| -> anyhow::Result<Vec<Report>> {
-        lanes.iter().filter(|lane| chosen.contains(lane)).map(|lane| run_lane(*lane, captured)).collect()
+        let sh = Shell::new()?;
+        lanes.iter().filter(|lane| chosen.contains(lane)).map(|lane| run_lane(&sh, *lane, captured)).collect()
     };
     let [first, second, third] = thread::scope(|scope| {
         SIDE_BY_SIDE.map(|lanes| scope.spawn(move || run(lanes))).map(|running| running.join().expect("no panic"))
@@ -122,11 +91,13 @@ fn side_by_side(sh: &Shell, chosen: &[Lane]) -> anyhow::Result<Vec<Report>> {
 }
 
 /// Runs a lane in a process of its own. With a `folder`, its output goes there, and is shown when the lane has ended.
-fn run_lane(lane: Lane, folder: Option<&Path>) -> anyhow::Result<Report> {
+fn run_lane(sh: &Shell, lane: Lane, folder: Option<&Path>) -> anyhow::Result<Report> {
     let (start, name) = (Instant::now(), lane.name());
     eprintln!("{name}: started");
-    let mut command = Command::new("nice");
-    command.args(["-n", if lane.is_background() { "10" } else { "0" }, &own_program()?, "lane", &name]);
+    let (program, temporary) = (own_program()?, sh.create_temp_dir()?);
+    let (niceness, left_out) = (if lane.is_background() { "10" } else { "0" }, temporary.path().join("left-out"));
+    sh.write_file(&left_out, "")?;
+    let mut command = Command::from(cmd!(sh, "nice -n {niceness} {program} lane {name} --left-out {left_out}"));
     let path = folder.map(|folder| folder.join(&name));
     if let Some(path) = &path {
         let output = File::create(path)?;
@@ -148,7 +119,8 @@ fn run_lane(lane: Lane, folder: Option<&Path>) -> anyhow::Result<Report> {
     if let Some(path) = &path {
         eprintln!("\n{name}:\n{}", String::from_utf8_lossy(&std::fs::read(path)?));
     }
-    Ok(Report { lane, seconds: start.elapsed().as_secs(), verdict })
+    let left_out = sh.read_file(left_out)?.lines().map(str::to_owned).collect();
+    Ok(Report { lane, seconds: start.elapsed().as_secs(), verdict, left_out })
 }
 
 /// The last command in the output of a lane, and the last line that it has printed.
@@ -158,9 +130,14 @@ fn position(output: &str) -> String {
     [lines.next(), lines.next_back()].into_iter().flatten().collect::<Vec<_>>().join(" … ")
 }
 
-/// The path of this program. A lane may have built it again, and Linux then marks the path of the running one.
+/// The path of this program. Another task may have built it again, and Linux then marks the path of the running one.
 fn own_program() -> anyhow::Result<String> {
     Ok(std::env::current_exe()?.to_string_lossy().trim_end_matches(" (deleted)").to_owned())
+}
+
+/// A filter of nextest for the tests whose names contain one of these parts.
+fn name_filter(parts: &[&str]) -> String {
+    parts.iter().map(|part| format!("test({part})")).collect::<Vec<_>>().join(" | ")
 }
 
 /// Runs the long version of a test that is short in CI.
@@ -195,12 +172,5 @@ mod tests {
         assert_eq!(position("$ mypy\nSuccess\n$ pytest\n.... [ 50%]\n..\n\n"), "$ pytest … ..");
         assert_eq!(position("$ mypy\n"), "$ mypy");
         assert_eq!(position(""), "");
-    }
-
-    #[test]
-    fn a_skipped_lane_fails_only_in_ci() {
-        let skipped = Verdict::of(Some(skip::EXIT_CODE.into()));
-        assert_eq!((skipped.is_acceptable(false), skipped.is_acceptable(true)), (true, false));
-        assert!([Some(1), None].into_iter().all(|code| !Verdict::of(code).is_acceptable(false)));
     }
 }

@@ -6,6 +6,8 @@ use std::path::Path;
 use anyhow::Context as _;
 use xshell::{Shell, cmd};
 
+use crate::skip;
+
 /// A folder of this repository follows it in the path of a module.
 const PREFIX: &str = "github.com/willow-project/willow/";
 /// A time and a commit follow it in a pseudo-version.
@@ -37,7 +39,10 @@ pub(super) fn check(sh: &Shell, module: &Path, options: &[&str]) -> anyhow::Resu
         let commit = commit
             .with_context(|| format!("{}: {version} is no commit; run `cargo xtask pin-go`", module.display()))?;
         if cmd!(sh, "git cat-file -e {commit}").quiet().ignore_stderr().run().is_err() {
-            eprintln!("{}: not compiled with the commit {commit}, which this clone lacks", module.display());
+            skip::leave_out(&format!(
+                "compiling {} with the commit {commit}, which this clone lacks",
+                module.display()
+            ));
             return Ok(());
         }
         let archive = cmd!(sh, "git archive {commit} {folder}").quiet().output()?.stdout;

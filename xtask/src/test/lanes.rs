@@ -3,6 +3,7 @@
 use clap::ValueEnum;
 use xshell::{Shell, cmd};
 
+use super::{name_filter, quick};
 use crate::{clients, console, deploy, go, installs, java, proxies, setup, simulate, site, skip, tasks};
 
 /// Each takes several seconds of CPU time.
@@ -11,8 +12,8 @@ const SEEDS: [&str; 2] = ["--seeds", "30"];
 /// Property tests use the same cases each time, so that a change fails only for what it did. `cargo test` draws new ones.
 const CASES: &str = "17";
 
-/// The tests of the program, and of the packages that start it, as a filter of nextest. Every lane builds the whole workspace and
-/// then filters, because Cargo would compile each crate again for another set of packages, with their features.
+/// The tests of the program, and of the packages that start it, as a filter of nextest. These lanes build the whole workspace and
+/// then filter, because Cargo would compile each crate again for another set of packages, with their features.
 const PROCESS: &str = "package(willow) | package(willow-bench) | package(willow-chaos) | package(willow-examples)";
 
 /// Parts of the names of library tests that take many seconds each: random models, large states and simulated clusters.
@@ -38,11 +39,13 @@ const SLOW: &[&str] = &[
 /// A part of the tests that can run on its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Lane {
+    /// The scripts of the state machine, the query engine, storage, the API, and real servers that are killed
+    Quick,
     /// rustfmt
     Format,
     /// Clippy, on all code
     Lints,
-    /// The tests of all libraries and the repository conventions, except the slow tests
+    /// The other tests of all libraries and the repository conventions, except the slow tests
     Unit,
     /// Random models, large states and simulated clusters
     Slow,
@@ -81,7 +84,7 @@ impl Lane {
 
     /// Whether it uses what [`build_programs`] makes.
     pub(super) fn needs_programs(self) -> bool {
-        !matches!(self, Self::Format | Self::Lints | Self::Unit | Self::Slow | Self::Installs)
+        !matches!(self, Self::Quick | Self::Format | Self::Lints | Self::Unit | Self::Slow | Self::Installs)
     }
 
     /// Whether it only computes, so that it can use the time in which other lanes wait for their servers.
@@ -91,18 +94,19 @@ impl Lane {
 
     pub(crate) fn run(self, sh: &Shell) -> anyhow::Result<()> {
         let _cases = sh.push_env("PROPTEST_RNG_SEED", CASES);
-        let slow = SLOW.iter().map(|name| format!("test({name})")).collect::<Vec<_>>().join(" | ");
+        let (slow, quick) = (name_filter(SLOW), quick::filter());
         match self {
+            Self::Quick => quick::run(sh, SLOW),
             Self::Format => if_installed(sh, "fmt", &["--all", "--check"]),
             Self::Lints => lints(sh),
             Self::Unit => {
-                nextest(sh, &format!("not ({PROCESS} | {slow})"), 2)?;
+                nextest(sh, &format!("not ({PROCESS} | {slow} | {quick})"), 2)?;
                 Ok(cmd!(sh, "cargo test --workspace --doc -- --quiet").run()?)
             }
             Self::Slow => nextest(sh, &format!("({slow}) - ({PROCESS})"), 1),
             Self::Process => {
                 setup::postgres(sh)?;
-                nextest(sh, PROCESS, 2)
+                nextest(sh, &format!("({PROCESS}) - (({quick}) - ({slow}))"), 2)
             }
             Self::Console => console::test(sh),
             Self::Clients => clients::test(sh),

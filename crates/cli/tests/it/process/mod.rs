@@ -486,7 +486,8 @@ fn what_is_granted_to_a_program_that_cannot_say_so_is_given_back() {
 #[test]
 fn a_call_that_waits_outlasts_a_restart_of_its_server() {
     let mut server = start();
-    let created = willow(&server).args(["queue", "create", "q"]).status().expect("the program runs");
+    let created =
+        willow(&server).args(["queue", "create", "q"]).stdout(Stdio::null()).status().expect("the program runs");
     assert!(created.success());
     let mut dequeue = willow(&server)
         .args(["item", "dequeue", "q", "--wait", "5m"])
@@ -500,7 +501,8 @@ fn a_call_that_waits_outlasts_a_restart_of_its_server() {
     let mut talk = BufReader::new(dequeue.stderr.take().expect("piped")).lines();
     assert!(talk.any(|line| line.expect("text").contains("retrying")), "it has ended without a retry");
     server.restart().expect("it starts again");
-    let added = willow(&server).args(["item", "enqueue", "q", "a=b"]).status().expect("the program runs");
+    let added =
+        willow(&server).args(["item", "enqueue", "q", "a=b"]).stdout(Stdio::null()).status().expect("the program runs");
     assert!(added.success());
     let output = dequeue.wait_with_output().expect("it was started");
     assert!(output.status.success() && String::from_utf8_lossy(&output.stdout).contains("a=b"));
