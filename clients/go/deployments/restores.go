@@ -13,6 +13,8 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
@@ -85,21 +87,27 @@ func (r *restores) check(ctx context.Context) error {
 	if origin == r.known && r.isStored {
 		return nil
 	}
-	record, key := &corev1.ConfigMap{}, notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_")
-	record.Namespace, record.Name = r.namespace, recordName
+	// The scheme of the manager need not have the type of a ConfigMap.
+	record, key := &unstructured.Unstructured{}, notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_")
+	record.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("ConfigMap"))
+	record.SetNamespace(r.namespace)
+	record.SetName(recordName)
 	err = r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
-	// Without the permission, a replica still notices the restores that happen while it runs.
-	if client.IgnoreNotFound(err) != nil && !processRefusals.say(ctx, err) {
+	// Without ConfigMaps or the permission, a replica still notices the restores that happen while it runs.
+	if meta.IsNoMatchError(err) {
+		log.FromContext(ctx).Error(err, "this API server has no ConfigMaps, so a restore of Willow is noticed only while the controller runs")
+	} else if client.IgnoreNotFound(err) != nil && !processRefusals.say(ctx, err) {
 		return fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
 	}
-	mayStore := !apierrors.IsForbidden(err)
-	if last := cmp.Or(record.Data[key], r.known); last != "" && last != origin && r.known != origin {
+	mayStore := !apierrors.IsForbidden(err) && !meta.IsNoMatchError(err)
+	stored, _, _ := unstructured.NestedString(record.Object, "data", key)
+	if last := cmp.Or(stored, r.known); last != "" && last != origin && r.known != origin {
 		if err := r.freeze(ctx, asOf); err != nil {
 			return err
 		}
 	}
 	r.known = origin
-	if mayStore && record.Data[key] != origin {
+	if mayStore && stored != origin {
 		if err := r.store(ctx, record, key, origin); err != nil && !processRefusals.say(ctx, err) {
 			// The next check tries again. Meanwhile, the taint is in place.
 			r.isStored = false
@@ -112,12 +120,11 @@ func (r *restores) check(ctx context.Context) error {
 }
 
 // store fails if another replica has changed the record meanwhile.
-func (r *restores) store(ctx context.Context, record *corev1.ConfigMap, key, origin string) error {
-	if record.Data == nil {
-		record.Data = map[string]string{}
+func (r *restores) store(ctx context.Context, record *unstructured.Unstructured, key, origin string) error {
+	if err := unstructured.SetNestedField(record.Object, origin, "data", key); err != nil {
+		return err
 	}
-	record.Data[key] = origin
-	if record.ResourceVersion == "" {
+	if record.GetResourceVersion() == "" {
 		return r.objects.Create(ctx, record)
 	}
 	return r.objects.Update(ctx, record)

@@ -11,7 +11,10 @@ import (
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -77,19 +80,40 @@ func TestARestoreFreezesRolloutsUntilAnOperatorReleasesThem(t *testing.T) {
 }
 
 func TestAReplicaWithoutItsRecordStillNoticesARestore(t *testing.T) {
+	for name, refusal := range map[string]error{
+		"no permission": apierrors.NewForbidden(corev1.Resource("configmaps"), recordName, errors.New(`cannot get resource "configmaps" in API group ""`)),
+		"no ConfigMaps": &meta.NoKindMatchError{GroupKind: corev1.SchemeGroupVersion.WithKind("ConfigMap").GroupKind()},
+	} {
+		t.Run(name, func(t *testing.T) { checkRestoreWithoutRecord(t, refusal) })
+	}
+}
+
+func checkRestoreWithoutRecord(t *testing.T, refusal error) {
 	original, backup := backedUp(t)
 	objects := interceptor.NewClient(newRollouts(t, refused("2")).objects.(client.WithWatch), interceptor.Funcs{Get: func(
 		context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption,
 	) error {
-		return apierrors.NewForbidden(corev1.Resource("configmaps"), recordName, errors.New(`cannot get resource "configmaps" in API group ""`))
+		return refusal
 	}})
 	r := replicaOf(t, original, objects)
 	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
-		t.Fatal("rollouts need a new permission", err)
+		t.Fatal("rollouts need the record", err)
 	}
 	r.servers = willowtest.Start(t, "--restore", backup).Client(t)
 	r.queue = r.servers.Queue("deployments")
 	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
 		t.Error("the rollout begins", err)
+	}
+}
+
+func TestTheRecordNeedsNoTypeInTheScheme(t *testing.T) {
+	original, backup := backedUp(t)
+	objects := fake.NewClientBuilder().WithScheme(runtime.NewScheme()).Build()
+	if err := replicaOf(t, original, objects).restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal("no rollout begins", err)
+	}
+	restored := willowtest.Start(t, "--restore", backup)
+	if err := replicaOf(t, restored, objects).restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
+		t.Error("a new replica does not notice the restore", err)
 	}
 }
