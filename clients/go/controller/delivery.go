@@ -23,6 +23,8 @@ type delivery[T comparable] struct {
 	cancelled bool
 	// isLeft is set if the work goes on without this replica. Then it stays in flight when the worker ends.
 	isLeft bool
+	// reason says why this attempt has failed, if its worker has said so.
+	reason string
 	// again is set if the key was added while a worker had it, and change if it was added at once, as after a change.
 	again, change *wish
 }
@@ -70,7 +72,7 @@ func (d *delivery[T]) end(failures int, now time.Time) (ended settlement[T], add
 	case d.again.priority != d.priority:
 		return ended, d.again
 	case failures == d.failures+d.attempt:
-		ended.Action, ended.Delay = willow.SettleActionNack, &after
+		ended.Action, ended.Delay, ended.Reason = willow.SettleActionNack, &after, d.reason
 	case failures == d.failures:
 		ended.AgainIn = &after
 	default:
