@@ -64,7 +64,8 @@ type fakeItems struct{ left []reconcile.Request }
 func (f *fakeItems) Item(reconcile.Request) (willow.Delivered, bool) {
 	return willow.Delivered{Item: "item", LeaseToken: "1-token"}, true
 }
-func (f *fakeItems) Leave(request reconcile.Request) { f.left = append(f.left, request) }
+func (f *fakeItems) RecordFailure(reconcile.Request, error) {}
+func (f *fakeItems) Leave(request reconcile.Request)        { f.left = append(f.left, request) }
 
 // start begins a turn, and returns what it ends with.
 func (r *rollouts) start(t *testing.T) <-chan error {

@@ -145,8 +145,14 @@ type rollouts struct {
 	tolerations []willow.Toleration
 	restores    *restores
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
-	items  willowqueue.Leaver[reconcile.Request]
+	items  heldItems
 	places places
+}
+
+// heldItems is the part of the work queue that a running rollout uses.
+type heldItems interface {
+	willowqueue.Leaver[reconcile.Request]
+	willowqueue.FailureRecorder[reconcile.Request]
 }
 
 // newQueue remembers the queue of the controller.
@@ -155,7 +161,7 @@ func (r *rollouts) newQueue(create willowqueue.NewQueueFunc[reconcile.Request]) 
 		name string, limiter workqueue.TypedRateLimiter[reconcile.Request],
 	) workqueue.TypedRateLimitingInterface[reconcile.Request] {
 		queue := create(name, limiter)
-		r.items = queue.(willowqueue.Leaver[reconcile.Request])
+		r.items = queue.(heldItems)
 		r.places.mu.Lock()
 		defer r.places.mu.Unlock()
 		r.places.line = queue.(priorityqueue.PriorityQueue[reconcile.Request])
@@ -182,6 +188,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}
+	r.items.RecordFailure(request, err)
 	return reconcile.Result{}, err
 }
 

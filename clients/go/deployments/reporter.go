@@ -146,7 +146,7 @@ func Explain(explanation *willow.ItemExplanation) string {
 	var parts []string
 	if explanation.Channel != nil {
 		for _, reason := range explanation.Channel.Reasons {
-			if text := explainReason(reason); text != "" {
+			if text := explainReason(reason, explanation.Item); text != "" {
 				parts = append(parts, text)
 			}
 		}
@@ -160,7 +160,7 @@ func Explain(explanation *willow.ItemExplanation) string {
 	return strings.Join(parts, "; ")
 }
 
-func explainReason(reason willow.Reason) string {
+func explainReason(reason willow.Reason, item willow.ItemInfo) string {
 	switch reason.Reason {
 	case willow.ReasonLimited:
 		return reason.String()
@@ -175,7 +175,14 @@ func explainReason(reason willow.Reason) string {
 	case willow.ReasonInFlight:
 		return "an earlier version is being rolled out"
 	case willow.ReasonNotDue:
-		return "has failed, and is tried again later"
+		if item.Reason != "" {
+			return "has failed, and is tried again later: " + strings.Join(strings.Fields(item.Reason), " ")
+		}
+		if item.Attempts > 0 {
+			return "has failed, and is tried again later"
+		}
+		// For example, running rollouts first take their slots in a new queue.
+		return "is postponed, and is tried again later"
 	default:
 		return ""
 	}

@@ -11,6 +11,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/internal/calls"
 )
 
 const (
@@ -138,7 +139,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	case time.Since(turn.overSince) < orphanedAfter:
 		return turn, nil, nil
 	case failure != nil:
-		settlement.Action, settlement.Reason = willow.SettleActionNack, "the rollout has failed"
+		settlement.Action, settlement.Reason = willow.SettleActionNack, calls.Truncate(failure.Error())
 	default:
 		settlement.Action = willow.SettleActionAck
 	}

@@ -172,7 +172,7 @@ func startDeployments(t *testing.T, kubernetes *cluster.Cluster, servers *willow
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := deployments.Add(manager, servers, deployments.Options{Cluster: "main", Kind: lookalike}); err != nil {
+	if err := deployments.Add(managerWithWebhook{manager}, servers, deployments.Options{Cluster: "main", Kind: lookalike}); err != nil {
 		t.Fatal(err)
 	}
 	objects, err := client.New(kubernetes.Config(), client.Options{Mapper: cluster.Mapper(lookalike.GroupVersionKind)})
@@ -250,4 +250,10 @@ func TestRolloutsWaitInLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.waitUntil("the rollout", "prod", isRolledOut)
+
+	// A rollout that cannot begin says why.
+	r.deploy(refusedNamespace, "web", 1)
+	r.waitUntil("the reason of the failure", refusedNamespace, func(object *unstructured.Unstructured) bool {
+		return strings.Contains(object.GetAnnotations()[deployments.Waiting], "has failed, and is tried again later: "+refusal)
+	})
 }
