@@ -12,7 +12,6 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -26,6 +25,9 @@ const RestoredTaint = "willow-restored"
 
 // recordName is the ConfigMap that has, for each queue and cluster, the origin of the data that Willow had last.
 const recordName = "willow-rollouts"
+
+// refusalGrace is how long a refusal of the record may come from an API server that has just restarted.
+const refusalGrace = 5 * time.Second
 
 // notInKey matches what the key of a ConfigMap cannot have.
 var notInKey = regexp.MustCompile(`[^-_.a-zA-Z0-9]`)
@@ -49,8 +51,12 @@ type restores struct {
 	mu sync.Mutex
 	// known is the origin that this replica has last compared with the record.
 	known string
-	// isStored is false while the record lacks it because of a failure that may pass.
+	// isStored is whether the record is known to have it. Until then, each check reads the record again.
 	isStored bool
+	// frozen is the origin for which this replica has last tainted the queue.
+	frozen string
+	// refusedSince is when the API server began to refuse the record. It is zero after any other response.
+	refusedSince time.Time
 }
 
 // admit fails unless the turn of an object counts. Willow may have granted it before any replica has noticed a restore.
@@ -87,36 +93,55 @@ func (r *restores) check(ctx context.Context) error {
 	if origin == r.known && r.isStored {
 		return nil
 	}
-	// The scheme of the manager need not have the type of a ConfigMap.
-	record, key := &unstructured.Unstructured{}, notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_")
-	record.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("ConfigMap"))
-	record.SetNamespace(r.namespace)
-	record.SetName(recordName)
-	err = r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
-	// Without ConfigMaps or the permission, a replica still notices the restores that happen while it runs.
-	if meta.IsNoMatchError(err) {
-		log.FromContext(ctx).Error(err, "this API server has no ConfigMaps, so a restore of Willow is noticed only while the controller runs")
-	} else if client.IgnoreNotFound(err) != nil && !processRefusals.say(ctx, err) {
-		return fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
+	record, err := r.load(ctx)
+	if err != nil {
+		return err
 	}
-	mayStore := !apierrors.IsForbidden(err) && !meta.IsNoMatchError(err)
-	stored, _, _ := unstructured.NestedString(record.Object, "data", key)
-	if last := cmp.Or(stored, r.known); last != "" && last != origin && r.known != origin {
+	key, stored := notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_"), ""
+	if record != nil {
+		stored, _, _ = unstructured.NestedString(record.Object, "data", key)
+	}
+	if last := cmp.Or(stored, r.known); last != "" && last != origin && (r.known != origin || r.frozen != origin) {
 		if err := r.freeze(ctx, asOf); err != nil {
 			return err
 		}
+		r.frozen = origin
 	}
-	r.known = origin
-	if mayStore && stored != origin {
-		if err := r.store(ctx, record, key, origin); err != nil && !processRefusals.say(ctx, err) {
-			// The next check tries again. Meanwhile, the taint is in place.
-			r.isStored = false
+	r.known, r.isStored = origin, stored == origin
+	if record != nil && !r.isStored {
+		// After a failure, the next check tries again. Meanwhile, the taint is in place.
+		err := r.store(ctx, record, key, origin)
+		if r.isStored = err == nil; err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
-			return nil
 		}
 	}
-	r.isStored = true
 	return nil
+}
+
+// load returns the record, which is empty if it does not exist yet. Without ConfigMaps or the permission, it returns nil: a replica
+// then still notices the restores that happen while it runs.
+func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error) {
+	// The scheme of the manager need not have the type of a ConfigMap.
+	record := &unstructured.Unstructured{}
+	record.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("ConfigMap"))
+	record.SetNamespace(r.namespace)
+	record.SetName(recordName)
+	err := r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
+	switch isRefused := meta.IsNoMatchError(err) || processRefusals.say(ctx, err); {
+	case !isRefused:
+		r.refusedSince = time.Time{}
+		if client.IgnoreNotFound(err) == nil {
+			return record, nil
+		}
+	case r.refusedSince.IsZero():
+		r.refusedSince = time.Now()
+		if meta.IsNoMatchError(err) {
+			log.FromContext(ctx).Error(err, "without ConfigMaps, a restore of Willow is noticed only while the controller runs")
+		}
+	case time.Since(r.refusedSince) >= refusalGrace:
+		return nil, nil
+	}
+	return nil, fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
 }
 
 // store fails if another replica has changed the record meanwhile.

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -85,17 +86,42 @@ func TestAReplicaWithoutItsRecordStillNoticesARestore(t *testing.T) {
 		"no ConfigMaps": &meta.NoKindMatchError{GroupKind: corev1.SchemeGroupVersion.WithKind("ConfigMap").GroupKind()},
 	} {
 		t.Run(name, func(t *testing.T) { checkRestoreWithoutRecord(t, refusal) })
+		t.Run(name+" for a while", func(t *testing.T) { checkRestoreWithLateRecord(t, refusal) })
+	}
+}
+
+// unreadable is a client whose reads fail.
+func unreadable(refusal error) client.Client {
+	get := func(context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption) error {
+		return refusal
+	}
+	return fake.NewClientBuilder().WithInterceptorFuncs(interceptor.Funcs{Get: get}).Build()
+}
+
+func checkRestoreWithLateRecord(t *testing.T, refusal error) {
+	original, backup := backedUp(t)
+	objects := fake.NewClientBuilder().Build()
+	if err := replicaOf(t, original, objects).restores.check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r := replicaOf(t, willowtest.Start(t, "--restore", backup), unreadable(refusal))
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, refusal) {
+		t.Fatal("a single refusal lets the rollout begin", err)
+	}
+	r.restores.refusedSince = time.Now().Add(-refusalGrace)
+	if err := r.restores.check(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	r.objects, r.live = objects, objects
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
+		t.Error("the record is not read again", err)
 	}
 }
 
 func checkRestoreWithoutRecord(t *testing.T, refusal error) {
 	original, backup := backedUp(t)
-	objects := interceptor.NewClient(newRollouts(t, refused("2")).objects.(client.WithWatch), interceptor.Funcs{Get: func(
-		context.Context, client.WithWatch, client.ObjectKey, client.Object, ...client.GetOption,
-	) error {
-		return refusal
-	}})
-	r := replicaOf(t, original, objects)
+	r := replicaOf(t, original, unreadable(refusal))
+	r.restores.refusedSince = time.Now().Add(-refusalGrace)
 	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
 		t.Fatal("rollouts need the record", err)
 	}
