@@ -71,7 +71,7 @@ func (d *delivery[T]) end(failures int, now time.Time) (ended settlement[T], add
 	switch {
 	case d.again.priority != d.priority:
 		return ended, d.again
-	case failures == d.failures+d.attempt:
+	case failures == d.failures+d.attempt || d.reason != "":
 		ended.Action, ended.Delay, ended.Reason = willow.SettleActionNack, &after, d.reason
 	case failures == d.failures:
 		ended.AgainIn = &after

@@ -6,13 +6,14 @@ import "github.com/willow-project/willow/clients/go/internal/calls"
 //
 // controller-runtime does not pass the error of a reconciler to its queue, so the reconciler has to.
 type FailureRecorder[T comparable] interface {
-	// RecordFailure makes err the reason of the item, if its worker ends with a rate-limited retry. Call it before Done.
+	// RecordFailure counts this attempt as failed, with the first 256 bytes of err as its reason. Call it before Done. The key must be
+	// retried with the same priority, because another priority makes a new item.
 	RecordFailure(key T, err error)
 }
 
 var _ FailureRecorder[string] = &queue[string]{}
 
-// RecordFailure makes err the reason of the item, if its worker ends with a rate-limited retry. A nil error does nothing.
+// RecordFailure implements [FailureRecorder]. A nil error does nothing.
 func (q *queue[T]) RecordFailure(key T, err error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()

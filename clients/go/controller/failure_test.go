@@ -13,6 +13,12 @@ import (
 )
 
 func TestAFailedItemHasItsReason(t *testing.T) {
+	type queue = workqueue.TypedRateLimitingInterface[string]
+	t.Run("with backoff", func(t *testing.T) { checkReason(t, queue.AddRateLimited) })
+	t.Run("with a fixed delay", func(t *testing.T) { checkReason(t, func(q queue, key string) { q.AddAfter(key, time.Hour) }) })
+}
+
+func checkReason(t *testing.T, retry func(queue workqueue.TypedRateLimitingInterface[string], key string)) {
 	client := willowtest.Start(t).Client(t)
 	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Hour, time.Hour)
 	queue := NewTypedQueue[string](client, Lease(time.Minute))("test", limiter)
@@ -22,7 +28,7 @@ func TestAFailedItemHasItsReason(t *testing.T) {
 	key, _ := queue.Get()
 	// This is longer than the server accepts.
 	queue.(FailureRecorder[string]).RecordFailure(key, errors.New("no quota: "+strings.Repeat("ü", 1000)))
-	queue.AddRateLimited(key)
+	retry(queue, key)
 	queue.Done(key)
 	for began := time.Now(); ; time.Sleep(10 * time.Millisecond) {
 		page, err := client.Queue("test").Query(t.Context(), &willow.Search{}, willow.InStates(willow.ItemStateDelayed))
