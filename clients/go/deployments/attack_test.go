@@ -59,13 +59,20 @@ func newRollouts(t *testing.T, object *unstructured.Unstructured) *rollouts {
 }
 
 // fakeItems has the same item for each object.
-type fakeItems struct{ left []reconcile.Request }
+type fakeItems struct {
+	left    []reconcile.Request
+	failure error
+}
 
 func (f *fakeItems) Item(reconcile.Request) (willow.Delivered, bool) {
 	return willow.Delivered{Item: "item", LeaseToken: "1-token"}, true
 }
-func (f *fakeItems) RecordFailure(reconcile.Request, error) {}
-func (f *fakeItems) Leave(request reconcile.Request)        { f.left = append(f.left, request) }
+func (f *fakeItems) RecordFailure(_ reconcile.Request, err error) {
+	if err != nil {
+		f.failure = err
+	}
+}
+func (f *fakeItems) Leave(request reconcile.Request) { f.left = append(f.left, request) }
 
 // start begins a turn, and returns what it ends with.
 func (r *rollouts) start(t *testing.T) <-chan error {

@@ -35,6 +35,7 @@ import (
 
 	willow "github.com/willow-project/willow/clients/go"
 	willowqueue "github.com/willow-project/willow/clients/go/controller"
+	"github.com/willow-project/willow/clients/go/internal/calls"
 	"github.com/willow-project/willow/clients/go/internal/pod"
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
@@ -123,12 +124,21 @@ func newVersions(kind Kind) predicate.Predicate {
 	return predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool { return isHeld(kind, e.Object) },
 		UpdateFunc: func(e event.UpdateEvent) bool {
-			isNew := !isHeld(kind, e.ObjectOld) || e.ObjectOld.GetGeneration() != e.ObjectNew.GetGeneration()
+			isNew := !isHeld(kind, e.ObjectOld) || isNewGeneration(e.ObjectOld, e.ObjectNew)
 			breaks := isBroken(kind, e.ObjectNew) && !isBroken(kind, e.ObjectOld)
 			return isHeld(kind, e.ObjectNew) && (isNew || breaks)
 		},
 		GenericFunc: func(event.GenericEvent) bool { return false },
 	}
+}
+
+// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for a change of [Waiting]. Otherwise, reporting a failure
+// would end its backoff.
+func isNewGeneration(before, after client.Object) bool {
+	old, isUnstructured := before.(*unstructured.Unstructured)
+	isReport := isUnstructured && before.GetAnnotations()[Waiting] != after.GetAnnotations()[Waiting] &&
+		equality.Semantic.DeepEqual(old.Object["spec"], after.(*unstructured.Unstructured).Object["spec"])
+	return before.GetGeneration() != after.GetGeneration() && !isReport
 }
 
 // rollouts lets objects go when their turn has come.
@@ -185,10 +195,10 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		r.items.Leave(request)
 		return reconcile.Result{}, nil
 	}
+	r.items.RecordFailure(request, err)
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}
-	r.items.RecordFailure(request, err)
 	return reconcile.Result{}, err
 }
 
@@ -224,6 +234,9 @@ func (r *rollouts) begin(
 		if err == nil {
 			return object, oldFailure, nil
 		}
+		if !isInDoubt && !apierrors.IsConflict(err) {
+			r.warnOfStart(object, err)
+		}
 		if ctx.Err() != nil || isRefusal(err) && !apierrors.IsConflict(err) {
 			return nil, oldFailure, err
 		}
@@ -231,6 +244,15 @@ func (r *rollouts) begin(
 		isInDoubt = !isRefusal(err)
 		wait.For(ctx.Done(), lookEvery)
 	}
+}
+
+// warnOfStart records an event, because whatever refuses the start of a rollout may refuse its annotation, too.
+func (r *rollouts) warnOfStart(object client.Object, err error) {
+	note := calls.Truncate(err.Error())
+	if errors.Is(err, errPausedAgain) {
+		note += "; " + pausedAgainCure
+	}
+	r.events.Eventf(object, nil, "Warning", "RolloutCannotBegin", "Release", "%s", note)
 }
 
 // read gets an object from the cache. If a change of it may have taken effect, it waits until the API server says so itself. One that
@@ -252,7 +274,9 @@ func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt boo
 // isRefusal reports whether the API server has certainly changed nothing.
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
-	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
+	// Admission precedes storage.
+	isWebhookDown := apierrors.IsInternalError(err) && strings.Contains(err.Error(), "failed calling webhook")
+	return isWebhookDown || errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
 		errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError
 }
 
@@ -266,9 +290,6 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 		turn[Revision] = revision
 	}
 	if err := letGo(ctx, r.objects, r.kind, object, turn); err != nil {
-		if errors.Is(err, errPausedAgain) {
-			r.events.Eventf(object, nil, "Warning", "RolloutCannotBegin", "Release", "%v; %s", err, pausedAgainCure)
-		}
 		return err
 	}
 	r.extend(ctx, item)

@@ -125,9 +125,9 @@ require (
 
 require (
 	github.com/go-logr/logr v1.4.3
-	github.com/willow-project/willow/clients/go v0.0.0-20270101005553-9a3f619cd4a4
-	github.com/willow-project/willow/clients/go/controller v0.0.0-20270101005553-9a3f619cd4a4
-	github.com/willow-project/willow/clients/go/deployments v0.0.0-20270101005553-9a3f619cd4a4
+	github.com/willow-project/willow/clients/go v0.0.0-20270101011346-842ed924a199
+	github.com/willow-project/willow/clients/go/controller v0.0.0-20270101011346-842ed924a199
+	github.com/willow-project/willow/clients/go/deployments v0.0.0-20270101011346-842ed924a199
 	k8s.io/api v0.37.2
 	k8s.io/apimachinery v0.37.2
 	k8s.io/apiserver v0.37.2

@@ -2,6 +2,6 @@ module github.com/willow-project/willow/clients/conformance/tasks/drivers/go
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270101005553-9a3f619cd4a4
+require github.com/willow-project/willow/clients/go v0.0.0-20270101011346-842ed924a199
 
 replace github.com/willow-project/willow/clients/go => ../../../../go

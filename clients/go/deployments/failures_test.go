@@ -1,0 +1,50 @@
+package deployments
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"testing"
+
+	appsv1 "k8s.io/api/apps/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/client-go/tools/events"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+)
+
+func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
+	for _, refusal := range []error{
+		apierrors.NewBadRequest("a webhook denies this"),
+		apierrors.NewInternalError(errors.New(`failed calling webhook "policy": connection refused`)),
+		apierrors.NewForbidden(appsv1.Resource("daemonsets"), "web", errors.New(`cannot patch resource "daemonsets" in API group "apps"`)),
+	} {
+		r := newRollouts(t, held("a", 1))
+		r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{
+			Patch: func(context.Context, client.WithWatch, client.Object, client.Patch, ...client.PatchOption) error {
+				return refusal
+			},
+		})
+		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		_, _ = r.Reconcile(ctx, request)
+		cancel()
+		if failure := r.items.(*fakeItems).failure; !errors.Is(failure, refusal) {
+			t.Errorf("%v: the reason is %v", refusal, failure)
+		}
+		if recorded := r.events.(*events.FakeRecorder).Events; len(recorded) != 1 || !strings.Contains(<-recorded, refusal.Error()) {
+			t.Errorf("%v: there is not one event with it", refusal)
+		}
+	}
+}
+
+func TestANewReasonIsNoNewVersion(t *testing.T) {
+	after := held("a", 2)
+	after.SetAnnotations(map[string]string{Held: "true", Waiting: "has failed"})
+	if isNewGeneration(held("a", 1), after) {
+		t.Error("the report ends the backoff")
+	}
+	after.Object["spec"] = map[string]any{"paused": true, "replicas": int64(2)}
+	if !isNewGeneration(held("a", 1), after) {
+		t.Error("a change beside the report is missed")
+	}
+}
