@@ -15,6 +15,7 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"regexp"
 	"strings"
 	"time"
 
@@ -57,6 +58,8 @@ const (
 	// turnLease is how long a rollout keeps its slot under the limits while no controller runs, or none can reach Willow. Without its
 	// slot, another one could begin too early. An object that is deleted while no controller runs also keeps its slot for so long.
 	turnLease = 10 * time.Minute
+	// releaseTimeout outlasts the 30 seconds that a webhook may take, so that the API server can report one that hangs.
+	releaseTimeout = 35 * time.Second
 	// lookEvery is how often the controller looks whether a rollout is done. It looks into its own cache.
 	lookEvery = 200 * time.Millisecond
 	// oldStatus is how long Kubernetes may still report that the version before has failed.
@@ -184,7 +187,7 @@ func (r *rollouts) newQueue(create willowqueue.NewQueueFunc[reconcile.Request]) 
 func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	replaced := r.places.lastReplaced()
 	object, oldFailure, err := r.begin(ctx, request)
-	if errors.Is(err, errTooEarly) || errors.Is(err, errRestored) {
+	if errors.Is(err, errTooEarly) || errors.Is(err, errRestored) || errors.Is(err, errRecordRefused) {
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if err == nil && object != nil {
@@ -274,16 +277,17 @@ func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt boo
 // isRefusal reports whether the API server has certainly changed nothing.
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
-	// Admission precedes storage.
-	isWebhookDown := apierrors.IsInternalError(err) && strings.Contains(err.Error(), "failed calling webhook")
-	return isWebhookDown || errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
-		errors.As(err, &status) && status.Status().Code < http.StatusInternalServerError
+	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
+		errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
 }
+
+// byWebhook matches the errors of admission webhooks. They can have any status, but always come before anything is stored.
+var byWebhook = regexp.MustCompile(`failed calling webhook "|admission webhook "[^"]*" denied the request`)
 
 // release lets an object go. It fails if the object has changed meanwhile, because a person may have paused it.
 func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
 	// If the controller stops now, it must still know whether the object was let go.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
 	defer cancel()
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {

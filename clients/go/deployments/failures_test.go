@@ -17,6 +17,7 @@ func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
 	for _, refusal := range []error{
 		apierrors.NewBadRequest("a webhook denies this"),
 		apierrors.NewInternalError(errors.New(`failed calling webhook "policy": connection refused`)),
+		apierrors.NewInternalError(errors.New(`admission webhook "policy" denied the request: it has crashed`)),
 		apierrors.NewForbidden(appsv1.Resource("daemonsets"), "web", errors.New(`cannot patch resource "daemonsets" in API group "apps"`)),
 	} {
 		r := newRollouts(t, held("a", 1))

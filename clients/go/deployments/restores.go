@@ -35,6 +35,9 @@ var notInKey = regexp.MustCompile(`[^-_.a-zA-Z0-9]`)
 // errRestored says that an object has its turn, but perhaps only because a restore has lost its freeze.
 var errRestored = errors.New("a restore of Willow may have lost freezes")
 
+// errRecordRefused says that a new replica waits for the record, for [refusalGrace].
+var errRecordRefused = errors.New("the API server refuses the ConfigMap " + recordName)
+
 // errNotAdmitted says that an object was not let go, so its item must return to the queue.
 var errNotAdmitted = errors.New("the rollout may not begin yet")
 
@@ -127,21 +130,24 @@ func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error)
 	record.SetNamespace(r.namespace)
 	record.SetName(recordName)
 	err := r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
-	switch isRefused := meta.IsNoMatchError(err) || processRefusals.say(ctx, err); {
-	case !isRefused:
+	if !meta.IsNoMatchError(err) && !processRefusals.say(ctx, err) {
 		r.refusedSince = time.Time{}
-		if client.IgnoreNotFound(err) == nil {
-			return record, nil
+		if client.IgnoreNotFound(err) != nil {
+			return nil, fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
 		}
-	case r.refusedSince.IsZero():
+		return record, nil
+	}
+	if r.refusedSince.IsZero() {
 		r.refusedSince = time.Now()
 		if meta.IsNoMatchError(err) {
 			log.FromContext(ctx).Error(err, "without ConfigMaps, a restore of Willow is noticed only while the controller runs")
 		}
-	case time.Since(r.refusedSince) >= refusalGrace:
-		return nil, nil
 	}
-	return nil, fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
+	// Only a new replica has nothing else to compare with.
+	if r.known == "" && time.Since(r.refusedSince) < refusalGrace {
+		return nil, errRecordRefused
+	}
+	return nil, nil
 }
 
 // store fails if another replica has changed the record meanwhile.

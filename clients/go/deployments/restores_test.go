@@ -105,7 +105,7 @@ func checkRestoreWithLateRecord(t *testing.T, refusal error) {
 		t.Fatal(err)
 	}
 	r := replicaOf(t, willowtest.Start(t, "--restore", backup), unreadable(refusal))
-	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, refusal) {
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRecordRefused) {
 		t.Fatal("a single refusal lets the rollout begin", err)
 	}
 	r.restores.refusedSince = time.Now().Add(-refusalGrace)
@@ -125,6 +125,8 @@ func checkRestoreWithoutRecord(t *testing.T, refusal error) {
 	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
 		t.Fatal("rollouts need the record", err)
 	}
+	// A replica that sees a restore does not wait for the record, even after a first refusal.
+	r.restores.refusedSince = time.Time{}
 	r.servers = willowtest.Start(t, "--restore", backup).Client(t)
 	r.queue = r.servers.Queue("deployments")
 	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
