@@ -14,13 +14,10 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
-	"regexp"
 	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
-	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/tools/events"
 	"k8s.io/client-go/util/workqueue"
@@ -30,15 +27,12 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/controller/priorityqueue"
 	"sigs.k8s.io/controller-runtime/pkg/event"
-	"sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	willow "github.com/willow-project/willow/clients/go"
 	willowqueue "github.com/willow-project/willow/clients/go/controller"
-	"github.com/willow-project/willow/clients/go/internal/calls"
 	"github.com/willow-project/willow/clients/go/internal/pod"
-	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
 const (
@@ -58,8 +52,6 @@ const (
 	// turnLease is how long a rollout keeps its slot under the limits while no controller runs, or none can reach Willow. Without its
 	// slot, another one could begin too early. An object that is deleted while no controller runs also keeps its slot for so long.
 	turnLease = 10 * time.Minute
-	// releaseTimeout outlasts the 30 seconds that a webhook may take, so that the API server can report one that hangs.
-	releaseTimeout = 35 * time.Second
 	// lookEvery is how often the controller looks whether a rollout is done. It looks into its own cache.
 	lookEvery = 200 * time.Millisecond
 	// oldStatus is how long Kubernetes may still report that the version before has failed.
@@ -97,7 +89,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	name := strings.ToLower(options.Kind.Kind) + "-rollouts"
 	rollouts := &rollouts{
 		kind: options.Kind, objects: manager.GetClient(), live: manager.GetAPIReader(), events: manager.GetEventRecorder(name),
-		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations,
+		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations, doubtTime: writeTimeout,
 	}
 	rollouts.restores = &restores{rollouts: rollouts, cluster: options.Cluster, namespace: cmp.Or(options.Namespace, pod.Namespace())}
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
@@ -157,6 +149,8 @@ type rollouts struct {
 	// tolerations are those of all objects.
 	tolerations []willow.Toleration
 	restores    *restores
+	// doubtTime is how long a start without a clear response may still take effect.
+	doubtTime time.Duration
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
@@ -203,149 +197,6 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}
 	return reconcile.Result{}, err
-}
-
-// begin lets an object go, unless this has happened already. It returns nil if there is no such object. Until oldFailure, a failure
-// may be that of the version before.
-func (r *rollouts) begin(
-	ctx context.Context, request reconcile.Request,
-) (object *unstructured.Unstructured, oldFailure time.Time, err error) {
-	for isInDoubt := false; ; {
-		object, err := r.read(ctx, request.NamespacedName, isInDoubt)
-		if err != nil {
-			return nil, oldFailure, client.IgnoreNotFound(err)
-		}
-		item, hasIt := r.items.Item(request)
-		if !isHeld(r.kind, object) {
-			if hasIt && apierrors.IsConflict(r.adopt(ctx, object, item)) {
-				wait.For(ctx.Done(), lookEvery)
-				continue
-			}
-			return object, oldFailure, nil
-		}
-		if !hasIt {
-			return nil, oldFailure, fmt.Errorf("the turn of %s has ended already", request)
-		}
-		if time.Since(r.places.lastReplaced()) < regainTime {
-			return nil, oldFailure, errTooEarly
-		}
-		if err := r.restores.admit(ctx, object); err != nil {
-			return nil, oldFailure, fmt.Errorf("%w: %w", errNotAdmitted, err)
-		}
-		oldFailure = time.Now().Add(oldStatus)
-		err = r.release(ctx, object, item)
-		if err == nil {
-			return object, oldFailure, nil
-		}
-		if !isInDoubt && !apierrors.IsConflict(err) {
-			r.warnOfStart(object, err)
-		}
-		if ctx.Err() != nil || isRefusal(err) && !apierrors.IsConflict(err) {
-			return nil, oldFailure, err
-		}
-		// The object keeps its turn until a read shows the newer version, and whether it was let go.
-		isInDoubt = !isRefusal(err)
-		wait.For(ctx.Done(), lookEvery)
-	}
-}
-
-// warnOfStart records an event, because whatever refuses the start of a rollout may refuse its annotation, too.
-func (r *rollouts) warnOfStart(object client.Object, err error) {
-	note := calls.Truncate(err.Error())
-	if errors.Is(err, errPausedAgain) {
-		note += "; " + pausedAgainCure
-	}
-	r.events.Eventf(object, nil, "Warning", "RolloutCannotBegin", "Release", "%s", note)
-}
-
-// read gets an object from the cache. If a change of it may have taken effect, it waits until the API server says so itself. One that
-// has just restarted refuses everything for a moment, and the cache is behind then.
-func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt bool) (*unstructured.Unstructured, error) {
-	object := r.kind.object()
-	if !isInDoubt {
-		return object, r.objects.Get(ctx, key, object)
-	}
-	for ctx.Err() == nil {
-		if err := r.live.Get(ctx, key, object); client.IgnoreNotFound(err) == nil {
-			return object, err
-		}
-		wait.For(ctx.Done(), lookEvery)
-	}
-	return nil, ctx.Err()
-}
-
-// isRefusal reports whether the API server has certainly changed nothing.
-func isRefusal(err error) bool {
-	var status apierrors.APIStatus
-	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
-		errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
-}
-
-// byWebhook matches the errors of admission webhooks. They can have any status, but always come before anything is stored.
-var byWebhook = regexp.MustCompile(`failed calling webhook "|admission webhook "[^"]*" denied the request`)
-
-// release lets an object go. It fails if the object has changed meanwhile, because a person may have paused it.
-func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
-	// If the controller stops now, it must still know whether the object was let go.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), releaseTimeout)
-	defer cancel()
-	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
-	if revision := refusedRevision(object); revision != "" {
-		turn[Revision] = revision
-	}
-	if err := letGo(ctx, r.objects, r.kind, object, turn); err != nil {
-		return err
-	}
-	r.extend(ctx, item)
-	r.events.Eventf(object, nil, "Normal", "RolloutBegins", "Release", "its turn in the queue %s has come", r.queue.Name())
-	return nil
-}
-
-// adopt lets a running rollout name its item, if it has a new one. If this fails, it keeps its slot only as long as this replica runs.
-func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
-	if !r.kind.isRunning(object) || tokenOf(object, item.Item) != "" {
-		return nil
-	}
-	err := r.change(ctx, object, func(annotations map[string]string) { annotations[Turn] = turnOf(item) })
-	if err == nil {
-		r.extend(ctx, item)
-	}
-	return err
-}
-
-// extend gives an item the long lease of a running rollout.
-func (r *rollouts) extend(ctx context.Context, item willow.Delivered) {
-	longer := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(turnLease)}
-	if _, err := r.queue.Extend(ctx, item.Item, longer); err != nil {
-		log.FromContext(ctx).Info("cannot make the lease of a rollout longer now, and tries again soon", "error", err.Error())
-	}
-}
-
-// letGo ends the pause of an object if the queue has paused it, removes what the queue has written into it, and adds annotations.
-func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstructured.Unstructured, add map[string]string) error {
-	before := object.DeepCopy()
-	if isMarked(object) || isStoppedByQueue(kind, object) {
-		if err := kind.resume(object); err != nil {
-			return err
-		}
-	}
-	annotations := maps.Clone(object.GetAnnotations())
-	delete(annotations, Held)
-	delete(annotations, Waiting)
-	maps.Copy(annotations, add)
-	object.SetAnnotations(annotations)
-	patch := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})
-	if isMarked(before) {
-		// If the policy undid the change, the object would look like a new version, and get one turn after the other.
-		result := object.DeepCopy()
-		if err := objects.Patch(ctx, result, patch, client.DryRunAll); err != nil {
-			return err
-		}
-		if isMarked(result) {
-			return errPausedAgain
-		}
-	}
-	return objects.Patch(ctx, object, patch)
 }
 
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version

@@ -18,6 +18,7 @@ func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
 		apierrors.NewBadRequest("a webhook denies this"),
 		apierrors.NewInternalError(errors.New(`failed calling webhook "policy": connection refused`)),
 		apierrors.NewInternalError(errors.New(`admission webhook "policy" denied the request: it has crashed`)),
+		apierrors.NewInternalError(errors.New("add operation does not apply: doc is missing path")),
 		apierrors.NewForbidden(appsv1.Resource("daemonsets"), "web", errors.New(`cannot patch resource "daemonsets" in API group "apps"`)),
 	} {
 		r := newRollouts(t, held("a", 1))
@@ -47,5 +48,26 @@ func TestANewReasonIsNoNewVersion(t *testing.T) {
 	after.Object["spec"] = map[string]any{"paused": true, "replicas": int64(2)}
 	if !isNewGeneration(held("a", 1), after) {
 		t.Error("a change beside the report is missed")
+	}
+}
+
+func TestARefusalDoesNotEndAnEarlierDoubt(t *testing.T) {
+	r := newRollouts(t, held("a", 1))
+	patches := 0
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{
+		Patch: func(ctx context.Context, objects client.WithWatch, object client.Object, patch client.Patch, options ...client.PatchOption) error {
+			if len(options) > 0 {
+				// A dry run.
+				return nil
+			}
+			if patches++; patches == 1 {
+				return apierrors.NewTimeoutError("etcd is slow", 0)
+			}
+			// The first write is stored only now.
+			return errors.Join(apierrors.NewTooManyRequestsError("later"), objects.Patch(ctx, object, patch))
+		},
+	})
+	if object, _, err := r.begin(t.Context(), request); object == nil || err != nil || patches != 2 {
+		t.Error("the rollout runs without its slot", err, patches)
 	}
 }

@@ -35,7 +35,7 @@ var notInKey = regexp.MustCompile(`[^-_.a-zA-Z0-9]`)
 // errRestored says that an object has its turn, but perhaps only because a restore has lost its freeze.
 var errRestored = errors.New("a restore of Willow may have lost freezes")
 
-// errRecordRefused says that a new replica waits for the record, for [refusalGrace].
+// errRecordRefused says that rollouts wait for the record, for [refusalGrace].
 var errRecordRefused = errors.New("the API server refuses the ConfigMap " + recordName)
 
 // errNotAdmitted says that an object was not let go, so its item must return to the queue.
@@ -97,7 +97,7 @@ func (r *restores) check(ctx context.Context) error {
 		return nil
 	}
 	record, err := r.load(ctx)
-	if err != nil {
+	if err != nil && !errors.Is(err, errRecordRefused) {
 		return err
 	}
 	key, stored := notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_"), ""
@@ -118,7 +118,7 @@ func (r *restores) check(ctx context.Context) error {
 			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
 		}
 	}
-	return nil
+	return err
 }
 
 // load returns the record, which is empty if it does not exist yet. Without ConfigMaps or the permission, it returns nil: a replica
@@ -143,8 +143,7 @@ func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error)
 			log.FromContext(ctx).Error(err, "without ConfigMaps, a restore of Willow is noticed only while the controller runs")
 		}
 	}
-	// Only a new replica has nothing else to compare with.
-	if r.known == "" && time.Since(r.refusedSince) < refusalGrace {
+	if time.Since(r.refusedSince) < refusalGrace {
 		return nil, errRecordRefused
 	}
 	return nil, nil

@@ -109,8 +109,8 @@ func checkRestoreWithLateRecord(t *testing.T, refusal error) {
 		t.Fatal("a single refusal lets the rollout begin", err)
 	}
 	r.restores.refusedSince = time.Now().Add(-refusalGrace)
-	if err := r.restores.check(t.Context()); err != nil {
-		t.Fatal(err)
+	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal("rollouts need the record", err)
 	}
 	r.objects, r.live = objects, objects
 	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
@@ -121,12 +121,10 @@ func checkRestoreWithLateRecord(t *testing.T, refusal error) {
 func checkRestoreWithoutRecord(t *testing.T, refusal error) {
 	original, backup := backedUp(t)
 	r := replicaOf(t, original, unreadable(refusal))
-	r.restores.refusedSince = time.Now().Add(-refusalGrace)
-	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
-		t.Fatal("rollouts need the record", err)
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRecordRefused) {
+		t.Fatal("a single refusal lets the rollout begin", err)
 	}
-	// A replica that sees a restore does not wait for the record, even after a first refusal.
-	r.restores.refusedSince = time.Time{}
+	r.restores.refusedSince = time.Now().Add(-refusalGrace)
 	r.servers = willowtest.Start(t, "--restore", backup).Client(t)
 	r.queue = r.servers.Queue("deployments")
 	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
