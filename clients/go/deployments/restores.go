@@ -54,8 +54,10 @@ type restores struct {
 	mu sync.Mutex
 	// known is the origin that this replica has last compared with the record.
 	known string
-	// isStored is whether the record is known to have it. Until then, each check reads the record again.
+	// isStored is whether the record is known to have it. Until then, the record is read again every [compareEvery].
 	isStored bool
+	// compared is when a check has last come to a result.
+	compared time.Time
 	// frozen is the origin for which this replica has last tainted the queue.
 	frozen string
 	// refusedSince is when the API server began to refuse the record. It is zero after any other response.
@@ -93,7 +95,7 @@ func (r *restores) check(ctx context.Context) error {
 	origin, asOf := originOf(overview)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if origin == r.known && r.isStored {
+	if origin == r.known && (r.isStored || time.Since(r.compared) < compareEvery) {
 		return nil
 	}
 	record, err := r.load(ctx)
@@ -112,11 +114,14 @@ func (r *restores) check(ctx context.Context) error {
 	}
 	r.known, r.isStored = origin, stored == origin
 	if record != nil && !r.isStored {
-		// After a failure, the next check tries again. Meanwhile, the taint is in place.
+		// After a failure, a later check tries again. Meanwhile, the taint is in place.
 		err := r.store(ctx, record, key, origin)
 		if r.isStored = err == nil; err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
 		}
+	}
+	if err == nil {
+		r.compared = time.Now()
 	}
 	return err
 }
@@ -131,7 +136,9 @@ func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error)
 	record.SetName(recordName)
 	err := r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
 	if !meta.IsNoMatchError(err) && !processRefusals.say(ctx, err) {
-		r.refusedSince = time.Time{}
+		if ctx.Err() == nil {
+			r.refusedSince = time.Time{}
+		}
 		if client.IgnoreNotFound(err) != nil {
 			return nil, fmt.Errorf("cannot read the ConfigMap %s/%s: %w", r.namespace, recordName, err)
 		}

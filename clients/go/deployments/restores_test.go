@@ -112,7 +112,11 @@ func checkRestoreWithLateRecord(t *testing.T, refusal error) {
 	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
 		t.Fatal("rollouts need the record", err)
 	}
-	r.objects, r.live = objects, objects
+	r.live, r.restores.compared = unreadable(errors.New("another read")), r.restores.compared.Add(time.Hour)
+	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal("each rollout of a burst reads the record", err)
+	}
+	r.objects, r.live, r.restores.compared = objects, objects, time.Time{}
 	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
 		t.Error("the record is not read again", err)
 	}
