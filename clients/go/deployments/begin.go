@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// writeTimeout outlasts the 34 seconds after which the API server gives up a write.
+	// writeTimeout outlasts the 34 seconds after which the API server gives up a write, and so any webhook.
 	writeTimeout = 35 * time.Second
 	// mostDoubts is how many starts without a clear response a turn has.
 	mostDoubts = 3
@@ -65,7 +65,8 @@ func (r *rollouts) begin(
 		if !isRefusal(err) {
 			doubts++
 		}
-		isFinal := isRefusal(err) && !apierrors.IsConflict(err) || doubts >= mostDoubts
+		isOutdated := apierrors.IsConflict(err) && !byWebhook.MatchString(err.Error())
+		isFinal := isRefusal(err) && !isOutdated || doubts >= mostDoubts
 		if isFinal && !errors.Is(err, errNotAdmitted) {
 			r.warnOfStart(object, err)
 		}
@@ -134,7 +135,7 @@ var byWebhook = regexp.MustCompile(`failed calling webhook "|admission webhook "
 // release lets an object go. It fails if the object has changed meanwhile, because a person may have paused it.
 func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
 	// If the controller stops now, it must still know whether the object was let go.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lease)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
 	defer cancel()
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {

@@ -19,6 +19,7 @@ func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
 		apierrors.NewInternalError(errors.New(`failed calling webhook "policy": connection refused`)),
 		apierrors.NewInternalError(errors.New(`admission webhook "policy" denied the request: it has crashed`)),
 		apierrors.NewInternalError(errors.New("add operation does not apply: doc is missing path")),
+		apierrors.NewConflict(appsv1.Resource("deployments"), "web", errors.New(`admission webhook "policy" denied the request`)),
 		apierrors.NewForbidden(appsv1.Resource("daemonsets"), "web", errors.New(`cannot patch resource "daemonsets" in API group "apps"`)),
 	} {
 		r := newRollouts(t, held("a", 1))
