@@ -93,7 +93,9 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}
-	_, err := r.queue.Extend(ctx, item.Item, willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(lease + r.doubtTime)})
+	// With [turnLease], a crash before the object has the token would block the slot for that long.
+	longer := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(writeTimeout + r.doubtTime + lease)}
+	_, err := r.queue.Extend(ctx, item.Item, longer)
 	return err
 }
 

@@ -25,7 +25,7 @@ const (
 // turns looks after rollouts whose replica has stopped or crashed. Kubernetes goes on with them, so they must keep their slots under
 // the limits.
 //
-//	dequeue ─► in flight, 45 s ─► object let go, with the annotation Turn ─► in flight, 10 min ─► over ─► ack
+//	dequeue ─► in flight, 80 s ─► object let go, with the annotation Turn ─► in flight, 10 min ─► over ─► ack
 //	           the replica renews the lease                                  the replica or turns renew it, and end it
 type turns struct {
 	*rollouts
