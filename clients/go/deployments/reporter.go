@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -105,13 +106,23 @@ func (r *reporter) report(ctx context.Context) error {
 			continue
 		}
 		withoutTolerated(explanation, r.allTolerations(object))
-		line := r.starts.line(item.ID, r.restores.explain(explanation), time.Now())
+		line := r.restores.explain(explanation)
+		// An estimate can be older than the freeze.
+		if !isFrozen(explanation) {
+			line = r.starts.line(item.ID, line, time.Now())
+		}
 		if err := r.annotate(ctx, object, line); err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).V(1).Info(err.Error())
 		}
 	}
 	r.round++
 	return nil
+}
+
+// isFrozen reports whether a taint holds an item back.
+func isFrozen(explanation *willow.ItemExplanation) bool {
+	hasTaints := func(reason willow.Reason) bool { return len(reason.Taints) > 0 }
+	return explanation.Channel != nil && slices.ContainsFunc(explanation.Channel.Reasons, hasTaints)
 }
 
 // isCounted reports whether the pods of an object are counted in this round.
