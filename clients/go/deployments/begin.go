@@ -101,6 +101,10 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 
 // warnOfStart records an event, because whatever refuses the start of a rollout may refuse its annotation, too.
 func (r *rollouts) warnOfStart(object client.Object, err error) {
+	if apierrors.IsForbidden(err) && cureOf(err) != "" {
+		// The log has the missing rule once. Events may be forbidden, too, which would add an error for each try.
+		return
+	}
 	note := calls.Truncate(err.Error())
 	if errors.Is(err, errPausedAgain) {
 		note += "; " + pausedAgainCure

@@ -34,6 +34,10 @@ func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
 		if failure := r.items.(*fakeItems).failure; !errors.Is(failure, refusal) {
 			t.Errorf("%v: the reason is %v", refusal, failure)
 		}
+		if apierrors.IsForbidden(refusal) {
+			// The log names a missing permission instead.
+			continue
+		}
 		if recorded := r.events.(*events.FakeRecorder).Events; len(recorded) != 1 || !strings.Contains(<-recorded, refusal.Error()) {
 			t.Errorf("%v: there is not one event with it", refusal)
 		}
