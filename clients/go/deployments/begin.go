@@ -34,6 +34,7 @@ func (r *rollouts) begin(
 ) (object *unstructured.Unstructured, oldFailure time.Time, err error) {
 	// failure ends the turn, unless a start that was in doubt turns out to have taken effect.
 	var failure error
+	slot := &claim{}
 	for doubts := 0; ; {
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
 		if err != nil {
@@ -53,11 +54,11 @@ func (r *rollouts) begin(
 		if failure != nil {
 			return nil, oldFailure, failure
 		}
-		if err = r.admit(ctx, object, item); err != nil {
+		if err = r.admit(ctx, object, item, slot); err != nil {
 			err = fmt.Errorf("%w: %w", errNotAdmitted, err)
 		} else {
 			oldFailure = time.Now().Add(oldStatus)
-			err = r.release(ctx, object, item)
+			err = r.release(ctx, object, item, slot)
 		}
 		if err == nil {
 			return object, oldFailure, nil
@@ -84,19 +85,15 @@ func (r *rollouts) begin(
 	}
 }
 
-// admit fails unless an object may be let go now. Its item then keeps the slot for as long as the start can be in doubt, even if this
-// replica loses Willow.
-func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.Delivered) error {
+// admit fails unless an object may be let go now.
+func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.Delivered, slot *claim) error {
 	if time.Since(r.places.lastReplaced()) < regainTime {
 		return errTooEarly
 	}
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}
-	// With [turnLease], a crash before the object has the token would block the slot for that long.
-	longer := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(writeTimeout + r.doubtTime + lease)}
-	_, err := r.queue.Extend(ctx, item.Item, longer)
-	return err
+	return slot.renew(ctx, r.queue, item)
 }
 
 // warnOfStart records an event, because whatever refuses the start of a rollout may refuse its annotation, too.
@@ -139,9 +136,9 @@ func isRefusal(err error) bool {
 var byWebhook = regexp.MustCompile(`failed calling webhook "|admission webhook "[^"]*" denied the request`)
 
 // release lets an object go. It fails if the object has changed meanwhile, because a person may have paused it.
-func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
+func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered, slot *claim) error {
 	// If the controller stops now, it must still know whether the object was let go.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), writeTimeout)
+	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), slot.writeDeadline())
 	defer cancel()
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {
@@ -150,7 +147,6 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	if err := letGo(ctx, r.objects, r.kind, object, turn); err != nil {
 		return err
 	}
-	r.extend(ctx, item)
 	r.events.Eventf(object, nil, "Normal", "RolloutBegins", "Release", "its turn in the queue %s has come", r.queue.Name())
 	return nil
 }
@@ -161,18 +157,13 @@ func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured,
 		return nil
 	}
 	err := r.change(ctx, object, func(annotations map[string]string) { annotations[Turn] = turnOf(item) })
-	if err == nil {
-		r.extend(ctx, item)
+	if err != nil {
+		return err
 	}
-	return err
-}
-
-// extend gives an item the long lease of a running rollout.
-func (r *rollouts) extend(ctx context.Context, item willow.Delivered) {
-	longer := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(turnLease)}
-	if _, err := r.queue.Extend(ctx, item.Item, longer); err != nil {
+	if err := extend(ctx, r.queue, item); err != nil {
 		log.FromContext(ctx).Info("cannot make the lease of a rollout longer now, and tries again soon", "error", err.Error())
 	}
+	return nil
 }
 
 // letGo ends the pause of an object if the queue has paused it, removes what the queue has written into it, and adds annotations.

@@ -119,10 +119,10 @@ func (r *reporter) report(ctx context.Context) error {
 	return nil
 }
 
-// isFrozen reports whether a taint holds an item back.
+// isFrozen reports whether a taint or a pause holds an item back.
 func isFrozen(explanation *willow.ItemExplanation) bool {
-	hasTaints := func(reason willow.Reason) bool { return len(reason.Taints) > 0 }
-	return explanation.Channel != nil && slices.ContainsFunc(explanation.Channel.Reasons, hasTaints)
+	freezes := func(reason willow.Reason) bool { return len(reason.Taints) > 0 || reason.Reason == willow.ReasonPaused }
+	return explanation.Channel != nil && slices.ContainsFunc(explanation.Channel.Reasons, freezes)
 }
 
 // isCounted reports whether the pods of an object are counted in this round.

@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -25,8 +26,8 @@ const (
 // turns looks after rollouts whose replica has stopped or crashed. Kubernetes goes on with them, so they must keep their slots under
 // the limits.
 //
-//	dequeue ─► in flight, 80 s ─► object let go, with the annotation Turn ─► in flight, 10 min ─► over ─► ack
-//	           the replica renews the lease                                  the replica or turns renew it, and end it
+//	dequeue ─► lease of 10 s ─► [claim], lease of 10 min ─► object let go, with the annotation Turn ─► over ─► ack
+//	           the replica renews the lease                 the replica or turns renew it, and end it
 type turns struct {
 	*rollouts
 	// known has the running turns, by item.
@@ -108,6 +109,16 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	object, err := t.objectOf(ctx, item)
 	if err != nil && !apierrors.IsNotFound(err) {
 		return turn, nil, err
+	}
+	if hasExpiredClaim(item) && !t.kind.isRunning(object) {
+		token, err := t.abandonedToken(ctx, item.ID)
+		if err != nil && !errors.Is(err, willow.ErrItemNotFound) {
+			log.FromContext(ctx).Error(err, "a start that has not happened may keep its slot for some minutes")
+		}
+		// A known token was in the object, so that start has happened.
+		if token != "" && token != turn.token {
+			return turn, &willow.Settlement{Item: item.ID, LeaseToken: token, Action: willow.SettleActionRelease}, nil
+		}
 	}
 	isOver, failure := true, error(nil)
 	// Another object with the same name does not have this turn.

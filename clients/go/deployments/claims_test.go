@@ -1,0 +1,71 @@
+package deployments
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/willowtest"
+)
+
+// claimed returns a replica that has claimed the slot of a waiting object.
+func claimed(t *testing.T) (*rollouts, willow.Delivered, *claim) {
+	server := willowtest.Start(t)
+	shell(t, server, "willow queue create deployments && willow item enqueue deployments namespace=shop name=web")
+	r := replicaOf(t, server, newRollouts(t, refused("2")).objects)
+	reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{Lease: willow.MillisOf(patience)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	item, slot := willow.Delivered{Item: reply.Items[0].Item, LeaseToken: reply.Items[0].LeaseToken}, &claim{}
+	if err := r.admit(t.Context(), r.get(t), item, slot); err != nil {
+		t.Fatal(err)
+	}
+	return r, item, slot
+}
+
+func TestAClaimIsReleasedOnlyIfItHasStartedNothing(t *testing.T) {
+	for name, test := range map[string]struct {
+		isStarted, isSilent bool
+		want                willow.ItemState
+	}{
+		"its replica is starting it":           {false, false, willow.ItemStateInFlight},
+		"its replica crashed before the start": {false, true, willow.ItemStateWaiting},
+		"its replica crashed after the start":  {true, true, willow.ItemStateInFlight},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r, item, slot := claimed(t)
+			var failures []error
+			if test.isStarted {
+				failures = append(failures, r.release(t.Context(), r.get(t), item, slot))
+				// The cache does not have the start.
+				r.objects = newRollouts(t, refused("2")).objects
+			}
+			if test.isSilent {
+				older := willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(turnLease - claimLife - time.Second)}
+				_, err := r.queue.Extend(t.Context(), item.Item, older)
+				failures = append(failures, err)
+			}
+			failures = append(failures, (&turns{rollouts: r}).look(t.Context()))
+			after, err := r.queue.GetItem(t.Context(), item.Item)
+			if err := errors.Join(append(failures, err)...); err != nil {
+				t.Fatal(err)
+			}
+			if after.State != test.want {
+				t.Error("the item is", after.State)
+			}
+			if left := after.LeaseExpiresIn; left != nil && left.Duration() < turnLease/2 {
+				t.Error("an outage of Willow would free the slot after", left.Duration())
+			}
+		})
+	}
+}
+
+func TestAnExpiredClaimStartsNothing(t *testing.T) {
+	r, item, slot := claimed(t)
+	slot.sent = slot.sent.Add(-claimLife)
+	if err := r.admit(t.Context(), r.get(t), item, slot); !errors.Is(err, errClaimExpired) {
+		t.Error("it starts while another replica may release its slot", err)
+	}
+}
