@@ -12,7 +12,6 @@ import (
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -34,7 +33,7 @@ func (r *rollouts) begin(
 ) (object *unstructured.Unstructured, oldFailure time.Time, err error) {
 	// failure ends the turn, unless a start that was in doubt turns out to have taken effect.
 	var failure error
-	slot := &claim{}
+	slot := &claim{began: time.Now()}
 	for doubts := 0; ; {
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
 		if err != nil {
@@ -42,8 +41,12 @@ func (r *rollouts) begin(
 		}
 		item, hasIt := r.items.Item(request)
 		if !isHeld(r.kind, object) {
-			if hasIt && apierrors.IsConflict(r.adopt(ctx, object, item)) {
-				wait.For(ctx.Done(), lookEvery)
+			if hasIt && ctx.Err() == nil {
+				err = r.adopt(ctx, object, item)
+			}
+			// If Willow refuses, the lease is lost.
+			if lost := (*willow.Error)(nil); err != nil && !errors.As(err, &lost) && !processRefusals.say(ctx, err) {
+				wait.For(ctx.Done(), time.Second)
 				continue
 			}
 			return object, oldFailure, nil
@@ -67,7 +70,7 @@ func (r *rollouts) begin(
 			doubts++
 		}
 		isOutdated := apierrors.IsConflict(err) && !byWebhook.MatchString(err.Error())
-		isFinal := isRefusal(err) && !isOutdated || doubts >= mostDoubts
+		isFinal := isRefusal(err) && !isOutdated || doubts >= mostDoubts || !isRefusal(err) && slot.isLate()
 		if isFinal && !errors.Is(err, errNotAdmitted) {
 			r.warnOfStart(object, err)
 		}
@@ -151,19 +154,16 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	return nil
 }
 
-// adopt lets a running rollout name its item, if it has a new one. If this fails, it keeps its slot only as long as this replica runs.
+// adopt lets a running rollout name its lease, if it has a new one.
 func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
-	if !r.kind.isRunning(object) || tokenOf(object, item.Item) != "" {
+	if !r.kind.isRunning(object) || tokenOf(object, item.Item) == item.LeaseToken {
 		return nil
 	}
-	err := r.change(ctx, object, func(annotations map[string]string) { annotations[Turn] = turnOf(item) })
-	if err != nil {
+	// This comes first, so that a replica which has lost its lease does not replace the token of another one.
+	if err := (&claim{began: time.Now()}).renew(ctx, r.queue, item); err != nil {
 		return err
 	}
-	if err := extend(ctx, r.queue, item); err != nil {
-		log.FromContext(ctx).Info("cannot make the lease of a rollout longer now, and tries again soon", "error", err.Error())
-	}
-	return nil
+	return r.change(ctx, object, func(annotations map[string]string) { annotations[Turn] = turnOf(item) })
 }
 
 // letGo ends the pause of an object if the queue has paused it, removes what the queue has written into it, and adds annotations.

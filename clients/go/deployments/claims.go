@@ -18,15 +18,18 @@ import (
 const (
 	// claimTimeout is how long a claim may take.
 	claimTimeout = 5 * time.Second
+	// startWindow is how long after its turn a start may be sent. A later one needs a new turn, because there may be a freeze by now.
+	startWindow = 15 * time.Second
 	// claimLife is how long after a claim its start can take effect: the replica waits for the write, and then the API server may.
 	claimLife = claimTimeout + 2*writeTimeout
 )
 
-// errClaimExpired says that another replica may be releasing the item.
+// errClaimExpired says that the [startWindow] has passed. So no start is sent while another replica releases the item.
 var errClaimExpired = errors.New("the start has taken too long")
 
 // claim is that of one turn.
 type claim struct {
+	began time.Time
 	// sent is when the last successful claim was sent.
 	sent time.Time
 }
@@ -46,12 +49,14 @@ func (c *claim) renew(ctx context.Context, queue *willow.Queue, item willow.Deli
 			return err
 		}
 	}
-	if !c.sent.IsZero() && time.Since(c.sent) >= claimLife {
+	if c.isLate() {
 		return errClaimExpired
 	}
 	c.sent = sent
 	return nil
 }
+
+func (c *claim) isLate() bool { return time.Since(c.began) >= startWindow }
 
 // writeDeadline is when the replica stops waiting for the start. It also stops a replica that was suspended after its claim.
 func (c *claim) writeDeadline() time.Time { return c.sent.Add(claimTimeout + writeTimeout) }

@@ -18,7 +18,7 @@ func claimed(t *testing.T) (*rollouts, willow.Delivered, *claim) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	item, slot := willow.Delivered{Item: reply.Items[0].Item, LeaseToken: reply.Items[0].LeaseToken}, &claim{}
+	item, slot := willow.Delivered{Item: reply.Items[0].Item, LeaseToken: reply.Items[0].LeaseToken}, &claim{began: time.Now().Add(patience)}
 	if err := r.admit(t.Context(), r.get(t), item, slot); err != nil {
 		t.Fatal(err)
 	}
@@ -64,8 +64,24 @@ func TestAClaimIsReleasedOnlyIfItHasStartedNothing(t *testing.T) {
 
 func TestAnExpiredClaimStartsNothing(t *testing.T) {
 	r, item, slot := claimed(t)
-	slot.sent = slot.sent.Add(-claimLife)
+	slot.began = time.Now().Add(-startWindow)
 	if err := r.admit(t.Context(), r.get(t), item, slot); !errors.Is(err, errClaimExpired) {
 		t.Error("it starts while another replica may release its slot", err)
+	}
+}
+
+func TestARunningRolloutNamesOnlyALiveLease(t *testing.T) {
+	r, item, slot := claimed(t)
+	old := willow.Delivered{Item: item.Item, LeaseToken: "1-00000000"}
+	if err := r.release(t.Context(), r.get(t), old, slot); err != nil {
+		t.Fatal(err)
+	}
+	object := r.get(t)
+	progress(false, "")(object)
+	if err := errors.Join(r.objects.Status().Update(t.Context(), object), r.adopt(t.Context(), r.get(t), item)); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.adopt(t.Context(), r.get(t), old); err == nil || tokenOf(r.get(t), item.Item) != item.LeaseToken {
+		t.Error("other replicas cannot renew the lease", err, r.get(t).GetAnnotations())
 	}
 }

@@ -121,7 +121,9 @@ func newVersions(kind Kind) predicate.Predicate {
 		UpdateFunc: func(e event.UpdateEvent) bool {
 			isNew := !isHeld(kind, e.ObjectOld) || isNewGeneration(e.ObjectOld, e.ObjectNew)
 			breaks := isBroken(kind, e.ObjectNew) && !isBroken(kind, e.ObjectOld)
-			return isHeld(kind, e.ObjectNew) && (isNew || breaks)
+			// Its item is retried after a backoff.
+			isWithdrawal := hasUnusedTurn(e.ObjectOld) && withdrawnRevision(e.ObjectNew) != ""
+			return isHeld(kind, e.ObjectNew) && (isNew || breaks) && !isWithdrawal
 		},
 		GenericFunc: func(event.GenericEvent) bool { return false },
 	}
@@ -216,11 +218,16 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		// The cache may be older than our own change.
 		if object.GetGeneration() >= released.GetGeneration() {
 			// If there is a newer version, it waits in the queue already.
-			if r.kind.isStopped(object) || isHeld(r.kind, object) {
+			if r.kind.isStopped(object) || isHeld(r.kind, object) && withdrawnRevision(object) == "" {
 				return nil
 			}
 			isDone, err := r.kind.Progress(object)
-			if isDone || err != nil && time.Now().After(oldFailure) {
+			hasFailed := err != nil && time.Now().After(oldFailure)
+			if hasFailed && hasUnusedTurn(object) {
+				// Kubernetes may be creating the ReplicaSet right now. If the withdrawal fails, it is retried after the same time.
+				processRefusals.say(ctx, r.withdraw(ctx, object))
+				oldFailure = time.Now().Add(oldStatus)
+			} else if isDone || hasFailed {
 				r.report(object, err)
 				return err
 			}

@@ -5,12 +5,14 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+	"sigs.k8s.io/controller-runtime/pkg/event"
 )
 
 func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
@@ -74,5 +76,21 @@ func TestARefusalDoesNotEndAnEarlierDoubt(t *testing.T) {
 	})
 	if object, _, err := r.begin(t.Context(), request); object == nil || err != nil || patches != 2 {
 		t.Error("the rollout runs without its slot", err, patches)
+	}
+}
+
+func TestATurnWithoutAReplicaSetIsWithdrawn(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2"})
+	progress(false, createError)(object)
+	r := newRollouts(t, object)
+	if err := r.watch(t.Context(), object, time.Time{}, time.Time{}); err == nil {
+		t.Fatal("the rollout has not failed")
+	}
+	if after := r.get(t); own(after, Revision) == "2" || refusedRevision(after) != "2" {
+		t.Error("it does not wait for another turn", after.GetAnnotations())
+	}
+	if newVersions(Deployment).Update(event.UpdateEvent{ObjectOld: object, ObjectNew: r.get(t)}) {
+		t.Error("the withdrawal ends the backoff")
 	}
 }

@@ -65,6 +65,9 @@ func isMarked(object client.Object) bool {
 
 // refusedRevision returns the version of a Deployment that waits for its turn. It is empty if none does.
 func refusedRevision(object client.Object) string {
+	if revision := withdrawnRevision(object); revision != "" {
+		return revision
+	}
 	// After its turn, the status says this for a moment longer.
 	if refused := lastRefused(object); refused != own(object, Revision) {
 		return refused

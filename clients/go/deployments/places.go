@@ -141,16 +141,36 @@ func (k *keeper) Start(ctx context.Context) error {
 func (k *keeper) look(ctx context.Context) {
 	short, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
-	_, err := k.queue.Taints(short)
+	taints, err := k.queue.Taints(short)
 	if k.outage.note(ctx, k.rollouts, err); err != nil {
 		k.missed = nil
 		return
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err := errors.Join(k.restores.check(round), k.compare(round)); err != nil {
+	if err := errors.Join(k.restores.check(round), k.compare(round), k.regainAfterRestore(round, taints.QueryTaints)); err != nil {
 		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
 	}
+}
+
+// regainAfterRestore lets the running rollouts that a backup has no slots for go first when its freeze ends.
+func (k *keeper) regainAfterRestore(ctx context.Context, taints []willow.QueryTaints) error {
+	if !k.restores.isFrozen(taints, nil) {
+		return nil
+	}
+	objects := k.places.objects()
+	for item, err := range k.queue.Items(ctx, &willow.Search{Where: k.where(), Limit: mostSettled}, willow.InStates(willow.ItemStateInFlight)) {
+		if err != nil {
+			return err
+		}
+		delete(objects, keyOf(item))
+	}
+	for key, isRunning := range objects {
+		if isRunning {
+			k.places.add(key, runningPriority)
+		}
+	}
+	return nil
 }
 
 // compare puts the waiting objects in the queue again that have had no item twice in a row.

@@ -75,15 +75,18 @@ func (r *restores) admit(ctx context.Context, object client.Object) error {
 	if err != nil {
 		return err
 	}
-	holds := func(taint willow.Taint) bool {
-		return taint.Key == RestoredTaint && !tolerates(r.allTolerations(object), taint)
-	}
-	for _, set := range reply.QueryTaints {
-		if set.Query != nil && set.Query.Where["cluster"].Eq == r.cluster && slices.ContainsFunc(set.Taints, holds) {
-			return errRestored
-		}
+	if r.isFrozen(reply.QueryTaints, r.allTolerations(object)) {
+		return errRestored
 	}
 	return nil
+}
+
+// isFrozen reports whether the taint of a restore holds back the rollouts with these tolerations.
+func (r *restores) isFrozen(taints []willow.QueryTaints, tolerations []willow.Toleration) bool {
+	holds := func(taint willow.Taint) bool { return taint.Key == RestoredTaint && !tolerates(tolerations, taint) }
+	return slices.ContainsFunc(taints, func(set willow.QueryTaints) bool {
+		return set.Query != nil && set.Query.Where["cluster"].Eq == r.cluster && slices.ContainsFunc(set.Taints, holds)
+	})
 }
 
 // check taints the queue if Willow was restored since the last check of any replica.

@@ -125,6 +125,9 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	if token := tokenOf(object, item.ID); err == nil && token != "" {
 		turn.token = token
 		isOver, failure = t.kind.isOver(object)
+		if withdrawnRevision(object) != "" {
+			_, failure = t.kind.Progress(object)
+		}
 		wasOld := turn.isRefusalOld
 		turn.isRefusalOld = isRefusalOld(object)
 		if wasOld && turn.isRefusalOld {
@@ -148,6 +151,10 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		turn.overSince = time.Now()
 		return turn, nil, nil
 	case time.Since(turn.overSince) < orphanedAfter:
+		return turn, nil, nil
+	case failure != nil && hasUnusedTurn(object):
+		processRefusals.say(ctx, t.withdraw(ctx, object))
+		turn.overSince = time.Now()
 		return turn, nil, nil
 	case failure != nil:
 		settlement.Action, settlement.Reason = willow.SettleActionNack, calls.Truncate(failure.Error())
