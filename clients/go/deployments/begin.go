@@ -69,8 +69,7 @@ func (r *rollouts) begin(
 		if !isRefusal(err) {
 			doubts++
 		}
-		isOutdated := apierrors.IsConflict(err) && !byWebhook.MatchString(err.Error())
-		isFinal := isRefusal(err) && !isOutdated || doubts >= mostDoubts || !isRefusal(err) && slot.isLate()
+		isFinal := isRefusal(err) && !isOutdated(err) || doubts >= mostDoubts || !isRefusal(err) && slot.isLate()
 		if isFinal && !errors.Is(err, errNotAdmitted) {
 			r.warnOfStart(object, err)
 		}
@@ -133,6 +132,11 @@ func isRefusal(err error) bool {
 	var status apierrors.APIStatus
 	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
 		errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
+}
+
+// isOutdated reports whether a change has failed only because the object has a newer version.
+func isOutdated(err error) bool {
+	return apierrors.IsConflict(err) && !byWebhook.MatchString(err.Error())
 }
 
 // byWebhook matches the errors of admission webhooks. They can have any status, but always come before anything is stored.

@@ -98,7 +98,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	if err := manager.Add(&keeper{rollouts: rollouts}); err != nil {
 		return err
 	}
-	if err := addLeftovers(manager, rollouts, name); err != nil {
+	if err := errors.Join(addLeftovers(manager, rollouts, name), addUnstarted(manager, rollouts, name)); err != nil {
 		return err
 	}
 	queue := append([]willowqueue.Option{
@@ -206,7 +206,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
-	for {
+	for hasWaited := false; ; {
 		object := r.kind.object()
 		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
 			return client.IgnoreNotFound(err)
@@ -224,9 +224,11 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 			isDone, err := r.kind.Progress(object)
 			hasFailed := err != nil && time.Now().After(oldFailure)
 			if hasFailed && hasUnusedTurn(object) {
-				// Kubernetes may be creating the ReplicaSet right now. If the withdrawal fails, it is retried after the same time.
-				processRefusals.say(ctx, r.withdraw(ctx, object))
-				oldFailure = time.Now().Add(oldStatus)
+				r.withdraw(ctx, object)
+				oldFailure = time.Now().Add(compareEvery)
+			} else if hasFailed && withdrawnRevision(object) != "" && !hasWaited {
+				// Kubernetes may be creating the ReplicaSet right now.
+				oldFailure, hasWaited = time.Now().Add(r.doubtTime), true
 			} else if isDone || hasFailed {
 				r.report(object, err)
 				return err

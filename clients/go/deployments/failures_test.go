@@ -13,6 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 	"sigs.k8s.io/controller-runtime/pkg/event"
+
+	willow "github.com/willow-project/willow/clients/go"
 )
 
 func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
@@ -92,5 +94,32 @@ func TestATurnWithoutAReplicaSetIsWithdrawn(t *testing.T) {
 	}
 	if newVersions(Deployment).Update(event.UpdateEvent{ObjectOld: object, ObjectNew: r.get(t)}) {
 		t.Error("the withdrawal ends the backoff")
+	}
+}
+
+func TestATurnWithoutASlotIsWithdrawn(t *testing.T) {
+	r, item, slot := claimed(t)
+	if err := r.release(t.Context(), r.get(t), item, slot); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || !hasUnusedTurn(r.get(t)) {
+		t.Fatal("it loses its turn although it has a slot", err)
+	}
+	if err := r.queue.Release(t.Context(), item.Item, willow.LeaseRequest{LeaseToken: item.LeaseToken}); err != nil {
+		t.Fatal(err)
+	}
+	for began := time.Now(); hasUnusedTurn(r.get(t)); time.Sleep(lookEvery) {
+		if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || time.Since(began) > patience {
+			t.Fatal("it can begin without a slot", err)
+		}
+	}
+}
+
+func TestAnOldErrorAboutAReplicaSetIsRefreshed(t *testing.T) {
+	object := refused("2")
+	progress(false, createError)(object)
+	r := newRollouts(t, object)
+	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || lacksReplicaSet(r.get(t)) {
+		t.Error("the version is never queued", err)
 	}
 }

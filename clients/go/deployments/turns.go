@@ -123,7 +123,9 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	isOver, failure := true, error(nil)
 	// Another object with the same name does not have this turn.
 	if token := tokenOf(object, item.ID); err == nil && token != "" {
-		turn.token = token
+		if turn.token != token {
+			turn.token, turn.overSince = token, time.Time{}
+		}
 		isOver, failure = t.kind.isOver(object)
 		if withdrawnRevision(object) != "" {
 			_, failure = t.kind.Progress(object)
@@ -153,8 +155,11 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	case time.Since(turn.overSince) < orphanedAfter:
 		return turn, nil, nil
 	case failure != nil && hasUnusedTurn(object):
-		processRefusals.say(ctx, t.withdraw(ctx, object))
+		t.withdraw(ctx, object)
 		turn.overSince = time.Now()
+		return turn, nil, nil
+	case withdrawnRevision(object) != "" && time.Since(turn.overSince) < 2*orphanedAfter+t.doubtTime:
+		// Kubernetes may be creating the ReplicaSet right now.
 		return turn, nil, nil
 	case failure != nil:
 		settlement.Action, settlement.Reason = willow.SettleActionNack, calls.Truncate(failure.Error())
