@@ -190,7 +190,7 @@ func (w *widgets) waitUntilSeen(recorder *recorder, limit time.Duration) []strin
 func checkBackoff(t *testing.T, replicas *replicas, queue *willow.Queue) {
 	tries := func() []time.Time { return replicas.recorder.times("broken") }
 	gap := func(tries []time.Time) time.Duration { return tries[len(tries)-1].Sub(tries[len(tries)-2]) }
-	for began := time.Now(); len(tries()) < 2 || gap(tries()) < 8*firstDelay; time.Sleep(10 * time.Millisecond) {
+	for began := time.Now(); len(tries()) < 6 || gap(tries()) < 8*firstDelay; time.Sleep(10 * time.Millisecond) {
 		if time.Since(began) > time.Minute {
 			t.Fatal("the back-off does not grow")
 		}
@@ -206,7 +206,8 @@ func checkBackoff(t *testing.T, replicas *replicas, queue *willow.Queue) {
 	for len(tries()) == len(before) {
 		time.Sleep(10 * time.Millisecond)
 	}
-	if now := gap(tries()); now < gap(before) {
+	// The gap before may include a stall, so it is no lower bound.
+	if now := gap(tries()); now < 16*firstDelay {
 		t.Errorf("after the restart, the next try came after %s, and the one before after %s", now, gap(before))
 	}
 }
