@@ -95,6 +95,9 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}
+	if r.restores.isRecent() {
+		return errTooEarly
+	}
 	return slot.renew(ctx, r.queue, item)
 }
 

@@ -32,6 +32,7 @@ import (
 
 	willow "github.com/willow-project/willow/clients/go"
 	willowqueue "github.com/willow-project/willow/clients/go/controller"
+	"github.com/willow-project/willow/clients/go/internal/calls"
 	"github.com/willow-project/willow/clients/go/internal/pod"
 )
 
@@ -129,11 +130,12 @@ func newVersions(kind Kind) predicate.Predicate {
 	}
 }
 
-// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for a change of [Waiting]. Otherwise, reporting a failure
-// would end its backoff.
+// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for a change of [Waiting] or [TurnFor]. Otherwise, reporting
+// a failure would end its backoff.
 func isNewGeneration(before, after client.Object) bool {
 	old, isUnstructured := before.(*unstructured.Unstructured)
-	isReport := isUnstructured && before.GetAnnotations()[Waiting] != after.GetAnnotations()[Waiting] &&
+	differs := func(name string) bool { return before.GetAnnotations()[name] != after.GetAnnotations()[name] }
+	isReport := isUnstructured && (differs(Waiting) || differs(TurnFor)) &&
 		equality.Semantic.DeepEqual(old.Object["spec"], after.(*unstructured.Unstructured).Object["spec"])
 	return before.GetGeneration() != after.GetGeneration() && !isReport
 }
@@ -206,7 +208,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
-	for hasWaited := false; ; {
+	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
 		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
 			return client.IgnoreNotFound(err)
@@ -220,6 +222,10 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 			// If there is a newer version, it waits in the queue already.
 			if r.kind.isStopped(object) || isHeld(r.kind, object) && withdrawnRevision(object) == "" {
 				return nil
+			}
+			if isErrorOld && time.Now().Before(oldFailure) {
+				// The error of the last turn would hide it if the version has another number or another error by now.
+				isErrorOld = lacksReplicaSet(object) && isOutdated(r.askAgain(ctx, object))
 			}
 			isDone, err := r.kind.Progress(object)
 			hasFailed := err != nil && time.Now().After(oldFailure)
@@ -248,7 +254,7 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 
 func (r *rollouts) report(object *unstructured.Unstructured, err error) {
 	if err != nil {
-		r.events.Eventf(object, nil, "Warning", "RolloutFailed", "Watch", "%v; it waits in line again", err)
+		r.events.Eventf(object, nil, "Warning", "RolloutFailed", "Watch", "%s; it waits in line again", calls.Truncate(err.Error()))
 		return
 	}
 	r.events.Eventf(object, nil, "Normal", "RolloutDone", "Watch", "the next one in the queue %s can begin", r.queue.Name())

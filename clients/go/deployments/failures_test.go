@@ -86,7 +86,9 @@ func TestATurnWithoutAReplicaSetIsWithdrawn(t *testing.T) {
 	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2"})
 	progress(false, createError)(object)
 	r := newRollouts(t, object)
-	if err := r.watch(t.Context(), object, time.Time{}, time.Time{}); err == nil {
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	if err := r.watch(ctx, refused("2"), time.Time{}, time.Time{}); err == nil || ctx.Err() != nil {
 		t.Fatal("the rollout has not failed")
 	}
 	if after := r.get(t); own(after, Revision) == "2" || refusedRevision(after) != "2" {
@@ -121,5 +123,14 @@ func TestAnOldErrorAboutAReplicaSetIsRefreshed(t *testing.T) {
 	r := newRollouts(t, object)
 	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || lacksReplicaSet(r.get(t)) {
 		t.Error("the version is never queued", err)
+	}
+}
+
+func TestAnEarlierTurnEndsWhenANewerVersionWaits(t *testing.T) {
+	object := refused("3")
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2", revisionOf: "2"})
+	r := newRollouts(t, object)
+	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), Revision) != "" {
+		t.Error("the version begins if the newest ReplicaSet is deleted", err)
 	}
 }

@@ -88,6 +88,15 @@ func (p *places) add(key client.ObjectKey, priority int) {
 	}
 }
 
+// tolerateAll lets a running rollout take its slot during any freeze, until its object changes.
+func (p *places) tolerateAll(key client.ObjectKey) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.tolerator != nil && p.active[key] {
+		p.tolerator.Tolerate(reconcile.Request{NamespacedName: key}, willow.Toleration{Operator: willow.TolerationOperatorExists})
+	}
+}
+
 // objects returns those that wait (false) or run (true).
 func (p *places) objects() map[client.ObjectKey]bool {
 	p.mu.Lock()
@@ -115,7 +124,7 @@ func (p *places) regain() {
 }
 
 // errTooEarly says that an object has its turn, but a running rollout may have the right to its slot.
-var errTooEarly = errors.New("the queue is new, and running rollouts take their places first")
+var errTooEarly = errors.New("the queue is new or restored, and running rollouts take their places first")
 
 // keeper compares Kubernetes and Willow. Each replica does this, because each adds only its own objects.
 type keeper struct {
@@ -153,9 +162,9 @@ func (k *keeper) look(ctx context.Context) {
 	}
 }
 
-// regainAfterRestore lets the running rollouts that a backup has no slots for go first when its freeze ends.
+// regainAfterRestore gets slots for the running rollouts that a backup has none for.
 func (k *keeper) regainAfterRestore(ctx context.Context, taints []willow.QueryTaints) error {
-	if !k.restores.isFrozen(taints, nil) {
+	if !k.restores.noteFreeze(taints) && !k.restores.isRecent() {
 		return nil
 	}
 	objects := k.places.objects()
@@ -167,6 +176,7 @@ func (k *keeper) regainAfterRestore(ctx context.Context, taints []willow.QueryTa
 	}
 	for key, isRunning := range objects {
 		if isRunning {
+			k.places.tolerateAll(key)
 			k.places.add(key, runningPriority)
 		}
 	}

@@ -62,6 +62,9 @@ type restores struct {
 	frozen string
 	// refusedSince is when the API server began to refuse the record. It is zero after any other response.
 	refusedSince time.Time
+	// noticed is when this replica has first seen the freeze of the origin noticedOf.
+	noticed   time.Time
+	noticedOf string
 }
 
 // admit fails unless the turn of an object counts. Willow may have granted it before any replica has noticed a restore.
@@ -75,10 +78,30 @@ func (r *restores) admit(ctx context.Context, object client.Object) error {
 	if err != nil {
 		return err
 	}
-	if r.isFrozen(reply.QueryTaints, r.allTolerations(object)) {
+	if r.noteFreeze(reply.QueryTaints) && r.isFrozen(reply.QueryTaints, r.allTolerations(object)) {
 		return errRestored
 	}
 	return nil
+}
+
+// noteFreeze reports whether the queue has the taint of a restore.
+func (r *restores) noteFreeze(taints []willow.QueryTaints) bool {
+	if !r.isFrozen(taints, nil) {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.noticedOf != r.known {
+		r.noticed, r.noticedOf = time.Now(), r.known
+	}
+	return true
+}
+
+// isRecent reports whether running rollouts may still be taking their slots after a restore.
+func (r *restores) isRecent() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Since(r.noticed) < regainTime
 }
 
 // isFrozen reports whether the taint of a restore holds back the rollouts with these tolerations.
@@ -113,7 +136,7 @@ func (r *restores) check(ctx context.Context) error {
 		if err := r.freeze(ctx, asOf); err != nil {
 			return err
 		}
-		r.frozen = origin
+		r.frozen, r.noticed, r.noticedOf = origin, time.Now(), origin
 	}
 	r.known, r.isStored = origin, stored == origin
 	if record != nil && !r.isStored {

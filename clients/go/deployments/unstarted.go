@@ -27,6 +27,9 @@ const refreshAfter = 30 * time.Second
 // would let Kubernetes start any later version, without a slot.
 const withdrawn = "withdrawn-"
 
+// ended is in [TurnFor] while a newer version waits. It is no uid, so the last turn admits nothing.
+const ended = "ended"
+
 // withdrawnRevision returns the version that waits for another turn after such a failure. It is empty if none does.
 func withdrawnRevision(object client.Object) string {
 	revision, isWithdrawn := strings.CutPrefix(own(object, Revision), withdrawn)
@@ -45,13 +48,25 @@ func lacksReplicaSet(object client.Object) bool {
 // hasUnusedTurn reports whether [Revision] admits a ReplicaSet that does not exist yet.
 func hasUnusedTurn(object client.Object) bool {
 	admitted, _ := strconv.Atoi(own(object, Revision))
-	newest, _ := strconv.Atoi(object.GetAnnotations()["deployment.kubernetes.io/revision"])
-	return isQueued(object) && own(object, Turn) != "" && admitted > newest
+	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	return isQueued(object) && own(object, Turn) != "" && admitted > 0 && (admitted > newest || lacksReplicaSet(object))
+}
+
+// hasEarlierTurn reports whether [Revision] still admits a number while another one waits. Kubernetes uses a number again if its
+// ReplicaSet is deleted.
+func hasEarlierTurn(object client.Object) bool {
+	_, err := strconv.Atoi(own(object, Revision))
+	return err == nil && refusedRevision(object) != ""
 }
 
 // withdraw must succeed before the slot of a failed rollout with an unused turn is freed. Callers try again while the turn is unused.
 func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructured) {
-	err := r.change(ctx, object, func(annotations map[string]string) { annotations[Revision] = withdrawn + annotations[Revision] })
+	err := r.change(ctx, object, func(annotations map[string]string) {
+		annotations[Revision] = withdrawn + annotations[Revision]
+		if lacksReplicaSet(object) {
+			annotations[Waiting] = "Kubernetes cannot create its ReplicaSet, so it needs another turn"
+		}
+	})
 	if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
 		err = fmt.Errorf("cannot withdraw the unused turn of %s, so it may keep its slot: %w", object.GetName(), err)
 		log.FromContext(ctx).Error(err, "a rollout has not begun")
@@ -61,15 +76,17 @@ func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructur
 
 // unstarted looks after Deployments whose newest version has no ReplicaSet, however their turn has ended.
 //
-//   - It withdraws a turn that has no slot.
+//   - It withdraws a turn that has no slot, and ends that of an earlier version.
 //   - It refreshes the error of a version that is not queued. Kubernetes keeps the first error, and so would never show the queue's refusal.
 type unstarted struct{ *rollouts }
 
 func addUnstarted(manager ctrl.Manager, rollouts *rollouts, name string) error {
-	isUnstarted := func(object client.Object) bool { return hasUnusedTurn(object) || lacksReplicaSet(object) }
+	isUnstarted := func(object client.Object) bool {
+		return hasEarlierTurn(object) || hasUnusedTurn(object) || lacksReplicaSet(object)
+	}
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-unstarted").
 		For(rollouts.kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isUnstarted))).
-		WithOptions(controller.Options{NeedLeaderElection: new(false)}).
+		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 16}).
 		Complete(&unstarted{rollouts})
 }
 
@@ -80,6 +97,12 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	switch {
+	case hasEarlierTurn(object):
+		// The number stays, because the policy recognizes a rollback by it.
+		err := u.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = ended })
+		if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
+			return reconcile.Result{}, err
+		}
 	case hasUnusedTurn(object):
 		if u.kind.isStopped(object) || u.needsNoTurn(object) || u.lacksSlot(ctx, object) {
 			u.withdraw(ctx, object)
@@ -94,14 +117,14 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	return reconcile.Result{RequeueAfter: compareEvery}, nil
 }
 
-// lacksSlot reports whether the item of an object's turn is certainly not in flight.
+// lacksSlot reports whether the item of an object's turn is not in flight. If that is unknown, a start that has failed counts as such.
 func (u *unstarted) lacksSlot(ctx context.Context, object client.Object) bool {
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
 	id, _, _ := strings.Cut(own(object, Turn), "/")
 	item, err := u.queue.GetItem(ctx, willow.ID(id))
 	if err != nil {
-		return errors.Is(err, willow.ErrItemNotFound) || errors.Is(err, willow.ErrQueueNotFound)
+		return lacksReplicaSet(object) || errors.Is(err, willow.ErrItemNotFound) || errors.Is(err, willow.ErrQueueNotFound)
 	}
 	return item.State != willow.ItemStateInFlight
 }
