@@ -95,8 +95,8 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}
-	if r.restores.isRecent() {
-		return errTooEarly
+	if err := r.checkRegained(ctx); err != nil {
+		return err
 	}
 	return slot.renew(ctx, r.queue, item)
 }

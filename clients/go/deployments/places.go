@@ -46,6 +46,8 @@ type places struct {
 	tolerator willowqueue.Tolerator[reconcile.Request]
 	// active has the objects that wait (false) or run (true), so that the controller need not look at all the others.
 	active map[client.ObjectKey]bool
+	// regaining has the running objects that tolerate every taint.
+	regaining map[client.ObjectKey]bool
 	// replaced is when this replica has last found a new queue in Willow.
 	replaced time.Time
 }
@@ -58,7 +60,7 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.active == nil {
-			p.active = map[client.ObjectKey]bool{}
+			p.active, p.regaining = map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
 		}
 		key, tolerations := client.ObjectKeyFromObject(object), []willow.Toleration(nil)
 		if exists && (isRunning || isHeld(kind, object)) {
@@ -66,7 +68,10 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		} else {
 			delete(p.active, key)
 		}
-		if p.tolerator != nil {
+		if !p.active[key] {
+			delete(p.regaining, key)
+		}
+		if p.tolerator != nil && !p.regaining[key] {
 			p.tolerator.Tolerate(reconcile.Request{NamespacedName: key}, tolerations...)
 		}
 		return true
@@ -88,11 +93,12 @@ func (p *places) add(key client.ObjectKey, priority int) {
 	}
 }
 
-// tolerateAll lets a running rollout take its slot during any freeze, until its object changes.
+// tolerateAll lets a running rollout take its slot during any freeze, for as long as it runs.
 func (p *places) tolerateAll(key client.ObjectKey) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.tolerator != nil && p.active[key] {
+		p.regaining[key] = true
 		p.tolerator.Tolerate(reconcile.Request{NamespacedName: key}, willow.Toleration{Operator: willow.TolerationOperatorExists})
 	}
 }
@@ -157,30 +163,9 @@ func (k *keeper) look(ctx context.Context) {
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err := errors.Join(k.restores.check(round), k.compare(round), k.regainAfterRestore(round, taints.QueryTaints)); err != nil {
+	if err := errors.Join(k.restores.check(round), k.compare(round), k.regainSlots(round, taints.QueryTaints)); err != nil {
 		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
 	}
-}
-
-// regainAfterRestore gets slots for the running rollouts that a backup has none for.
-func (k *keeper) regainAfterRestore(ctx context.Context, taints []willow.QueryTaints) error {
-	if !k.restores.noteFreeze(taints) && !k.restores.isRecent() {
-		return nil
-	}
-	objects := k.places.objects()
-	for item, err := range k.queue.Items(ctx, &willow.Search{Where: k.where(), Limit: mostSettled}, willow.InStates(willow.ItemStateInFlight)) {
-		if err != nil {
-			return err
-		}
-		delete(objects, keyOf(item))
-	}
-	for key, isRunning := range objects {
-		if isRunning {
-			k.places.tolerateAll(key)
-			k.places.add(key, runningPriority)
-		}
-	}
-	return nil
 }
 
 // compare puts the waiting objects in the queue again that have had no item twice in a row.

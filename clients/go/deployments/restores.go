@@ -12,6 +12,7 @@ import (
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -26,6 +27,9 @@ const RestoredTaint = "willow-restored"
 // recordName is the ConfigMap that has, for each queue and cluster, the origin of the data that Willow had last.
 const recordName = "willow-rollouts"
 
+// notRestored is the origin of data that comes from no backup.
+const notRestored = "not restored"
+
 // refusalGrace is how long a refusal of the record may come from an API server that has just restarted.
 const refusalGrace = 5 * time.Second
 
@@ -37,6 +41,9 @@ var errRestored = errors.New("a restore of Willow may have lost freezes")
 
 // errRecordRefused says that rollouts wait for the record, for [refusalGrace].
 var errRecordRefused = errors.New("the API server refuses the ConfigMap " + recordName)
+
+// errRecordChanged says that the record must be read again.
+var errRecordChanged = fmt.Errorf("%w, which has changed meanwhile", errRecordRefused)
 
 // errNotAdmitted says that an object was not let go, so its item must return to the queue.
 var errNotAdmitted = errors.New("the rollout may not begin yet")
@@ -97,6 +104,13 @@ func (r *restores) noteFreeze(taints []willow.QueryTaints) bool {
 	return true
 }
 
+// mayLackSlots reports whether Willow's data was ever replaced.
+func (r *restores) mayLackSlots() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.known != "" && r.known != notRestored || !r.noticed.IsZero()
+}
+
 // isRecent reports whether running rollouts may still be taking their slots after a restore.
 func (r *restores) isRecent() bool {
 	r.mu.Lock()
@@ -142,6 +156,11 @@ func (r *restores) check(ctx context.Context) error {
 	if record != nil && !r.isStored {
 		// After a failure, a later check tries again. Meanwhile, the taint is in place.
 		err := r.store(ctx, record, key, origin)
+		if isOutdated(err) || apierrors.IsAlreadyExists(err) {
+			// The other writer may have stored another key.
+			r.compared = time.Time{}
+			return errRecordChanged
+		}
 		if r.isStored = err == nil; err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
 		}
@@ -196,7 +215,7 @@ func (r *restores) store(ctx context.Context, record *unstructured.Unstructured,
 // originOf returns a text that differs for each restore, and the time that the backup showed.
 func originOf(overview *willow.Overview) (origin, asOf string) {
 	if overview.Restored == nil {
-		return "not restored", ""
+		return notRestored, ""
 	}
 	asOf = time.UnixMilli(int64(overview.Restored.AsOf)).UTC().Format(time.RFC3339)
 	return fmt.Sprintf("restored at revision %d", overview.Restored.Revision), asOf

@@ -147,3 +147,20 @@ func TestTheRecordNeedsNoTypeInTheScheme(t *testing.T) {
 		t.Error("a new replica does not notice the restore", err)
 	}
 }
+
+func TestNothingStartsWhileAPauseKeepsARunningRolloutFromItsSlot(t *testing.T) {
+	server, object := willowtest.Start(t), refused("2")
+	object.SetAnnotations(map[string]string{Turn: "item/1-token"})
+	progress(false, "")(object)
+	shell(t, server, "willow queue create deployments && willow queue pause deployments && "+
+		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
+	r := replicaOf(t, server, newRollouts(t, object).objects)
+	r.restores.known = "restored"
+	if err := r.checkRegained(t.Context()); err == nil || !strings.Contains(err.Error(), "shop/web runs without its slot") {
+		t.Error("another rollout can take the slot", err)
+	}
+	shell(t, server, "willow queue resume deployments")
+	if err := r.checkRegained(t.Context()); err != nil {
+		t.Error(err)
+	}
+}
