@@ -184,6 +184,9 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	annotations := maps.Clone(object.GetAnnotations())
 	delete(annotations, Held)
 	delete(annotations, Waiting)
+	if add[Revision] != "" {
+		delete(annotations, usedBy)
+	}
 	maps.Copy(annotations, add)
 	object.SetAnnotations(annotations)
 	patch := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})

@@ -130,12 +130,12 @@ func newVersions(kind Kind) predicate.Predicate {
 	}
 }
 
-// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for a change of [Waiting] or [TurnFor]. Otherwise, reporting
+// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for a change of [Waiting] or [usedBy]. Otherwise, reporting
 // a failure would end its backoff.
 func isNewGeneration(before, after client.Object) bool {
 	old, isUnstructured := before.(*unstructured.Unstructured)
 	differs := func(name string) bool { return before.GetAnnotations()[name] != after.GetAnnotations()[name] }
-	isReport := isUnstructured && (differs(Waiting) || differs(TurnFor)) &&
+	isReport := isUnstructured && (differs(Waiting) || differs(usedBy)) &&
 		equality.Semantic.DeepEqual(old.Object["spec"], after.(*unstructured.Unstructured).Object["spec"])
 	return before.GetGeneration() != after.GetGeneration() && !isReport
 }

@@ -130,7 +130,22 @@ func TestAnEarlierTurnEndsWhenANewerVersionWaits(t *testing.T) {
 	object := refused("3")
 	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2", revisionOf: "2"})
 	r := newRollouts(t, object)
-	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), Revision) != "" {
+	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || openRevision(r.get(t)) != "" {
 		t.Error("the version begins if the newest ReplicaSet is deleted", err)
+	}
+}
+
+func TestAUsedNumberAdmitsNoOtherVersion(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "2"})
+	if binding(object) != "" {
+		t.Error("a turn is bound before it is used")
+	}
+	conditions := []any{map[string]any{"type": "Progressing", "message": `ReplicaSet "web-5d" is progressing.`}}
+	object.Object["status"] = map[string]any{"conditions": conditions}
+	next := refused("2")
+	next.SetAnnotations(map[string]string{Queue: "yes", Revision: "2", usedBy: binding(object)})
+	if binding(object) != "2/web-5d" || !isHeld(Deployment, next) {
+		t.Error("another version with this number is not queued", binding(object))
 	}
 }

@@ -69,7 +69,7 @@ func refusedRevision(object client.Object) string {
 		return revision
 	}
 	// After its turn, the status says this for a moment longer.
-	if refused := lastRefused(object); refused != own(object, Revision) {
+	if refused := lastRefused(object); refused != openRevision(object) {
 		return refused
 	}
 	return ""
@@ -96,7 +96,7 @@ func lastRefused(object client.Object) string {
 // the same reason already. So nothing shows that this version waits. See [rollouts.askAgain].
 func isRefusalOld(object client.Object) bool {
 	refused := lastRefused(object)
-	return refused != "" && refused == own(object, Revision)
+	return refused != "" && refused == openRevision(object)
 }
 
 // askAgain removes the condition with an old refusal. Then Kubernetes tries again to create the ReplicaSet, and writes what happens.

@@ -27,9 +27,6 @@ const refreshAfter = 30 * time.Second
 // would let Kubernetes start any later version, without a slot.
 const withdrawn = "withdrawn-"
 
-// ended is in [TurnFor] while a newer version waits. It is no uid, so the last turn admits nothing.
-const ended = "ended"
-
 // withdrawnRevision returns the version that waits for another turn after such a failure. It is empty if none does.
 func withdrawnRevision(object client.Object) string {
 	revision, isWithdrawn := strings.CutPrefix(own(object, Revision), withdrawn)
@@ -47,16 +44,9 @@ func lacksReplicaSet(object client.Object) bool {
 
 // hasUnusedTurn reports whether [Revision] admits a ReplicaSet that does not exist yet.
 func hasUnusedTurn(object client.Object) bool {
-	admitted, _ := strconv.Atoi(own(object, Revision))
+	admitted, _ := strconv.Atoi(openRevision(object))
 	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
 	return isQueued(object) && own(object, Turn) != "" && admitted > 0 && (admitted > newest || lacksReplicaSet(object))
-}
-
-// hasEarlierTurn reports whether [Revision] still admits a number while another one waits. Kubernetes uses a number again if its
-// ReplicaSet is deleted.
-func hasEarlierTurn(object client.Object) bool {
-	_, err := strconv.Atoi(own(object, Revision))
-	return err == nil && refusedRevision(object) != ""
 }
 
 // withdraw must succeed before the slot of a failed rollout with an unused turn is freed. Callers try again while the turn is unused.
@@ -74,15 +64,15 @@ func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructur
 	}
 }
 
-// unstarted looks after Deployments whose newest version has no ReplicaSet, however their turn has ended.
+// unstarted lets no version begin without a turn, and none wait outside of the queue.
 //
-//   - It withdraws a turn that has no slot, and ends that of an earlier version.
+//   - It withdraws a turn that has no slot, and binds one that was used.
 //   - It refreshes the error of a version that is not queued. Kubernetes keeps the first error, and so would never show the queue's refusal.
 type unstarted struct{ *rollouts }
 
 func addUnstarted(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	isUnstarted := func(object client.Object) bool {
-		return hasEarlierTurn(object) || hasUnusedTurn(object) || lacksReplicaSet(object)
+		return binding(object) != "" || hasUnusedTurn(object) || lacksReplicaSet(object)
 	}
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-unstarted").
 		For(rollouts.kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isUnstarted))).
@@ -97,14 +87,13 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	switch {
-	case hasEarlierTurn(object):
-		// The number stays, because the policy recognizes a rollback by it.
-		err := u.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = ended })
+	case binding(object) != "":
+		err := u.bind(ctx, object)
 		if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
 			return reconcile.Result{}, err
 		}
 	case hasUnusedTurn(object):
-		if u.kind.isStopped(object) || u.needsNoTurn(object) || u.lacksSlot(ctx, object) {
+		if u.needsNoTurn(object) || u.lacksSlot(ctx, object) {
 			u.withdraw(ctx, object)
 		}
 	case !lacksReplicaSet(object) || isHeld(u.kind, object):

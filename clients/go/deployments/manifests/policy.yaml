@@ -32,6 +32,13 @@ spec:
     expression: >-
       object.metadata.annotations[?'willow.dev/turn-for'].orValue('') != '' &&
       !object.metadata.ownerReferences.exists(owner, owner.uid == object.metadata.annotations['willow.dev/turn-for'])
+  # Kubernetes uses a number again if its ReplicaSet is deleted. Then only the same version may come back without a turn.
+  - name: usedBy
+    expression: object.metadata.annotations[?'willow.dev/turn-used-by'].orValue('').split('/')
+  - name: isUsed
+    expression: >-
+      size(variables.usedBy) == 2 && variables.usedBy[0] == object.metadata.annotations['deployment.kubernetes.io/revision'] &&
+      variables.usedBy[1] != object.metadata.name
   # Tools that restore a backup may give a ReplicaSet the new uid of its owner.
   - name: byKubernetes
     expression: >-
@@ -39,7 +46,8 @@ spec:
   validations:
   - expression: >-
       object.metadata.annotations[?'willow.dev/revision'].orValue('') ==
-      object.metadata.annotations['deployment.kubernetes.io/revision'] && !(variables.isCopy && variables.byKubernetes)
+      object.metadata.annotations['deployment.kubernetes.io/revision'] &&
+      !((variables.isCopy || variables.isUsed) && variables.byKubernetes)
     # The controller reads this text.
     messageExpression: >-
       'revision ' + object.metadata.annotations['deployment.kubernetes.io/revision'] +

@@ -1,0 +1,50 @@
+package deployments
+
+import (
+	"context"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// usedBy is the annotation that binds a turn to its ReplicaSet, as "REVISION/NAME". Kubernetes uses a number again if its ReplicaSet is
+// deleted, so the policy then admits only this name.
+const usedBy = "willow.dev/turn-used-by"
+
+// namedReplicaSet finds the newest ReplicaSet in the message of a condition.
+var namedReplicaSet = regexp.MustCompile(`^(?:ReplicaSet|Created new replica set|Found new replica set) "([^"]+)"`)
+
+// openRevision returns [Revision], unless its turn is bound to a ReplicaSet.
+func openRevision(object client.Object) string {
+	revision := own(object, Revision)
+	if strings.HasPrefix(own(object, usedBy), revision+"/") {
+		return ""
+	}
+	return revision
+}
+
+// binding returns the value for [usedBy] if that is due. It has no name if a newer version waits already, or may do so behind a pause.
+func binding(object client.Object) string {
+	typed, isUnstructured := object.(*unstructured.Unstructured)
+	revision := openRevision(object)
+	if _, err := strconv.Atoi(revision); err != nil || !isUnstructured || !isQueued(object) {
+		return ""
+	}
+	message, _ := conditionOf(typed, "Progressing")["message"].(string)
+	if name := namedReplicaSet.FindStringSubmatch(message); name != nil {
+		return revision + "/" + name[1]
+	}
+	if refusedRevision(object) != "" || Deployment.isStopped(typed) {
+		return revision + "/"
+	}
+	return ""
+}
+
+// bind lets the last turn of an object admit no other version.
+func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
+	value := binding(object)
+	return r.change(ctx, object, func(annotations map[string]string) { annotations[usedBy] = value })
+}
