@@ -197,6 +197,9 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{}, nil
 	}
 	r.items.RecordFailure(request, err)
+	if errors.Is(err, errNotRegained) {
+		return reconcile.Result{RequeueAfter: compareEvery}, nil
+	}
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
 	}

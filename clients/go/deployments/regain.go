@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -11,6 +12,9 @@ import (
 )
 
 // A backup has no slots for the rollouts that began after it. They get new items with [runningPriority], which tolerate every taint.
+
+// errNotRegained says that an object has its turn, but must leave its slot to a running rollout.
+var errNotRegained = errors.New("a rollout runs without its slot since Willow was restored")
 
 // regainSlots adds these items after a restore, and looks after them until they are in flight.
 func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) error {
@@ -46,8 +50,9 @@ func (r *rollouts) waitingForSlots(ctx context.Context, where map[string]willow.
 	return page.Items, nil
 }
 
-// checkRegained fails if a start could take the slot of a running rollout. No toleration passes a pause that the backup had.
-func (r *rollouts) checkRegained(ctx context.Context) error {
+// checkRegained fails if a start could take the slot of a running rollout. Its priority does not prevent this: an object with tolerations
+// has a request of its own, and no toleration passes a pause that the backup had.
+func (r *rollouts) checkRegained(ctx context.Context, start client.Object) error {
 	if r.restores.isRecent() {
 		return errTooEarly
 	}
@@ -63,12 +68,34 @@ func (r *rollouts) checkRegained(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		isPaused := func(reason willow.Reason) bool { return reason.Reason == willow.ReasonPaused }
-		if explanation.Channel != nil && slices.ContainsFunc(explanation.Channel.Reasons, isPaused) && r.mayRun(ctx, item) {
-			return fmt.Errorf("%s runs without its slot, because Willow was restored with a pause for it; resume it", keyOf(item))
+		var reasons []willow.Reason
+		if explanation.Channel != nil {
+			reasons = explanation.Channel.Reasons
+		}
+		isPaused := slices.ContainsFunc(reasons, func(reason willow.Reason) bool { return reason.Reason == willow.ReasonPaused })
+		sharesLimit := slices.ContainsFunc(reasons, func(reason willow.Reason) bool { return r.countsIn(reason, start) })
+		switch {
+		case !isPaused && !sharesLimit || !r.mayRun(ctx, item):
+		case isPaused:
+			return fmt.Errorf("%w: %s needs `willow queue resume`", errNotRegained, keyOf(item))
+		default:
+			return fmt.Errorf("%w: %s goes first", errNotRegained, keyOf(item))
 		}
 	}
 	return nil
+}
+
+// countsIn reports whether an object may count in one of the full buckets of a reason.
+func (r *rollouts) countsIn(reason willow.Reason, object client.Object) bool {
+	counts := func(limit willow.Blocking) bool {
+		for key, own := range map[string]string{"kind": r.kind.Kind, "namespace": object.GetNamespace(), "name": object.GetName()} {
+			if value, has := limit.Bucket[key]; has && value != own {
+				return false
+			}
+		}
+		return true
+	}
+	return reason.Reason == willow.ReasonLimited && (len(reason.DeniedBy) == 0 || slices.ContainsFunc(reason.DeniedBy, counts))
 }
 
 // mayRun reports whether the object of an item may be rolling out. It can be of another kind.

@@ -148,7 +148,7 @@ func TestTheRecordNeedsNoTypeInTheScheme(t *testing.T) {
 	}
 }
 
-func TestNothingStartsWhileAPauseKeepsARunningRolloutFromItsSlot(t *testing.T) {
+func TestNoStartTakesTheSlotOfARunningRollout(t *testing.T) {
 	server, object := willowtest.Start(t), refused("2")
 	object.SetAnnotations(map[string]string{Turn: "item/1-token"})
 	progress(false, "")(object)
@@ -156,11 +156,17 @@ func TestNothingStartsWhileAPauseKeepsARunningRolloutFromItsSlot(t *testing.T) {
 		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
 	r := replicaOf(t, server, newRollouts(t, object).objects)
 	r.restores.known = "restored"
-	if err := r.checkRegained(t.Context()); err == nil || !strings.Contains(err.Error(), "shop/web runs without its slot") {
+	if err := r.checkRegained(t.Context(), object); err == nil || !strings.Contains(err.Error(), "shop/web needs") {
 		t.Error("another rollout can take the slot", err)
 	}
 	shell(t, server, "willow queue resume deployments")
-	if err := r.checkRegained(t.Context()); err != nil {
+	if err := r.checkRegained(t.Context(), object); err != nil {
 		t.Error(err)
+	}
+	shell(t, server, "willow rule create one 'namespace=*' --limit 0")
+	other := refused("2")
+	other.SetNamespace("other")
+	if same, elsewhere := r.checkRegained(t.Context(), object), r.checkRegained(t.Context(), other); same == nil || elsewhere != nil {
+		t.Error("only starts under the same limit must wait", same, elsewhere)
 	}
 }
