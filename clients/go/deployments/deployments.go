@@ -222,8 +222,9 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		}
 		// The cache may be older than our own change.
 		if object.GetGeneration() >= released.GetGeneration() {
+			keepsSlot := r.kind.isPausedMidway(object) && (!r.kind.isStopped(released) || r.kind.isRunning(released))
 			// If there is a newer version, it waits in the queue already.
-			if r.kind.isStopped(object) || isHeld(r.kind, object) && withdrawnRevision(object) == "" {
+			if r.kind.isStopped(object) && !keepsSlot || isHeld(r.kind, object) && withdrawnRevision(object) == "" {
 				return nil
 			}
 			if isErrorOld && time.Now().Before(oldFailure) {

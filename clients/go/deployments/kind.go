@@ -49,8 +49,17 @@ func (k Kind) resume(object *unstructured.Unstructured) error {
 	return unstructured.SetNestedField(object.Object, false, "spec", k.StopField)
 }
 
+// isPausedMidway reports whether a person has paused an unfinished rollout. It keeps its slot, because resuming it needs no turn.
+func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
+	isDone, err := k.Progress(object)
+	return k.isStopped(object) && isQueued(object) && !isHeld(k, object) && object.GetDeletionTimestamp() == nil && !isDone && err == nil
+}
+
 // isOver reports whether a rollout runs no longer, and why it has failed.
 func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure error) {
+	if k.isPausedMidway(object) && numberIn(object, 0, "status", "updatedReplicas") > 0 {
+		return false, nil
+	}
 	// If there is a newer version, it waits in the queue already.
 	if object.GetDeletionTimestamp() != nil || k.isStopped(object) || isHeld(k, object) {
 		return true, nil

@@ -143,7 +143,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	case turn.token == "":
 		// Its replica has not let it go yet.
 		return turn, nil, nil
-	case !isOver:
+	case !isOver || tokenOf(object, item.ID) != "" && t.kind.isPausedMidway(object):
 		turn.overSince = time.Time{}
 		if item.LeaseExpiresIn == nil || item.LeaseExpiresIn.Duration() > turnLease/2 {
 			return turn, nil, nil

@@ -93,6 +93,13 @@ func TestTurnsWithoutAReplicaAreRenewedAndEnded(t *testing.T) {
 		"its replica may still end the turn": {done, turnLease, time.Second, ""},
 		"nobody ends the turn":               {done, turnLease, time.Minute, willow.SettleActionAck},
 		"it has failed":                      {failed, turnLease, time.Minute, willow.SettleActionNack},
+		"a person has paused it": {
+			func(object *unstructured.Unstructured) {
+				object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+				object.Object["spec"] = map[string]any{"paused": true}
+			},
+			time.Minute, time.Minute, willow.SettleActionExtend,
+		},
 		"a newer version waits": {
 			func(object *unstructured.Unstructured) { object.Object["spec"] = map[string]any{"paused": true} }, turnLease, time.Minute,
 			willow.SettleActionAck,
