@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/http"
 	"regexp"
+	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -184,7 +185,8 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	annotations := maps.Clone(object.GetAnnotations())
 	delete(annotations, Held)
 	delete(annotations, Waiting)
-	if add[Revision] != "" {
+	// That of another number stays, because the policy recognizes the running version by it.
+	if strings.HasPrefix(annotations[usedBy], add[Revision]+"/") {
 		delete(annotations, usedBy)
 	}
 	maps.Copy(annotations, add)

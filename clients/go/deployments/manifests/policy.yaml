@@ -123,11 +123,16 @@ spec:
     expression: object.metadata.annotations
   - name: before
     expression: oldObject.metadata.annotations
+  # These differ after a turn that has created no ReplicaSet.
+  - name: lastTurns
+    expression: >-
+      ['', variables.before[?'willow.dev/revision'].orValue(''), variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0],
+      variables.before[?'deployment.kubernetes.io/revision'].orValue('')]
   validations:
   # If the version is older than the annotation willow.dev/queue, willow.dev/waiting is also gone. Who removes only the first one leaves
   # the other.
   - expression: >-
-      variables.now[?'willow.dev/revision'].orValue('') in ['', variables.before[?'willow.dev/revision'].orValue('')] &&
+      variables.now[?'willow.dev/revision'].orValue('') in variables.lastTurns &&
       ('willow.dev/queue' in variables.now || 'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before))
     messageExpression: >-
       'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
