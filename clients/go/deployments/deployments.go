@@ -211,6 +211,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
+	var lastRunning time.Time
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
 		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
@@ -222,7 +223,12 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		}
 		// The cache may be older than our own change.
 		if object.GetGeneration() >= released.GetGeneration() {
-			keepsSlot := r.kind.isPausedMidway(object) && (!r.kind.isStopped(released) || r.kind.isRunning(released))
+			wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
+			if wasRunning && isQueued(object) && (!r.kind.isStopped(object) || r.kind.isPausedMidway(object)) {
+				lastRunning = time.Now()
+			}
+			// After a pause, the status may not have the first pods yet.
+			keepsSlot := time.Since(lastRunning) < oldStatus
 			// If there is a newer version, it waits in the queue already.
 			if r.kind.isStopped(object) && !keepsSlot || isHeld(r.kind, object) && withdrawnRevision(object) == "" {
 				return nil

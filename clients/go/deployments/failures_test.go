@@ -143,9 +143,27 @@ func TestAUsedNumberAdmitsNoOtherVersion(t *testing.T) {
 	}
 	conditions := []any{map[string]any{"type": "Progressing", "message": `ReplicaSet "web-5d" is progressing.`}}
 	object.Object["status"] = map[string]any{"conditions": conditions}
+	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "2", usedBy: "2/"})
 	next := refused("2")
 	next.SetAnnotations(map[string]string{Queue: "yes", Revision: "2", usedBy: binding(object)})
 	if binding(object) != "2/web-5d" || !isHeld(Deployment, next) {
 		t.Error("another version with this number is not queued", binding(object))
+	}
+}
+
+func TestOnlyAnUnfinishedRolloutRunsWhileItIsPaused(t *testing.T) {
+	for name, test := range map[string]struct {
+		updated         int64
+		keepsSlot, runs bool
+	}{"pods of two versions": {1, true, true}, "a pod is not ready": {3, true, false}, "changed during the pause": {0, false, false}} {
+		object := refused("2")
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+		object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(3)}
+		progress(false, "DeploymentPaused")(object)
+		status := object.Object["status"].(map[string]any)
+		status["replicas"], status["updatedReplicas"] = int64(3), test.updated
+		if keepsSlot, runs := Deployment.isPausedMidway(object), Deployment.isRunning(object); keepsSlot != test.keepsSlot || runs != test.runs {
+			t.Error(name, keepsSlot, runs)
+		}
 	}
 }

@@ -51,13 +51,24 @@ func (k Kind) resume(object *unstructured.Unstructured) error {
 
 // isPausedMidway reports whether a person has paused an unfinished rollout. It keeps its slot, because resuming it needs no turn.
 func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
+	if !k.isStopped(object) || !isQueued(object) || isHeld(k, object) || object.GetDeletionTimestamp() != nil {
+		return false
+	}
 	isDone, err := k.Progress(object)
-	return k.isStopped(object) && isQueued(object) && !isHeld(k, object) && object.GetDeletionTimestamp() == nil && !isDone && err == nil
+	// A version without pods needs a new turn, unless Kubernetes is still creating its ReplicaSet.
+	hasBegun := numberIn(object, 0, "status", "updatedReplicas") > 0 || !hasNoticedPause(object)
+	return !isDone && err == nil && hasBegun
+}
+
+func hasNoticedPause(object *unstructured.Unstructured) bool {
+	return conditionOf(object, "Progressing")["reason"] == "DeploymentPaused"
 }
 
 // isOver reports whether a rollout runs no longer, and why it has failed.
 func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure error) {
-	if k.isPausedMidway(object) && numberIn(object, 0, "status", "updatedReplicas") > 0 {
+	// With pods of only one version, the rollout may have ended long before the pause.
+	updated := numberIn(object, 0, "status", "updatedReplicas")
+	if k.isPausedMidway(object) && 0 < updated && updated < numberIn(object, 0, "status", "replicas") {
 		return false, nil
 	}
 	// If there is a newer version, it waits in the queue already.

@@ -26,18 +26,18 @@ func openRevision(object client.Object) string {
 	return revision
 }
 
-// binding returns the value for [usedBy] if that is due. It has no name if a newer version waits already, or may do so behind a pause.
+// binding returns the value for [usedBy] if that is due. It has no name while a newer version waits already, or may do so behind a pause.
 func binding(object client.Object) string {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
-	revision := openRevision(object)
+	revision, isOpen := own(object, Revision), openRevision(object) != ""
 	if _, err := strconv.Atoi(revision); err != nil || !isUnstructured || !isQueued(object) {
 		return ""
 	}
 	message, _ := conditionOf(typed, "Progressing")["message"].(string)
-	if name := namedReplicaSet.FindStringSubmatch(message); name != nil {
+	if name := namedReplicaSet.FindStringSubmatch(message); name != nil && (isOpen || own(object, usedBy) == revision+"/") {
 		return revision + "/" + name[1]
 	}
-	if refusedRevision(object) != "" || Deployment.isStopped(typed) {
+	if isOpen && (refusedRevision(object) != "" || hasNoticedPause(typed)) {
 		return revision + "/"
 	}
 	return ""
