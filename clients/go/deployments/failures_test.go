@@ -152,18 +152,15 @@ func TestAUsedNumberAdmitsNoOtherVersion(t *testing.T) {
 }
 
 func TestOnlyAnUnfinishedRolloutRunsWhileItIsPaused(t *testing.T) {
-	for name, test := range map[string]struct {
-		updated         int64
-		keepsSlot, runs bool
-	}{"pods of two versions": {1, true, true}, "a pod is not ready": {3, true, false}, "changed during the pause": {0, false, false}} {
+	for updated, want := range map[int64]bool{0: false, 1: true, 3: false} {
 		object := refused("2")
 		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
 		object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(3)}
 		progress(false, "DeploymentPaused")(object)
 		status := object.Object["status"].(map[string]any)
-		status["replicas"], status["updatedReplicas"] = int64(3), test.updated
-		if keepsSlot, runs := Deployment.isPausedMidway(object), Deployment.isRunning(object); keepsSlot != test.keepsSlot || runs != test.runs {
-			t.Error(name, keepsSlot, runs)
+		status["replicas"], status["updatedReplicas"] = int64(3), updated
+		if keepsSlot, runs := Deployment.isPausedMidway(object), Deployment.isRunning(object); keepsSlot != want || runs != want {
+			t.Error(updated, keepsSlot, runs)
 		}
 	}
 }

@@ -55,9 +55,15 @@ func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
 		return false
 	}
 	isDone, err := k.Progress(object)
-	// A version without pods needs a new turn, unless Kubernetes is still creating its ReplicaSet.
-	hasBegun := numberIn(object, 0, "status", "updatedReplicas") > 0 || !hasNoticedPause(object)
-	return !isDone && err == nil && hasBegun
+	// Until Kubernetes notices the pause, it may still be creating the ReplicaSet.
+	return !isDone && err == nil && (hasTwoVersions(object) || !hasNoticedPause(object))
+}
+
+// hasTwoVersions reports whether some pods are replaced and others are not. With only old ones, resuming needs a new turn, and with only
+// new ones, it changes nothing.
+func hasTwoVersions(object *unstructured.Unstructured) bool {
+	updated := numberIn(object, 0, "status", "updatedReplicas")
+	return 0 < updated && updated < numberIn(object, 0, "status", "replicas")
 }
 
 func hasNoticedPause(object *unstructured.Unstructured) bool {
@@ -66,9 +72,7 @@ func hasNoticedPause(object *unstructured.Unstructured) bool {
 
 // isOver reports whether a rollout runs no longer, and why it has failed.
 func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure error) {
-	// With pods of only one version, the rollout may have ended long before the pause.
-	updated := numberIn(object, 0, "status", "updatedReplicas")
-	if k.isPausedMidway(object) && 0 < updated && updated < numberIn(object, 0, "status", "replicas") {
+	if k.isPausedMidway(object) && hasTwoVersions(object) {
 		return false, nil
 	}
 	// If there is a newer version, it waits in the queue already.
