@@ -153,7 +153,7 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	defer cancel()
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {
-		turn[Revision] = revision
+		turn[Revision], turn[turnTemplate] = revision, templateHash(object)
 	}
 	if err := letGo(ctx, r.objects, r.kind, object, turn); err != nil {
 		return err

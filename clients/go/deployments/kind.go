@@ -49,30 +49,9 @@ func (k Kind) resume(object *unstructured.Unstructured) error {
 	return unstructured.SetNestedField(object.Object, false, "spec", k.StopField)
 }
 
-// isPausedMidway reports whether a person has paused an unfinished rollout. It keeps its slot, because resuming it needs no turn.
-func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
-	if !k.isStopped(object) || !isQueued(object) || isHeld(k, object) || object.GetDeletionTimestamp() != nil {
-		return false
-	}
-	isDone, err := k.Progress(object)
-	// Until Kubernetes notices the pause, it may still be creating the ReplicaSet.
-	return !isDone && err == nil && (hasTwoVersions(object) || !hasNoticedPause(object))
-}
-
-// hasTwoVersions reports whether some pods are replaced and others are not. With only old ones, resuming needs a new turn, and with only
-// new ones, it changes nothing.
-func hasTwoVersions(object *unstructured.Unstructured) bool {
-	updated := numberIn(object, 0, "status", "updatedReplicas")
-	return 0 < updated && updated < numberIn(object, 0, "status", "replicas")
-}
-
-func hasNoticedPause(object *unstructured.Unstructured) bool {
-	return conditionOf(object, "Progressing")["reason"] == "DeploymentPaused"
-}
-
 // isOver reports whether a rollout runs no longer, and why it has failed.
 func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure error) {
-	if k.isPausedMidway(object) && hasTwoVersions(object) {
+	if k.isPausedMidway(object) && resumesWithoutTurn(object) {
 		return false, nil
 	}
 	// If there is a newer version, it waits in the queue already.

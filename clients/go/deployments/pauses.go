@@ -1,0 +1,42 @@
+package deployments
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
+
+// turnTemplate is the annotation with a hash of the pod template that has had the last turn. The status of a paused Deployment does not
+// show whether its template has a ReplicaSet.
+const turnTemplate = "willow.dev/turn-template"
+
+// isPausedMidway reports whether a person has paused an unfinished rollout. It keeps its slot, because resuming it needs no turn.
+func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
+	if !k.isStopped(object) || !isQueued(object) || isHeld(k, object) || object.GetDeletionTimestamp() != nil {
+		return false
+	}
+	isDone, err := k.Progress(object)
+	// Until Kubernetes notices the pause, it may still be creating the ReplicaSet.
+	return !isDone && err == nil && (resumesWithoutTurn(object) || !hasNoticedPause(object))
+}
+
+// resumesWithoutTurn reports whether the current version has a ReplicaSet, and old pods are left to replace.
+func resumesWithoutTurn(object *unstructured.Unstructured) bool {
+	updated := numberIn(object, 0, "status", "updatedReplicas")
+	isAdmitted := own(object, turnTemplate) == templateHash(object) && own(object, Revision) == object.GetAnnotations()[revisionOf]
+	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
+}
+
+func hasNoticedPause(object *unstructured.Unstructured) bool {
+	return conditionOf(object, "Progressing")["reason"] == "DeploymentPaused"
+}
+
+func templateHash(object *unstructured.Unstructured) string {
+	template, _, _ := unstructured.NestedFieldNoCopy(object.Object, "spec", "template")
+	// It was decoded from JSON.
+	text, _ := json.Marshal(template)
+	hash := sha256.Sum256(text)
+	return hex.EncodeToString(hash[:8])
+}

@@ -1,0 +1,21 @@
+package deployments
+
+import "testing"
+
+func TestOnlyAnUnfinishedRolloutRunsWhileItIsPaused(t *testing.T) {
+	for updated, want := range map[int64]bool{0: false, 1: true, 3: false} {
+		object := refused("2")
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+		object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(3)}
+		progress(false, "DeploymentPaused")(object)
+		status := object.Object["status"].(map[string]any)
+		status["replicas"], status["updatedReplicas"] = int64(3), updated
+		if keepsSlot, runs := Deployment.isPausedMidway(object), Deployment.isRunning(object); keepsSlot != want || runs != want {
+			t.Error(updated, keepsSlot, runs)
+		}
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2", revisionOf: "2", turnTemplate: templateHash(object)})
+		if Deployment.isRunning(object) != (updated < 3) {
+			t.Error(updated, "with its ReplicaSet, it runs as long as old pods are left")
+		}
+	}
+}
