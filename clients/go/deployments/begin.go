@@ -154,6 +154,10 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {
 		turn[Revision], turn[turnTemplate] = revision, templateHash(object)
+		if revision == object.GetAnnotations()[revisionOf] {
+			// The number is that of a deleted ReplicaSet, so it does not show when this template gets one.
+			turn[turnTemplate] = ""
+		}
 	}
 	if err := letGo(ctx, r.objects, r.kind, object, turn); err != nil {
 		return err

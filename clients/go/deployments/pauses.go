@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
 // turnTemplate is the annotation with a hash of the pod template that has had the last turn. The status of a paused Deployment does not
@@ -31,6 +32,16 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 
 func hasNoticedPause(object *unstructured.Unstructured) bool {
 	return conditionOf(object, "Progressing")["reason"] == "DeploymentPaused"
+}
+
+// hasOldHash reports whether a rollout runs with another template than [turnTemplate] says.
+func hasOldHash(object client.Object) bool {
+	typed, isUnstructured := object.(*unstructured.Unstructured)
+	if !isUnstructured || !isQueued(object) || numberIn(typed, 0, "status", "observedGeneration") < object.GetGeneration() {
+		return false
+	}
+	message, _ := conditionOf(typed, "Progressing")["message"].(string)
+	return namedReplicaSet.MatchString(message) && Deployment.isRunning(typed) && own(object, turnTemplate) != templateHash(typed)
 }
 
 func templateHash(object *unstructured.Unstructured) string {

@@ -19,3 +19,15 @@ func TestOnlyAnUnfinishedRolloutRunsWhileItIsPaused(t *testing.T) {
 		}
 	}
 }
+
+func TestARunningRolloutGetsTheHashOfItsTemplate(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2", usedBy: "2/web-5d"})
+	progress(false, "ReplicaSetUpdated")(object)
+	conditions := object.Object["status"].(map[string]any)["conditions"].([]any)
+	conditions[0].(map[string]any)["message"] = `ReplicaSet "web-5d" is progressing.`
+	r := newRollouts(t, object)
+	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), turnTemplate) != templateHash(r.get(t)) {
+		t.Error("a pause before its first pod frees its slot", err)
+	}
+}

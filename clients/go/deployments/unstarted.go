@@ -72,7 +72,7 @@ type unstarted struct{ *rollouts }
 
 func addUnstarted(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	isUnstarted := func(object client.Object) bool {
-		return binding(object) != "" || hasUnusedTurn(object) || lacksReplicaSet(object)
+		return binding(object) != "" || hasOldHash(object) || hasUnusedTurn(object) || lacksReplicaSet(object)
 	}
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-unstarted").
 		For(rollouts.kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isUnstarted))).
@@ -87,7 +87,7 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	switch {
-	case binding(object) != "":
+	case binding(object) != "" || hasOldHash(object):
 		err := u.bind(ctx, object)
 		if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
 			return reconcile.Result{}, err

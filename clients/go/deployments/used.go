@@ -43,8 +43,14 @@ func binding(object client.Object) string {
 	return ""
 }
 
-// bind lets the last turn of an object admit no other version.
+// bind lets the last turn of an object admit no other version, and notes the template that has used it.
 func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
-	value := binding(object)
-	return r.change(ctx, object, func(annotations map[string]string) { annotations[usedBy] = value })
+	return r.change(ctx, object, func(annotations map[string]string) {
+		if value := binding(object); value != "" {
+			annotations[usedBy] = value
+		}
+		if hasOldHash(object) {
+			annotations[turnTemplate] = templateHash(object)
+		}
+	})
 }
