@@ -85,3 +85,14 @@ func TestARunningRolloutNamesOnlyALiveLease(t *testing.T) {
 		t.Error("other replicas cannot renew the lease", err, r.get(t).GetAnnotations())
 	}
 }
+
+func TestAReplacedRolloutGetsItsTokenBack(t *testing.T) {
+	r, item, _ := claimed(t)
+	object := r.get(t)
+	progress(false, "ReplicaSetUpdated")(object)
+	object.SetAnnotations(map[string]string{Queue: "yes"})
+	r.objects = newRollouts(t, object).objects
+	if err := (&turns{rollouts: r}).look(t.Context()); err != nil || tokenOf(r.get(t), item.Item) != item.LeaseToken {
+		t.Error("it loses its slot", err)
+	}
+}

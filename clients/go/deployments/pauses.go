@@ -26,7 +26,9 @@ func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
 // resumesWithoutTurn reports whether the current version has a ReplicaSet, and old pods are left to replace.
 func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	updated := numberIn(object, 0, "status", "updatedReplicas")
-	isAdmitted := own(object, turnTemplate) == templateHash(object) && own(object, Revision) == object.GetAnnotations()[revisionOf]
+	// Without a number, the hash was written when the ReplicaSet existed.
+	hasReplicaSet := own(object, Revision) == "" || own(object, Revision) == object.GetAnnotations()[revisionOf]
+	isAdmitted := own(object, turnTemplate) == templateHash(object) && hasReplicaSet
 	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
 }
 

@@ -2,12 +2,14 @@ package deployments
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
@@ -110,6 +112,13 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	if err != nil && !apierrors.IsNotFound(err) {
 		return turn, nil, err
 	}
+	if err == nil && t.hasLostTurn(object) {
+		if err := t.restoreTurn(ctx, object, item.ID, turn.token); err != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
+			log.FromContext(ctx).Error(err, "cannot restore the annotation "+Turn, "object", object.GetName())
+		}
+		turn.overSince = time.Time{}
+		return turn, nil, nil
+	}
 	if hasExpiredClaim(item) && !t.kind.isRunning(object) {
 		token, err := t.abandonedToken(ctx, item.ID)
 		if err != nil && !errors.Is(err, willow.ErrItemNotFound) {
@@ -167,4 +176,24 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		settlement.Action = willow.SettleActionAck
 	}
 	return turn, settlement, nil
+}
+
+// hasLostTurn reports whether a Deployment rolls out without the annotation [Turn], as after `kubectl replace`.
+func (t *turns) hasLostTurn(object *unstructured.Unstructured) bool {
+	reason := conditionOf(object, "Progressing")["reason"]
+	isOver, _ := t.kind.isOver(object)
+	return isQueued(object) && object.GetAnnotations()[Turn] == "" && !isOver && reason != nil && reason != "NewReplicaSetAvailable"
+}
+
+// restoreTurn writes the lease token into an object again. If this replica has not seen it, the [claim] has it.
+func (t *turns) restoreTurn(ctx context.Context, object *unstructured.Unstructured, id willow.ID, token willow.LeaseToken) error {
+	if token == "" {
+		item, err := t.queue.GetItem(ctx, id)
+		if err != nil || json.Unmarshal(item.Checkpoint, &token) != nil {
+			return err
+		}
+	}
+	return t.change(ctx, object, func(annotations map[string]string) {
+		annotations[Turn], annotations[TurnFor] = turnOf(willow.Delivered{Item: id, LeaseToken: token}), string(object.GetUID())
+	})
 }
