@@ -24,11 +24,12 @@ const (
 	claimLife = claimTimeout + 2*writeTimeout
 )
 
-// errClaimExpired says that the [startWindow] has passed. So no start is sent while another replica releases the item.
-var errClaimExpired = errors.New("the start has taken too long")
+// errStartTooLate says that the [startWindow] has passed. So no start is sent while another replica releases the item.
+var errStartTooLate = errors.New("the start has taken too long")
 
-// claim is that of one turn.
+// claim tracks the long lease of one turn.
 type claim struct {
+	// began is when the turn began.
 	began time.Time
 	// sent is when the last successful claim was sent.
 	sent time.Time
@@ -50,7 +51,7 @@ func (c *claim) renew(ctx context.Context, queue *willow.Queue, item willow.Deli
 		}
 	}
 	if c.isLate() {
-		return errClaimExpired
+		return errStartTooLate
 	}
 	c.sent = sent
 	return nil

@@ -65,7 +65,7 @@ func TestAClaimIsReleasedOnlyIfItHasStartedNothing(t *testing.T) {
 func TestAnExpiredClaimStartsNothing(t *testing.T) {
 	r, item, slot := claimed(t)
 	slot.began = time.Now().Add(-startWindow)
-	if err := r.admit(t.Context(), r.get(t), item, slot); !errors.Is(err, errClaimExpired) {
+	if err := r.admit(t.Context(), r.get(t), item, slot); !errors.Is(err, errStartTooLate) {
 		t.Error("it starts while another replica may release its slot", err)
 	}
 }

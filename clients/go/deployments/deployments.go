@@ -211,6 +211,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
+	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 	var lastRunning time.Time
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
@@ -223,7 +224,6 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		}
 		// The cache may be older than our own change.
 		if object.GetGeneration() >= released.GetGeneration() {
-			wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 			if wasRunning && isQueued(object) && (!r.kind.isStopped(object) || r.kind.isPausedMidway(object)) {
 				lastRunning = time.Now()
 			}

@@ -28,7 +28,7 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	updated := numberIn(object, 0, "status", "updatedReplicas")
 	// Without a number, the hash was written when the ReplicaSet existed.
 	hasReplicaSet := own(object, Revision) == "" || own(object, Revision) == object.GetAnnotations()[revisionOf]
-	isAdmitted := own(object, turnTemplate) == templateHash(object) && hasReplicaSet
+	isAdmitted := hasReplicaSet && own(object, turnTemplate) == templateHash(object)
 	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
 }
 

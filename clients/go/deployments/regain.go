@@ -18,10 +18,11 @@ var errNotRegained = errors.New("a rollout runs without its slot since Willow wa
 
 // regainSlots adds these items after a restore, and looks after them until they are in flight.
 func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) error {
-	isNew, running := k.restores.noteFreeze(taints) || k.restores.isRecent(), k.places.objects()
+	isNew := k.restores.noteFreeze(taints) || k.restores.isRecent()
 	if !k.restores.mayLackSlots() {
 		return nil
 	}
+	running := k.places.objects()
 	inFlight := willow.InStates(willow.ItemStateInFlight)
 	for item, err := range k.queue.Items(ctx, &willow.Search{Where: k.where(), Limit: mostSettled}, inFlight) {
 		if err != nil {
@@ -31,8 +32,8 @@ func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) e
 	}
 	waiting, err := k.waitingForSlots(ctx, k.where())
 	for key, isRunning := range running {
-		hasItem := slices.ContainsFunc(waiting, func(item willow.ItemInfo) bool { return keyOf(item) == key })
-		if isRunning && (isNew || hasItem) {
+		isOwn := func(item willow.ItemInfo) bool { return keyOf(item) == key }
+		if isRunning && (isNew || slices.ContainsFunc(waiting, isOwn)) {
 			k.places.tolerateAll(key)
 			k.places.add(key, runningPriority)
 		}
