@@ -46,7 +46,7 @@ func (r *rollouts) begin(
 				err = r.adopt(ctx, object, item)
 			}
 			// If Willow refuses, the lease is lost.
-			if lost := (*willow.Error)(nil); err != nil && !errors.As(err, &lost) && !processRefusals.say(ctx, err) {
+			if lost := (*willow.Error)(nil); err != nil && !errors.As(err, &lost) {
 				wait.For(ctx.Done(), time.Second)
 				continue
 			}
@@ -175,7 +175,8 @@ func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured,
 	if err := (&claim{began: time.Now()}).renew(ctx, r.queue, item); err != nil {
 		return err
 	}
-	return r.change(ctx, object, func(annotations map[string]string) { annotations[Turn] = turnOf(item) })
+	r.nameLease(ctx, object, item)
+	return nil
 }
 
 // letGo ends the pause of an object if the queue has paused it, removes what the queue has written into it, and adds annotations.

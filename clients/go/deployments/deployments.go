@@ -212,7 +212,8 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
 	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
-	var lastRunning time.Time
+	var lastRunning, lastUnseen time.Time
+	admitted := admissionOf(released)
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
 		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
@@ -230,22 +231,27 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 			// After a pause, the status may not have the first pods yet.
 			keepsSlot := time.Since(lastRunning) < oldStatus
 			// If there is a newer version, it waits in the queue already.
-			if r.kind.isStopped(object) && !keepsSlot || isHeld(r.kind, object) && withdrawnRevision(object) == "" {
-				return nil
+			isInterrupted := r.kind.isStopped(object) && !keepsSlot || isHeld(r.kind, object) && withdrawnRevision(object) == ""
+			isInDoubt := admitted.isInDoubt(object, r.doubtTime)
+			if isInterrupted && !isInDoubt && time.Since(lastUnseen) >= compareEvery {
+				if !r.runsUnseen(ctx, object) {
+					return nil
+				}
+				wasRunning, lastUnseen = true, time.Now()
 			}
 			if isErrorOld && time.Now().Before(oldFailure) {
 				// The error of the last turn would hide it if the version has another number or another error by now.
 				isErrorOld = lacksReplicaSet(object) && isOutdated(r.askAgain(ctx, object))
 			}
 			isDone, err := r.kind.Progress(object)
-			hasFailed := err != nil && time.Now().After(oldFailure)
+			hasFailed := err != nil && time.Now().After(oldFailure) && !isInDoubt
 			if hasFailed && hasUnusedTurn(object) {
 				r.withdraw(ctx, object)
 				oldFailure = time.Now().Add(compareEvery)
 			} else if hasFailed && withdrawnRevision(object) != "" && !hasWaited {
 				// Kubernetes may be creating the ReplicaSet right now.
 				oldFailure, hasWaited = time.Now().Add(r.doubtTime), true
-			} else if isDone || hasFailed {
+			} else if isDone && !isInterrupted || hasFailed {
 				r.report(object, err)
 				return err
 			}

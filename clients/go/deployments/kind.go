@@ -62,9 +62,11 @@ func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure er
 	return isDone || err != nil, err
 }
 
-// isRunning reports whether an object has had a turn, and its rollout goes on. A Deployment that only lacks pods later does not run.
+// isRunning reports whether a rollout has begun, and goes on. A Deployment that only lacks pods later does not run.
 func (k Kind) isRunning(object *unstructured.Unstructured) bool {
-	if own(object, Turn) == "" || conditionOf(object, "Progressing")["reason"] == "NewReplicaSetAvailable" {
+	reason := conditionOf(object, "Progressing")["reason"]
+	hasBegun := own(object, Turn) != "" || isQueued(object) && (reason != nil || k.beginsStopped())
+	if !hasBegun || reason == "NewReplicaSetAvailable" {
 		return false
 	}
 	isOver, _ := k.isOver(object)

@@ -4,6 +4,8 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"strconv"
+	"strings"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -26,9 +28,10 @@ func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
 // resumesWithoutTurn reports whether the current version has a ReplicaSet, and old pods are left to replace.
 func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	updated := numberIn(object, 0, "status", "updatedReplicas")
-	// Without a number, the hash was written when the ReplicaSet existed.
-	hasReplicaSet := own(object, Revision) == "" || own(object, Revision) == object.GetAnnotations()[revisionOf]
-	isAdmitted := hasReplicaSet && own(object, turnTemplate) == templateHash(object)
+	// The hash of a later revision than the newest is that of a turn without a ReplicaSet.
+	admitted, _ := strconv.Atoi(strings.TrimPrefix(own(object, Revision), withdrawn))
+	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	isAdmitted := admitted <= newest && own(object, turnTemplate) == templateHash(object)
 	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
 }
 
@@ -46,8 +49,10 @@ func hasOldHash(object client.Object) bool {
 	return namedReplicaSet.MatchString(message) && Deployment.isRunning(typed) && own(object, turnTemplate) != templateHash(typed)
 }
 
+// templateHash is the same for a Deployment and the ReplicaSet of its current version.
 func templateHash(object *unstructured.Unstructured) string {
-	template, _, _ := unstructured.NestedFieldNoCopy(object.Object, "spec", "template")
+	template, _, _ := unstructured.NestedMap(object.Object, "spec", "template")
+	unstructured.RemoveNestedField(template, "metadata", "labels", "pod-template-hash")
 	// It was decoded from JSON.
 	text, _ := json.Marshal(template)
 	hash := sha256.Sum256(text)

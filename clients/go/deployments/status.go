@@ -5,10 +5,7 @@ import (
 	"fmt"
 
 	"k8s.io/apimachinery/pkg/api/equality"
-	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/runtime"
-	"k8s.io/apimachinery/pkg/runtime/schema"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -21,28 +18,15 @@ const revisionOf = "deployment.kubernetes.io/revision"
 // count brings the numbers of pods in the status of a Deployment up to date, because Kubernetes does not do so while it cannot create a
 // ReplicaSet. Otherwise, people and alerts would see neither that a pod is down, nor that scaling has worked.
 func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured) error {
-	selector, _, _ := unstructured.NestedFieldNoCopy(object.Object, "spec", "selector")
-	fields, isMap := selector.(map[string]any)
-	if r.kind.GroupVersionKind != Deployment.GroupVersionKind || !isMap {
+	if r.kind.GroupVersionKind != Deployment.GroupVersionKind {
 		return nil
 	}
-	var typed meta.LabelSelector
-	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &typed); err != nil {
-		return err
-	}
-	labels, err := meta.LabelSelectorAsSelector(&typed)
+	sets, err := r.replicaSets(ctx, object)
 	if err != nil {
 		return err
 	}
-	sets := &unstructured.UnstructuredList{}
-	sets.SetGroupVersionKind(schema.GroupVersionKind{Group: "apps", Version: "v1", Kind: "ReplicaSetList"})
-	// Version 0 is what the API server has in its memory.
-	latest := &client.ListOptions{Namespace: object.GetNamespace(), LabelSelector: labels, Raw: &meta.ListOptions{ResourceVersion: "0"}}
-	if err := r.live.List(ctx, sets, latest); err != nil {
-		return fmt.Errorf("cannot count the pods of %s: %w", object.GetName(), err)
-	}
 	changed := object.DeepCopy()
-	for field, count := range podsOf(object, sets.Items) {
+	for field, count := range podsOf(object, sets) {
 		if err := unstructured.SetNestedField(changed.Object, count, "status", field); err != nil {
 			return err
 		}
@@ -64,9 +48,6 @@ func podsOf(object *unstructured.Unstructured, sets []unstructured.Unstructured)
 	wanted := int64(0)
 	for i := range sets {
 		set := &sets[i]
-		if owner := meta.GetControllerOfNoCopy(set); owner == nil || owner.UID != object.GetUID() {
-			continue
-		}
 		wanted += numberIn(set, 0, "spec", "replicas")
 		for _, field := range []string{"replicas", "readyReplicas", "availableReplicas"} {
 			pods[field] += numberIn(set, 0, "status", field)

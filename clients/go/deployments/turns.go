@@ -2,14 +2,13 @@ package deployments
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"slices"
 	"strings"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
-	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
@@ -38,6 +37,8 @@ type turns struct {
 
 type turn struct {
 	token willow.LeaseToken
+	// uid is that of the object that has the turn.
+	uid types.UID
 	// overSince is when the rollout was first seen to be over. It is zero while the rollout runs.
 	overSince time.Time
 	// isRefusalOld is whether [isRefusalOld] was so when the controller last looked.
@@ -112,14 +113,14 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	if err != nil && !apierrors.IsNotFound(err) {
 		return turn, nil, err
 	}
-	if err == nil && t.hasLostTurn(object) {
-		if err := t.restoreTurn(ctx, object, item.ID, turn.token); err != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
-			log.FromContext(ctx).Error(err, "cannot restore the annotation "+Turn, "object", object.GetName())
+	exists := err == nil
+	runs, token := exists && (t.kind.isRunning(object) || t.runsUnseen(ctx, object)), tokenOf(object, item.ID)
+	if runs {
+		if token, err = t.liveToken(ctx, object, item.ID, turn.token); err != nil {
+			return turn, nil, err
 		}
-		turn.overSince = time.Time{}
-		return turn, nil, nil
 	}
-	if hasExpiredClaim(item) && !t.kind.isRunning(object) {
+	if hasExpiredClaim(item) && !runs {
 		token, err := t.abandonedToken(ctx, item.ID)
 		if err != nil && !errors.Is(err, willow.ErrItemNotFound) {
 			log.FromContext(ctx).Error(err, "a start that has not happened may keep its slot for some minutes")
@@ -129,12 +130,16 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 			return turn, &willow.Settlement{Item: item.ID, LeaseToken: token, Action: willow.SettleActionRelease}, nil
 		}
 	}
+	if token != "" {
+		if turn.token != token {
+			turn.overSince = time.Time{}
+		}
+		turn.token, turn.uid = token, object.GetUID()
+	}
 	isOver, failure := true, error(nil)
 	// Another object with the same name does not have this turn.
-	if token := tokenOf(object, item.ID); err == nil && token != "" {
-		if turn.token != token {
-			turn.token, turn.overSince = token, time.Time{}
-		}
+	hasTurn := exists && turn.token != "" && turn.uid == object.GetUID()
+	if hasTurn {
 		isOver, failure = t.kind.isOver(object)
 		if withdrawnRevision(object) != "" {
 			_, failure = t.kind.Progress(object)
@@ -147,12 +152,13 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 			}
 		}
 	}
+	isRevoked := withdrawnRevision(object) != "" || hasTurn && token == "" && conditionOf(object, "Progressing")["reason"] == createError
 	settlement := &willow.Settlement{Item: item.ID, LeaseToken: turn.token}
 	switch {
 	case turn.token == "":
 		// Its replica has not let it go yet.
 		return turn, nil, nil
-	case !isOver || tokenOf(object, item.ID) != "" && t.kind.isPausedMidway(object):
+	case runs || !isOver || hasTurn && t.kind.isPausedMidway(object):
 		turn.overSince = time.Time{}
 		if item.LeaseExpiresIn == nil || item.LeaseExpiresIn.Duration() > turnLease/2 {
 			return turn, nil, nil
@@ -167,7 +173,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		t.withdraw(ctx, object)
 		turn.overSince = time.Now()
 		return turn, nil, nil
-	case withdrawnRevision(object) != "" && time.Since(turn.overSince) < 2*orphanedAfter+t.doubtTime:
+	case isRevoked && time.Since(turn.overSince) < 2*orphanedAfter+t.doubtTime:
 		// Kubernetes may be creating the ReplicaSet right now.
 		return turn, nil, nil
 	case failure != nil:
@@ -176,24 +182,4 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		settlement.Action = willow.SettleActionAck
 	}
 	return turn, settlement, nil
-}
-
-// hasLostTurn reports whether a Deployment rolls out without the annotation [Turn], as after `kubectl replace`.
-func (t *turns) hasLostTurn(object *unstructured.Unstructured) bool {
-	reason := conditionOf(object, "Progressing")["reason"]
-	isOver, _ := t.kind.isOver(object)
-	return isQueued(object) && object.GetAnnotations()[Turn] == "" && !isOver && reason != nil && reason != "NewReplicaSetAvailable"
-}
-
-// restoreTurn writes the lease token into an object again. If this replica has not seen it, the [claim] has it.
-func (t *turns) restoreTurn(ctx context.Context, object *unstructured.Unstructured, id willow.ID, token willow.LeaseToken) error {
-	if token == "" {
-		item, err := t.queue.GetItem(ctx, id)
-		if err != nil || json.Unmarshal(item.Checkpoint, &token) != nil {
-			return err
-		}
-	}
-	return t.change(ctx, object, func(annotations map[string]string) {
-		annotations[Turn], annotations[TurnFor] = turnOf(willow.Delivered{Item: id, LeaseToken: token}), string(object.GetUID())
-	})
 }

@@ -67,12 +67,13 @@ func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructur
 // unstarted lets no version begin without a turn, and none wait outside of the queue.
 //
 //   - It withdraws a turn that has no slot, and binds one that was used.
+//   - It reveals a rollout that its object does not show, so that it can regain a slot.
 //   - It refreshes the error of a version that is not queued. Kubernetes keeps the first error, and so would never show the queue's refusal.
 type unstarted struct{ *rollouts }
 
 func addUnstarted(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	isUnstarted := func(object client.Object) bool {
-		return binding(object) != "" || hasOldHash(object) || hasUnusedTurn(object) || lacksReplicaSet(object)
+		return binding(object) != "" || hasOldHash(object) || hasUnusedTurn(object) || lacksReplicaSet(object) || mayRunUnseen(object)
 	}
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-unstarted").
 		For(rollouts.kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isUnstarted))).
@@ -96,6 +97,7 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 		if u.needsNoTurn(object) || u.lacksSlot(ctx, object) {
 			u.withdraw(ctx, object)
 		}
+	case u.runsUnseen(ctx, object):
 	case !lacksReplicaSet(object) || isHeld(u.kind, object):
 		return reconcile.Result{}, nil
 	case errorAge(object) >= refreshAfter:

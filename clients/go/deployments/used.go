@@ -50,6 +50,7 @@ func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) 
 			annotations[usedBy] = value
 		}
 		if hasOldHash(object) {
+			takeOver(object, annotations)
 			annotations[turnTemplate] = templateHash(object)
 		}
 	})

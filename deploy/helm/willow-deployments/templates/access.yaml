@@ -12,6 +12,7 @@ rules:
 - { apiGroups: [apps], resources: [deployments], verbs: [get, list, watch, patch] }
 # While a version waits, the controller brings the numbers of pods up to date.
 - { apiGroups: [apps], resources: [deployments/status], verbs: [patch] }
+# ReplicaSets have these numbers, and show whether a paused rollout has begun.
 - { apiGroups: [apps], resources: [replicasets], verbs: [list] }
 - { apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, patch] }
 - { apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch] }

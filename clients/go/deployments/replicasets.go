@@ -1,0 +1,79 @@
+package deployments
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/log"
+)
+
+// replicaSets returns those that a Deployment controls.
+func (r *rollouts) replicaSets(ctx context.Context, object *unstructured.Unstructured) ([]unstructured.Unstructured, error) {
+	fields, _, _ := unstructured.NestedMap(object.Object, "spec", "selector")
+	var selector meta.LabelSelector
+	if err := runtime.DefaultUnstructuredConverter.FromUnstructured(fields, &selector); err != nil {
+		return nil, err
+	}
+	labels, err := meta.LabelSelectorAsSelector(&selector)
+	if err != nil {
+		return nil, err
+	}
+	sets := &unstructured.UnstructuredList{}
+	sets.SetGroupVersionKind(Deployment.GroupVersion().WithKind("ReplicaSetList"))
+	// Version 0 is what the API server has in its memory.
+	latest := &client.ListOptions{Namespace: object.GetNamespace(), LabelSelector: labels, Raw: &meta.ListOptions{ResourceVersion: "0"}}
+	if err := r.live.List(ctx, sets, latest); err != nil {
+		return nil, fmt.Errorf("cannot list the ReplicaSets of %s: %w", object.GetName(), err)
+	}
+	return slices.DeleteFunc(sets.Items, func(set unstructured.Unstructured) bool { return !meta.IsControlledBy(&set, object) }), nil
+}
+
+// mayRunUnseen reports whether the status of a Deployment would hide a new ReplicaSet without pods: it shows a pause, or the refusal of a
+// revision that exists.
+func mayRunUnseen(object client.Object) bool {
+	typed, isUnstructured := object.(*unstructured.Unstructured)
+	if !isUnstructured || !isQueued(object) || object.GetDeletionTimestamp() != nil {
+		return false
+	}
+	if refused := refusedRevision(object); refused != "" {
+		return refused == object.GetAnnotations()[revisionOf]
+	}
+	hasOnlyOldPods := numberIn(typed, 0, "status", "updatedReplicas") == 0 && numberIn(typed, 0, "status", "replicas") > 0
+	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods && !resumesWithoutTurn(typed)
+}
+
+// reveal reports whether such a ReplicaSet exists, and then changes the object so that it shows this.
+func (r *rollouts) reveal(ctx context.Context, object *unstructured.Unstructured) (exists bool, err error) {
+	if !mayRunUnseen(object) {
+		return false, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	sets, err := r.replicaSets(ctx, object)
+	hash := templateHash(object)
+	if !slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash }) {
+		return false, err
+	}
+	if refusedRevision(object) != "" {
+		return true, r.askAgain(ctx, object)
+	}
+	return true, r.change(ctx, object.DeepCopy(), func(annotations map[string]string) {
+		takeOver(object, annotations)
+		annotations[turnTemplate] = hash
+	})
+}
+
+// runsUnseen is the last check before a slot is freed. While the API server does not respond, the slot stays in use.
+func (r *rollouts) runsUnseen(ctx context.Context, object *unstructured.Unstructured) bool {
+	exists, err := r.reveal(ctx, object)
+	if err == nil || isOutdated(err) || processRefusals.say(ctx, err) {
+		return exists
+	}
+	log.FromContext(ctx).Error(err, "a rollout keeps its slot", "object", object.GetName())
+	return exists || !isRefusal(err)
+}
