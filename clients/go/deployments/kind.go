@@ -86,8 +86,9 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 		return false, fmt.Errorf("the rollout of %s has exceeded its deadline", object.GetName())
 	}
 	wanted, updated := numberIn(object, 1, "spec", "replicas"), numberIn(object, 0, "status", "updatedReplicas")
-	isDone := updated >= wanted && numberIn(object, 0, "status", "replicas") <= updated && numberIn(object, 0, "status", "availableReplicas") >= updated
-	return isDone, nil
+	// A pod that fails after the rollout begins no new one, and no progress deadline would end the wait for it.
+	hasPods := progressing["reason"] == "NewReplicaSetAvailable" || updated >= wanted && numberIn(object, 0, "status", "availableReplicas") >= updated
+	return hasPods && numberIn(object, 0, "status", "replicas") <= updated, nil
 }
 
 func numberIn(object *unstructured.Unstructured, otherwise int64, path ...string) int64 {

@@ -224,3 +224,12 @@ func TestADeletionIsNotedAfterItsEvent(t *testing.T) {
 		t.Error("the object stays in line")
 	}
 }
+
+func TestAPodThatFailsAfterTheRolloutTakesNoSlot(t *testing.T) {
+	object := runs()
+	object.Object["status"].(map[string]any)["availableReplicas"] = int64(2)
+	r := newRollouts(t, object)
+	if mustEnd(t, r.start(t)); !r.needsNoTurn(object) {
+		t.Error("it stays in the queue")
+	}
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -87,7 +88,7 @@ func admissionOf(released client.Object) *admission {
 
 // isInDoubt reports whether Kubernetes may be creating a ReplicaSet with annotations that the object has lost since.
 func (a *admission) isInDoubt(object client.Object, doubtTime time.Duration) bool {
-	if own(object, Turn) == a.turn {
+	if own(object, Turn) == a.turn && strings.TrimPrefix(own(object, Revision), withdrawn) == a.revision {
 		a.isOpen = hasUnusedTurn(object) || withdrawnRevision(object) != ""
 	} else if a.isOpen {
 		a.isOpen, a.lost = false, time.Now()

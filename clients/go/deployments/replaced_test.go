@@ -112,3 +112,12 @@ func TestALostTurnMayStillCreateItsReplicaSet(t *testing.T) {
 		}
 	}
 }
+
+func TestATurnIsInDoubtWithoutItsRevision(t *testing.T) {
+	released, object := refused("2"), refused("2")
+	released.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2"})
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+	if !admissionOf(released).isInDoubt(object, time.Hour) {
+		t.Error("its slot is freed at once")
+	}
+}

@@ -152,7 +152,8 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 			}
 		}
 	}
-	isRevoked := withdrawnRevision(object) != "" || hasTurn && token == "" && conditionOf(object, "Progressing")["reason"] == createError
+	isUnnamed := token == "" || own(object, Revision) == ""
+	isRevoked := withdrawnRevision(object) != "" || hasTurn && isUnnamed && conditionOf(object, "Progressing")["reason"] == createError
 	settlement := &willow.Settlement{Item: item.ID, LeaseToken: turn.token}
 	switch {
 	case turn.token == "":
