@@ -101,18 +101,22 @@ func isRefusalOld(object client.Object) bool {
 
 // askAgain removes the condition with an old refusal. Then Kubernetes tries again to create the ReplicaSet, and writes what happens.
 func (r *rollouts) askAgain(ctx context.Context, object *unstructured.Unstructured) error {
+	if err := r.replaceCondition(ctx, object, "Progressing"); err != nil {
+		return fmt.Errorf("cannot find out whether a newer version of %s waits: %w", object.GetName(), err)
+	}
+	return nil
+}
+
+// replaceCondition fails if the object has changed meanwhile.
+func (r *rollouts) replaceCondition(ctx context.Context, object *unstructured.Unstructured, name string, by ...any) error {
 	changed := object.DeepCopy()
 	conditions, _, _ := unstructured.NestedSlice(object.Object, "status", "conditions")
 	conditions = slices.DeleteFunc(conditions, func(condition any) bool {
 		fields, isMap := condition.(map[string]any)
-		return isMap && fields["type"] == "Progressing"
+		return isMap && fields["type"] == name
 	})
-	if err := unstructured.SetNestedSlice(changed.Object, conditions, "status", "conditions"); err != nil {
+	if err := unstructured.SetNestedSlice(changed.Object, append(conditions, by...), "status", "conditions"); err != nil {
 		return err
 	}
-	patch := client.MergeFromWithOptions(object, client.MergeFromWithOptimisticLock{})
-	if err := r.objects.Status().Patch(ctx, changed, patch); err != nil {
-		return fmt.Errorf("cannot find out whether a newer version of %s waits: %w", object.GetName(), err)
-	}
-	return nil
+	return r.objects.Status().Patch(ctx, changed, client.MergeFromWithOptions(object, client.MergeFromWithOptimisticLock{}))
 }

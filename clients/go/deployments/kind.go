@@ -82,13 +82,15 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	if numberIn(object, 0, "status", "observedGeneration") < object.GetGeneration() {
 		return false, nil
 	}
+	if hasCompleted(object) {
+		return true, nil
+	}
 	if progressing["reason"] == "ProgressDeadlineExceeded" {
 		return false, fmt.Errorf("the rollout of %s has exceeded its deadline", object.GetName())
 	}
 	wanted, updated := numberIn(object, 1, "spec", "replicas"), numberIn(object, 0, "status", "updatedReplicas")
-	// A pod that fails after the rollout begins no new one, and no progress deadline would end the wait for it.
-	hasPods := progressing["reason"] == "NewReplicaSetAvailable" || updated >= wanted && numberIn(object, 0, "status", "availableReplicas") >= updated
-	return hasPods && numberIn(object, 0, "status", "replicas") <= updated, nil
+	isDone := updated >= wanted && numberIn(object, 0, "status", "replicas") <= updated && numberIn(object, 0, "status", "availableReplicas") >= updated
+	return isDone, nil
 }
 
 func numberIn(object *unstructured.Unstructured, otherwise int64, path ...string) int64 {

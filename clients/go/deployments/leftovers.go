@@ -19,15 +19,17 @@ import (
 //   - If a resumed object kept its annotation, a later pause by a person would look like one by the policy.
 //   - An object without the label would be paused for ever, because it never gets a turn.
 //
-// It also adds [TurnFor] to the turns of earlier releases. Otherwise, copies of these objects would not wait.
+// It also adds [TurnFor] to the turns of earlier releases. Otherwise, copies of these objects would not wait. And it writes [rolledOut].
 type leftovers struct{ *rollouts }
 
 func addLeftovers(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	kind := rollouts.kind
-	isLeftover := func(object client.Object) bool { return isLeftover(kind, object) || lacksOwner(object) }
+	isLeftover := func(object client.Object) bool {
+		return isLeftover(kind, object) || lacksOwner(object) || lacksCompletion(object)
+	}
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-leftovers").
 		For(kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isLeftover))).
-		WithOptions(controller.Options{NeedLeaderElection: new(false)}).
+		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
 		Complete(&leftovers{rollouts})
 }
 
@@ -54,6 +56,8 @@ func (l *leftovers) Reconcile(ctx context.Context, request reconcile.Request) (r
 		err = letGo(ctx, l.objects, l.kind, object, nil)
 	case lacksOwner(object):
 		err = l.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = string(object.GetUID()) })
+	case lacksCompletion(object):
+		err = l.noteCompletion(ctx, object)
 	}
 	if apierrors.IsConflict(err) {
 		// The newer version comes here, too. Often, another replica was faster.

@@ -227,9 +227,20 @@ func TestADeletionIsNotedAfterItsEvent(t *testing.T) {
 
 func TestAPodThatFailsAfterTheRolloutTakesNoSlot(t *testing.T) {
 	object := runs()
-	object.Object["status"].(map[string]any)["availableReplicas"] = int64(2)
+	object.SetAnnotations(map[string]string{Queue: "yes", revisionOf: "2"})
 	r := newRollouts(t, object)
-	if mustEnd(t, r.start(t)); !r.needsNoTurn(object) {
-		t.Error("it stays in the queue")
+	if _, err := (&leftovers{r}).Reconcile(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+	for _, reason := range []string{"NewReplicaSetAvailable", "DeploymentResumed", "ReplicaSetUpdated", "ProgressDeadlineExceeded"} {
+		object = r.get(t)
+		status := object.Object["status"].(map[string]any)
+		status["availableReplicas"], status["conditions"].([]any)[0].(map[string]any)["reason"] = int64(2), reason
+		if !r.needsNoTurn(object) || Deployment.isRunning(object) {
+			t.Error("it takes a slot:", reason)
+		}
+		if object.SetAnnotations(map[string]string{Queue: "yes", revisionOf: "3"}); r.needsNoTurn(object) != (reason == "NewReplicaSetAvailable") {
+			t.Error("the next version counts as complete:", reason)
+		}
 	}
 }

@@ -152,8 +152,10 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 			}
 		}
 	}
-	isUnnamed := token == "" || own(object, Revision) == ""
-	isRevoked := withdrawnRevision(object) != "" || hasTurn && isUnnamed && conditionOf(object, "Progressing")["reason"] == createError
+	// A replica that still renews the lease knows which revision it has admitted.
+	isRenewed := item.LeaseExpiresIn != nil && item.LeaseExpiresIn.Duration() > turnLease-orphanedAfter
+	isInDoubt := token == "" || own(object, Revision) == "" || isRenewed
+	isRevoked := withdrawnRevision(object) != "" || hasTurn && isInDoubt && conditionOf(object, "Progressing")["reason"] == createError
 	settlement := &willow.Settlement{Item: item.ID, LeaseToken: turn.token}
 	switch {
 	case turn.token == "":

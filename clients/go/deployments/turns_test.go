@@ -104,6 +104,13 @@ func TestTurnsWithoutAReplicaAreRenewedAndEnded(t *testing.T) {
 			func(object *unstructured.Unstructured) { object.Object["spec"] = map[string]any{"paused": true} }, turnLease, time.Minute,
 			willow.SettleActionAck,
 		},
+		"its replica waits for a ReplicaSet": {
+			func(object *unstructured.Unstructured) {
+				object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2"})
+				object.Object["status"] = refused("3").Object["status"]
+			},
+			turnLease, orphanedAfter, "",
+		},
 		"there is a new object with the same name": {
 			func(object *unstructured.Unstructured) { object.SetAnnotations(nil) }, turnLease, time.Minute, willow.SettleActionAck,
 		},
@@ -113,6 +120,7 @@ func TestTurnsWithoutAReplicaAreRenewedAndEnded(t *testing.T) {
 		object.Object["spec"] = map[string]any{"replicas": int64(1)}
 		test.change(object)
 		turns := turns{rollouts: newRollouts(t, object), known: map[willow.ID]turn{}}
+		turns.doubtTime = time.Hour
 		if test.overFor > 0 {
 			turns.known["item"] = turn{token: "1-token", overSince: time.Now().Add(-test.overFor)}
 		}

@@ -1,0 +1,43 @@
+package deployments
+
+import (
+	"context"
+	"time"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+)
+
+// rolledOut is the condition that names the last version whose rollout has completed. Kubernetes forgets this at a pause or a refusal, and
+// afterwards reports a rollout for as long as any pod is not ready. Unlike an annotation, the status survives `kubectl replace`.
+const rolledOut = "willow.dev/RolledOut"
+
+func versionOf(object *unstructured.Unstructured) string {
+	return "revision " + object.GetAnnotations()[revisionOf] + ", template " + templateHash(object)
+}
+
+// hasCompleted reports whether the current version was rolled out, even if it lacks pods by now.
+func hasCompleted(object *unstructured.Unstructured) bool {
+	isComplete := conditionOf(object, "Progressing")["reason"] == "NewReplicaSetAvailable" || isNotedComplete(object)
+	return isComplete && numberIn(object, 0, "status", "observedGeneration") >= object.GetGeneration() &&
+		numberIn(object, 0, "status", "replicas") <= numberIn(object, 0, "status", "updatedReplicas")
+}
+
+func isNotedComplete(object *unstructured.Unstructured) bool {
+	note := conditionOf(object, rolledOut)
+	return note != nil && note["message"] == versionOf(object) && conditionOf(object, "Progressing")["reason"] != createError
+}
+
+// lacksCompletion reports whether [rolledOut] is due.
+func lacksCompletion(object client.Object) bool {
+	typed, isUnstructured := object.(*unstructured.Unstructured)
+	return isUnstructured && isQueued(object) && hasCompleted(typed) && !isNotedComplete(typed)
+}
+
+func (r *rollouts) noteCompletion(ctx context.Context, object *unstructured.Unstructured) error {
+	now := time.Now().UTC().Format(time.RFC3339)
+	return r.replaceCondition(ctx, object, rolledOut, map[string]any{
+		"type": rolledOut, "status": "True", "reason": "RolloutDone", "message": versionOf(object),
+		"lastUpdateTime": now, "lastTransitionTime": now,
+	})
+}
