@@ -79,3 +79,15 @@ func TestAUsedNumberAdmitsNoOtherVersion(t *testing.T) {
 		t.Error("another version with this number is not queued", binding(object))
 	}
 }
+
+func TestACancelledTurnGoesBackToTheRunningVersion(t *testing.T) {
+	for _, revision := range []string{"3", withdrawn + "3"} {
+		object := runs()
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: revision, revisionOf: "2"})
+		object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = `ReplicaSet "web-5d" has successfully progressed.`
+		r := newRollouts(t, object)
+		if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), Revision) != "2" || own(r.get(t), usedBy) != "2/web-5d" {
+			t.Error(revision, err, r.get(t).GetAnnotations())
+		}
+	}
+}

@@ -30,11 +30,20 @@ func openRevision(object client.Object) string {
 func binding(object client.Object) string {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
 	revision, isOpen := own(object, Revision), openRevision(object) != ""
-	if _, err := strconv.Atoi(revision); err != nil || !isUnstructured || !isQueued(object) {
+	admitted, err := strconv.Atoi(strings.TrimPrefix(revision, withdrawn))
+	if err != nil || !isUnstructured || !isQueued(object) {
 		return ""
 	}
 	message, _ := conditionOf(typed, "Progressing")["message"].(string)
-	if name := namedReplicaSet.FindStringSubmatch(message); name != nil && (isOpen || own(object, usedBy) == revision+"/") {
+	name := namedReplicaSet.FindStringSubmatch(message)
+	if running, err := strconv.Atoi(object.GetAnnotations()[revisionOf]); err == nil && admitted > running && name != nil && hasCompleted(typed) {
+		// The admitted version was cancelled. The running one must be able to get a deleted ReplicaSet back.
+		return strconv.Itoa(running) + "/" + name[1]
+	}
+	if strings.HasPrefix(revision, withdrawn) {
+		return ""
+	}
+	if name != nil && (isOpen || own(object, usedBy) == revision+"/") {
 		return revision + "/" + name[1]
 	}
 	if isOpen && (refusedRevision(object) != "" || hasNoticedPause(typed)) {
@@ -48,6 +57,7 @@ func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) 
 	return r.change(ctx, object, func(annotations map[string]string) {
 		if value := binding(object); value != "" {
 			annotations[usedBy] = value
+			annotations[Revision], _, _ = strings.Cut(value, "/")
 		}
 		if hasOldHash(object) {
 			takeOver(object, annotations)
