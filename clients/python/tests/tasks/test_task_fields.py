@@ -67,7 +67,8 @@ def test_declared_fields() -> None:
 
 def test_only_what_was_passed_is_sent() -> None:
     @App().task
-    def render(document: Document, options: Options | None = None, draft: bool = False) -> None: ...
+    def render(document: Document, options: Options | None = None, draft: bool = False) -> None:
+        print(document)
 
     document = Document(pages=[Page(text="a"), Page(text="b", lang="en")])
     pages = [{"text": "a"}, {"text": "b", "lang": "en"}]

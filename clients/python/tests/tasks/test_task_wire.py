@@ -98,7 +98,8 @@ class OwnSeconds(BaseModel):
 
 
 def echo(hint: object) -> Callable[..., None]:
-    def function(value: object) -> None: ...
+    def function(value: object) -> None:
+        print(value)
 
     function.__annotations__["value"] = hint
     return function
@@ -229,7 +230,8 @@ def test_settings_options_and_hooks_shape_the_item(willow_jobs: Captured) -> Non
     limits = [Rate(9, "1m", per="tenant", cost=lambda tenant, size: 2 * size), Concurrency(1, name="api")]
 
     @app.task(keys="size", retries=2, timeout="1m 0.5s", backoff=timedelta(seconds=2), limits=limits)
-    def send(tenant: str, *, size: int = 3) -> None: ...
+    def send(tenant: str, *, size: int = 3) -> None:
+        print(tenant)
 
     @app.on_enqueue
     def prioritize(job: NewJob) -> None:

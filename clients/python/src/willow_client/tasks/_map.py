@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import functools
 import uuid
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, get_args
@@ -15,7 +16,7 @@ from . import _tracing
 from ._codec import InvalidInputError
 from ._durations import Duration, to_ms
 from ._handles import Handle, MapHandle
-from ._producer import RECORDERS, NewJob, in_queues, prepared, warn_of_cost
+from ._producer import RECORDERS, NewJob, in_other_form, in_queues, is_conflict, prepared, warn_of_cost
 
 if TYPE_CHECKING:
     from ._task import Task
@@ -53,10 +54,10 @@ class Map(Generic[R]):
         further = task._signature.encode_merge(args, kwargs)
         if not self._jobs and task._keys - further.complete.keys():
             raise InvalidInputError(f"the merge {task.name} takes its keys from the first input; give at least one")
-        first = self._jobs[0]._complete if self._jobs else None
+        first = self._jobs[0]._encoded.complete if self._jobs and self._jobs[0]._encoded else None
         keys_from = (first if isinstance(first, dict) else {}) | further.complete
         passed = {name: further.arguments.arguments[name] for name in further.complete}
-        return Merge(self, NewJob(task, passed, task._item(further, keys_from, None)))
+        return Merge(self, NewJob(task, passed, task._item(further, keys_from, None), further))
 
     def enqueue(
         self, *, id: str | None = None, on_failure: OnFailure | None = None, keep: Duration | None = None
@@ -97,9 +98,17 @@ class Map(Generic[R]):
             if RECORDERS:
                 RECORDERS[-1].extend([*jobs, merge] if merge else jobs)
                 return cast(ItemGroup, {"key_values": request["key_values"], "merge": {"item": str(uuid.uuid4())}})
-            if merge:
-                request["merge"] = {"queue": merge.task.queue, "item": merge.item}
-            return await send_chunks(client, [task, merge.task] if merge else [task], request, jobs)
+            if not merge:
+                return await send_chunks(client, [task], request, jobs)
+            request["merge"] = {"queue": merge.task.queue, "item": merge.item}
+            try:
+                return await send_chunks(client, [task, merge.task], request, jobs)
+            except RefusedError as error:
+                if error.code == "ITEM_GROUP_CONFLICT" and (other := in_other_form(merge)):
+                    request["merge"]["item"] = other
+                    with contextlib.suppress(RefusedError):
+                        return await send_chunks(client, [task, merge.task], request, jobs)
+                raise
 
 
 class Merge(Generic[R]):
@@ -128,12 +137,29 @@ class Merge(Generic[R]):
 async def send_chunks(
     client: AsyncClient, tasks: list[Task[..., Any]], request: dict[str, Any], jobs: list[NewJob]
 ) -> ItemGroup:
+    async def send(items: list[dict[str, Any]], first_index: int) -> Any:
+        body = request | {"items": items, "first_index": first_index}
+        call = functools.partial(client._core.change, "POST /v1/queues/{queue}/maps", tasks[0].queue, body=body)
+        return await in_queues(client, tasks, call)
+
+    async def send_other_forms(reply: Any, first_index: int) -> Any:
+        """Repeats a chunk. Only the members with a conflict change, which can make it too large for one request."""
+        members = zip(jobs[first_index:], reply["results"], strict=False)
+        others = (dict((is_conflict(result) and in_other_form(job)) or job.item) for job, result in members)
+        results: list[dict[str, Any]] = []
+        for items in chunks(others):
+            reply = await send(items, first_index + len(results))
+            results += reply["results"]
+            if any("error" in result for result in results):
+                break
+        return reply | {"results": results}
+
     start, reply = 0, {}
     try:
         for items in chunks(dict(job.item) for job in jobs) if jobs else [[]]:
-            body = request | {"items": items, "first_index": start}
-            call = functools.partial(client._core.change, "POST /v1/queues/{queue}/maps", tasks[0].queue, body=body)
-            reply = await in_queues(client, tasks, call)
+            reply = await send(items, start)
+            if any(map(is_conflict, reply["results"])):
+                reply = await send_other_forms(reply, start)
             for index, result in enumerate(reply["results"], start):
                 if "error" in result:
                     refused = refusal(result["error"])

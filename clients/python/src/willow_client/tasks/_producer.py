@@ -20,6 +20,7 @@ from . import _tracing
 from ._connection import either, needing_new_server
 
 if TYPE_CHECKING:
+    from ._signature import Encoded
     from ._task import Task
 
 T = TypeVar("T")
@@ -37,20 +38,33 @@ class NewJob:
     """The validated arguments, by name. Those of a merge lack the results."""
     item: NewItem
     """What the server gets."""
-    _complete: Any = field(default=None, repr=False, compare=False)
-    """The data with its defaults, from which a merge takes its keys."""
+    _encoded: Encoded | None = field(default=None, repr=False, compare=False)
 
 
 def prepared(job: NewJob, traceparent: str | None) -> NewJob:
     """Returns a copy with the trace and the changes of the hooks."""
     hooks = job.task.app._enqueue_hooks
     # The item shares parts with its task, and a map can be enqueued again.
-    job = NewJob(job.task, job.arguments, copy.deepcopy(job.item) if hooks else job.item.copy())
+    job = NewJob(job.task, job.arguments, copy.deepcopy(job.item) if hooks else job.item.copy(), job._encoded)
     if traceparent:
         job.item["traceparent"] = traceparent
     for hook in hooks:
         hook(job)
     return job
+
+
+def in_other_form(job: NewJob) -> NewItem | None:
+    """Returns the item of a prepared job as another version of this library sends it, if its data differs.
+
+    The server recognizes a repeat only by equal data. Send this only after a conflict, so that it adds no job.
+    """
+    encoded = job._encoded
+    if not encoded or not encoded.other_data or (data := encoded.other_data()) == encoded.data:
+        return None
+    if job.item.get("data") != encoded.data:
+        # A hook has changed the data.
+        data = prepared(NewJob(job.task, job.arguments, {**job.item, "data": data}), None).item.get("data")
+    return {**job.item, "data": data}
 
 
 @contextlib.contextmanager
@@ -71,10 +85,13 @@ async def send(client: AsyncClient, job: NewJob) -> str:
     if RECORDERS:
         RECORDERS[-1].append(job)
         return str(uuid.uuid4())
-    queue = job.task.queue
-    reply = await in_queues(
-        client, [job.task], lambda: client._core.change("POST /v1/queues/{queue}/items", queue, body=job.item)
-    )
+    add = functools.partial(client._core.change, "POST /v1/queues/{queue}/items", job.task.queue)
+    try:
+        reply = await in_queues(client, [job.task], lambda: add(body=job.item))
+    except RefusedError as error:
+        if error.code != "IDEMPOTENCY_KEY_REUSED" or not (other := in_other_form(job)):
+            raise
+        reply = await add(body=other)
     warn_of_cost(job, reply)
     return str(reply["item"])
 
@@ -95,6 +112,11 @@ async def enqueue_many(client: AsyncClient, task: Task[..., Any], jobs: list[New
                 if start:
                     error.add_note(f"The first {start} inputs are enqueued.")
                 raise
+            for index, result in results.items():
+                # A hook can give each job a key.
+                if is_conflict(result):
+                    with contextlib.suppress(RefusedError):
+                        results[index] = {"item": await send(client, jobs[index])}
             if refused := [index for index, result in results.items() if "error" in result]:
                 failure = refusal(results[refused[0]]["error"])
                 failure.add_note(
@@ -105,6 +127,11 @@ async def enqueue_many(client: AsyncClient, task: Task[..., Any], jobs: list[New
                 warn_of_cost(jobs[index], result)
                 ids.append(result["item"])
     return ids
+
+
+def is_conflict(result: Mapping[str, Any]) -> bool:
+    """Whether an item of a batch may have been refused for differing from the one that it repeats."""
+    return "error" in result and result["error"]["code"] in ("IDEMPOTENCY_KEY_REUSED", "ITEM_GROUP_CONFLICT")
 
 
 def warn_of_cost(job: NewJob, reply: Mapping[str, Any]) -> None:

@@ -1,5 +1,7 @@
 """Maps the parameters and the return type of a function to the wire format."""
 
+import contextlib
+import copy
 import dataclasses
 import functools
 import inspect
@@ -13,6 +15,7 @@ from typing_extensions import TypedDict, is_typeddict
 from ._codec import Codec, InvalidInputError, InvalidResultError
 from ._failure import Failure
 from ._fields import Fields, has_path, without
+from ._functions import is_stub
 from ._job import Attempt, Job
 
 Arguments = inspect.BoundArguments
@@ -24,21 +27,31 @@ class UnknownFieldError(Exception):
 
 class Encoded(NamedTuple):
     data: Any
-    """What is sent: the arguments that the caller has passed."""
+    """What is sent: the arguments that the caller has passed, and the defaults of a stub."""
     fields: list[str] | None
     complete: Any
     """The data with the defaults of keys and of models."""
     arguments: Arguments
     """As the worker will see them."""
+    other_data: Callable[[], Any] | None = None
+    """Returns the data with the defaults if `data` lacks them, and vice versa. Earlier libraries send either form."""
 
 
 class Signature:
     """That of a batch task describes one of its jobs."""
 
     def __init__(
-        self, task: str, function: Callable[..., object], ignored: Sequence[str] = (), *, is_batch: bool = False
+        self,
+        task: str,
+        function: Callable[..., object],
+        ignored: Sequence[str] = (),
+        *,
+        is_batch: bool = False,
+        is_remote: bool = False,
     ) -> None:
         self._task = task
+        self._sends_defaults = is_remote or is_stub(function)
+        """The worker of such a task may have no defaults, as in Go. That of any other task must apply its own."""
         hints = get_type_hints(function, include_extras=True)
         parameters = list(inspect.signature(function).parameters.values())
         first = hints.get(parameters[0].name) if parameters else None
@@ -112,7 +125,30 @@ class Signature:
         encoded = codec.encode_input(value)
         complete = codec.encode(value | defaults)[0] if defaults else encoded.complete
         fields = None if self.is_handler else self.fields.passed(encoded.passed)
-        return Encoded(encoded.sent, fields, complete, self._bind(encoded.received, self._is_whole))
+        arguments = self._bind(encoded.received, self._is_whole)
+
+        def with_defaults() -> Any:
+            if self._is_whole:
+                return encoded.complete
+            data = copy.deepcopy(self._encoded_defaults) | encoded.complete
+            # The server compares the text of a repeated job, so the order matters.
+            return {name: data[name] for name in self.names[codec is not self._input :] if name in data}
+
+        if self._sends_defaults:
+            return Encoded(with_defaults(), fields, complete, arguments, lambda: encoded.sent)
+        return Encoded(encoded.sent, fields, complete, arguments, with_defaults)
+
+    @functools.cached_property
+    def _encoded_defaults(self) -> dict[str, Any]:
+        """A default that does not fit its type, such as `...`, is left to the worker."""
+        defaults: dict[str, Any] = {}
+        for name, parameter in self._signature.parameters.items():
+            if parameter.default is not parameter.empty:
+                codec = self._codec(cast(Any, TypedDict)("Arguments", {name: self._hints[name]}))
+                # A validator can raise anything at a sentinel.
+                with contextlib.suppress(Exception):
+                    defaults |= codec.encode({name: parameter.default})[0]
+        return defaults
 
     def receive(self, attempt: Attempt) -> Arguments:
         """Decodes the input of a job, which another version of the task may have enqueued."""

@@ -93,7 +93,8 @@ class Task(Generic[P, R]):
     def _signature(self) -> Signature:
         try:
             ignored = names(self._settings.get("ignore_fields", ()))
-            return Signature(self.name, self._function, ignored, is_batch=bool(self._batch))
+            is_remote = bool(self._settings.get("remote"))
+            return Signature(self.name, self._function, ignored, is_batch=bool(self._batch), is_remote=is_remote)
         except NameError as error:
             error.add_note(f"The task {self.name} needs its types at run time. Import them at the top of its module.")
             raise
@@ -193,7 +194,7 @@ class Task(Generic[P, R]):
     def _new_job(self, args: Sequence[object], kwargs: Mapping[str, object]) -> NewJob:
         encoded = self._signature.encode(args, kwargs, self._keys)
         item = self._item(encoded, encoded.complete, encoded.arguments)
-        return NewJob(self, encoded.arguments.arguments, item, encoded.complete)
+        return NewJob(self, encoded.arguments.arguments, item, encoded)
 
     def _item(self, encoded: Encoded, keys_from: object, arguments: Arguments | None) -> NewItem:
         declared = {**self._defaults, "schema": self._signature.schema}

@@ -49,7 +49,8 @@ class Captured(list[NewJob]):
     def assert_enqueued(self, task: Task[_P, Any], /, *args: _P.args, **kwargs: _P.kwargs) -> NewJob:
         """Fails unless exactly one job of the task has these arguments. Returns that job."""
         __tracebackhide__ = True
-        data, _, _, arguments = task._signature.encode(args, kwargs)
+        encoded = task._signature.encode(args, kwargs)
+        data, arguments = encoded.data, encoded.arguments
         found = [job for job in self.of(task) if job.item["data"] == data or job.arguments == arguments.arguments]
         if len(found) != 1:
             jobs = "".join(f"\n  {job.task.name} {job.item['data']}" for job in self) or " nothing"
