@@ -103,6 +103,7 @@ func (t *Task[In, Out]) newJob(input In, options *EnqueueOptions) (*NewJob, erro
 		return nil, err
 	}
 	job := t.jobWith(encoded)
+	job.source = &source{&input, encoded.JSON}
 	if job.Request.KeyValues, err = t.keyValues(encoded.JSON); err != nil {
 		return nil, err
 	}
@@ -146,6 +147,11 @@ func (a *App) send(ctx context.Context, client *willow.Client, jobs []*NewJob) e
 		queue, request := client.Queue(jobs[first].Queue), willow.EnqueueBatchRequest{Items: firstChunk(jobs[first:], chunkBytes)}
 		reply, err := withQueue(ctx, a, queue, func() (*willow.EnqueueBatchReply, error) { return queue.EnqueueBatch(ctx, request) })
 		if err == nil {
+			for i, result := range reply.Results {
+				if job := jobs[first+i]; result.Error != nil && job.useEarlierForm(result.Error) && a.sendOne(ctx, client, job) == nil {
+					reply.Results[i] = willow.EnqueueResult{Item: job.ID, Status: job.Status}
+				}
+			}
 			err = a.acceptAll(jobs, first, reply.Results)
 		}
 		if err != nil {
@@ -159,6 +165,9 @@ func (a *App) send(ctx context.Context, client *willow.Client, jobs []*NewJob) e
 func (a *App) sendOne(ctx context.Context, client *willow.Client, job *NewJob) error {
 	queue := client.Queue(job.Queue)
 	reply, err := withQueue(ctx, a, queue, func() (*willow.EnqueueReply, error) { return queue.Enqueue(ctx, job.Request) })
+	if job.useEarlierForm(err) {
+		reply, err = queue.Enqueue(ctx, job.Request)
+	}
 	if err == nil {
 		a.accept(job, reply.Item, reply.Status, reply.CostExceedsLimit)
 	}

@@ -205,6 +205,9 @@ func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob
 			}
 		}
 		reply, err := f.sendChunk(ctx, client, members[first:], request)
+		if err == nil && useEarlierForms(members[first:], reply.Results) {
+			continue
+		}
 		if err == nil {
 			err = f.task.app.acceptAll(members, first, reply.Results)
 		}

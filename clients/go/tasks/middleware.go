@@ -24,6 +24,8 @@ type NewJob struct {
 	ID willow.ID
 	// Whether the server has created, updated or deduplicated it.
 	Status willow.EnqueueStatus
+
+	source *source
 }
 
 // Use wraps every attempt of every task. The first middleware is the outermost. Use [willow.IsFailure] to tell a failure from
