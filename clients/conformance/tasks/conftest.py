@@ -74,9 +74,20 @@ def fleet(space: Space) -> Iterator[Fleet]:
 
 @pytest.fixture
 def released() -> programs.Programs:
-    folder = Path(os.environ[PROGRAMS], "released")
+    """The clients whose workers do not register."""
+    return programs_of(programs.FIRST_RELEASE)
+
+
+@pytest.fixture(params=programs.RELEASES)
+def release(request: pytest.FixtureRequest) -> programs.Programs:
+    """The clients of each release in turn."""
+    return programs_of(request.param)
+
+
+def programs_of(commit: str) -> programs.Programs:
+    folder = Path(os.environ[PROGRAMS], commit)
     if not folder.exists():
         # The workflows check out the whole history.
         end = pytest.fail if "GITHUB_ACTIONS" in os.environ else pytest.skip
-        end(f"the history lacks the commit {programs.RELEASE}; run `git fetch --unshallow`")
+        end(f"the history lacks the commit {commit}; run `git fetch --unshallow`")
     return programs.Programs(folder)

@@ -116,8 +116,9 @@ class Fleet:
         self._space, self._programs = space, programs
         self.drivers: list[Driver] = []
 
-    def producer(self, language: Language, app: App) -> Driver:
-        return self._start(language, app, self._programs, self._programs.producer(language))
+    def producer(self, language: Language, app: App, programs: Programs | None = None) -> Driver:
+        programs = programs or self._programs
+        return self._start(language, app, programs, programs.producer(language))
 
     def worker(self, language: Language, app: App, *options: str, meanwhile: Callable[[], None] = pause) -> Driver:
         """Starts a worker, and waits until it has registered."""

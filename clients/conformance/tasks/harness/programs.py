@@ -10,8 +10,11 @@ from typing import Literal
 Language = Literal["python", "typescript", "go"]
 LANGUAGES: tuple[Language, ...] = ("python", "typescript", "go")
 
-RELEASE = "4a30eaf4"
+FIRST_RELEASE = "4a30eaf4"
 """The commit whose task layers have no declarations, and do not register their workers."""
+
+RELEASES = {FIRST_RELEASE: "./released", "ff53f380": "."}
+"""The commits of the released clients, each with the package of its Go driver."""
 
 SUITE = Path(__file__).parents[1]
 ROOT = SUITE.parents[2]
@@ -73,11 +76,12 @@ class Programs:
 
 
 def build(folder: Path) -> None:
-    """Makes `current` in the folder, and `released` if the history has the release."""
+    """Makes `current` in the folder, and a folder for each release that the history has."""
     Programs(folder / "current").build(ROOT / "clients", ".")
-    if subprocess.run(["git", "cat-file", "-e", RELEASE], cwd=ROOT, capture_output=True).returncode != 0:
-        return
-    paths = ["clients/python/src", "clients/typescript", "clients/go"]
-    archive = subprocess.check_output(["git", "archive", RELEASE, *paths], cwd=ROOT)
-    subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
-    Programs(folder / "released").build(folder / "clients", "./released")
+    for commit, go_package in RELEASES.items():
+        if subprocess.run(["git", "cat-file", "-e", commit], cwd=ROOT, capture_output=True).returncode != 0:
+            continue
+        paths = ["clients/python/src", "clients/typescript", "clients/go"]
+        archive = subprocess.check_output(["git", "archive", f"--prefix={commit}/", commit, *paths], cwd=ROOT)
+        subprocess.run(["tar", "-x", "-C", folder], input=archive, check=True)
+        Programs(folder / commit).build(folder / commit / "clients", go_package)

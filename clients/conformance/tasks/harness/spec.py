@@ -23,7 +23,7 @@ class Limit(TypedDict):
 
 class Task(TypedDict, total=False):
     name: str
-    kind: Literal["job", "batch", "merge", "page_merge", "handler", "cron", "values", "laps"]
+    kind: Literal["job", "batch", "merge", "page_merge", "handler", "cron", "values", "laps", "purge"]
     """The function and its types: see README.md. The default is `job`."""
     knows: list[OptionalField]
     """The optional fields of a `job` or `page_merge` in this version."""

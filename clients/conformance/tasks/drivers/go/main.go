@@ -49,6 +49,8 @@ func declare(spec protocol.Task) {
 		define(spec, cron)
 	case spec.Kind == "laps":
 		executors[spec.Name] = protocol.DefineLaps(app, spec)
+	case spec.Kind == "purge":
+		executors[spec.Name] = protocol.DefinePurge(app, spec)
 	case spec.Kind == "values":
 		define(spec, echo)
 	case spec.NIsText:

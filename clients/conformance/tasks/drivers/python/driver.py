@@ -165,6 +165,18 @@ def values_function(spec: Json) -> Callable[..., Values]:
     return run
 
 
+def purge_function(spec: Json) -> Callable[..., str]:
+    def run(job: Job, tenant: str, dry_run: bool = True, keep_days: int = 30) -> str:
+        report(job, {"tenant": tenant, "dry_run": dry_run, "keep_days": keep_days})
+        return tenant
+
+    def join(results: list[str]) -> str:
+        return "+".join(results)
+
+    declared["join"] = app.task(join)
+    return run
+
+
 FUNCTIONS: dict[str, Callable[[Json], Callable[..., object]]] = {
     "job": job_function,
     "batch": batch_function,
@@ -172,6 +184,7 @@ FUNCTIONS: dict[str, Callable[[Json], Callable[..., object]]] = {
     "page_merge": page_merge_function,
     "handler": handler_function,
     "cron": cron_function,
+    "purge": purge_function,
     "values": values_function,
 }
 
@@ -218,6 +231,11 @@ def execute(command: Json) -> object:
         case "map":
             merge = task.map(list(inputs)).then(declared[command["merge"]], command["separator"])
             return merge.enqueue(id=command["id"]).id
+        case "purge":
+            return task.options(idempotency_key=command["id"]).enqueue(**command["input"]).id
+        case "purge_all":
+            tenants = [input["tenant"] for input in command["inputs"]]
+            return task.map(tenants).then(declared["join"]).enqueue(id=command["id"]).id
         case "result":
             result = task.handle(command["id"]).result()
             return describe(result) if isinstance(result, Values) else result

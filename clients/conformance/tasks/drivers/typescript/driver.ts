@@ -126,6 +126,12 @@ function declare(spec: Json): DeclaredTask<any, any> {
       return app.task({ ...settings, run: local((failure: Failure, job: Job) => report(job, failure)) });
     case "cron":
       return app.task({ ...settings, run: (_: void, job) => report(job, null) });
+    case "purge": {
+      const input = z.object({ tenant: z.string(), dry_run: z.boolean(), keep_days: z.int() });
+      const run = (purge: z.infer<typeof input>, job: Job) => (report(job, purge), purge.tenant);
+      declared.set("join", app.task({ name: "join", run: (results: string[]) => results.join("+") }));
+      return app.task({ ...settings, input, run: local(run) });
+    }
     case "values": {
       const schema = valuesSchema();
       const run = (values: z.output<typeof schema>, job: Job) => (report(job, describe(values)), values);
@@ -158,6 +164,10 @@ async function execute(command: Json): Promise<unknown> {
       const merging = task.map(command.inputs).merge(declared.get(command.merge)!, { separator: command.separator });
       return (await merging.enqueue({ id: command.id })).id;
     }
+    case "purge":
+      return (await task.enqueue(command.input, { idempotencyKey: command.id })).id;
+    case "purge_all":
+      return (await task.map(command.inputs).merge(declared.get("join")!).enqueue({ id: command.id })).id;
     case "result": {
       const result = await task.job(command.id).result();
       return hasValues ? describe(result) : result;

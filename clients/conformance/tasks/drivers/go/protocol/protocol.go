@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/willow-project/willow/clients/go/tasks"
@@ -113,6 +114,35 @@ func DefineLaps(app *tasks.App, spec Task) func(context.Context, Command) (any, 
 			}
 		}
 		return replies, nil
+	}
+}
+
+type purgeInput struct {
+	Tenant   string `json:"tenant"`
+	DryRun   bool   `json:"dry_run"`
+	KeepDays int    `json:"keep_days"`
+	// The releases encode a duration differently.
+	Pause time.Duration `json:"pause,omitempty"`
+}
+
+// DefinePurge declares a task of the kind "purge" and its merge, and returns their executor.
+func DefinePurge(app *tasks.App, spec Task) func(context.Context, Command) (any, error) {
+	purge := tasks.Define(app, spec.Name, func(_ context.Context, job *tasks.Job, in purgeInput) (string, error) {
+		Send("run", map[string]any{"id": job.ID, "input": in})
+		return in.Tenant, nil
+	}, Options[purgeInput](spec))
+	join := define(app, spec, "join", func(results []string) string { return strings.Join(results, "+") })
+	return func(ctx context.Context, command Command) (_ any, err error) {
+		var handle *tasks.Handle[string]
+		if command.Do == "purge" {
+			handle, err = purge.Enqueue(ctx, Decode[purgeInput](command.Input), &tasks.EnqueueOptions{IdempotencyKey: command.ID})
+		} else {
+			handle, err = tasks.MapThen(ctx, purge, Decode[[]purgeInput](command.Inputs), join, &tasks.MapOptions{ID: command.ID})
+		}
+		if err != nil {
+			return nil, err
+		}
+		return handle.ID, nil
 	}
 }
 

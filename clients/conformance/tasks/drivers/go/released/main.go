@@ -1,4 +1,4 @@
-// The driver of the released Go task layer. It has only what the tests of mixed versions need.
+// The driver of the first released Go task layer. It has only what the tests of mixed versions need.
 package main
 
 import (
@@ -29,10 +29,12 @@ func cron(context.Context, *tasks.Job, tasks.None) (tasks.None, error) { return 
 
 func main() {
 	app, declared := tasks.New(nil), map[string]*tasks.Task[input, string]{}
-	var laps func(context.Context, protocol.Command) (any, error)
+	var execute func(context.Context, protocol.Command) (any, error)
 	for _, spec := range protocol.ReadApp().Tasks {
 		if spec.Kind == "laps" {
-			laps = protocol.DefineLaps(app, spec)
+			execute = protocol.DefineLaps(app, spec)
+		} else if spec.Kind == "purge" {
+			execute = protocol.DefinePurge(app, spec)
 		} else if spec.Kind == "cron" {
 			tasks.Define(app, spec.Name, cron, protocol.Options[tasks.None](spec))
 		} else {
@@ -40,8 +42,8 @@ func main() {
 		}
 	}
 	protocol.Main(app, func(command protocol.Command) (any, error) {
-		if laps != nil {
-			return laps(context.Background(), command)
+		if execute != nil {
+			return execute(context.Background(), command)
 		}
 		handle, err := declared[command.Task].Enqueue(context.Background(), protocol.Decode[input](command.Input), nil)
 		if err != nil {
