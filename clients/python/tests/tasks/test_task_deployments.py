@@ -63,7 +63,12 @@ def test_the_declaration_describes_the_app(monkeypatch: pytest.MonkeyPatch) -> N
 
     app.task(remote=True, queue="elsewhere")(old)
     known = {"schema": report._signature.schema, "max_attempts": 2}
-    item = {"key_values": {"task": "report", "tenant": "all"}, "data": {}, "costs": {"api": 1}, "priority": 3}
+    item = {
+        "key_values": {"task": "report", "tenant": "all"},
+        "data": {"tenant": "all"},
+        "costs": {"api": 1},
+        "priority": 3,
+    }
     declared_limits = [{"limit": 2, "per": ["tenant"]}, {"limit": 9, "per_ms": 1000, "unit": "api", "name": "api"}]
     task = {"name": "report", "queue": "tasks", "aliases": ["old"], "fields": ["tenant"], "limits": declared_limits}
     schedule = {"queue": "tasks", "cron": [YEARLY], "if_overlapping": "skip"}
