@@ -75,7 +75,7 @@ def test_only_what_was_passed_is_sent() -> None:
     data = {"kind": "document", "id": str(document.id), "pages": pages}
     fields = ["document", "document.id", "document.pages", "document.pages.lang", "document.pages.text"]
     assert sent(render, document) == ({"document": data}, fields)
-    assert sent(render, document, draft=False) == ({"document": data, "draft": False}, [*fields, "draft"])
+    assert sent(render, document, draft=False) == ({"document": data, "draft": False}, [*fields, "draft", "draft"])
     options = {"copies": 2, "duplex": False}
     assert sent(render, document, Options(2)) == (
         {"document": data, "options": options},

@@ -58,7 +58,7 @@ async def execute(task: Task[..., Any], jobs: Sequence[Job]) -> Any:
     with running(jobs):
         arguments = decode(task, job)
         with job._keeping_outcome():
-            await call(task, job, job, arguments.args, arguments.kwargs)
+            await call(task, job, job, *task._signature.call_of(arguments, job._attempt))
         return encode(task, job.result)
 
 

@@ -1,5 +1,6 @@
 """The fields of an input as dotted paths, by which two versions of a task find out whether they agree."""
 
+import collections
 import functools
 import itertools
 from collections.abc import Callable, Iterator, Sequence
@@ -48,6 +49,18 @@ class Fields:
     def passed(self, data: object) -> list[str] | None:
         """Returns the fields that occur in the data, unless the task is untyped."""
         return None if self.declared is None else [path for path in self.own if has_path(data, path)]
+
+
+def with_keywords(listed: list[str], keywords: Sequence[str]) -> list[str]:
+    """Lists a field a second time to say that it was passed by keyword.
+
+    Other workers take the list as a set. A path with a suffix would keep the job from those that do not register.
+    """
+    return [*listed, *(name for name in keywords if name in listed)][:MAX_FIELDS]
+
+
+def keywords_of(listed: Sequence[str] | None) -> list[str]:
+    return [name for name, count in collections.Counter(listed).items() if count > 1]
 
 
 def paths(root: Shape) -> Iterator[str]:

@@ -14,11 +14,22 @@ from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
 from ._failure import Failure
-from ._fields import Fields, has_path, without
-from ._functions import is_stub
+from ._fields import Fields, has_path, keywords_of, with_keywords, without
+from ._functions import Passed, accepts, as_passed, is_stub, keywords_in, wrapper_signature
 from ._job import Attempt, Job
 
-Arguments = inspect.BoundArguments
+
+class Arguments(inspect.BoundArguments):
+    given: Mapping[str, Any]
+    """Without the defaults of the function."""
+
+
+class PackedCall(dict[str, Any]):
+    """An input in which a framework has packed the arguments of another function."""
+
+    keywords: Sequence[str] = ()
+    defaults: Sequence[str] = ()
+    """The fields that the caller has not passed."""
 
 
 class UnknownFieldError(Exception):
@@ -68,6 +79,7 @@ class Signature:
                 raise TypeError(f"the task {task} must take `{parameter.name}: Job` as its first parameter")
             self._hints[parameter.name] = hint if parameter.default is parameter.empty else NotRequired[hint]
         self._signature = inspect.Signature(parameters)
+        self._wrapper = wrapper_signature(function)
         self.names = list(self._hints)
         first = hints.get(self.names[0], Any) if self.names else None
         self.is_handler = first is Failure and len(self.names) == 1
@@ -96,8 +108,8 @@ class Signature:
         bound = self._bound(args, kwargs)
         if self._is_whole:
             bound.apply_defaults()
-            return self._encode(self._input, bound.arguments[self.names[0]], {})
-        return self._encode(self._input, bound.arguments, self._defaults(keys, bound))
+            return self._encode(self._input, bound.arguments[self.names[0]], {}, kwargs)
+        return self._encode(self._input, bound.arguments, self._defaults(keys, bound), kwargs)
 
     def encode_merge(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
         """Encodes the arguments of a merge that follow the results."""
@@ -105,26 +117,33 @@ class Signature:
             raise self._invalid("a merge gets the list of results as its first argument; add that parameter")
         further = dict(self._bound(([], *args), kwargs).arguments)
         del further[self.names[0]]
-        return self._encode(self._further, further, {}) if further else Encoded(None, [], {}, self._bind({}, False))
+        if not further:
+            return Encoded(None, [], {}, self._bind({}, False))
+        return self._encode(self._further, further, {}, kwargs)
 
     @functools.cached_property
     def _further(self) -> Codec:
         return self._codec(cast(Any, TypedDict)("Arguments", {name: self._hints[name] for name in self.names[1:]}))
 
-    def _bound(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Arguments:
+    def _bound(self, args: Sequence[object], kwargs: Mapping[str, object]) -> inspect.BoundArguments:
         try:
             return self._signature.bind(*args, **kwargs)
         except TypeError as error:
             raise self._invalid(str(error)) from None
 
-    def _defaults(self, keys: Iterable[str], bound: Arguments) -> dict[str, object]:
+    def _defaults(self, keys: Iterable[str], bound: inspect.BoundArguments) -> dict[str, object]:
         parameters = self._signature.parameters
         return {key: parameters[key].default for key in keys if key in parameters and key not in bound.arguments}
 
-    def _encode(self, codec: Codec, value: Any, defaults: dict[str, object]) -> Encoded:
+    def _encode(self, codec: Codec, value: Any, defaults: dict[str, object], kwargs: Mapping[str, object]) -> Encoded:
         encoded = codec.encode_input(value)
         complete = codec.encode(value | defaults)[0] if defaults else encoded.complete
         fields = None if self.is_handler else self.fields.passed(encoded.passed)
+        if fields and isinstance(value, PackedCall):
+            fields = with_keywords([path for path in fields if path not in value.defaults], value.keywords)
+        elif fields and (keywords := keywords_in(self._signature, kwargs)):
+            # Any field can stand for the whole input.
+            fields = with_keywords(fields, fields[:1] if self._is_whole else keywords)
         arguments = self._bind(encoded.received, self._is_whole)
 
         def with_defaults() -> Any:
@@ -168,6 +187,16 @@ class Signature:
         if prefix:
             data = {self.names[0]: data}
         return self._decode(data, None if listed is None else [prefix + path for path in passed])
+
+    def call_of(self, arguments: Arguments, attempt: Attempt) -> Passed:
+        """Returns the arguments as the caller has passed them, which matters to a decorator."""
+        if self._wrapper:
+            keywords = keywords_of(attempt.fields)
+            keywords = self.names if keywords and self._is_whole else keywords
+            args, kwargs = as_passed(self._signature, arguments.given, keywords)
+            if accepts(self._wrapper, [None] * self.takes_job + args, kwargs):
+                return args, kwargs
+        return list(arguments.args), arguments.kwargs
 
     def knows_results(self, outputs: list[object]) -> bool:
         """Whether this task, as a merge, drops no field of these results."""
@@ -226,8 +255,9 @@ class Signature:
         return not self._former_fields.isdisjoint(data.keys() - self.names) if data else is_required
 
     def _bind(self, value: Any, is_whole: bool) -> Arguments:
-        bound = self._signature.bind_partial()
-        bound.arguments.update({self.names[0]: value} if is_whole else value)
+        given: Any = {self.names[0]: value} if is_whole else value
+        bound = Arguments(self._signature, given.copy())
+        bound.given = given
         bound.apply_defaults()
         return bound
 
