@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import contextlib
 import dataclasses
 import inspect
 import os
@@ -34,7 +35,7 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
         try:
             with job._keeping_outcome():
                 value = as_json(source.func(*call.args, **call.kwargs))
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             call.fail(error)
             raise
         return call.succeed(value)
@@ -46,7 +47,7 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
         try:
             with job._keeping_outcome():
                 value = as_json(await source.func(*call.args, **call.kwargs))
-        except Exception as error:
+        except (Exception, SystemExit) as error:
             await sync_to_async(call.fail)(error)
             raise
         return await sync_to_async(call.succeed)(value)
@@ -55,9 +56,10 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
     function.__module__ = source.func.__module__
     input_type = Failure if is_handler else parameters.input_type
     function.__annotations__ = {"job": Job, "data": input_type, "return": JsonValue}
-    if not is_handler and not parameters.input_type.__required_keys__:
+    if not is_handler:
         # A schedule passes no arguments.
-        function.__defaults__ = (parameters.key_defaults,)
+        with contextlib.suppress(TypeError):
+            function.__defaults__ = (parameters.encode((), {}),)
     return function
 
 
@@ -71,8 +73,8 @@ class Call:
             id, passed = job.id, ([dataclasses.asdict(data)], dict[str, Any]())
             self.args, self.kwargs = [data], dict[str, Any]()
         else:
-            id, passed = str(job.keys.get(RESULT_KEY, job.id)), parameters.decode(data, with_defaults=False)
-            self.args, self.kwargs = parameters.decode(data, with_defaults=True)
+            id, passed = str(job.keys.get(RESULT_KEY, job.id)), parameters.decode(data, job._attempt.fields)
+            self.args, self.kwargs = parameters.for_function(data, job._attempt.fields)
         self._result = new_result(variant(source, job.queue, job._attempt.priority), id, *passed)
         now = timezone.now()
         update(
@@ -94,7 +96,7 @@ class Call:
         self._finish(status=Status.SUCCESSFUL, _return_value=value)
         return value
 
-    def fail(self, error: Exception) -> None:
+    def fail(self, error: BaseException) -> None:
         is_failure = not isinstance(error, Signal | Snooze | Release | LeaseLostError)
         if is_failure and (self._job.is_last_attempt or isinstance(error, GiveUp)):
             errors = [TaskError(exception_class_path=path_of(type(error)), traceback=traceback_of(error))]

@@ -18,7 +18,7 @@ if find_spec(PACKAGE) is None:
 _base, _exceptions = import_module(f"{PACKAGE}.base"), import_module(f"{PACKAGE}.exceptions")
 
 BaseTaskBackend: Any = import_module(f"{PACKAGE}.backends.base").BaseTaskBackend
-InvalidTask: Any = _exceptions.InvalidTaskError if IS_BACKPORT else _exceptions.InvalidTask
+InvalidTask: Any = getattr(_exceptions, "InvalidTask", None) or _exceptions.InvalidTaskError
 TaskResultDoesNotExist: Any = _exceptions.TaskResultDoesNotExist
 Task: Any = _base.Task
 TaskContext: Any = _base.TaskContext

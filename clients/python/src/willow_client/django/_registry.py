@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import contextlib
 import copy
+import inspect
 import sys
 import threading
 from collections.abc import Mapping
 from dataclasses import dataclass
+from types import SimpleNamespace
 from typing import Any, get_type_hints
 
 from ..tasks._app import App
@@ -109,7 +111,7 @@ def with_cost_of(limit: Limit, parameters: Parameters) -> Limit:
         return limit
 
     def cost_of_input(data: Mapping[str, Any]) -> int:
-        args, kwargs = parameters.decode(data, with_defaults=True)
+        args, kwargs = parameters.with_defaults(data)
         return cost(*args, **kwargs)
 
     adapted = copy.copy(limit)
@@ -118,9 +120,11 @@ def with_cost_of(limit: Limit, parameters: Parameters) -> Limit:
 
 
 def takes_failure(source: Any, parameters: Parameters) -> bool:
-    # The annotations of other tasks need not be resolvable.
+    # The annotations of other tasks, of the context and of the result need not be resolvable.
     with contextlib.suppress(Exception):
-        return len(parameters.names) == 1 and get_type_hints(source.func).get(parameters.names[0]) is Failure
+        [annotation] = parameters.annotations
+        holder = SimpleNamespace(__annotations__={"only": annotation})
+        return get_type_hints(holder, inspect.unwrap(source.func).__globals__)["only"] is Failure
     return False
 
 

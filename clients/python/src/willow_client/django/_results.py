@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+import functools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from datetime import datetime, timedelta
 from typing import Any
 
@@ -18,6 +19,18 @@ RESULT_KEY = "result_id"
 
 STATUSES = {"waiting": Status.READY, "delayed": Status.READY, "in_flight": Status.RUNNING, "done": Status.SUCCESSFUL}
 """All other states are failures."""
+
+REMEMBERED_RESULTS = 4096
+
+
+@functools.lru_cache(REMEMBERED_RESULTS)
+def known_times(id: str) -> dict[Hashable, datetime]:
+    return {}
+
+
+def stable(id: str, event: Hashable, estimate: datetime) -> datetime:
+    """Returns the first estimate of the time of an event. The server reports ages, so each read gives another one."""
+    return known_times(id).setdefault(event, estimate)
 
 
 def new_result(task: Any, id: str, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
@@ -73,13 +86,22 @@ def describe(result: Any, job: JobInfo, attempts: list[AttemptLog]) -> None:
     if "output_error" in job:
         status = Status.FAILED
         errors.append(TaskError(exception_class_path=path_of(OutputError), traceback=job["output_error"]))
+    # A redrive restarts the count of attempts, and a snooze does not raise it. The time spent waiting tells them apart.
+    last = job["attempts"], len(starts), None if status == Status.READY else job.get("waited_ms")
+    enqueued_at = latest = stable(result.id, "enqueued", ago(job["age_ms"]))
+    started_at = last_attempted_at = finished_at = None
+    if starts:
+        started_at = stable(result.id, "started", max(starts[0], enqueued_at))
+        last_attempted_at = latest = stable(result.id, last, max(starts[-1], started_at))
+    if "ended_ago_ms" in job:
+        finished_at = stable(result.id, (job["state"], last), max(ago(job["ended_ago_ms"]), latest))
     update(
         result,
         status=status,
-        enqueued_at=ago(job["age_ms"]),
-        started_at=starts[0] if starts else None,
-        last_attempted_at=starts[-1] if starts else None,
-        finished_at=ago(job["ended_ago_ms"]) if "ended_ago_ms" in job else None,
+        enqueued_at=enqueued_at,
+        started_at=started_at,
+        last_attempted_at=last_attempted_at,
+        finished_at=finished_at,
         errors=errors,
         # Django counts the attempts by this list.
         worker_ids=([""] * job["attempts"] + workers)[len(workers) :],

@@ -26,7 +26,8 @@ from ._configure import check_settings
 from ._discovery import import_tasks
 from ._framework import BaseTaskBackend, InvalidTask, TaskResultDoesNotExist, signals
 from ._registry import Entry, registry_of
-from ._results import RESULT_KEY, describe, new_result, update, variant
+from ._results import RESULT_KEY, describe, new_result, stable, update, variant
+from ._transactions import after_commits, open_transactions
 
 __all__ = ["WillowBackend"]
 
@@ -107,31 +108,35 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
         if entry.is_handler:
             raise InvalidTask(f"{task.module_path} is a failure handler, which the server enqueues; use on_failure=")
         result = new_result(task, uuid.uuid4().hex, args, kwargs)
+        transactions = open_transactions(self.options.get("DATABASE"))
+        # A row that is written outside the transactions would survive their rollback.
+        is_row_deferred = self._mode == "outbox" and bool(transactions) and connection not in transactions
         with unsent(_with_options(entry, task), [entry.parameters.encode(result.args, result.kwargs)], {}) as job:
-            if self._mode == "immediately" or (self._mode == "on_commit" and not connection.in_atomic_block):
+            if self._mode == "immediately" or (self._mode == "on_commit" and not transactions):
                 update(result, id=self._send(job))
                 self._announce(result)
                 return result
             job.item["key_values"] = {**job.item["key_values"], RESULT_KEY: result.id}
-            if self._mode == "outbox":
+            if is_row_deferred:
+                _outbox.row_of(job)
+            elif self._mode == "outbox":
                 _outbox.insert(connection, job)
 
         def after_commit() -> None:
             if self._mode == "on_commit":
                 self._send(job)
+            elif is_row_deferred:
+                _outbox.insert(connection, job)
             self._announce(result)
 
-        if connection.in_atomic_block:
-            connection.on_commit(after_commit)
-        else:
-            after_commit()
+        after_commits(transactions, after_commit)
         return result
 
     def _send(self, job: NewJob) -> str:
         return run(send(self.app._blocking, job))
 
     def _announce(self, result: Any) -> None:
-        update(result, enqueued_at=timezone.now())
+        update(result, enqueued_at=stable(result.id, "enqueued", timezone.now()))
         signals.task_enqueued.send(type(self), task_result=result)
 
     def get_result(self, result_id: str) -> Any:
@@ -161,7 +166,7 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
         queue, _, data, priority, created_at = row
         result = _result_of(entry, id, queue, int(priority or 0), json.loads(data))
         is_naive = timezone.is_naive(timezone.now())
-        update(result, enqueued_at=timezone.make_naive(created_at) if is_naive else created_at)
+        update(result, enqueued_at=stable(id, "enqueued", timezone.make_naive(created_at) if is_naive else created_at))
         return result
 
     def _jobs(self, id: str) -> Iterator[tuple[str, JobInfo]]:
@@ -204,4 +209,4 @@ def _with_options(entry: Entry, task: Any) -> Task[..., Any]:
 
 def _result_of(entry: Entry, id: str, queue: str, priority: int, data: object) -> Any:
     fields = data if isinstance(data, dict) and not entry.is_handler else {}
-    return new_result(variant(entry.source, queue, priority), id, *entry.parameters.decode(fields, with_defaults=False))
+    return new_result(variant(entry.source, queue, priority), id, *entry.parameters.decode(fields))

@@ -14,6 +14,7 @@ DATABASES = {
         "CONN_HEALTH_CHECKS": True,
     }
 }
+DATABASES["other"] = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
 TASKS = {
     "default": {
         "BACKEND": "willow_client.django.backend.WillowBackend",

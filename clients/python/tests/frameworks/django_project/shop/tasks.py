@@ -1,3 +1,8 @@
+import functools
+import sys
+from collections.abc import Callable
+from typing import TYPE_CHECKING
+
 import django
 from django.db import connection
 
@@ -10,6 +15,9 @@ if django.VERSION < (6,):
     from django_tasks import task
 else:
     from django.tasks import task
+
+if TYPE_CHECKING or sys.version_info < (3, 14):
+    from decimal import Decimal
 
 
 class OutOfStock(Exception):
@@ -40,7 +48,7 @@ def introspect(context):
 
 
 @task
-def report(failure: Failure):
+def report(failure: "Failure") -> Decimal | None:
     Note.objects.create(text=f"{failure.task} failed with {failure.input}")
 
 
@@ -65,6 +73,36 @@ def limited(text, tenant="acme"):
 @configure(schedule="0 3 1 1 *", keys="tenant", limits=[Concurrency(1, name="reports")])
 def yearly(tenant="all"):
     return tenant
+
+
+def spy(*first: object, **supplied: object) -> Callable:
+    """The wrapper supplies these arguments, consumes the keyword `trace`, and returns what it was called with."""
+
+    def decorate(function: Callable) -> Callable:
+        @functools.wraps(function)
+        def wrapper(*args: object, **kwargs: object) -> object:
+            function(*first, *args, **supplied, **{name: kwargs[name] for name in kwargs if name != "trace"})
+            return args, kwargs
+
+        return wrapper
+
+    return decorate
+
+
+@task
+@configure(keys="tenant")
+@spy(client="client")
+def bill(amount: Decimal, tenant: str = "public", client: str = "") -> None: ...
+
+
+@task
+@spy("client")
+def refund(client: str, amount: Decimal) -> None: ...
+
+
+@task
+def leave() -> None:
+    sys.exit(3)
 
 
 def backend_pid():

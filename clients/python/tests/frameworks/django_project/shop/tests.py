@@ -10,7 +10,7 @@ from asgiref.sync import async_to_sync
 from django.conf import settings
 from django.core.exceptions import ImproperlyConfigured
 from django.db import connection, transaction
-from django.test import TransactionTestCase, override_settings
+from django.test import TestCase, TransactionTestCase, override_settings
 from django.utils import timezone
 
 from willow_client import Client, NotDoneError
@@ -42,10 +42,10 @@ def refreshed(result):
 
 
 @contextlib.contextmanager
-def rolled_back():
-    with transaction.atomic():
+def rolled_back(using=None):
+    with transaction.atomic(using):
         yield
-        transaction.set_rollback(True)
+        transaction.set_rollback(True, using)
 
 
 class WillowTestCase(TransactionTestCase):
@@ -80,6 +80,35 @@ class Results(WillowTestCase):
         self.assertEqual((result.args, result.kwargs), ([1, "b", None, [4]], {"flag": True, "other": {"a": 1.5}}))
         self.assertEqual((result.attempts, result.errors), (1, []))
         self.assertTrue(before < result.enqueued_at <= result.started_at <= result.finished_at)
+
+    def test_a_refresh_keeps_the_timestamps(self) -> None:
+        results = tasks.note.enqueue("text"), tasks.fail.enqueue("tea")
+        drain(allow_dead=True)
+        for result in results:
+            self.assertEqual(result.enqueued_at, refreshed(result).enqueued_at)
+            for name in ("started_at", "last_attempted_at", "finished_at"):
+                self.assertEqual(getattr(result, name), getattr(refreshed(result), name))
+
+    def test_an_exit_finishes_the_task(self) -> None:
+        finished, result = self.record(signals.task_finished), tasks.leave.enqueue()
+        drain(allow_dead=True)
+        self.assertEqual(finished, [(result.id, "FAILED")])
+
+    def test_a_decorator_sees_the_call(self) -> None:
+        calls = [
+            (tasks.bill, [1], {}),
+            (tasks.bill, [1, "acme"], {}),
+            (tasks.bill, [1], {"tenant": "public"}),
+            (tasks.bill, [1], {"tenant": "acme", "trace": True}),
+            (tasks.bill, [], {"amount": 1, "trace": True}),
+            (tasks.refund, [1], {}),
+            (tasks.refund, [], {"amount": 1}),
+        ]
+        results = [task.enqueue(*args, **kwargs) for task, args, kwargs in calls]
+        drain()
+        self.assertEqual([refreshed(result).return_value for result in results], [list(call[1:]) for call in calls])
+        with self.assertRaisesRegex(ValueError, "has the key 'tenant'"):
+            tasks.bill.enqueue(1, "acme", trace=True)
 
     def test_only_passed_arguments_are_sent(self):
         result = tasks.echo.enqueue(1)
@@ -224,6 +253,43 @@ class Transactions(WillowTestCase):
         testing.drain(tasks.app)
         self.assertEqual((notes(), refreshed(result).return_value), (["committed", "typed"], "committed"))
         self.assertRaises(TaskResultDoesNotExist, lost.refresh)
+
+
+class SeveralDatabases(WillowTestCase):
+    databases = "__all__"
+
+    def test_a_job_needs_every_commit(self) -> None:
+        for mode in ("on_commit", "outbox"):
+            with with_options(ENQUEUE=mode), testing.capture() as jobs:
+                with rolled_back("other"):
+                    tasks.note.enqueue("rolled back")
+                with transaction.atomic("other"):
+                    tasks.note.enqueue("committed")
+                    self.assertEqual(jobs, [])
+                self.assertEqual(len(jobs), 1)
+        for outer, inner in [("default", "other"), ("other", "default")]:
+            with rolled_back(outer), transaction.atomic(inner):
+                tasks.note.enqueue("outer")
+            with transaction.atomic(outer), rolled_back(inner):
+                tasks.note.enqueue("inner")
+            with transaction.atomic(outer), transaction.atomic(inner):
+                tasks.note.enqueue("both")
+        drain()
+        self.assertEqual(notes(), ["both"] * 2)
+
+    @with_options(DATABASE="default")
+    def test_only_a_named_database_counts(self) -> None:
+        with rolled_back("other"):
+            self.assertEqual(refreshed(tasks.note.enqueue("text")).status, "READY")
+
+
+class InTestTransactions(TestCase):
+    databases = "__all__"
+
+    def test_the_hooks_of_the_default_database_send_the_job(self) -> None:
+        with testing.capture() as jobs, self.captureOnCommitCallbacks(execute=True):
+            tasks.note.enqueue("text")
+        self.assertEqual(len(jobs), 1)
 
 
 class Workers(WillowTestCase):
