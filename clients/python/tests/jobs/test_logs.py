@@ -1,7 +1,9 @@
 """The logs of attempts, and the calls for the records of jobs."""
 
 import asyncio
+import io
 import logging
+import logging.handlers
 import re
 import subprocess
 import sys
@@ -97,6 +99,57 @@ def test_handlers_and_levels_keep_working(direct: Client, server: testing.Server
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stderr
     assert printed == "last resort\n<a ***>\n"
     assert logs_of(direct, item) == "WARNING shop: last resort\nERROR root: a ***\n"
+
+
+class Redacting(logging.Formatter):
+    def format(self, record: logging.LogRecord) -> str:
+        return super().format(record).replace("hunter2", "***")
+
+
+def logs_through(client: Client, *handlers: logging.Handler) -> str:
+    item, logger = add(client), logging.Logger("bank")
+    logger.handlers += handlers
+
+    @client.worker("jobs", keep_logs="all")
+    def work(_: Item) -> None:
+        logger.debug("pin 1234")
+        logger.info("card 4111")
+        logger.info("password %s", "hunter2")
+        logger.error("refused", exc_info=ValueError("hunter2"))
+
+    work.run(until_empty=True)
+    return logs_of(client, item)
+
+
+def test_a_handler_drops_and_redacts_records(direct: Client) -> None:
+    handler, seen = logging.StreamHandler(io.StringIO()), []
+
+    def has_no_card(record: logging.LogRecord) -> bool:
+        seen.append(record)
+        return "card" not in record.msg
+
+    handler.setLevel(logging.INFO)
+    handler.addFilter(has_no_card)
+    handler.setFormatter(Redacting())
+    assert logs_through(direct, logging.NullHandler(), handler) == "password ***\nrefused\nValueError: ***\n"
+    assert len(seen) == 3
+    assert logs_through(direct, logging.handlers.MemoryHandler(9, logging.CRITICAL, handler)) == ""
+
+
+def test_one_redacting_handler_is_enough(direct: Client) -> None:
+    plain, redacting = logging.StreamHandler(io.StringIO()), logging.StreamHandler(io.StringIO())
+    redacting.setFormatter(Redacting())
+    for handler in (redacting, logging.handlers.MemoryHandler(9, target=redacting)):
+        logs = logs_through(direct, plain, handler)
+        assert "INFO bank: card" in logs and "hunter2" not in logs
+
+
+@pytest.mark.skipif(sys.version_info < (3, 12), reason="a filter cannot return a record")
+def test_a_filter_can_replace_the_record(direct: Client) -> None:
+    handler = logging.StreamHandler(io.StringIO())
+    replace: Any = lambda _: logging.makeLogRecord({"msg": "***", "name": "bank", "levelname": "INFO"})  # noqa: E731
+    handler.addFilter(replace)
+    assert logs_through(direct, handler) == "INFO bank: ***\n" * 4
 
 
 @pytest.mark.parametrize("padding", ["", "x", "xx"])

@@ -93,26 +93,53 @@ export function uncaptured<T>(print: () => T): T {
 /** Makes the console copy its lines to the running attempt. Returns a function that undoes this. */
 export function captureConsole(): () => void {
   // Without this, there is no `AsyncLocalStorage` either.
-  const format = globalThis.process?.getBuiltinModule?.("node:util").format;
-  if (!format) return () => {};
-  if (!captures++) restores = (Object.keys(levels) as (keyof typeof levels)[]).map((method) => wrap(method, format));
+  const util = globalThis.process?.getBuiltinModule?.("node:util");
+  if (!util) return () => {};
+  if (!captures++) restores = (Object.keys(levels) as (keyof typeof levels)[]).map((method) => wrap(method, util));
   return () => {
     if (!--captures) for (const restore of restores) restore();
   };
 }
 
-function wrap(method: keyof typeof levels, format: (...values: unknown[]) => string): () => void {
+/** Returns what a function writes to stdout and stderr before it returns. */
+function outputOf(print: () => void): string {
+  let text = "";
+  const undos = [process.stdout, process.stderr].map((stream) => {
+    const [write, isOwn] = [stream.write, Object.hasOwn(stream, "write")];
+    stream.write = (chunk: string | Uint8Array, ...rest: unknown[]): boolean => {
+      text += typeof chunk === "string" ? chunk : new TextDecoder().decode(chunk);
+      return Reflect.apply(write, stream, [chunk, ...rest]);
+    };
+    return () => (isOwn ? (stream.write = write) : Reflect.deleteProperty(stream, "write"));
+  });
+  try {
+    print();
+  } finally {
+    for (const undo of undos.reverse()) undo();
+  }
+  return text;
+}
+
+function wrap(method: keyof typeof levels, util: typeof import("node:util")): () => void {
   const print = console[method];
+  // A bound function and a proxy also look native, but the one has another name, and the other can be recognized.
+  const isBuiltIn =
+    print.name === method && !util.types.isProxy(print) && /\[native code]/.test(Function.prototype.toString.call(print));
   const printAndCopy = (...values: unknown[]) => {
     const logs = isSuspended ? undefined : currentContext().logs;
     if (!logs) return print.apply(console, values);
     // Another library may have wrapped an earlier wrapper, which must not copy the line again.
     uncaptured(() => {
+      if (!isBuiltIn) {
+        // The application's replacement may redact or drop the line.
+        const text = util.stripVTControlCharacters(outputOf(() => print.apply(console, values)));
+        return void (text && logs.write(lineOf(levels[method], text.replace(/\n$/, ""))));
+      }
       print.apply(console, values);
       try {
-        logs.write(lineOf(levels[method], format(...values)));
+        logs.write(lineOf(levels[method], util.format(...values)));
       } catch {
-        // A replaced console may accept values that cannot be formatted.
+        // The console of another runtime may accept values that cannot be formatted.
       }
     });
   };

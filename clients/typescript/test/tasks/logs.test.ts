@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { afterEach, beforeEach, mock, test } from "node:test";
+import { stripVTControlCharacters } from "node:util";
 
 import { type Item, type Queue, Release, Willow, within } from "../../src/index.js";
 import type { FindOptions } from "../../src/tasks/index.js";
@@ -12,11 +13,14 @@ const willow = new Willow(server.url, { warn() {} });
 
 let name: string;
 let queue: Queue;
-let printed: unknown[][];
+let printed: string[];
 beforeEach(async () => {
   printed = [];
-  for (const method of ["log", "info", "error"] as const)
-    mock.method(console, method, (...values: unknown[]) => void printed.push(values));
+  for (const stream of [process.stdout, process.stderr]) {
+    const write = stream.write.bind(stream);
+    // The test runner sends its reports as bytes.
+    mock.method(stream, "write", (chunk: string | Uint8Array) => (typeof chunk === "string" ? !!printed.push(stripVTControlCharacters(chunk)) : write(chunk)));
+  }
   ({ name, queue } = newApp());
   await willow.queues.create({ name, max_dead_letters: 1, defaults: { lease_ms: 3_600_000 } });
 });
@@ -37,11 +41,19 @@ for (const [keepLogs, kept] of [[undefined, ["bad"]], ["all", ["bad", "good"]], 
     await willow.worker(name, logAndEnd, { keepLogs }).runUntilEmpty();
     for (const [data, id] of Object.entries(ids))
       assert.equal(await logsOf(id), kept.some((one) => one === data) ? `INFO page ${data} { of: 2 }\n` : undefined);
-    assert.deepEqual(printed, [["page %s", "bad", { of: 2 }], ["page %s", "good", { of: 2 }]]);
+    assert.deepEqual(printed, ["page bad { of: 2 }\n", "page good { of: 2 }\n"]);
     assert.equal(console.log, log);
     assert.equal((await queue.jobs.get(ids.bad)).error, "Error");
   });
 }
+
+test("a console that redacts or drops lines does so in the logs, too", async (t) => {
+  const [id, log] = [await add("bad"), console.log];
+  t.mock.method(console, "log", (text: string) => text.includes("card") || log(text.replace("hunter2", "***")));
+  const work = () => ["card 4111", "password hunter2"].forEach((text) => console.log(text));
+  await willow.worker(name, work, { keepLogs: "all" }).runUntilEmpty();
+  assert.deepEqual([await logsOf(id), printed], ["INFO password ***\n", ["password ***\n"]]);
+});
 
 test("an unknown keepLogs is refused", () => {
   assert.throws(() => willow.worker(name, logAndEnd, { keepLogs: true as never }), /give "failed", "all" or "none"/);

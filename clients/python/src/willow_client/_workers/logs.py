@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import contextlib
+import copy
 import functools
 import logging
+import re
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextvars import ContextVar
-from typing import Literal, TypeAlias, get_args
+from typing import Any, Literal, TypeAlias, get_args
 
 from ..types import Settlement
 
@@ -27,6 +29,11 @@ NOTICE_BYTES = 64
 
 SINK: ContextVar[Callable[[bytes], None] | None] = ContextVar("willow_logs", default=None)
 """Gets the lines of the running attempt, as UTF-8."""
+
+Handled: TypeAlias = tuple[logging.Handler, logging.LogRecord]
+
+ACCEPTED: ContextVar[list[Handled] | None] = ContextVar("willow_handlers", default=None)
+"""The handlers whose filters have accepted the record that is being logged, each with its version of it."""
 
 FORMATTER = logging.Formatter("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
 FORMATTER.converter = time.gmtime
@@ -80,15 +87,64 @@ def wrap_call_handlers() -> None:
     """A handler on the root logger would disable `basicConfig` and `lastResort`, be removed by `dictConfig`, and miss
     the loggers that do not propagate.
     """
-    call_handlers = logging.Logger.callHandlers
+    call_handlers, handle = logging.Logger.callHandlers, logging.Handler.handle
+    current: ContextVar[logging.LogRecord | None] = ContextVar("willow_record", default=None)
+
+    @functools.wraps(handle)
+    def handle_and_note(self: logging.Handler, record: logging.LogRecord) -> Any:
+        # A filter may count its records, so it must not be asked a second time.
+        verdict: object = handle(self, record)
+        if verdict and (accepted := ACCEPTED.get()) is not None and record is current.get():
+            # Since Python 3.12, a filter can return another record.
+            accepted.append((self, verdict if isinstance(verdict, logging.LogRecord) else record))
+        return verdict
 
     @functools.wraps(call_handlers)
     def call_and_copy(self: logging.Logger, record: logging.LogRecord) -> None:
-        # The handlers go first, because their filters may redact the record.
-        call_handlers(self, record)
-        if sink := SINK.get():
-            # The handlers have reported a record that cannot be formatted.
-            with contextlib.suppress(Exception):
-                sink(f"{FORMATTER.format(record)}\n".encode(errors="backslashreplace"))
+        if not (sink := SINK.get()):
+            return call_handlers(self, record)
+        accepted: list[Handled] = []
+        tokens = ACCEPTED.set(accepted), current.set(record)
+        try:
+            call_handlers(self, record)
+        finally:
+            ACCEPTED.reset(tokens[0])
+            current.reset(tokens[1])
+        # The handlers have reported a record that cannot be formatted.
+        with contextlib.suppress(Exception):
+            written = [(writer, its) for handler, its in accepted for writer in writers_of(handler)]
+            if written or not has_handlers(self):
+                sink(f"{text_of(record, written)}\n".encode(errors="backslashreplace"))
 
+    logging.Handler.handle = handle_and_note  # type: ignore[method-assign]
     logging.Logger.callHandlers = call_and_copy  # type: ignore[method-assign]
+
+
+def has_handlers(logger: logging.Logger) -> bool:
+    if any(not isinstance(handler, logging.NullHandler) for handler in logger.handlers):
+        return True
+    return logger.propagate and logger.parent is not None and has_handlers(logger.parent)
+
+
+def writers_of(handler: logging.Handler) -> Iterator[logging.Handler]:
+    """Follows a `QueueHandler` or `MemoryHandler`. A target with filters is left out, because they decide too late."""
+    targets = getattr(getattr(handler, "listener", None), "handlers", None) or [getattr(handler, "target", None)]
+    targets = [target for target in targets if isinstance(target, logging.Handler)]
+    writers = [writer for target in targets if not target.filters for writer in writers_of(target)]
+    if writers or not targets:
+        yield from (*writers, handler)
+
+
+def text_of(record: logging.LogRecord, written: list[Handled]) -> str:
+    """Returns the standard line, unless a handler changes or omits some of its content. Then it is that handler's."""
+    record = next((its for _, its in written if its is not record), record)
+    plain = copy.copy(record)
+    line = FORMATTER.format(plain)
+    parts = [part for part in (plain.message, plain.exc_text, plain.stack_info) if part]
+    texts = [handler.format(copy.copy(record)) for handler, _ in written]
+    changed = [text for text in texts if any(part not in text for part in parts)]
+    if not changed:
+        return line
+    # One formatter may merely escape what another redacts.
+    words = set(re.findall(r"\w+", " ".join(parts)))
+    return min(changed, key=lambda text: sum(word in text for word in words))
