@@ -3646,6 +3646,10 @@ type RegisterWorkerRequest struct {
 	Slots uint32 `json:"slots"`
 	// The tasks that it runs.
 	Tasks []WorkerTask `json:"tasks"`
+	// A hash of the declaration and the names of the tasks, which equal workers share. With it and without declaration,
+	// list only the tasks that have running jobs. If the response has "registered": false, send it again with the
+	// declaration and all tasks.
+	Pool string `json:"pool,omitzero"`
 }
 
 // RegisteredWorker is a live worker.
@@ -4880,6 +4884,8 @@ type WorkerRegistration struct {
 	Tasks []TaskAdvice `json:"tasks"`
 	// The name of its version. Send it with each dequeue.
 	Version string `json:"version"`
+	// Whether the server knows its pool. If not, renew the lease without it, and with all tasks.
+	Pooled bool `json:"pooled,omitzero"`
 }
 
 // WorkerTask is a task that a worker runs.

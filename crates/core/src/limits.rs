@@ -363,6 +363,10 @@ pub const TASK_NAMES: usize = 8;
 pub const TASK_FIELDS: usize = 512;
 /// The registered workers of a space.
 pub const WORKERS: usize = 10_000;
+/// The tasks of one worker whose running jobs are stored by name. The others are added up.
+pub const RUNNING_TASKS: usize = 64;
+/// The declarations and task lists that workers may register in a space while memory or disk is full. Only workers free these.
+pub const REGISTRATION_RESERVE_BYTES: u64 = 4 << 20;
 /// The shortest and the longest lease of a worker, in ms.
 pub const WORKER_LEASE_MS: (u64, u64) = (1000, 600_000);
 

@@ -349,6 +349,7 @@ impl Space {
             if self.is_partitioned() && command.is_definition() { self.define(command) } else { self.apply(command) };
         if let (Some(note), Ok(outcome)) = (note, &reply) {
             self.finish_note(note, outcome);
+            self.apps.forget_plan();
         }
         reply
     }

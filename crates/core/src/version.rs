@@ -18,7 +18,7 @@ impl LogVersion {
     /// The first version. A log starts with it, and the first entry of a new cluster raises it.
     pub const FIRST: Self = Self(1);
     /// The newest version that this build can follow. [`Feature`] says what each version changes.
-    pub const NEWEST: Self = Self(22);
+    pub const NEWEST: Self = Self(23);
 
     /// Whether a log of this version has the feature.
     #[must_use]
@@ -294,6 +294,10 @@ features! {
     ContinuousBackups = 22,
     /// Everything that has one key value can be erased.
     Erasure = 22,
+    /// Declarations, signals and dependencies carry the grants of their caller, and reach no further.
+    DeclarationGrants = 23,
+    /// The pools of one version add up, and stay in force without workers. Equal workers share a row, and need no plan.
+    WorkerPools = 23,
 }
 
 /// This build is too old for the log.

@@ -352,7 +352,8 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         let items = item.after.iter().filter_map(|task| self.ids[*task]).map(Other::Item);
         let others: Vec<Other> = items.chain(item.after_groups.iter().cloned().map(Other::Group)).collect();
         if !others.is_empty() {
-            let after = Some(After { others, ignores_failures: item.ignores_failures, ended: Vec::new() });
+            let after =
+                Some(After { others, ignores_failures: item.ignores_failures, ended: Vec::new(), within: None });
             new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
         }
         new

@@ -329,7 +329,7 @@ impl InSpace {
                 next = read.accept(self.read_erased(lookahead, consistency).await?)?;
             }
             let key = self.app.page_key().await?;
-            read.clean(&Visibility { scope: &self.scope, key, principal: &self.principal });
+            read.clean(&Visibility { scope: &self.scope, key, principal: &self.principal, space: self.space_name() });
             Ok(())
         })
     }
@@ -337,7 +337,12 @@ impl InSpace {
     /// Restricts an operation to what the caller may see. Returns the id of a lock that is hidden.
     async fn restrict(&self, operation: &mut dyn Restrict) -> Result<Option<Id>, Failure> {
         let key = self.app.page_key().await?;
-        operation.restrict(&Visibility { scope: &self.scope, key, principal: &self.principal })?;
+        operation.restrict(&Visibility {
+            scope: &self.scope,
+            key,
+            principal: &self.principal,
+            space: self.space_name(),
+        })?;
         let mut hidden = None;
         for (at, target) in operation.targets().into_iter().enumerate() {
             if !self.shows(&target).await? {

@@ -27,7 +27,7 @@ mod reads;
 use willow_api::{ErrorCode, Id, Problem};
 use willow_core::{
     Listing, ReadOperation,
-    access::{Scope, can_choose},
+    access::{Permission, Reach, Scope, can_choose},
     chain::{FindDeadlocks, GetLockChain},
     changes::{FindChanges, Followed},
     command::CancelRequest,
@@ -58,7 +58,7 @@ use crate::{
     reply::Failure,
 };
 
-pub(crate) use apps::{rights, whole_space};
+pub(crate) use apps::whole_space;
 
 /// Marks an unsaved rule. No stored rule has a name with a control character.
 const UNSAVED: char = '\0';
@@ -72,6 +72,7 @@ pub(crate) struct Visibility<'a> {
     pub(crate) scope: &'a Scope,
     pub(crate) key: &'a PageKey,
     pub(crate) principal: &'a Principal,
+    pub(crate) space: &'a str,
 }
 
 /// A resource of which an operation has only the id.
@@ -161,6 +162,22 @@ impl Visibility<'_> {
         Ok(())
     }
 
+    /// What the caller's grants with any of these permissions cover.
+    fn reach(&self, permissions: &[Permission]) -> Reach {
+        let each = permissions.iter().map(|permission| self.principal.scope(*permission, Some(self.space)).reach());
+        each.fold(Reach::default(), Reach::or)
+    }
+
+    /// The buckets that its signals may hold back.
+    fn signal_reach(&self) -> Reach {
+        self.reach(&[Permission::ItemsTake, Permission::LimitsUse, Permission::LimitsManage])
+    }
+
+    /// The items that its own may wait for.
+    fn dependency_reach(&self) -> Reach {
+        self.reach(&[Permission::ItemsAdd, Permission::ItemsTake, Permission::QueuesRead, Permission::QueuesManage])
+    }
+
     /// Keeps a name that the caller has chosen apart from those of others.
     fn own(&self, name: &mut Box<str>) {
         if let Some(own) = self.principal.own(name) {
@@ -195,9 +212,16 @@ fn only_channels(scope: &Scope) -> Failure {
     Problem::new(ErrorCode::Forbidden, reason).advise("list them with `POST /v1/queues/{queue}/channels/query`").into()
 }
 
-free!(CancelRequest, CreateSession, EndSession, ReleaseHold, AddEntry);
+free!(CancelRequest, CreateSession, EndSession, AddEntry);
 // Its handler leaves out what the caller may not see.
 free!(FindDeadlocks);
+
+impl Restrict for ReleaseHold {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.feedback.iter_mut().for_each(|feedback| feedback.within = Some(visibility.signal_reach()));
+        Ok(())
+    }
+}
 
 /// Operations on key values.
 macro_rules! with_key_values {

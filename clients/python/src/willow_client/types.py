@@ -5172,6 +5172,12 @@ class RegisterWorkerRequest(TypedDict):
     name: str
     """Its name: the `consumer` of its dequeues."""
 
+    pool: NotRequired[str]
+    """A hash of the declaration and the names of the tasks, which equal workers share. With it and without
+    `declaration`, list only the tasks that have running jobs. If the response has `"registered": false`, send it
+    again with the declaration and all tasks.
+    """
+
     slots: int
     """How many jobs it can run at once."""
 
@@ -6873,6 +6879,9 @@ class WorkerRegistration(TypedDict):
 
     expires_in_ms: int
     """The time left until its lease expires, in ms."""
+
+    pooled: NotRequired[bool]
+    """Whether the server knows its `pool`. If not, renew the lease without it, and with all tasks."""
 
     problems: list[DeclarationProblem]
     """What is not as it declares."""

@@ -4159,6 +4159,12 @@ export interface RegisterWorkerRequest {
   lease_ms?: number;
   /** Its name: the `consumer` of its dequeues. */
   name: string;
+  /**
+   * A hash of the declaration and the names of the tasks, which equal workers share. With it and without
+   * `declaration`, list only the tasks that have running jobs. If the response has `"registered": false`, send it
+   * again with the declaration and all tasks.
+   */
+  pool?: string;
   /** How many jobs it can run at once. */
   slots: number;
   /** The tasks that it runs. */
@@ -5539,6 +5545,8 @@ export interface WorkerRegistration {
   changes: DeclarationChange[];
   /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
+  /** Whether the server knows its `pool`. If not, renew the lease without it, and with all tasks. */
+  pooled?: boolean;
   /** What is not as it declares. */
   problems: DeclarationProblem[];
   /** If not, its lease has expired. Send the request again with the declaration. */

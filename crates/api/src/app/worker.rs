@@ -30,6 +30,10 @@ pub struct RegisterWorkerRequest {
     /// How long it counts as alive without another request, in ms: 1000 to 600000. The default is 8000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_ms: Option<u64>,
+    /// A hash of the declaration and the names of the tasks, which equal workers share. With it and without `declaration`, list only
+    /// the tasks that have running jobs. If the response has `"registered": false`, send it again with the declaration and all tasks.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
 }
 
 /// A task that a worker runs.
@@ -68,6 +72,9 @@ pub struct WorkerRegistration {
     pub changes: Vec<DeclarationChange>,
     /// What is not as it declares.
     pub problems: Vec<DeclarationProblem>,
+    /// Whether the server knows its `pool`. If not, renew the lease without it, and with all tasks.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub pooled: bool,
 }
 
 /// What other versions have declared of a task.

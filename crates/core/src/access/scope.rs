@@ -5,7 +5,7 @@ use std::{cell::LazyCell, sync::Arc};
 use willow_model::{Id, KeyValues, ValueRef};
 use willow_query::{Filter, Query};
 
-use super::{Grant, Permission, identity::GRANTS};
+use super::{Grant, Permission, Reach, identity::GRANTS};
 use crate::ids::{Selector, queue_id};
 
 /// What a caller may do with a permission in a space.
@@ -113,6 +113,13 @@ impl Scope {
             Self::All => Filter::all(),
             Self::Limited(some) => Filter::or(some.iter().map(|grant| grant.condition.clone())),
         }
+    }
+
+    /// The same as a part of a command.
+    #[must_use]
+    pub fn reach(&self) -> Reach {
+        let Self::Limited(some) = self else { return Reach { grants: vec![(Box::default(), Filter::all())] } };
+        Reach { grants: some.iter().map(|grant| (grant.queues.clone(), grant.condition.clone())).collect() }
     }
 
     /// Like [`Scope::join`], for a query that may be absent.

@@ -3,18 +3,15 @@
 use std::{collections::BTreeSet, sync::Arc};
 
 use serde::{Deserialize, Serialize};
-use willow_model::words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind};
 
 use super::{
-    declaration::{AppDeclaration, Rights},
-    desired::problem,
+    admission::{Prepared, Submission, unauthorized},
+    authority::Rights,
+    declaration::AppDeclaration,
     plan::World,
     state::{App, Apps, Reset, Upkeep},
 };
-use crate::{
-    Context, Reply, limits,
-    types::app::{Declared, Error, Outcome},
-};
+use crate::{Context, Feature, Reply, limits, types::app::Error};
 
 /// Stores a declaration, and makes it the newest version of its app.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -108,57 +105,6 @@ impl AppDeclaration {
     }
 }
 
-/// A change of one app that is checked, but not stored yet.
-pub(super) struct Prepared {
-    pub(super) app: App,
-    upkeep: Upkeep,
-    pub(super) declared: Declared,
-}
-
-impl Prepared {
-    pub(super) fn store(self, apps: &mut Apps, cx: &mut Context) -> Reply {
-        cx.next_revision();
-        apps.store(self.app);
-        apps.change_upkeep(|upkeep| *upkeep = Upkeep { due_ms: upkeep.due_ms, ..self.upkeep });
-        apps.plan_at(cx.now_ms, cx);
-        Ok(crate::Outcome::App(Outcome::Declared(Box::new(self.declared))))
-    }
-}
-
-impl Apps {
-    /// Those of the queues of an app that are isolated.
-    pub(super) fn isolated_queues(app: &App, world: World<'_>) -> Vec<Box<str>> {
-        if !world.queues.has_isolated() {
-            return Vec::new();
-        }
-        let queues: BTreeSet<_> = app.queues().collect();
-        queues.into_iter().filter(|queue| world.queues.is_isolated(queue)).cloned().collect()
-    }
-
-    fn prepare(&self, app: App, upkeep: Upkeep, version: &str, world: World<'_>) -> Prepared {
-        let declared = self.plan_with(&app, &upkeep, world).declared(&app, version, Self::isolated_queues(&app, world));
-        Prepared { app, upkeep, declared }
-    }
-
-    /// Planning takes time by the size of all declarations.
-    fn check_total(&self, app: &App) -> Result<(), Error> {
-        let apps = self.all().filter(|other| other.number != app.number).chain([app]);
-        let total: usize = apps.filter_map(|app| app.in_force().next()).map(|(_, it)| it.size()).sum();
-        let most = limits::DECLARED_IN_SPACE;
-        if total > most {
-            let why = format!(
-                "all apps would declare {total} queues, tasks, limits and schedules, and a space has at most {most}"
-            );
-            return Err(Error::invalid("declaration", why));
-        }
-        if app.versions.iter().filter(|version| version.declaration.is_some()).count() > limits::LIVE_VERSIONS {
-            let why = format!("the app has {} versions with workers; stop those of an old one", limits::LIVE_VERSIONS);
-            return Err(Error::invalid("version", why));
-        }
-        Ok(())
-    }
-}
-
 impl ApplyDeclaration {
     /// A worker without rights may run a version that was authorized before, or one that needs no new queue and no other limit.
     pub(super) fn prepare(
@@ -171,17 +117,22 @@ impl ApplyDeclaration {
         let Self { declaration, rights, only_queue } = self;
         declaration.check(world.key)?;
         let before = apps.app_for(declaration, revision + 1)?;
+        if world.version.has(Feature::DeclarationGrants) {
+            let submission = Submission { declaration, rights, only_queue: only_queue.as_deref(), by_worker };
+            return submission.admit(apps, &before, world);
+        }
+        let rights = &rights.without_grants(declaration);
         let is_known = before.versions.iter().any(|it| it.is_authorized && it.digest == declaration.digest);
         let is_authorized = match rights {
             Rights::All => true,
             Rights::Declared if covers(declaration, &before) => true,
-            Rights::Declared | Rights::None | Rights::Waived => by_worker && is_known,
+            Rights::Declared | Rights::None | Rights::Waived | Rights::Limited(_) => by_worker && is_known,
         };
         let mut upkeep = Upkeep { only_queue: only_queue.clone(), ..apps.upkeep() };
         upkeep.unchecked_queues.extend(declaration.schedules.iter().map(|schedule| schedule.queue.clone()));
         let mut app = before.clone();
         app.add(declaration, true, by_worker, now_ms);
-        apps.check_total(&app)?;
+        apps.check_total(&app, limits::LIVE_VERSIONS)?;
         let prepared = apps.prepare(app, upkeep, &declaration.version, world);
         if is_authorized {
             return Ok(prepared);
@@ -189,13 +140,8 @@ impl ApplyDeclaration {
         if !by_worker {
             return Err(Error::Unauthorized(format!("this changes the app {}", before.name).into()));
         }
-        let mut changes = prepared.declared.changes.iter();
-        let needed = changes.find(|it| {
-            matches!((it.kind, it.action), (Kind::Queue | Kind::Rule, Action::Create) | (Kind::Rule, Action::Update))
-        });
-        if let Some(change) = needed.filter(|_| *rights != Rights::Waived) {
-            let (action, kind) = (change.action.as_str(), change.kind.as_str());
-            return Err(Error::Unauthorized(format!("the worker must {action} the {kind} {}", change.name).into()));
+        if *rights != Rights::Waived {
+            prepared.check_needs_nothing()?;
         }
         // It must not rename the app either.
         let mut app = apps.apps.by_key(&before.number).cloned().unwrap_or(before);
@@ -209,15 +155,6 @@ impl ApplyDeclaration {
     pub(super) fn apply(&self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         self.prepare(apps, false, world, (cx.revision, cx.now_ms))?.store(apps, cx)
     }
-}
-
-pub(super) fn unauthorized(app: &App, version: &str) -> crate::types::app::DeclarationProblem {
-    let detail = format!(
-        "the declaration of version {version} of the app {} is not in force, because its workers lack queues.manage or \
-         limits.manage, or were told not to apply it; apply it with a token that has both",
-        app.name
-    );
-    problem(&[&app.name], Problem::Unauthorized, detail)
 }
 
 /// Whether a caller who may manage what it declares may also manage what this would replace.
@@ -266,13 +203,19 @@ impl ResetApp {
 impl DeleteApp {
     pub(super) fn apply(&self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         let app = apps.named(&self.app)?;
-        if app.workers() > 0 {
-            let why = format!("its workers ({} alive) would declare it again; stop them first", app.workers());
+        let authorized = app.versions.iter().filter(|it| it.is_authorized).map(|it| it.workers - it.guests);
+        let workers = if cx.has(Feature::DeclarationGrants) { authorized.sum() } else { app.workers() };
+        if workers > 0 {
+            let why = format!("its workers ({workers} alive) would declare it again; stop them first");
             return Err(Error::invalid("app", why).into());
         }
-        let empty = App { versions: Vec::new(), lineages: Arc::default(), ..app.clone() };
+        let empty = App { versions: Vec::new(), lineages: Arc::default(), summary: Default::default(), ..app.clone() };
         let mut prepared = apps.prepare(empty, apps.upkeep(), &newest_version(app), world);
         prepared.declared.isolated = Apps::isolated_queues(app, world);
+        if app.workers() > 0 {
+            cx.work.spend(apps.workers.len());
+            apps.keep_workers(|app| app != prepared.app.number, cx);
+        }
         prepared.store(apps, cx)
     }
 }

@@ -15,18 +15,18 @@ operations! {
     App, Apps::apply(apps, queues: Queues, limiter: Limiter, key: Option<Key>, cx: Context);
 
     /// Stores a declaration.
-    ApplyDeclaration(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx.version), cx),
+    ApplyDeclaration(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx), cx),
         Declared = Outcome::Declared(declared) => *declared;
     /// Registers a worker, or renews its lease.
-    RegisterWorker(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx.version), cx),
+    RegisterWorker(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx), cx),
         Option<Declared> = outcome => if let Outcome::Declared(declared) = outcome { Some(*declared) } else { None };
     /// Ends the lease of a worker.
-    UnregisterWorker(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx.version), cx),
+    UnregisterWorker(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx), cx),
         Option<Declared> = outcome => if let Outcome::Declared(declared) = outcome { Some(*declared) } else { None };
     /// Drops the changes of operators.
-    ResetApp(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx.version), cx),
+    ResetApp(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx), cx),
         Declared = Outcome::Declared(declared) => *declared;
     /// Deletes an app with its rules and schedules.
-    DeleteApp(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx.version), cx),
+    DeleteApp(it) => it.apply(apps, World::new(queues, limiter, key.as_ref(), cx), cx),
         Declared = Outcome::Declared(declared) => *declared;
 }

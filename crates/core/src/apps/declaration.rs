@@ -102,19 +102,6 @@ pub struct DeclaredSchedule {
     pub timetable: Timetable,
 }
 
-/// What the sender of a declaration may manage.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Rights {
-    /// A worker that was told to change nothing.
-    Waived,
-    /// Less than it declares.
-    None,
-    /// What it declares, but not the whole space.
-    Declared,
-    /// All queues and rules.
-    All,
-}
-
 impl DeclaredTask {
     /// Its name, and then its aliases.
     pub(super) fn names(&self) -> impl Iterator<Item = TaskName> {

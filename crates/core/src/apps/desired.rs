@@ -12,6 +12,7 @@ use super::{
     state::{App, Version},
 };
 use crate::{
+    Feature, LogVersion,
     limiter::{CreateRule, FlowControl, Limit, RuleMode, Unit},
     queue::{DerivedCost, QueueConfig, ScheduleInForce, TASK_KEY, TaskInForce, task_of},
     types::{app::DeclarationProblem, costs::check_unit},
@@ -23,6 +24,7 @@ pub(super) struct Desired<'a> {
     pub(super) queues: BTreeMap<&'a str, WantedQueue<'a>>,
     pub(super) rules: BTreeMap<Box<str>, WantedRule<'a>>,
     pub(super) problems: Vec<DeclarationProblem>,
+    version: LogVersion,
 }
 
 /// What apps want of a queue.
@@ -65,11 +67,11 @@ pub(super) fn tasks_in_force(app: &App) -> BTreeMap<usize, (&Version, &DeclaredT
 }
 
 impl<'a> Desired<'a> {
-    pub(super) fn of(apps: &[&'a App]) -> Self {
+    pub(super) fn of(apps: &[&'a App], version: LogVersion) -> Self {
         let mut apps = apps.to_vec();
         // In a conflict, the first app wins.
         apps.sort_by_key(|app| std::cmp::Reverse((app.in_force().next().map(|(it, _)| it.introduced_ms), app.number)));
-        let mut desired = Self::default();
+        let mut desired = Self { version, ..Self::default() };
         apps.into_iter().for_each(|app| desired.add_app(app));
         desired.check_shared_limits();
         desired
@@ -80,9 +82,18 @@ impl<'a> Desired<'a> {
         for name in app.in_force().flat_map(|(_, declaration)| declaration.queue_names()) {
             self.queues.entry(name).or_default().needed_by.get_or_insert((app, &declaration.new_queue));
         }
-        declaration.queues.iter().for_each(|queue| self.add_settings(app, newest, queue));
-        for rule in &declaration.rules {
-            self.add_rule(WantedRule { app, rule: rule.clone(), queues: BTreeSet::new(), shared: None, renamed: None });
+        let has_pools = self.version.has(Feature::WorkerPools);
+        let is_current =
+            |it: &Version| std::ptr::eq(it, newest) || has_pools && app.summary().current.iter().any(|key| it.is(key));
+        let (mut queues, mut rules) = (BTreeSet::new(), BTreeSet::new());
+        for (version, declaration) in app.in_force().filter(|(version, _)| is_current(version)) {
+            let has_settings = |it: &&DeclaredQueue| it.settings != Default::default() || it.key_values.is_some();
+            for queue in declaration.queues.iter().filter(has_settings).filter(|it| queues.insert(&it.name)) {
+                self.add_settings(app, version, queue);
+            }
+            for rule in declaration.rules.iter().filter(|rule| rules.insert(&rule.name)).cloned() {
+                self.add_rule(WantedRule { app, rule, queues: BTreeSet::new(), shared: None, renamed: None });
+            }
         }
         let (index, tasks) = (lineage::index(&app.lineages), tasks_in_force(app));
         let mut schemas = BTreeMap::<usize, BTreeSet<Box<str>>>::new();
@@ -97,14 +108,15 @@ impl<'a> Desired<'a> {
             let decides = |name: TaskName| {
                 index.get(&name).and_then(|at| tasks.get(at)).is_some_and(|(of, _)| std::ptr::eq(*of, version))
             };
-            self.add_schedules(app, declaration, |name| std::ptr::eq(version, newest) || name.is_some_and(decides));
+            let is_superseded =
+                |name: &TaskName| !std::ptr::eq(version, newest) && declaration.tasks.iter().any(|it| it.name == *name);
+            self.add_schedules(app, declaration, |name| {
+                is_current(version) && name.as_ref().is_none_or(|it| !is_superseded(it)) || name.is_some_and(decides)
+            });
         }
     }
 
     fn add_settings(&mut self, app: &'a App, version: &'a Version, queue: &'a DeclaredQueue) {
-        if queue.settings == Default::default() && queue.key_values.is_none() {
-            return;
-        }
         let wanted = &mut self.queues.entry(&queue.name).or_default().settings;
         let (first, _, other) = *wanted.get_or_insert((app, version, queue));
         if other.settings != queue.settings {

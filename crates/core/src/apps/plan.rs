@@ -16,7 +16,7 @@ use super::{
     state::{App, Apps, Upkeep},
 };
 use crate::{
-    LogVersion,
+    Context, LogVersion,
     limiter::{self, Limiter},
     queue::{self, Queues},
     types::app::{DeclarationChange, DeclarationProblem, Declared},
@@ -30,16 +30,12 @@ pub struct World<'a> {
     /// The key that partitions the space.
     pub(super) key: Option<&'a Key>,
     pub(super) version: LogVersion,
+    pub(super) now_ms: u64,
 }
 
 impl<'a> World<'a> {
-    pub(crate) const fn new(
-        queues: &'a Queues,
-        limiter: &'a Limiter,
-        key: Option<&'a Key>,
-        version: LogVersion,
-    ) -> Self {
-        Self { queues, limiter, key, version }
+    pub(crate) const fn new(queues: &'a Queues, limiter: &'a Limiter, key: Option<&'a Key>, cx: &Context) -> Self {
+        Self { queues, limiter, key, version: cx.version, now_ms: cx.now_ms }
     }
 }
 
@@ -56,7 +52,9 @@ pub(crate) struct Plan {
     /// In their order, each with the app for which it is done, and what it is about.
     pub(crate) steps: Vec<(Box<str>, Box<str>, Step)>,
     pub(super) changes: Vec<DeclarationChange>,
-    pub(super) problems: Vec<DeclarationProblem>,
+    /// The app of each change.
+    causes: Vec<Box<str>>,
+    pub(crate) problems: Vec<DeclarationProblem>,
     /// What it has cost to make, in rows.
     pub(crate) rows: usize,
 }
@@ -82,15 +80,23 @@ impl Planner<'_> {
         self.apps.iter().copied().find(|app| *app.name == *name || app.former_name.as_deref() == Some(name))
     }
 
-    fn note(&mut self, kind: DeclaredKind, name: &str, action: DeclarationAction, texts: [Option<String>; 2]) {
+    fn note(
+        &mut self,
+        app: &str,
+        kind: DeclaredKind,
+        name: &str,
+        action: DeclarationAction,
+        texts: [Option<String>; 2],
+    ) {
         let [before, after] = texts.map(|text| text.filter(|text| !text.is_empty()).map(Into::into));
+        self.plan.causes.push(app.into());
         self.plan.changes.push(DeclarationChange { kind, name: name.into(), action, before, after });
     }
 }
 
 impl Plan {
     fn of(apps: &[&App], upkeep: &Upkeep, world: World<'_>) -> Self {
-        let Desired { queues, rules, problems } = Desired::of(apps);
+        let Desired { queues, rules, problems, .. } = Desired::of(apps, world.version);
         let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
         let plan = Self { problems, rows, ..Self::default() };
         let mut planner = Planner { apps, upkeep, world, plan, successors: BTreeMap::new() };
@@ -104,6 +110,12 @@ impl Plan {
         planner.plan
     }
 
+    /// A plan also mends what other apps declare, which a caller with limited grants must not see.
+    pub(super) fn keep_changes_of(&mut self, app: &App) {
+        let mut causes = std::mem::take(&mut self.causes).into_iter();
+        self.changes.retain(|_| causes.next().is_some_and(|cause| cause == app.name));
+    }
+
     /// The reply for a command on this app.
     pub(super) fn declared(self, app: &App, version: &str, isolated: Vec<Box<str>>) -> Declared {
         let problems = self.problems.into_iter().filter(|problem| problem.apps.contains(&app.name)).collect();
@@ -113,7 +125,7 @@ impl Plan {
             changes: self.changes,
             problems,
             isolated,
-            order: Vec::new(),
+            ..Declared::default()
         }
     }
 }

@@ -6,12 +6,12 @@ use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use super::{
-    apply::{ApplyDeclaration, unauthorized},
+    admission::unauthorized,
+    apply::ApplyDeclaration,
     declaration::TaskName,
     desired::tasks_in_force,
-    lineage,
     plan::World,
-    state::{App, Apps, Worker},
+    state::{App, Apps, TaskAdvice, Worker},
 };
 use crate::{
     answer::{Answer, Answered, Lookup, Step},
@@ -109,7 +109,7 @@ pub struct VersionView {
 }
 
 fn decides(app: &App, version: &(Box<str>, u128)) -> bool {
-    app.in_force().next().is_some_and(|(newest, _)| newest.is(version))
+    app.summary().current.contains(version)
 }
 
 fn app_view(app: &App, now_ms: u64) -> AppView {
@@ -134,7 +134,7 @@ impl Answer for GetApps {
         let mut view = AppsView { problems: plan.problems, pending: plan.changes, ..AppsView::default() };
         view.problems.extend(apps.upkeep().failures);
         for app in apps.all().filter(|app| !app.versions.is_empty()) {
-            let versions = app.versions.iter().filter(|version| !version.is_authorized);
+            let versions = app.versions.iter().filter(|it| it.workers > 0 && !app.has_in_force(it.digest));
             view.problems.extend(versions.map(|version| unauthorized(app, &version.name)));
             view.isolated.extend(Apps::isolated_queues(app, world));
             view.apps.push(app_view(app, lookup.now_ms));
@@ -186,33 +186,18 @@ pub struct GetWorkerAdvice {
     pub worker: Id,
 }
 
-/// What other versions have declared of a task.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct TaskAdvice {
-    /// The task.
-    pub task: TaskName,
-    /// The fields that only others know.
-    pub other_fields: Vec<Box<str>>,
-    /// Its other names and queues, unless a live version has one as its own.
-    pub other_names: Vec<TaskName>,
+fn advice(apps: &Apps, worker: &Worker) -> Option<Vec<TaskAdvice>> {
+    let all = apps.apps.by_key(&worker.app)?.summary().advice.get(&worker.version).filter(|all| !all.is_empty())?;
+    let runs: BTreeSet<_> = apps.tasks_of(worker).collect();
+    Some(all.iter().filter(|it| runs.contains(&it.task)).cloned().collect())
 }
 
-fn advice(app: &App, worker: &Worker) -> Vec<TaskAdvice> {
-    let own = app.versions.iter().find(|it| it.is(&worker.version)).and_then(|it| it.declaration.as_deref());
-    let (index, runs) = (lineage::index(&app.lineages), BTreeSet::from_iter(worker.tasks.iter().map(|it| &it.0)));
-    let live: BTreeSet<_> = app.live().flat_map(|it| &it.tasks).map(|task| &task.name).collect();
-    let tasks = own.iter().flat_map(|own| &own.tasks).filter(|task| runs.contains(&task.name));
-    let of_task = |task: &super::DeclaredTask| {
-        let lineage = &app.lineages[*index.get(&task.name)?];
-        let is_unknown = |field: &str| task.fields.as_ref().is_some_and(|own| own.iter().all(|it| **it != *field));
-        let is_other = |name: &&TaskName| !live.contains(name) && !task.names().any(|own| own == **name);
-        Some(TaskAdvice {
-            task: task.name.clone(),
-            other_fields: lineage.fields.iter().filter(|field| is_unknown(field)).cloned().collect(),
-            other_names: lineage.names.iter().filter(is_other).cloned().collect(),
-        })
-    };
-    tasks.filter_map(of_task).filter(|it| !it.other_fields.is_empty() || !it.other_names.is_empty()).collect()
+/// Each task of a worker, with the number of its running jobs.
+fn tasks_with_jobs(apps: &Apps, worker: &Worker) -> Vec<(TaskName, u32)> {
+    let mut running: BTreeMap<_, _> = worker.tasks.iter().map(|(name, jobs)| (name, *jobs)).collect();
+    let mut tasks: Vec<_> = apps.tasks_of(worker).map(|it| (it.clone(), running.remove(it).unwrap_or(0))).collect();
+    tasks.extend(running.into_iter().map(|(name, jobs)| (name.clone(), jobs)));
+    tasks
 }
 
 impl Answer for GetWorkerAdvice {
@@ -223,7 +208,7 @@ impl Answer for GetWorkerAdvice {
 
     fn answer(&self, (): &mut (), (apps, _): Self::Input<'_>, _: Lookup<'_>) -> Answered<Self::Reply> {
         let worker = apps.workers.by_key(&self.worker);
-        Ok(Step::Done(worker.and_then(|it| Some(advice(apps.apps.by_key(&it.app)?, it))).unwrap_or_default()))
+        Ok(Step::Done(worker.and_then(|it| advice(apps, it)).unwrap_or_default()))
     }
 }
 
@@ -281,7 +266,8 @@ impl Answer for GetWorkers {
                 return Ok(Step::Continue);
             }
             let worker = apps.workers.at(row);
-            (*next, rows) = (row + 1, rows + 4 + worker.tasks.len());
+            let tasks = tasks_with_jobs(apps, worker);
+            (*next, rows) = (row + 1, rows + 4 + tasks.len());
             let Some(app) = apps.apps.by_key(&worker.app) else { continue };
             let view = WorkerView {
                 id: worker.id,
@@ -290,7 +276,7 @@ impl Answer for GetWorkers {
                 version: worker.version.0.clone(),
                 is_in_force: decides(app, &worker.version),
                 slots: worker.slots,
-                tasks: worker.tasks.clone(),
+                tasks,
                 age_ms: lookup.now_ms.saturating_sub(worker.registered_ms),
                 seen_ago_ms: lookup.now_ms.saturating_sub(worker.seen_ms),
             };
@@ -299,7 +285,7 @@ impl Answer for GetWorkers {
         let mut running = BTreeMap::<u64, BTreeSet<&TaskName>>::new();
         found.iter().for_each(|(app, it)| running.entry(*app).or_default().extend(it.tasks.iter().map(|it| &it.0)));
         let mut served = BTreeMap::<Box<str>, BTreeSet<Box<str>>>::new();
-        for name in running.values().flatten() {
+        for name in running.values().flatten().filter(|name| !name.queue.is_empty()) {
             served.entry(name.queue.clone()).or_default().insert(name.task.clone());
         }
         for (app, lineage) in apps.all().flat_map(|app| app.lineages.iter().map(move |it| (app.number, it))) {

@@ -1,6 +1,13 @@
 //! The stored apps and workers, and which versions are in force.
 
-use std::{collections::BTreeSet, sync::Arc};
+mod pools;
+mod summary;
+mod versions;
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, OnceLock},
+};
 
 use serde::{Deserialize, Serialize};
 use willow_model::{
@@ -14,7 +21,7 @@ use super::{
     lineage::{self, Lineage},
 };
 use crate::{
-    Context,
+    Context, Feature,
     access::identity::IdentityNumber,
     context::timer::Timer,
     limits,
@@ -22,12 +29,17 @@ use crate::{
     types::app::{DeclarationProblem, Error, VersionKey},
 };
 
+pub(super) use pools::Profile;
+pub use summary::TaskAdvice;
+pub(super) use versions::Sender;
+
 /// The name of an app that has neither a name nor tasks.
 const WITHOUT_TASKS: &str = "config";
 /// The snapshot tags of the tables.
 const APPS: u8 = 100;
 const WORKERS: u8 = 101;
 const UPKEEP: u8 = 102;
+const POOLS: u8 = 103;
 
 /// An app.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -42,6 +54,11 @@ pub(super) struct App {
     /// In the order of their introduction. Empty while it is being deleted.
     pub(super) versions: Vec<Version>,
     pub(super) lineages: Arc<Vec<Lineage>>,
+    /// The isolated queues that have had one of its declarations. They also need the next one, even if that no longer names them.
+    #[serde(rename = "+23 isolated")]
+    pub(super) isolated: Vec<Box<str>>,
+    #[serde(skip, rename = "+23 summary")]
+    pub(super) summary: OnceLock<Arc<summary::Summary>>,
 }
 
 /// A version of an app. It is remembered after its last worker, so that one which restarts does not introduce it again.
@@ -58,6 +75,9 @@ pub(super) struct Version {
     pub(super) is_in_force: bool,
     /// Kept while it is in force or has workers.
     pub(super) declaration: Option<Arc<AppDeclaration>>,
+    /// Those of its workers that may take only some jobs of the app.
+    #[serde(rename = "+23 guests")]
+    pub(super) guests: u32,
 }
 
 /// A registered worker.
@@ -75,6 +95,9 @@ pub(crate) struct Worker {
     pub(super) seen_ms: u64,
     pub(super) expires_ms: u64,
     pub(super) identity: Option<IdentityNumber>,
+    /// With a pool, `tasks` has only those with running jobs.
+    #[serde(rename = "+23 pool")]
+    pub(super) pool: Option<Id>,
 }
 
 /// What the next plan must know besides the apps.
@@ -89,6 +112,9 @@ pub(super) struct Upkeep {
     pub(super) only_queue: Option<Box<str>>,
     /// The commands of the last plan that were refused.
     pub(super) failures: Vec<DeclarationProblem>,
+    /// The time and the problems of the last plan, unless a setting has changed since.
+    #[serde(rename = "+23 last_plan")]
+    pub(super) last_plan: Option<(u64, Arc<Vec<DeclarationProblem>>)>,
 }
 
 /// The changes of operators that an app drops. Without a rule and a queue, these are all.
@@ -135,6 +161,24 @@ impl Upkeep {
 }
 
 impl Version {
+    fn new((name, digest): &VersionKey, now_ms: u64) -> Self {
+        Self {
+            name: name.clone(),
+            digest: *digest,
+            introduced_ms: now_ms,
+            workers: 0,
+            is_applied: false,
+            is_authorized: false,
+            is_in_force: false,
+            declaration: None,
+            guests: 0,
+        }
+    }
+
+    pub(super) fn key(&self) -> VersionKey {
+        (self.name.clone(), self.digest)
+    }
+
     pub(super) fn is(&self, (name, digest): &VersionKey) -> bool {
         self.name == *name && self.digest == *digest
     }
@@ -167,6 +211,7 @@ impl App {
         }
         let versions: Vec<_> = wanted.iter().map(|at| self.versions[*at].clone()).collect();
         places.into_iter().zip(versions).for_each(|(at, version)| self.versions[at] = version);
+        self.summary.take();
         true
     }
 
@@ -179,21 +224,11 @@ impl App {
         self.versions.iter().filter(|version| version.workers > 0).filter_map(|version| version.declaration.as_deref())
     }
 
-    /// Adds a version, or one more worker to it. An applied version becomes the newest even if it is known.
+    /// [`App::add_version`] before [`Feature::WorkerPools`].
     pub(super) fn add(&mut self, declaration: &Arc<AppDeclaration>, is_authorized: bool, by_worker: bool, now_ms: u64) {
         let key = (declaration.version.clone(), declaration.digest);
-        let new = Version {
-            name: key.0.clone(),
-            digest: key.1,
-            introduced_ms: now_ms,
-            workers: 0,
-            is_applied: false,
-            is_authorized: false,
-            is_in_force: false,
-            declaration: None,
-        };
         let known = self.versions.iter().position(|version| version.is(&key));
-        let mut version = known.map_or(new, |at| self.versions.remove(at));
+        let mut version = known.map_or_else(|| Version::new(&key, now_ms), |at| self.versions.remove(at));
         let keeps_place = by_worker && !bugs::is_on(Bug::LastStartDecides);
         let at = known.filter(|_| keeps_place && (version.is_authorized || !is_authorized));
         if is_authorized {
@@ -215,12 +250,17 @@ impl App {
         self.update_versions();
     }
 
-    /// Without a live version, those in force stay. So limits and schedules outlast an outage of all workers.
+    /// [`App::update_versions_and_pools`] before [`Feature::WorkerPools`].
     pub(super) fn update_versions(&mut self) {
         let is_live = |version: &Version| version.is_authorized && (version.workers > 0 || version.is_applied);
         if self.versions.iter().any(is_live) {
             self.versions.iter_mut().for_each(|version| version.is_in_force = is_live(version));
         }
+        self.forget_versions();
+    }
+
+    fn forget_versions(&mut self) {
+        self.summary.take();
         let mut surplus = self.versions.len().saturating_sub(limits::APP_VERSIONS);
         self.versions.retain_mut(|version| {
             if version.is_in_force || version.workers > 0 {
@@ -240,12 +280,13 @@ pub struct Apps {
     pub(super) apps: Table<App>,
     pub(super) workers: Table<Worker>,
     upkeep: Table<Upkeep>,
+    pub(super) pools: Table<pools::Pool>,
 }
 
 impl Apps {
     /// Tables with their snapshot tags.
-    pub(crate) fn tables(&mut self) -> [(u8, &mut dyn Snapshot); 3] {
-        [(APPS, &mut self.apps), (WORKERS, &mut self.workers), (UPKEEP, &mut self.upkeep)]
+    pub(crate) fn tables(&mut self) -> [(u8, &mut dyn Snapshot); 4] {
+        [(APPS, &mut self.apps), (WORKERS, &mut self.workers), (UPKEEP, &mut self.upkeep), (POOLS, &mut self.pools)]
     }
 
     pub(crate) fn rebuild(&self, cx: &mut Context) {
@@ -259,6 +300,7 @@ impl Apps {
             APPS => self.apps.add_copy(row, Some).map(drop),
             WORKERS => self.workers.add_copy(row, Some).map(drop),
             UPKEEP => self.upkeep.add_copy(row, Some).map(drop),
+            POOLS => self.pools.add_copy(row, Some).map(drop),
             _ => Ok(()),
         }
     }
@@ -269,14 +311,39 @@ impl Apps {
         if self.upkeep.is_empty() {
             return;
         }
-        self.apps.retain(|app| app.queues().any(|name| **name == *queue));
-        let is_kept = |worker: &Worker| self.apps.by_key(&worker.app).is_some();
-        for (slot, worker) in self.workers.iter().filter(|(_, worker)| !is_kept(worker)) {
-            cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), None);
-        }
-        self.workers.retain(is_kept);
+        let has_rule = |app: &App| cx.has(Feature::WorkerPools) && app.summary().queues.contains(queue);
+        self.apps.retain(|app| has_rule(app) || app.queues().any(|name| **name == *queue));
+        let kept: BTreeSet<_> = self.all().map(|app| app.number).collect();
+        self.keep_workers(|app| kept.contains(&app), cx);
         self.change_upkeep(|upkeep| upkeep.only_queue = Some(queue.into()));
         self.plan_at(cx.now_ms, cx);
+    }
+
+    /// Removes the workers of all other apps.
+    pub(super) fn keep_workers(&mut self, of_app: impl Fn(u64) -> bool, cx: &mut Context) {
+        for (slot, worker) in self.workers.iter().filter(|(_, worker)| !of_app(worker.app)) {
+            cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), None);
+        }
+        self.workers.retain(|worker| of_app(worker.app));
+        self.pools.retain(|pool| of_app(pool.profile.app));
+    }
+
+    /// See [`Upkeep::last_plan`].
+    pub(super) fn last_plan(&self) -> Option<(u64, &[DeclarationProblem])> {
+        self.upkeep.only()?.last_plan.as_ref().map(|(at_ms, problems)| (*at_ms, &problems[..]))
+    }
+
+    pub(crate) fn remember_plan(&mut self, problems: Vec<DeclarationProblem>, cx: &Context) {
+        if cx.has(Feature::WorkerPools) {
+            self.change_upkeep(|it| it.last_plan = it.failures.is_empty().then(|| (cx.now_ms, problems.into())));
+        }
+    }
+
+    /// A setting has changed, so the next worker that starts plans again.
+    pub(crate) fn forget_plan(&mut self) {
+        if self.last_plan().is_some() {
+            self.change_upkeep(|upkeep| upkeep.last_plan = None);
+        }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -370,7 +437,16 @@ impl Apps {
             }
             None => {
                 let (name, versions, lineages) = (self.free_name(declaration), Vec::new(), Arc::default());
-                App { number, name, is_named: false, former_name: None, versions, lineages }
+                App {
+                    number,
+                    name,
+                    is_named: false,
+                    former_name: None,
+                    versions,
+                    lineages,
+                    isolated: Vec::new(),
+                    summary: OnceLock::new(),
+                }
             }
         };
         if let Some(name) = &declaration.app {
@@ -391,11 +467,18 @@ impl Apps {
     /// Removes a worker. Its timer has fired, or was cleared.
     pub(crate) fn remove_worker(&mut self, slot: Slot<Worker>, cx: &mut Context) {
         let Some(worker) = self.workers.remove(slot) else { return };
+        let is_guest = self.profile(worker.pool).is_some_and(|it| it.is_guest);
+        self.leave_pool(worker.pool);
         let Some(app) = self.apps.slot(&worker.app).and_then(|slot| self.apps.get_mut(slot)) else { return };
         let Some(version) = app.versions.iter_mut().find(|version| version.is(&worker.version)) else { return };
         version.workers -= 1;
-        if version.workers == 0 {
-            app.update_versions();
+        version.guests -= u32::from(is_guest);
+        if version.workers == 0 || !is_guest && version.workers == version.guests {
+            if cx.has(Feature::WorkerPools) {
+                app.update_versions_and_pools();
+            } else {
+                app.update_versions();
+            }
             self.plan_at(cx.now_ms, cx);
         }
     }

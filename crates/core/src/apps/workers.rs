@@ -1,11 +1,14 @@
 //! Registers workers, renews their leases, and ends them.
 
+mod pooled;
+
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
 
 use super::{
     apply::ApplyDeclaration,
-    declaration::{AppDeclaration, Rights, TaskName},
+    authority::Rights,
+    declaration::{AppDeclaration, TaskName},
     plan::World,
     state::{Apps, Worker},
 };
@@ -38,6 +41,12 @@ pub struct RegisterWorker {
     /// tell by itself which version is the newest.
     #[serde(rename = "+22 order")]
     pub order: Vec<VersionKey>,
+    /// Stands for its declaration, its tasks and its grants. Without the declaration, `tasks` has only those with running jobs.
+    #[serde(rename = "+23 pool")]
+    pub pool: Option<Id>,
+    /// Whether it may store more than [`limits::REGISTRATION_RESERVE_BYTES`]. Then a full node refuses it.
+    #[serde(rename = "+23 may_grow")]
+    pub may_grow: bool,
 }
 
 declare! {
@@ -46,7 +55,7 @@ declare! {
     cost: it.declaration.as_ref().map_or_else(|| ApplyCost::units(1 + it.tasks.len() / 16), |(it, _)| it.apply_cost()),
     new_keys: it.declaration.iter().flat_map(|(declaration, _)| declaration.new_keys()),
     // A full disk needs workers most.
-    growth: Growth::Frees,
+    growth: if it.may_grow { Growth::Grows } else { Growth::Frees },
     payloads: Payloads::None,
     retry: Retry::Always,
     may_grant: false,
@@ -95,10 +104,17 @@ impl Apps {
         }
     }
 
+    fn check_worker_count(&self) -> Result<(), Error> {
+        if self.workers.len() >= limits::WORKERS {
+            return Err(Error::invalid("worker", format!("the space has {} workers", limits::WORKERS)));
+        }
+        Ok(())
+    }
+
     fn reply_for(&self, worker: &Worker, world: World<'_>, cx: &mut Context) -> Reply {
         let Some(app) = self.apps.by_key(&worker.app) else { return NO_WORKER };
         if world.queues.has_isolated() && cx.has(Feature::AppUpkeep) {
-            cx.work.spend(app.queue_count());
+            cx.work.spend(if cx.has(Feature::WorkerPools) { app.summary().queues.len() } else { app.queue_count() });
         }
         let (version, isolated) = (worker.version.0.clone(), Self::isolated_queues(app, world));
         let declared = Declared { app: app.name.clone(), version, isolated, ..Declared::default() };
@@ -124,12 +140,17 @@ impl RegisterWorker {
 
     pub(super) fn apply(mut self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         self.check()?;
-        let (id, order) = (self.worker, std::mem::take(&mut self.order));
-        let mut outcome = self.register(apps, world, cx)?;
+        let (id, pool, order) = (self.worker, self.pool, std::mem::take(&mut self.order));
+        let mut outcome = if cx.has(Feature::WorkerPools) {
+            self.register_in_pool(apps, world, cx)
+        } else {
+            self.register(apps, world, cx)
+        }?;
         if let crate::Outcome::App(Outcome::Declared(declared)) = &mut outcome
             && let Some(slot) = apps.workers.by_key(&id).and_then(|worker| apps.apps.slot(&worker.app))
             && let Some(app) = apps.apps.get_mut(slot)
         {
+            declared.is_pooled = pool.is_some() && apps.workers.by_key(&id).is_some_and(|it| it.pool == pool);
             if !declared.isolated.is_empty() && cx.has(Feature::AppUpkeep) {
                 declared.order = app.in_force().map(|(version, _)| (version.name.clone(), version.digest)).collect();
                 declared.order.reverse();
@@ -141,8 +162,9 @@ impl RegisterWorker {
         Ok(outcome)
     }
 
+    /// Before [`Feature::WorkerPools`].
     fn register(self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
-        let Self { worker: id, name, slots, tasks, lease_ms, declaration, only_queue, order: _ } = self;
+        let Self { worker: id, name, slots, tasks, lease_ms, declaration, only_queue, .. } = self;
         let (seen_ms, expires_ms) = (cx.now_ms, cx.after(lease_ms));
         if let Some(slot) = apps.own_worker(id, cx)? {
             let worker = apps.workers.get_mut(slot).expect("its slot was just found");
@@ -152,9 +174,7 @@ impl RegisterWorker {
             return apps.reply_for(apps.worker(slot), world, cx);
         }
         let Some((declaration, rights)) = declaration else { return NO_WORKER };
-        if apps.workers.len() >= limits::WORKERS {
-            return Err(Error::invalid("worker", format!("the space has {} workers", limits::WORKERS)).into());
-        }
+        apps.check_worker_count()?;
         let version = (declaration.version.clone(), declaration.digest);
         let prepared = ApplyDeclaration { declaration, rights, only_queue }.prepare(
             apps,
@@ -163,8 +183,19 @@ impl RegisterWorker {
             (cx.revision, cx.now_ms),
         )?;
         let (app, identity) = (prepared.app.number, cx.identity);
-        let worker =
-            Worker { id, name, app, version, tasks, slots, registered_ms: seen_ms, seen_ms, expires_ms, identity };
+        let worker = Worker {
+            id,
+            name,
+            app,
+            version,
+            tasks,
+            slots,
+            registered_ms: seen_ms,
+            seen_ms,
+            expires_ms,
+            identity,
+            pool: None,
+        };
         let slot = apps.workers.insert(worker);
         cx.timers.set(expires_ms, Timer::Worker(slot.tag()));
         prepared.store(apps, cx)

@@ -5,7 +5,7 @@
 use willow_model::Holding;
 
 use super::Command;
-use crate::{Feature, LogVersion, limiter, limits, locker, queue};
+use crate::{Feature, LogVersion, apps, limiter, limits, locker, queue};
 
 impl Command {
     /// The first version of the log that keeps everything of this command. An older one lacks the traces of new items, who has a
@@ -13,6 +13,7 @@ impl Command {
     #[must_use]
     pub fn complete_since(&self) -> LogVersion {
         let extras = match self.itself() {
+            _ if self.has_grants() => Feature::DeclarationGrants.since(),
             Self::Queue(queue::Command::Settle(settle)) if settle.has_logs() => Feature::Records.since(),
             _ if self.refers_to_records() => Feature::Records.since(),
             Self::Queue(queue::Command::Settle(settle)) if settle.has_traceback() => Feature::KeptResults.since(),
@@ -37,6 +38,9 @@ impl Command {
                 Self::OnBehalf(on_behalf) => &mut on_behalf.command,
                 _ => break,
             };
+        }
+        if !version.has(Feature::DeclarationGrants) {
+            command.forget_grants();
         }
         if let Self::Queue(command) = command
             && !version.has(Feature::Records)
@@ -66,6 +70,51 @@ impl Command {
             _ => {}
         }
         self
+    }
+
+    /// Whether the server has added the grants of its caller.
+    pub(crate) fn has_grants(&self) -> bool {
+        match self.itself() {
+            Self::App(
+                apps::Command::ApplyDeclaration(apps::ApplyDeclaration { rights, .. })
+                | apps::Command::RegisterWorker(apps::RegisterWorker { declaration: Some((_, rights)), .. }),
+            ) => matches!(rights, apps::Rights::Limited(_)),
+            Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter().any(|it| it.within.is_some()),
+            Self::Queue(queue::Command::Settle(it)) => it
+                .settlements
+                .iter()
+                .filter_map(|it| it.report.as_ref()?.feedback.as_ref())
+                .any(|it| it.within.is_some()),
+            _ => self
+                .new_items()
+                .iter()
+                .filter_map(|it| it.timing.as_ref()?.after.as_ref())
+                .any(|it| it.within.is_some()),
+        }
+    }
+
+    fn forget_grants(&mut self) {
+        let of_item = |item: &mut queue::NewItem| {
+            item.timing.iter_mut().flat_map(|it| &mut it.after).for_each(|after| after.within = None);
+        };
+        match self {
+            Self::App(
+                apps::Command::ApplyDeclaration(apps::ApplyDeclaration { declaration, rights, .. })
+                | apps::Command::RegisterWorker(apps::RegisterWorker {
+                    declaration: Some((declaration, rights)), ..
+                }),
+            ) => *rights = rights.without_grants(declaration),
+            Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter_mut().for_each(|it| it.within = None),
+            Self::Queue(queue::Command::Settle(it)) => {
+                it.settlements
+                    .iter_mut()
+                    .filter_map(|it| it.report.as_mut()?.feedback.as_mut())
+                    .for_each(|it| it.within = None);
+            }
+            Self::Queue(queue::Command::Enqueue(it)) => it.items.iter_mut().for_each(of_item),
+            Self::Queue(queue::Command::SetSchedule(it)) => of_item(&mut it.item),
+            _ => {}
+        }
     }
 
     /// Whether the server has added the id of a bulk operation, or what it has found in the records.

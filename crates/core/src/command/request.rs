@@ -155,6 +155,9 @@ impl Fingerprint {
     /// The fingerprint of this command.
     #[must_use]
     pub fn of(command: &Command) -> Self {
+        if command.has_grants() {
+            return Self::of(&command.clone().without_extras(Feature::FlowControl.since()));
+        }
         // Times, traces, bounds, what a call waits within and hints about prefetch may differ when a request is retried.
         let lasting = match command {
             Command::Queue(queue::Command::Enqueue(enqueue)) if enqueue.has_period() => {

@@ -304,7 +304,7 @@ fn every_read_and_its_reply_come_through_unchanged() {
         GetJobLogs { queue: queue.clone(), item: finished, within: Filter::all() }.into(),
         GetStats { queue: queue.clone(), of: StatsOf::Jobs, query: query(), group_by: vec![], steps: Some((1, 9)) }
             .into(),
-        FindEndedItems { items: vec![finished] }.into(),
+        FindEndedItems { items: vec![finished], within: None }.into(),
         GetBulkOperation { queue: queue.clone(), operation: Id::from_u128(1) }.into(),
         CountArchivedLetters { queue: queue.clone(), query: query(), redrives: false }.into(),
         GetMeters.into(),

@@ -23,7 +23,7 @@ impl Space {
     }
 
     pub(crate) fn world(&self) -> World<'_> {
-        World::new(&self.queues, &self.limiter, self.partition_key(), self.cx.version)
+        World::new(&self.queues, &self.limiter, self.partition_key(), &self.cx)
     }
 
     pub(super) fn apply_to_apps(&mut self, command: apps::Command) -> Reply {
@@ -64,6 +64,7 @@ impl Space {
         } else {
             self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
         }
+        self.apps.remember_plan(plan.problems, &self.cx);
     }
 
     fn execute_step(&mut self, app: &str, step: Step) -> Result<(), Refusal> {

@@ -28,6 +28,12 @@ pub struct Declared {
     /// If it has any of those: its versions in force, the oldest first.
     #[serde(rename = "+22 order")]
     pub order: Vec<VersionKey>,
+    /// Whether an earlier change is not in force yet.
+    #[serde(rename = "+23 is_pending")]
+    pub is_pending: bool,
+    /// Whether the worker is in the pool that it has named.
+    #[serde(rename = "+23 is_pooled")]
+    pub is_pooled: bool,
 }
 
 /// The name and the digest of a version.
@@ -79,6 +85,9 @@ pub enum Error {
          declaration with another token first"
     )]
     Unauthorized(Box<str>),
+    /// The registration must be sent again with `may_grow`.
+    #[error("the registrations of this space need more memory")]
+    ReserveUsed,
 }
 
 impl Error {

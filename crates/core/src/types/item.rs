@@ -315,6 +315,9 @@ pub struct After {
     /// Those of the items that the server has found in the records, and whether each has succeeded.
     #[serde(rename = "+20 ended")]
     pub ended: Vec<(Id, bool)>,
+    /// Items that these grants do not cover count as unknown. `None` is all.
+    #[serde(rename = "+23 within")]
+    pub within: Option<crate::access::Reach>,
 }
 
 /// One or more items that another one waits for.
@@ -345,4 +348,11 @@ pub struct ItemSource {
     /// When the item was created there, in ms since the Unix epoch. Its delay and its expiry count from then.
     #[serde(rename = "+8 created_ms")]
     pub created_ms: Option<u64>,
+}
+
+impl NewItem {
+    /// Its own failure handler, and that which its producer declares for its task.
+    pub(crate) fn handlers(&self) -> impl Iterator<Item = &FailureHandler> {
+        self.on_failure.as_deref().into_iter().chain(self.declared.iter().flat_map(|it| &it.settings.on_failure))
+    }
 }

@@ -23,6 +23,7 @@ use crate::time_shift::{Shift, TimeShift, shift_fields, timeless};
 
 timeless!(Death, GrantEnd, OnFailure, Position, How, Mode, SessionId, LeaseToken, AnchorDate);
 timeless!(Costs, Data, Blob, PayloadRef, Taint, Timetable, Other);
+timeless!(crate::access::Reach);
 timeless!(FailureHandler, Inherited, JobOptions, JobFailure, RuleOwner, ScheduleOwner);
 // Parts of requests. Callers do not know the time of the log.
 timeless!(Dequeue, SomeItemOptions, JobDeclaration, QueueDeclaration);
@@ -42,7 +43,7 @@ shift_fields! {
         source, costs, member, declared, on_failure, copy_of,
     }
     Timing { due_ms: wall_time, postpone_max_ms: duration, after }
-    After { others, ignores_failures, ended }
+    After { others, ignores_failures, ended, within }
     ItemSource { name, position: count, id: count, created_ms: wall_time }
     Member { group, index }
     MemberCounts { total, done, failed, cancelled }

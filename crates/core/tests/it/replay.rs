@@ -51,7 +51,7 @@ fn digest_after_searches(version: LogVersion) -> String {
 fn every_build_gets_the_same_state_from_a_log() {
     for (version, digest) in [
         (LogVersion::FIRST, "77e7015382f13b1ca40b38bf9d92254245c3111e99672b05964872461d801bdf"),
-        (LogVersion::NEWEST, "ad82c1dea9065fbc1c0dbf25c89c0580c0797fc649bbba5335ad4e6dd8afdb89"),
+        (LogVersion::NEWEST, "47871ac833b808259a051de4fcb1063f3faf7b8d3526d102bd9b5b9199b151f5"),
     ] {
         visits::use_small_bounds(false);
         assert_eq!(digest_after_searches(version), digest);

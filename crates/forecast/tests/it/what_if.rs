@@ -185,8 +185,12 @@ fn the_dependents_of_a_group_are_due_earlier_under_a_higher_limit() {
         world.ask(CreateItemGroup { key_values: group.clone(), on_failure: OnFailure::Fail, keep_ms: 600 * MINUTE });
         let (mut page, mut summary) = (Job::new(0, "team=ads", MINUTE), Job::new(0, "team=ads", 5 * MINUTE));
         page.item.member = Some(Member { group: group.clone(), index: None }.into());
-        let after =
-            Some(After { others: vec![Other::Group(group.clone())], ignores_failures: false, ended: Vec::new() });
+        let after = Some(After {
+            others: vec![Other::Group(group.clone())],
+            ignores_failures: false,
+            ended: Vec::new(),
+            within: None,
+        });
         summary.item.timing = Some(Timing { after, ..Timing::default() }.into());
         // These wait behind the summaries only if the pages take 20 minutes.
         let later = Job::new(21 * MINUTE, "team=ads", MINUTE);

@@ -189,7 +189,7 @@ fn an_item_waits_for_its_delay_and_for_others() {
     world.plan(jobs(13, "step=build"));
     let (mut deploy, mut later) = (Job::new(0, "step=deploy", MINUTE), Job::new(0, "step=report", MINUTE));
     let others = vec![Other::Channel(KeyValues::parse(Origin::User, "step=build").unwrap())];
-    let after = Some(After { others, ignores_failures: false, ended: Vec::new() });
+    let after = Some(After { others, ignores_failures: false, ended: Vec::new(), within: None });
     deploy.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
     later.item.delay_ms = 90 * MINUTE;
     world.plan([deploy, later]);
@@ -302,7 +302,12 @@ fn an_item_starts_after_its_group_in_another_queue_once_that_is_sealed() {
     world.workers_with(2, "pages", |request| request.queue = Selector::Name("pages".into()));
     let (mut summary, mut page) =
         (Job::new(0, "tenant=a", MINUTE), Job { queue: "pages", ..Job::new(0, "tenant=a", MINUTE) });
-    let after = Some(After { others: vec![Other::Group(group.clone())], ignores_failures: false, ended: Vec::new() });
+    let after = Some(After {
+        others: vec![Other::Group(group.clone())],
+        ignores_failures: false,
+        ended: Vec::new(),
+        within: None,
+    });
     summary.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
     page.item.member = Some(Box::new(Member { group: group.clone(), index: None }));
     world.plan([vec![summary], vec![page; 60]].concat());

@@ -184,7 +184,8 @@ pub(crate) fn worker(view: core::WorkerView) -> RegisteredWorker {
         in_force: view.is_in_force,
         slots: view.slots,
         busy: view.tasks.iter().map(|(_, running)| *running).fold(0, u32::saturating_add),
-        tasks: view.tasks.into_iter().map(task).collect(),
+        // One without a name has the jobs of further tasks.
+        tasks: view.tasks.into_iter().filter(|(name, _)| !name.queue.is_empty()).map(task).collect(),
         age_ms: view.age_ms,
         seen_ago_ms: view.seen_ago_ms,
     }

@@ -83,7 +83,12 @@ pub(crate) fn again(view: core::ItemView) -> core::NewItem {
     let is_job = inherited != core::Inherited::NONE || fields.is_some() || settings.on_failure.is_some();
     let others: Vec<_> =
         view.details.into_iter().flat_map(|details| details.after_groups).map(core::Other::Group).collect();
-    let after = (!others.is_empty()).then_some(core::After { others, ignores_failures: false, ended: Vec::new() });
+    let after = (!others.is_empty()).then_some(core::After {
+        others,
+        ignores_failures: false,
+        ended: Vec::new(),
+        within: None,
+    });
     let timing = after.map(|after| Box::new(core::Timing { after: Some(after), ..core::Timing::default() }));
     core::NewItem {
         options,

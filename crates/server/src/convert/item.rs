@@ -185,7 +185,12 @@ fn after(earlier: Vec<Earlier>, if_failed: Option<IfFailed>) -> Result<Option<co
         })
     };
     let others = earlier.into_iter().enumerate().map(other).collect::<Result<_, _>>()?;
-    Ok(Some(core::After { others, ignores_failures: if_failed == Some(IfFailed::Continue), ended: Vec::new() }))
+    Ok(Some(core::After {
+        others,
+        ignores_failures: if_failed == Some(IfFailed::Continue),
+        ended: Vec::new(),
+        within: None,
+    }))
 }
 
 /// A time in ms since the Unix epoch.

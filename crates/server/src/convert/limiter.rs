@@ -113,7 +113,7 @@ pub(crate) fn feedback(
         return Err(misplaced(&format!("{prefix}{field}"), &format!("`{field}` needs a `signal`: overloaded or down")));
     };
     let rule = super::label(rule, &format!("{prefix}signal_rule"))?;
-    Ok(Some(Box::new(core::Feedback { signal, retry_after_ms, rule })))
+    Ok(Some(Box::new(core::Feedback { signal, retry_after_ms, rule, within: None })))
 }
 
 fn adaptive(view: Option<Box<core::AdaptiveView>>) -> Option<AdaptiveLimit> {

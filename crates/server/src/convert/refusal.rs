@@ -152,6 +152,7 @@ pub(crate) fn problem(refusal: Refusal) -> Problem {
         }
         Refusal::App(apps::Error::Invalid { field, .. }) => Problem::new(ErrorCode::InvalidField, detail).at(field),
         Refusal::App(apps::Error::Unauthorized(_)) => Problem::new(ErrorCode::Forbidden, detail),
+        Refusal::App(apps::Error::ReserveUsed) => Problem::new(ErrorCode::MemoryFull, detail),
         Refusal::RightsChanged => {
             Problem::new(ErrorCode::RightsChanged, detail).with(|facts| facts.retry_after_ms = Some(100))
         }

@@ -9,8 +9,8 @@ use willow_api::{
 use willow_core::{
     access::Permission,
     apps::{
-        AppDeclaration, ApplyDeclaration, DeclarationProblem, Declared, DeleteApp, GetAppSource, GetApps, IsReconciled,
-        PlanDeclaration, ResetApp, Rights,
+        AppDeclaration, ApplyDeclaration, Authority, DeclarationProblem, Declared, DeleteApp, GetAppSource, GetApps,
+        IsReconciled, PlanDeclaration, ResetApp, Rights,
     },
 };
 
@@ -30,13 +30,22 @@ use crate::{
 const WAIT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(20);
 
-/// A declaration, and what the caller may do with it.
-pub(super) fn declaration(app: &InSpace, declaration: Declaration) -> Result<(Arc<AppDeclaration>, Rights), Failure> {
-    let declaration =
-        to::declaration(declaration, app.backend.wall_clock_ms()).map_err(|it| it.inside("declaration."))?;
-    let [queues, limits] = [Permission::QueuesManage, Permission::LimitsManage].map(|may| app.scope_of(may));
-    let rights = visibility::rights(&declaration, &queues, &limits);
-    Ok((Arc::new(declaration), rights))
+pub(super) fn declaration(app: &InSpace, declaration: Declaration) -> Result<Arc<AppDeclaration>, Failure> {
+    to::declaration(declaration, app.backend.wall_clock_ms()).map(Arc::new).map_err(|it| it.inside("declaration."))
+}
+
+/// What the caller may do with a declaration. The machine checks it.
+pub(super) fn rights(app: &InSpace, is_waived: bool) -> Rights {
+    let scopes =
+        [Permission::QueuesManage, Permission::LimitsManage, Permission::ItemsTake].map(|may| app.scope_of(may));
+    match &scopes {
+        [.., takes] if is_waived && takes.is_all() => Rights::Waived,
+        [queues, limits, _] if !is_waived && queues.is_all() && limits.is_all() => Rights::All,
+        _ => {
+            let [queues, limits, takes] = scopes.map(|scope| scope.reach());
+            Rights::Limited(Box::new(Authority { queues, limits, takes, is_waived }))
+        }
+    }
 }
 
 /// Repeats a request for each isolated queue of the app, and adds the responses. Returns whether all of them had one.
@@ -54,6 +63,8 @@ pub(super) async fn in_isolated<F: Future<Output = Result<Option<Declared>, Fail
                     .changes
                     .extend(part.changes.into_iter().filter(|it| !declared.changes.contains(it)).collect::<Vec<_>>());
                 declared.problems.extend(part.problems);
+                declared.is_pending |= part.is_pending;
+                declared.is_pooled &= part.is_pooled;
                 continue;
             }
             Ok(Ok(None)) => {
@@ -75,7 +86,7 @@ pub(super) async fn in_isolated<F: Future<Output = Result<Option<Declared>, Fail
 
 /// Waits until the changes are in force in all partitions, and adds those that were refused.
 pub(super) async fn await_changes(app: &InSpace, declared: &mut Declared) {
-    if declared.changes.is_empty() {
+    if declared.changes.is_empty() && !declared.is_pending {
         return;
     }
     let reconciled = async {
@@ -103,8 +114,12 @@ where
 }
 
 pub(crate) async fn apply_declaration(app: Allowed<QueuesManage>, body: Body<ApplyRequest>) -> HandlerResult {
-    let (declaration, rights) = declaration(&app, body.value.declaration)?;
-    let apply = |only_queue| ApplyDeclaration { declaration: Arc::clone(&declaration), rights, only_queue };
+    let declaration = declaration(&app, body.value.declaration)?;
+    let apply = |only_queue| ApplyDeclaration {
+        declaration: Arc::clone(&declaration),
+        rights: rights(&app, false),
+        only_queue,
+    };
     if !body.value.dry_run {
         return change(&app, body.caller, apply).await;
     }

@@ -1,15 +1,15 @@
 //! Registers workers, and lists them.
 
 use willow_api::{
-    Consistency, Id,
+    Consistency, ErrorCode, Id,
     app::{RegisterWorkerRequest, TaskAdvice, TaskName, WorkerList, WorkerRegistration},
     queue::DoneReply,
 };
-use willow_core::apps::{self, GetWorkerAdvice, GetWorkers, RegisterWorker, Rights, UnregisterWorker};
+use willow_core::apps::{self, Declared, GetWorkerAdvice, GetWorkers, RegisterWorker, Rights, UnregisterWorker};
 
 use super::{
     ReadParams,
-    apps::{await_changes, declaration, in_isolated},
+    apps::{await_changes, declaration, in_isolated, rights},
 };
 use crate::{
     access::{Allowed, ItemsTake, QueuesRead},
@@ -17,7 +17,7 @@ use crate::{
     caller::Caller,
     convert::{app as to, task::texts},
     extract::{Args, Body, Parameters},
-    reply::{self, HandlerResult},
+    reply::{self, Failure, HandlerResult},
     space::InSpace,
     views::unserved,
     visibility,
@@ -31,7 +31,9 @@ pub(crate) async fn register_worker(
     Args(worker): Args<Id>,
     body: Body<RegisterWorkerRequest>,
 ) -> HandlerResult {
-    let RegisterWorkerRequest { name, slots, tasks, declaration: sent, apply, lease_ms } = body.value;
+    let RegisterWorkerRequest { name, slots, tasks, declaration: sent, apply, lease_ms, pool } = body.value;
+    let rights = rights(&app, apply == Some(false));
+    let pool = pool.map(|name| pool_id(&app, &name, &rights));
     let declaration = sent.map(|sent| declaration(&app, sent)).transpose()?;
     let register = RegisterWorker {
         worker,
@@ -39,12 +41,14 @@ pub(crate) async fn register_worker(
         slots,
         tasks: tasks.into_iter().map(to::worker_task).collect(),
         lease_ms: lease_ms.unwrap_or(LEASE_DEFAULT_MS),
-        declaration: declaration.map(|(it, rights)| (it, if apply == Some(false) { Rights::Waived } else { rights })),
+        declaration: declaration.map(|it| (it, rights)),
         only_queue: None,
         order: Vec::new(),
+        pool,
+        may_grow: false,
     };
     let propose = |only_queue, order| {
-        app.propose(RegisterWorker { only_queue, order, ..register.clone() }, body.caller.on_the_side())
+        propose_registration(&app, RegisterWorker { only_queue, order, ..register.clone() }, &body.caller)
     };
     body.caller.turn.wait().await;
     let Some(mut declared) = propose(None, Vec::new()).await? else {
@@ -61,6 +65,7 @@ pub(crate) async fn register_worker(
         tasks.push(task_advice(&app, advice).await);
     }
     tasks.retain(|advice| !advice.other_fields.is_empty() || !advice.also_run.is_empty());
+    let pooled = declared.is_pooled;
     let willow_api::app::ApplyReply { app, version, changes, problems } = to::applied(declared);
     Ok(reply::json(&WorkerRegistration {
         registered,
@@ -70,7 +75,32 @@ pub(crate) async fn register_worker(
         tasks,
         changes,
         problems,
+        pooled,
     }))
+}
+
+/// A worker shares a pool only with those that have its identity and its grants.
+fn pool_id(app: &InSpace, name: &str, rights: &Rights) -> Id {
+    let hash = blake3::hash(format!("{:?} {rights:?} {name}", app.right()).as_bytes());
+    Id::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+}
+
+async fn propose_registration(
+    app: &InSpace,
+    register: RegisterWorker,
+    caller: &Caller,
+) -> Result<Option<Declared>, Failure> {
+    let reply = app.propose(register.clone(), caller.on_the_side()).await;
+    let again = match reply.as_ref().map_err(|failure| failure.0.code) {
+        Err(ErrorCode::MemoryFull) => RegisterWorker { may_grow: true, ..register },
+        // The log has no pools yet.
+        Err(ErrorCode::ChangePending) if register.pool.is_some() => match register.declaration {
+            Some(_) => RegisterWorker { pool: None, ..register },
+            None => return Ok(None),
+        },
+        _ => return reply,
+    };
+    app.propose(again, caller.on_the_side()).await
 }
 
 async fn task_advice(app: &InSpace, advice: apps::TaskAdvice) -> TaskAdvice {

@@ -1,39 +1,16 @@
 //! Limits of operations on apps, workers and failure handlers.
 
 use willow_core::{
-    access::Scope,
     apps::{
-        AppDeclaration, ApplyDeclaration, DeleteApp, GetAppSource, GetApps, PlanDeclaration, RegisterWorker, ResetApp,
-        Rights, UnregisterWorker,
+        ApplyDeclaration, DeleteApp, GetAppSource, GetApps, PlanDeclaration, RegisterWorker, ResetApp, UnregisterWorker,
     },
     limiter::Selector,
-    queue::{FailureHandler, TASK_KEY},
+    queue::FailureHandler,
 };
-use willow_model::{KeyValues, Origin, Value, reserved::QUEUE_NAME};
+use willow_model::KeyValues;
 
 use super::{Restrict, RestrictRead, Visibility, refused};
 use crate::reply::Failure;
-
-/// What a caller with these scopes of `queues.manage` and `limits.manage` may do with a declaration.
-pub(crate) fn rights(declaration: &AppDeclaration, queues: &Scope, limits: &Scope) -> Rights {
-    if queues.is_all() && limits.is_all() {
-        return Rights::All;
-    }
-    let may_limit = |task: &willow_core::apps::DeclaredTask| {
-        task.limits.iter().all(|limit| {
-            let per = limit.per.iter().filter(|key| limit.name.is_some() || key.as_str() != TASK_KEY);
-            let own = limit.name.is_none().then(|| (TASK_KEY, Value::from(&*task.name.task)));
-            // A grant cannot name the queue of a rule, so it covers a shared limit in all queues or in none.
-            let pairs = per.map(|key| (key.as_str(), Value::Any)).chain(own).chain([(QUEUE_NAME, Value::Any)]);
-            KeyValues::collect(Origin::Pattern, pairs).is_ok_and(|pattern| limits.contains(&pattern))
-        })
-    };
-    let may_manage = !queues.is_nothing()
-        && declaration.queue_names().all(|name| queues.of_queue(&Selector::Name(name.clone())).is_all())
-        && declaration.rules.iter().all(|rule| limits.contains(&rule.key_values))
-        && declaration.tasks.iter().all(may_limit);
-    if may_manage { Rights::Declared } else { Rights::None }
-}
 
 impl Visibility<'_> {
     /// Whether the caller could add the handler of an item with these key values itself.

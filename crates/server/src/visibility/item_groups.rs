@@ -19,15 +19,19 @@ impl Visibility<'_> {
                 .on_failure
                 .take_if(|handler| self.check_handler(queue, &item.key_values, handler).is_err());
         }
-        let check_group = |group| self.in_queue(queue, |visibility| visibility.check(group));
-        item.member.iter().try_for_each(|member| check_group(&member.group))?;
+        if item.dependencies().iter().any(|other| matches!(other, Other::Item(_) | Other::ItemIn(..))) {
+            let after = item.timing.iter_mut().flat_map(|timing| &mut timing.after);
+            after.for_each(|after| after.within = Some(self.dependency_reach()));
+        }
+        let check_keys = |group| self.in_queue(queue, |visibility| visibility.check(group));
+        item.member.iter().try_for_each(|member| check_keys(&member.group))?;
         item.dependencies().iter().try_for_each(|other| match other {
-            Other::Item(_) | Other::Channel(_) => Ok(()),
+            Other::Item(_) => Ok(()),
             Other::ItemIn(queue, _) => self.in_queue(&Selector::Name(queue.clone()), |_| Ok(())),
             Other::ChannelIn(queue, channel) => {
                 self.in_queue(&Selector::Name(queue.clone()), |visibility| visibility.check(channel))
             }
-            Other::Group(group) => check_group(group),
+            Other::Group(keys) | Other::Channel(keys) => check_keys(keys),
         })
     }
 }

@@ -87,6 +87,11 @@ impl Restrict for Settle {
         let Self { queue, settlements, .. } = self;
         visibility.in_queue(queue, |visibility| {
             for settlement in settlements {
+                settlement
+                    .report
+                    .iter_mut()
+                    .flat_map(|it| &mut it.feedback)
+                    .for_each(|feedback| feedback.within = Some(visibility.signal_reach()));
                 if let Settling::Snooze { pause: Some(pause), .. } = &mut settlement.how {
                     pause.within = visibility.scope.condition();
                 }
@@ -126,9 +131,9 @@ impl Restrict for GetBulkOperation {
     }
 }
 
-/// Its reply only goes into an enqueue, whose dependencies are checked like any others.
 impl Restrict for FindEndedItems {
-    fn restrict(&mut self, _: &Visibility<'_>) -> Result<(), Failure> {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.within = Some(visibility.dependency_reach());
         Ok(())
     }
 }

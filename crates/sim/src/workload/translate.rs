@@ -118,6 +118,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
                     others: vec![Other::Channel(key_values(names::STEPS[0]))],
                     ignores_failures: true,
                     ended: Vec::new(),
+                    within: None,
                 };
                 item.timing = Some(Timing { after: Some(after), ..Timing::default() }.into());
             }

@@ -35,7 +35,7 @@ impl Planner<'_> {
                 let key_values = wanted.settings.and_then(|(.., queue)| queue.key_values.clone());
                 let create = CreateQueue { name: (*name).into(), key_values, config: config.clone() };
                 self.queue_step(&app.name, name, Command::CreateQueue(create));
-                self.note(Kind::Queue, name, Action::Create, [None, None]);
+                self.note(&app.name, Kind::Queue, name, Action::Create, [None, None]);
             }
         }
     }
@@ -105,7 +105,7 @@ impl Planner<'_> {
             let (before, after) = (merged.before.join(", "), merged.after.join(", "));
             match self.plan.changes.iter_mut().find(|change| change.kind == Kind::Queue && *change.name == *name) {
                 Some(creation) => creation.after = Some(after.into()),
-                None => self.note(Kind::Queue, name, Action::Update, [Some(before), Some(after)]),
+                None => self.note(&app.name, Kind::Queue, name, Action::Update, [Some(before), Some(after)]),
             }
         }
         merged.declared
@@ -123,7 +123,8 @@ impl Planner<'_> {
             };
             let texts = [old.get(name).map(show), new.get(name).map(show)];
             if let Some(action) = action_of(&texts) {
-                self.note(Kind::Task, &format!("{queue}/{name}"), action, texts);
+                let app = new.get(name).or_else(|| old.get(name)).map_or("", |task| &task.app);
+                self.note(app, Kind::Task, &format!("{queue}/{name}"), action, texts);
             }
         }
         for (name, task) in new {
@@ -167,7 +168,7 @@ impl Planner<'_> {
             let adopts = (before.is_none() && stored.is_some()).then_some(Action::Adopt);
             if let Some(action) = action_of(&texts).or(adopts) {
                 let name = task_of(keys).filter(|_| keys.user_len() == 1).map_or_else(|| keys.to_string(), Into::into);
-                self.note(Kind::Schedule, &format!("{queue}/{name}"), action, texts);
+                self.note(app, Kind::Schedule, &format!("{queue}/{name}"), action, texts);
             }
         }
     }

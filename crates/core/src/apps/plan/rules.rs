@@ -69,7 +69,13 @@ impl Planner<'_> {
                 _ => {
                     let operators = earlier.as_ref().filter(|rule| is_overridden(rule));
                     let terms = self.create_rule(wanted, operators);
-                    self.note(Kind::Rule, &wanted.rule.name, Action::Create, [None, Some(show(terms))]);
+                    self.note(
+                        &wanted.app.name,
+                        Kind::Rule,
+                        &wanted.rule.name,
+                        Action::Create,
+                        [None, Some(show(terms))],
+                    );
                 }
             }
             if let Some(earlier) = earlier.filter(|rule| kept.insert(rule.id)) {
@@ -169,7 +175,7 @@ impl Planner<'_> {
         }
         self.rule_step(&app.name, &earlier.name, self.delete(earlier));
         let before = format!("{}; an operator's changes move to {}", show(terms_of(earlier)), rule.name);
-        self.note(Kind::Rule, &earlier.name, Action::Delete, [Some(before), None]);
+        self.note(&app.name, Kind::Rule, &earlier.name, Action::Delete, [Some(before), None]);
     }
 
     /// The key values, the unit and the anchor of a rule cannot change.
@@ -187,7 +193,7 @@ impl Planner<'_> {
         self.create_rule(wanted, None);
         let before = format!("{} for {}", show(terms_of(stored)), stored.key_values);
         let after = format!("{} for {}", show(terms_of_new(&wanted.rule)), wanted.rule.key_values);
-        self.note(Kind::Rule, name, Action::Update, [Some(before), Some(after)]);
+        self.note(app, Kind::Rule, name, Action::Update, [Some(before), Some(after)]);
     }
 
     fn update_rule(&mut self, app: &str, rule: &CreateRule, stored: &RuleView) {
@@ -220,10 +226,10 @@ impl Planner<'_> {
         let name = (stored.name != rule.name).then(|| rule.name.clone());
         self.rule_step(app, &rule.name, Command::UpdateRule(UpdateRule { name, zone, ..update(stored, terms, owner) }));
         if has_other_terms {
-            self.note(Kind::Rule, &rule.name, Action::Update, texts.map(Some));
+            self.note(app, Kind::Rule, &rule.name, Action::Update, texts.map(Some));
         } else if stored.owner.is_none() || stored.name != rule.name {
             let names = [&stored.name, &rule.name].map(|name| (stored.name != rule.name).then(|| name.to_string()));
-            self.note(Kind::Rule, &rule.name, Action::Adopt, names);
+            self.note(app, Kind::Rule, &rule.name, Action::Adopt, names);
         }
     }
 
@@ -249,7 +255,7 @@ impl Planner<'_> {
         let (name, before, is_overridden) = (&*stored.name, show(terms_of(stored)), is_overridden(stored));
         if resets || !is_overridden && stored.overrides == 0 {
             self.rule_step(app, name, self.delete(stored));
-            return self.note(Kind::Rule, name, Action::Delete, [Some(before), None]);
+            return self.note(app, Kind::Rule, name, Action::Delete, [Some(before), None]);
         }
         let why = if is_overridden { format!("an operator has set it to {before}") } else { "it has overrides".into() };
         let cure = reset_command(app, name);
@@ -273,7 +279,7 @@ impl Planner<'_> {
             );
         }
         if terms != terms_of(stored) {
-            self.note(Kind::Rule, name, Action::Update, [Some(before), Some(show(terms))]);
+            self.note(app, Kind::Rule, name, Action::Update, [Some(before), Some(show(terms))]);
         }
     }
 }

@@ -1,14 +1,15 @@
 //! Connects [throttles](crate::limiter::state::throttle) to admission, and tells them how work has ended.
 
-use willow_model::KeyValues;
+use willow_model::{KeyValues, reserved::QUEUE_NAME};
 
 use super::denial::clamp;
 use crate::{
     Context,
+    access::Reach,
     limiter::{
         EndingWork, Error, Limiter,
         state::{
-            bucket::{Bucket, pairs, values_of},
+            bucket::{Bucket, bucket_of, pairs, values_of},
             rows::{BucketStarts, Counter, LimitRef, is_for_waiting},
             throttle::{Adaptation, FlowTerms, Load, Mark, Throttle, scaled},
         },
@@ -224,7 +225,8 @@ impl Limiter {
             let (limit, key) = (*limit, self.row_key(*limit, values));
             let has_memory = self.starts.adapted().len() < limits::ADAPTED_BUCKETS
                 || self.adapted_row(bucket, terms, cx.now_ms).is_some();
-            let is_addressed = feedback.is_for(&self.rule_set.rule(self.rule_set.rule_of(limit)).name);
+            let is_addressed = feedback.is_for(&self.rule_set.rule(self.rule_set.rule_of(limit)).name)
+                && feedback.within.as_ref().is_none_or(|reach| self.covers_bucket(reach, limit, &work.counter));
             let Some(key) = key.filter(|_| has_memory && is_addressed) else { continue };
             let load = self.load(adaptive, work, cx.now_ms);
             let window = self.rule_set.window(key.rule, key.anchor, cx.now_ms).map(|(_, window)| window);
@@ -240,6 +242,12 @@ impl Limiter {
             rest_ms = rest_ms.max(Some(rest));
         }
         rest_ms
+    }
+
+    /// Whether grants cover all work in the bucket of a counter. A signal holds all of it back.
+    fn covers_bucket(&self, reach: &Reach, limit: LimitRef, counter: &KeyValues) -> bool {
+        let bucket = bucket_of(self.rule_set.pattern(limit), counter);
+        reach.contains(bucket.get(QUEUE_NAME).and_then(|queue| queue.as_str()), &bucket)
     }
 
     /// Work ends, for whatever reason. If it was a probe, the next one is due after a backoff. The caller then releases it.

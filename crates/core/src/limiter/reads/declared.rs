@@ -10,7 +10,7 @@ use crate::{
 };
 
 impl Limiter {
-    fn live_rule(&self, selector: &Selector) -> Option<RuleView> {
+    pub(crate) fn live_rule(&self, selector: &Selector) -> Option<RuleView> {
         Some(self.rule_view(self.rule_set.find_live_rule(selector).ok()?))
     }
 

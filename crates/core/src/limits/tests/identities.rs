@@ -158,6 +158,8 @@ fn register(limit: u64, lease_ms: u64) -> Command {
         declaration: Some((declaration.into(), Rights::All)),
         only_queue: None,
         order: Vec::new(),
+        pool: None,
+        may_grow: false,
     };
     Command::from(register).on_behalf_of(Right { identity: LOUD, epoch: 0 })
 }

@@ -156,7 +156,8 @@ impl EnqueueMap {
 }
 
 fn after_group(mut merge: NewItem, group: &KeyValues) -> NewItem {
-    let after = After { others: vec![Other::Group(group.clone())], ignores_failures: false, ended: Vec::new() };
+    let after =
+        After { others: vec![Other::Group(group.clone())], ignores_failures: false, ended: Vec::new(), within: None };
     let timing = merge.timing.take().map_or_else(Timing::default, |timing| *timing);
     // Another map's merge may have the same key values.
     merge.options.updatable = Some(false);

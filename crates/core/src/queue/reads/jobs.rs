@@ -215,6 +215,9 @@ impl Answer for GetJobLogs {
 pub struct FindEndedItems {
     /// The items, without duplicates.
     pub items: Vec<Id>,
+    /// Only those that these grants cover. `None` is all.
+    #[serde(rename = "+23 within")]
+    pub within: Option<crate::access::Reach>,
 }
 
 declare_read! {
@@ -251,7 +254,9 @@ impl Answer for FindEndedItems {
             Ok(records) => records,
             Err(step) => return Ok(step),
         };
-        let ended = records.iter().filter(|record| record.ended_ms > 0);
+        let is_shown =
+            |keys| self.within.as_ref().is_none_or(|it| it.contains(Some(&queues.queue_row(queue).name), keys));
+        let ended = records.iter().filter(|record| record.ended_ms > 0 && is_shown(&record.key_values));
         search.found.extend(ended.map(|record| (record.item, record.tag.state == JobState::Done)));
         (search.queue, search.lookup) = (queue.next(), RecordLookup::default());
         Ok(Step::Continue)

@@ -53,6 +53,9 @@ pub struct Feedback {
     pub retry_after_ms: Option<u64>,
     /// The name of the rule or the shared limit that it is for. `None` is every adaptive rule that applies.
     pub rule: Option<Box<str>>,
+    /// Only buckets that these grants cover heed it. `None` is all.
+    #[serde(rename = "+23 within")]
+    pub within: Option<crate::access::Reach>,
 }
 
 impl Feedback {

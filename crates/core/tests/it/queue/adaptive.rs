@@ -48,7 +48,7 @@ fn settlement(delivery: &Delivery, signal: Option<Signal>, retry_after_ms: Optio
         None => Settling::Ack { again_in_ms: None, output: None },
         Some(_) => Settling::Snooze { delay_ms: 0, pause: None },
     };
-    let feedback = signal.map(|signal| Box::new(Feedback { signal, retry_after_ms, rule: None }));
+    let feedback = signal.map(|signal| Box::new(Feedback { signal, retry_after_ms, rule: None, within: None }));
     Settlement { delivered: of(delivery), how, report: Some(Box::new(Report { feedback, ..Report::default() })) }
 }
 

@@ -103,7 +103,10 @@ impl Run {
         others.extend(behind.map(|behind| Other::Channel(kv(&of(behind)))));
         named.extend(items.iter().filter(in_channel).map(|item| item.id));
         let new = if channel % 2 == 1 { updatable(&of(channel), "x") } else { item(&of(channel), "x") };
-        let timing = Timing { after: Some(After { others, ignores_failures, ended: Vec::new() }), ..Timing::default() };
+        let timing = Timing {
+            after: Some(After { others, ignores_failures, ended: Vec::new(), within: None }),
+            ..Timing::default()
+        };
         let enqueue = Enqueue { queue: q(), items: vec![NewItem { timing: Some(timing.into()), delay_ms, ..new }] };
         let added = self.bench.logged.call(enqueue).pop().expect("one answer");
         // Two items cannot wait for each other.

@@ -485,6 +485,7 @@ fn failure_74_no_item_of_a_batch_gets_ahead_of_a_refused_one() {
             others: vec![queue::Other::Channel(item(other, "").key_values)],
             ignores_failures: false,
             ended: Vec::new(),
+            within: None,
         };
         let timing = Some(queue::Timing { after: Some(after), ..queue::Timing::default() }.into());
         NewItem { timing, ..item(key_values, "") }

@@ -42,7 +42,8 @@ fn a_retry_redrives_the_dependents_of_a_group_that_was_repaired() {
     bench.logged.call(CreateItemGroup { key_values: kv("g=1"), on_failure: OnFailure::Fail, keep_ms: 60_000 });
     let member = Some(Member { group: kv("g=1"), index: None }.into());
     bench.enqueue(NewItem { member, expires_in_ms: Some(500), ..item("a=1", "member") });
-    let after = Some(After { others: vec![Other::Group(kv("g=1"))], ignores_failures: false, ended: Vec::new() });
+    let after =
+        Some(After { others: vec![Other::Group(kv("g=1"))], ignores_failures: false, ended: Vec::new(), within: None });
     bench.enqueue(NewItem { timing: Some(Timing { after, ..Timing::default() }.into()), ..item("a=2", "dependent") });
     bench.logged.call(change(GroupChange::Seal { total: None }));
     bench.logged.pass(500);

@@ -23,7 +23,8 @@ fn member(group: &str, item: NewItem) -> NewItem {
 }
 
 fn after(group: &str, item: NewItem) -> NewItem {
-    let after = Some(After { others: vec![Other::Group(kv(group))], ignores_failures: false, ended: Vec::new() });
+    let after =
+        Some(After { others: vec![Other::Group(kv(group))], ignores_failures: false, ended: Vec::new(), within: None });
     NewItem { timing: Some(Timing { after, ..Timing::default() }.into()), ..item }
 }
 
@@ -71,7 +72,8 @@ fn the_retry_of_a_group_redrives_more_dependents_than_one_step_can() {
     bench.enqueue(member("g=1", item("a=1", "page")));
     bench.try_enqueue(vec![after("g=1", item("a=2", "direct")); 700]);
     let last = bench.enqueue(after("g=1", item("a=2", "direct"))).item;
-    let after = Some(After { others: vec![Other::Item(last)], ignores_failures: false, ended: Vec::new() });
+    let after =
+        Some(After { others: vec![Other::Item(last)], ignores_failures: false, ended: Vec::new(), within: None });
     bench.try_enqueue(vec![
         NewItem {
             timing: Some(Timing { after, ..Timing::default() }.into()),

@@ -84,8 +84,12 @@ impl World {
             0 => new.delay_ms = 30,
             1 => {
                 let other = self.one_of(&self.items.clone());
-                let after =
-                    other.map(|id| After { others: vec![Other::Item(id)], ignores_failures: false, ended: Vec::new() });
+                let after = other.map(|id| After {
+                    others: vec![Other::Item(id)],
+                    ignores_failures: false,
+                    ended: Vec::new(),
+                    within: None,
+                });
                 new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
             }
             _ => {}

@@ -39,7 +39,7 @@ fn die(bench: &mut Bench, count: usize) -> Vec<Id> {
 }
 
 fn after(other: Other, item: NewItem) -> NewItem {
-    let after = Some(After { others: vec![other], ignores_failures: false, ended: Vec::new() });
+    let after = Some(After { others: vec![other], ignores_failures: false, ended: Vec::new(), within: None });
     NewItem { timing: Some(Timing { after, ..Timing::default() }.into()), ..item }
 }
 

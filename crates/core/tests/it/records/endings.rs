@@ -241,7 +241,12 @@ fn a_death_leaves_one_job() {
             }),
             ("dependency", |bench| {
                 let first = bench.enqueue(item("first=1", "x")).item;
-                let after = Some(After { others: vec![Other::Item(first)], ignores_failures: false, ended: vec![] });
+                let after = Some(After {
+                    others: vec![Other::Item(first)],
+                    ignores_failures: false,
+                    ended: vec![],
+                    within: None,
+                });
                 let id = bench.enqueue(NewItem { timing: Some(Timing { after, ..Timing::default() }.into()), ..it() });
                 cancel(bench, first);
                 bench.logged.pass(0);

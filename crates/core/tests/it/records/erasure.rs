@@ -103,7 +103,7 @@ fn member_of(group: &str, item: NewItem) -> NewItem {
 }
 
 fn after(other: Id, item: NewItem) -> NewItem {
-    let after = After { others: vec![Other::Item(other)], ignores_failures: false, ended: Vec::new() };
+    let after = After { others: vec![Other::Item(other)], ignores_failures: false, ended: Vec::new(), within: None };
     NewItem { timing: Some(Timing { after: Some(after), ..Timing::default() }.into()), ..item }
 }
 

@@ -278,7 +278,8 @@ impl Vocabulary {
         let names = group.options.get("after").into_iter().flat_map(|names| names.split(','));
         let mut others = names.map(|name| self.item(name, logged).map(Other::Item)).collect::<Result<Vec<_>, _>>()?;
         others.extend(group.options.get("behind").map(|channel| Other::Channel(kv(channel))));
-        let after = After { others, ignores_failures: group.options.contains_key("anyway"), ended: Vec::new() };
+        let after =
+            After { others, ignores_failures: group.options.contains_key("anyway"), ended: Vec::new(), within: None };
         let mut item = new_item(group)?;
         if !after.others.is_empty() {
             item.timing.get_or_insert_default().after = Some(after);

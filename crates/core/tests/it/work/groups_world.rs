@@ -43,7 +43,7 @@ fn with_sealed_group() -> World {
 }
 
 fn add_dependents(world: &mut World, other: &Other) {
-    let after = Some(After { others: vec![other.clone()], ignores_failures: false, ended: Vec::new() });
+    let after = Some(After { others: vec![other.clone()], ignores_failures: false, ended: Vec::new(), within: None });
     let timing = Some(Box::new(Timing { after, ..Timing::default() }));
     add(world, limits::WAITING_FOR_ONE, |at| NewItem { timing: timing.clone(), ..item(&format!("reader={at}"), "x") });
 }

@@ -36,7 +36,7 @@ async fn enqueue_dependents(app: &InSpace, enqueue: Enqueue, caller: Caller) -> 
     let mut items: Vec<NewItem> =
         items.into_iter().zip(&answers).filter(|(_, it)| it.is_err()).map(|(item, _)| item).collect();
     let wanted: BTreeSet<Id> = items.iter().flat_map(awaited_items).collect();
-    let find = FindEndedItems { items: wanted.into_iter().collect() };
+    let find = FindEndedItems { items: wanted.into_iter().collect(), within: None };
     let at_queue = app.at_queue(&queue, Consistency::Linearizable).await?;
     // During an upgrade, the read fails. The first refusal is still true then.
     let ended = at_queue.read(find, Consistency::Linearizable).await.unwrap_or_default();

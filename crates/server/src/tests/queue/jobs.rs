@@ -6,6 +6,7 @@ mod costs;
 mod groups;
 mod handlers;
 mod maps;
+mod pools;
 mod records;
 mod versions;
 

@@ -210,7 +210,12 @@ impl Job {
             Fate::Expires => item.expires_in_ms = Some(1),
             Fate::Succeeds | Fate::GivesUp | Fate::HasInvalidInput | Fate::LosesItsDependency => {}
         }
-        let after = after.map(|id| After { others: vec![Other::Item(id)], ignores_failures: false, ended: Vec::new() });
+        let after = after.map(|id| After {
+            others: vec![Other::Item(id)],
+            ignores_failures: false,
+            ended: Vec::new(),
+            within: None,
+        });
         item.timing = after.map(|after| Timing { after: Some(after), ..Timing::default() }.into());
         // The handler of the item wins over that of its task.
         let on_failure = (self.handler != Some(OF_QUEUE)).then(|| handler(OF_TASK));

@@ -87,7 +87,12 @@ impl FanOut {
         client
             .run(CreateItemGroup { key_values: group.clone(), on_failure: OnFailure::Fail, keep_ms: 600_000 })
             .await?;
-        let after = After { others: vec![Other::Group(group.clone())], ignores_failures: false, ended: Vec::new() };
+        let after = After {
+            others: vec![Other::Group(group.clone())],
+            ignores_failures: false,
+            ended: Vec::new(),
+            within: None,
+        };
         let timing = Some(Timing { after: Some(after), ..Timing::default() }.into());
         let follow_up = client.enqueue(NewItem { timing, ..client::item(tenant, "follow-up", name) }).await?;
         for (index, data) in (0..).zip(members) {

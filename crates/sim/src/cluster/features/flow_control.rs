@@ -48,7 +48,8 @@ impl Bucket<'_> {
     }
 
     async fn release(&self, hold: Id, signal: Option<Signal>) -> Verdict {
-        let feedback = signal.map(|signal| Box::new(Feedback { signal, retry_after_ms: None, rule: None }));
+        let feedback =
+            signal.map(|signal| Box::new(Feedback { signal, retry_after_ms: None, rule: None, within: None }));
         self.client.run(ReleaseHold { hold, used: Costs::NONE, feedback }).await.map(drop)
     }
 

@@ -45,6 +45,9 @@ pub(super) fn check_ended_dependency(
     cx.work.spend(1);
     let ignores_failures = after.ignores_failures;
     let problem = match other {
+        Other::Item(id) | Other::ItemIn(_, id) if is_hidden(queues, queue, *id, after) => {
+            Some(DependencyProblem::Unknown)
+        }
         Other::Item(id) | Other::ItemIn(_, id) => {
             match (problem_of_item(queues, queue, *id), after.ended.iter().find(|(ended, _)| ended == id)) {
                 (Some(DependencyProblem::Unknown), Some((_, true))) => None,
@@ -62,6 +65,13 @@ pub(super) fn check_ended_dependency(
         Some(DependencyProblem::DeadLetter | DependencyProblem::Unsuccessful) if ignores_failures => Ok(()),
         Some(problem) => Err(unmet(other, problem)),
     }
+}
+
+fn is_hidden(queues: &Queues, queue: Slot<QueueRow>, id: Id, after: &After) -> bool {
+    let Some(reach) = &after.within else { return false };
+    let keys = queues.find_anywhere(id).map(|(_, keys, _)| keys);
+    let keys = keys.or_else(|| Some(&queues.histories.entry_of(queue, id)?.key_values));
+    keys.is_some_and(|keys| !reach.contains(Some(&queues.queue_row(queue).name), keys))
 }
 
 /// Refuses to redrive a dead letter that would start although one of its dependencies has not succeeded.

@@ -400,7 +400,7 @@ impl<'a> Dice<'a> {
         let checkpoint = self.chance(15, &[F::Checkpoint]).then(|| self.below(1000).to_string().as_bytes().into());
         let feedback = (self.has_flow_control() && self.chance(5, &[F::Adaptive])).then(|| {
             let signal = self.one_of(&[Signal::Overloaded, Signal::Down, Signal::Down]);
-            Box::new(Feedback { signal, retry_after_ms: self.chance(20, &[]).then_some(300), rule: None })
+            Box::new(Feedback { signal, retry_after_ms: self.chance(20, &[]).then_some(300), rule: None, within: None })
         });
         let report =
             Report { used: tokens.into_iter().chain(weight).collect(), checkpoint, feedback, ..Report::default() };

@@ -33,8 +33,12 @@ impl Model {
             behind.map(|of| if new.is_across { Other::ChannelIn(name.into(), of) } else { Other::Channel(of) });
         let others: Vec<Other> =
             after.into_iter().chain(behind).chain(new.after_group.map(group_name).map(Other::Group)).collect();
-        let after =
-            (!others.is_empty()).then_some(After { others, ignores_failures: new.ignores_failures, ended: Vec::new() });
+        let after = (!others.is_empty()).then_some(After {
+            others,
+            ignores_failures: new.ignores_failures,
+            ended: Vec::new(),
+            within: None,
+        });
         let start_ms = now_ms - now_ms % PERIOD_MS;
         NewItem {
             options: SomeItemOptions {

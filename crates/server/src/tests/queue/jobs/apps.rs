@@ -359,6 +359,8 @@ async fn an_isolated_queue_orders_versions_like_its_space() {
         declaration: Some((declaration.into(), Rights::All)),
         only_queue: None,
         order: Vec::new(),
+        pool: None,
+        may_grow: false,
     };
     jobs.server.faults.node.propose(first.into(), None).await.unwrap();
     jobs.register(2, &with_limit(3)).await;

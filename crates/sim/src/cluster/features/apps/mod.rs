@@ -181,6 +181,8 @@ impl Deployment {
             declaration: declares.then(|| (Arc::new(declaration), Rights::All)),
             only_queue: None,
             order: Vec::new(),
+            pool: None,
+            may_grow: false,
         };
         let Some(declared) = self.client.run(command.clone()).await? else { return Ok(false) };
         for queue in declared.isolated {

@@ -1,0 +1,87 @@
+//! What equal workers have in common. It is stored once, and a worker that names it need not send it.
+
+use serde::{Deserialize, Serialize};
+use willow_encoding::Layout;
+use willow_model::Id;
+
+use super::{Apps, Worker};
+use crate::{access::identity::IdentityNumber, apps::declaration::TaskName, table::Row, types::app::VersionKey};
+
+/// The memory of a task's name besides its text.
+const NAME_BYTES: usize = 64;
+
+/// Workers with one [`Profile`].
+#[derive(Debug, Serialize, Deserialize)]
+pub(in crate::apps) struct Pool {
+    /// What its workers call it, or else a hash of the profile.
+    id: Id,
+    pub(in crate::apps) profile: Profile,
+    workers: u32,
+    bytes: u64,
+}
+
+/// See the module.
+#[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::apps) struct Profile {
+    pub(in crate::apps) app: u64,
+    pub(in crate::apps) version: VersionKey,
+    pub(in crate::apps) identity: Option<IdentityNumber>,
+    pub(in crate::apps) is_guest: bool,
+    pub(in crate::apps) tasks: Vec<TaskName>,
+}
+
+impl Row for Pool {
+    type Key = Id;
+    fn key(&self) -> Id {
+        self.id
+    }
+}
+
+impl Profile {
+    pub(in crate::apps) fn bytes(&self) -> u64 {
+        self.tasks.iter().map(|it| (NAME_BYTES + it.queue.len() + it.task.len()) as u64).sum()
+    }
+}
+
+impl Apps {
+    pub(in crate::apps) fn profile(&self, pool: Option<Id>) -> Option<&Profile> {
+        Some(&self.pools.by_key(&pool?)?.profile)
+    }
+
+    /// The tasks that a worker runs.
+    pub(in crate::apps) fn tasks_of<'a>(&'a self, worker: &'a Worker) -> impl Iterator<Item = &'a TaskName> {
+        let own = worker.tasks.iter().map(|(name, _)| name).filter(|_| worker.pool.is_none());
+        self.profile(worker.pool).into_iter().flat_map(|it| &it.tasks).chain(own)
+    }
+
+    /// The `wanted` id, unless other workers use it for another profile.
+    pub(in crate::apps) fn pool_for(&self, profile: &Profile, wanted: Option<Id>) -> Id {
+        wanted.filter(|_| self.profile(wanted).is_none_or(|other| other == profile)).unwrap_or_else(|| {
+            let hash = blake3::hash(&willow_encoding::to_vec(Layout::Growing, profile));
+            Id::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
+        })
+    }
+
+    /// A new pool needs its profile.
+    pub(in crate::apps) fn join_pool(&mut self, id: Id, profile: Option<Profile>) {
+        if let Some(pool) = self.pools.slot(&id).and_then(|slot| self.pools.get_mut(slot)) {
+            pool.workers += 1;
+        } else if let Some(profile) = profile {
+            self.pools.insert(Pool { id, bytes: profile.bytes(), profile, workers: 1 });
+        }
+    }
+
+    pub(in crate::apps) fn leave_pool(&mut self, id: Option<Id>) {
+        let Some(slot) = id.and_then(|id| self.pools.slot(&id)) else { return };
+        match self.pools.get_mut(slot) {
+            Some(pool) if pool.workers > 1 => pool.workers -= 1,
+            _ => drop(self.pools.remove(slot)),
+        }
+    }
+
+    /// The size of all declarations and profiles.
+    pub(in crate::apps) fn registered_bytes(&self) -> u64 {
+        let declarations = self.all().flat_map(|app| &app.versions).flat_map(|version| &version.declaration);
+        declarations.map(|it| it.source.len() as u64).chain(self.pools.iter().map(|(_, pool)| pool.bytes)).sum()
+    }
+}

@@ -1,0 +1,56 @@
+//! Workers of one app that declare different tasks, and many workers that declare the same.
+
+use serde_json::{Value, json};
+
+use super::{Jobs, assert_has, worker_path};
+
+fn pool(version: Option<&str>, tasks: &[&str]) -> Value {
+    let schedule = |task| json!({"queue": "q", "cron": ["0 2 1 1 *"], "item": {"key_values": {"task": task}}});
+    let schedules: Vec<_> = tasks.iter().map(schedule).collect();
+    let tasks: Vec<_> = tasks.iter().map(|task| json!({"name": task, "queue": "q"})).collect();
+    json!({"app": "shop", "version": version, "tasks": tasks, "schedules": schedules})
+}
+
+impl Jobs {
+    async fn schedule_count(&self) -> usize {
+        self.post("queues/q/schedules/query", json!({})).await["items"].as_array().unwrap().len()
+    }
+}
+
+#[tokio::test]
+async fn a_pool_that_stops_deletes_nothing() {
+    for [old, new] in [[Some("1"), Some("2")], [None, None]] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.register(1, &pool(old, &["mail", "digest"])).await;
+        jobs.register(2, &pool(old, &["invoice"])).await;
+        jobs.unregister(2).await;
+        assert_eq!(jobs.schedule_count().await, 3);
+        jobs.register(3, &pool(new, &["mail"])).await;
+        jobs.unregister(1).await;
+        assert_eq!(jobs.schedule_count().await, 2, "a new version replaces only its own pool");
+        jobs.post("apps/apply", json!({"declaration": pool(new, &["mail"])})).await;
+        assert_eq!(jobs.schedule_count().await, 1, "applying it removes the pools of other versions");
+    }
+}
+
+#[tokio::test]
+async fn a_worker_of_a_known_pool_sends_neither_its_declaration_nor_its_tasks() {
+    let jobs = Jobs::start(&[]).await;
+    let task = |name, running| json!({"queue": "q", "task": name, "running": running});
+    let short = json!({"name": "w", "slots": 4, "pool": "p", "tasks": [task("digest", 2)]});
+    let mut full = short.clone();
+    (full["tasks"], full["declaration"]) =
+        (json!([task("mail", 0), task("digest", 2)]), pool(Some("1"), &["mail", "digest"]));
+    let send = async |worker, request| jobs.server.put(&worker_path(worker), request).await.ok(200);
+    assert_eq!(send(1, &short).await["registered"], false);
+    for (worker, request) in [(1, &full), (2, &short), (2, &short), (1, &short)] {
+        assert_has(&send(worker, request).await, &json!({"registered": true, "pooled": true, "version": "1"}));
+    }
+    jobs.unregister(1).await;
+    assert_has(&jobs.get("workers").await["workers"][0], &json!({"busy": 2, "tasks": full["tasks"]}));
+
+    jobs.post("queues/q/schedules/delete", json!({"key_values": {"task": "mail"}})).await;
+    assert_eq!(send(3, &short).await["registered"], false, "an operator's change needs a new plan");
+    send(3, &full).await;
+    assert_eq!(jobs.schedule_count().await, 2);
+}
