@@ -68,7 +68,7 @@ class Handler(BaseHTTPRequestHandler):
                 self.wfile.write(response.content)
                 self.close_connection = False
 
-    do_GET = do_POST
+    do_GET = do_PUT = do_DELETE = do_POST
 
     def log_message(self, *_: object) -> None: ...
 

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import contextlib
+import hashlib
+import json
 import threading
 import uuid
 from collections.abc import Iterator
@@ -11,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 from .._calls.core import Core, log
 from .._transport.event import Event
 from .._transport.runtime import run
-from ..errors import WillowError
+from ..errors import RefusedError, WillowError
 from ..types import Declaration, WorkerRegistration
 from ._connection import needing_new_server
 from ._declaration import describe_change
@@ -30,6 +32,8 @@ class Registration:
     def __init__(self, app: App, tasks: list[Task[..., Any]], name: str, declaration: Declaration) -> None:
         self._app, self._tasks = app, {task.name: task for task in tasks}
         self._id, self._name, self._declaration = str(uuid.uuid4()), name, declaration
+        self._pool: str | None = hashlib.sha256(json.dumps([declaration, sorted(self._tasks)]).encode()).hexdigest()
+        """Stands for the declaration and the tasks in requests. `None` once a server has not accepted it."""
         self.slots = 0
         self.version = ""
         self.routes = {(task.queue, name): task for task in tasks for name in task._names}
@@ -42,6 +46,7 @@ class Registration:
         self._lease = 0.0
         """In seconds."""
         self._ended = Event()
+        self._is_unregistered = False
 
     @contextlib.contextmanager
     def running(self, task: str) -> Iterator[None]:
@@ -56,7 +61,9 @@ class Registration:
 
     async def start(self, core: Core) -> None:
         with needing_new_server():
-            await self._send(core.untraced(), with_declaration=True)
+            reply = await self._send(core.untraced(), with_declaration=False)
+            if not reply["registered"]:
+                await self._send(core.untraced(), with_declaration=True)
         # A thread, because a job may block the event loop.
         threading.Thread(target=lambda: run(self._keep_renewing()), name="willow registration", daemon=True).start()
 
@@ -65,6 +72,7 @@ class Registration:
 
     async def end(self, core: Core) -> None:
         self.stop_renewing()
+        self._is_unregistered = True
         try:
             await (
                 core.untraced().changed(timeout=UNREGISTER_TIMEOUT).repeatable("DELETE /v1/workers/{worker}", self._id)
@@ -76,6 +84,9 @@ class Registration:
         # One server that hangs must leave time to ask the next.
         core = core.untraced().changed(attempt_timeout=self._lease / 4)
         reply = await self._send(core.changed(timeout=self._lease), with_declaration=with_declaration)
+        if reply["registered"] and self._is_unregistered:
+            # A renewal with a known pool registers the worker again if it arrives after the end.
+            await self.end(core)
         if reply["registered"] or self._ended.is_set():
             return reply
         return await self._send(core, with_declaration=True)
@@ -104,13 +115,26 @@ class Registration:
                 is_failing = True
 
     async def _send(self, core: Core, *, with_declaration: bool) -> WorkerRegistration:
+        pool = self._pool
         tasks = [
-            {"queue": task.queue, "task": name, "running": self._running[name]} for name, task in self._tasks.items()
+            {"queue": task.queue, "task": name, "running": self._running[name]}
+            for name, task in self._tasks.items()
+            if with_declaration or not pool or self._running[name]
         ]
         body = {"name": self._name, "slots": self.slots, "tasks": tasks}
         if with_declaration:
             body["declaration"] = self._declaration
-        reply: WorkerRegistration = await core.repeatable("PUT /v1/workers/{worker}", self._id, body=body)
+        if pool:
+            body["pool"] = pool
+        try:
+            reply: WorkerRegistration = await core.repeatable("PUT /v1/workers/{worker}", self._id, body=body)
+        except RefusedError as error:
+            if not (pool and error.code == "INVALID_FIELD" and error.problem.get("field") == "pool"):
+                raise
+            self._pool = None
+            return await self._send(core, with_declaration=with_declaration or not self.version)
+        if reply["registered"] and not reply.get("pooled"):
+            self._pool = None
         if reply["registered"] or with_declaration:
             with self._lock:
                 self._note(reply)
