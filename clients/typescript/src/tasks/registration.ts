@@ -2,8 +2,10 @@
 
 import type { Willow } from "../client.js";
 import { WillowError } from "../common/errors.js";
+import { stringify } from "../common/json.js";
 import { sleep } from "../common/time.js";
 import type { Declaration, RegisterWorkerRequest, TaskAdvice, WorkerRegistration } from "../common/types.js";
+import { hasCode } from "../common/codes.js";
 import { describeChange } from "./apply.js";
 import { explainOldServer, type Registry } from "./registry.js";
 
@@ -27,6 +29,8 @@ export class Registration {
   /** What the worker's dequeues say. */
   version = "";
   private id = crypto.randomUUID();
+  /** Stands for the declaration and the tasks in requests. Undefined once a server has not accepted it. */
+  private pool: string | undefined;
   private readonly closing = new AbortController();
   private heartbeats?: Promise<void>;
   /** The time between two heartbeats, in ms. */
@@ -39,9 +43,12 @@ export class Registration {
 
   /** With `retries`, this waits for a server until the signal is aborted, because a worker may start before it. */
   async open(retries: boolean, signal: AbortSignal): Promise<void> {
+    const { declaration, status } = this.options;
+    this.pool = await poolHash(declaration, status().tasks);
     while (!signal.aborted) {
       try {
-        this.version = (await this.send(signal, this.options.declaration)).version;
+        const reply = await this.send(signal);
+        this.version = (reply.registered ? reply : await this.send(signal, declaration)).version;
         this.heartbeats = this.keepAlive();
         return;
       } catch (error) {
@@ -98,16 +105,36 @@ export class Registration {
   }
 
   private async send(signal: AbortSignal, declaration?: Declaration, id = this.id): Promise<WorkerRegistration> {
-    const { client, status, apply, onAdvice } = this.options;
-    const reply = await client.registeredWorkers.register(
-      id,
-      { ...status(), ...(declaration && { declaration, apply }) },
-      { signal },
-    );
+    const { client, onAdvice } = this.options;
+    const request = this.request(declaration);
+    let reply: WorkerRegistration;
+    try {
+      reply = await client.registeredWorkers.register(id, request, { signal });
+    } catch (error) {
+      if (!(request.pool && hasCode(error, "INVALID_FIELD") && error.problem.field === "pool")) throw error;
+      this.pool = undefined;
+      return this.send(signal, this.version ? declaration : this.options.declaration, id);
+    }
+    if (reply.registered && !reply.pooled) this.pool = undefined;
     if (reply.registered) this.interval = reply.expires_in_ms / 4;
     for (const change of reply.changes ?? []) this.registry.logger.info(describeChange(change));
     for (const { detail } of reply.problems ?? []) this.registry.warnOnce(detail);
     onAdvice(reply.tasks ?? []);
     return reply;
   }
+
+  private request(declaration?: Declaration): RegisterWorkerRequest {
+    const { status, apply } = this.options;
+    const request = { ...status(), ...(declaration && { declaration, apply }) };
+    if (!this.pool) return request;
+    const tasks = declaration ? request.tasks : request.tasks.filter(({ running }) => running);
+    // The server keeps separate pools for workers that apply their declaration and those that do not.
+    return { ...request, tasks, pool: this.pool, apply };
+  }
+}
+
+async function poolHash(declaration: Declaration, tasks: RegisterWorkerRequest["tasks"]): Promise<string> {
+  const text = stringify([declaration, tasks.map(({ task }) => task).sort()]);
+  const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(text)));
+  return Array.from(hash, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }
