@@ -2,7 +2,11 @@ package tasks
 
 import (
 	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -19,9 +23,28 @@ const (
 
 func newWorkerID() *willow.ID { return new(willow.ID(transport.NewUUID())) }
 
-// register makes one call: the registration, which has the declaration, or a heartbeat.
-func (w *worker) register(ctx context.Context, declaration *willow.Declaration) (*willow.WorkerRegistration, error) {
-	return w.registerAs(ctx, *w.id.Load(), declaration)
+// hashPool returns what workers with the same declaration and tasks share.
+func (w *worker) hashPool() string {
+	var names []string
+	for _, task := range w.tasks {
+		names = append(names, task.name)
+	}
+	slices.Sort(names)
+	text, err := json.Marshal([]any{w.declaration, names})
+	if err != nil {
+		// The request with the declaration reports this error.
+		return ""
+	}
+	return fmt.Sprintf("%x", sha256.Sum256(text))
+}
+
+// register registers the worker, or renews its lease. It sends the declaration only if the server needs it.
+func (w *worker) register(ctx context.Context) (*willow.WorkerRegistration, error) {
+	reply, err := w.registerAs(ctx, *w.id.Load(), nil)
+	if err == nil && !reply.Registered {
+		return w.registerAs(ctx, *w.id.Load(), w.declaration)
+	}
+	return reply, err
 }
 
 // replaceRegistration makes the server create what is missing. That needs a new id, because it ignores the declaration of a
@@ -35,27 +58,44 @@ func (w *worker) replaceRegistration(ctx context.Context) error {
 }
 
 func (w *worker) registerAs(ctx context.Context, id willow.ID, declaration *willow.Declaration) (*willow.WorkerRegistration, error) {
-	request := willow.RegisterWorkerRequest{Name: w.options.Name, Declaration: declaration, Slots: uint32(w.slots())}
-	if w.options.NoApply {
-		request.Apply = new(false)
-	}
-	for _, task := range w.tasks {
-		request.Tasks = append(request.Tasks, willow.WorkerTask{Queue: task.queue, Task: task.name, Running: new(uint32(task.running.Load()))})
-	}
+	request := w.registrationRequest(declaration)
 	reply, err := w.client.Workers().Register(ctx, id, request)
+	if refusal, isRefused := errors.AsType[*willow.Error](err); isRefused && refusal.Code == willow.ErrInvalidField && refusal.Field == "pool" {
+		w.omitsPoolHash.Store(true)
+		if w.version == "" {
+			declaration = w.declaration
+		}
+		reply, err = w.client.Workers().Register(ctx, id, w.registrationRequest(declaration))
+	}
 	if err != nil {
 		return nil, fmt.Errorf("registering the worker: %w", explainOldServer(err))
+	}
+	if reply.Registered && !reply.Pooled {
+		w.omitsPoolHash.Store(true)
 	}
 	w.app.logOutcome(reply.Changes, reply.Problems, &w.problems)
 	return reply, nil
 }
 
+func (w *worker) registrationRequest(declaration *willow.Declaration) willow.RegisterWorkerRequest {
+	request := willow.RegisterWorkerRequest{Name: w.options.Name, Declaration: declaration, Slots: uint32(w.slots()), Tasks: []willow.WorkerTask{}}
+	if w.options.NoApply {
+		request.Apply = new(false)
+	}
+	if !w.omitsPoolHash.Load() {
+		request.Pool = w.poolHash()
+	}
+	for _, task := range w.tasks {
+		if running := uint32(task.running.Load()); running > 0 || declaration != nil || request.Pool == "" {
+			request.Tasks = append(request.Tasks, willow.WorkerTask{Queue: task.queue, Task: task.name, Running: new(running)})
+		}
+	}
+	return request
+}
+
 // renew sends a heartbeat, or registers again if the lease has expired, and follows the advice of the reply.
 func (w *worker) renew(ctx context.Context) (*willow.WorkerRegistration, error) {
-	reply, err := w.register(ctx, nil)
-	if err == nil && !reply.Registered {
-		reply, err = w.register(ctx, w.declaration)
-	}
+	reply, err := w.register(ctx)
 	if err == nil {
 		w.follow(reply.Tasks)
 	}

@@ -58,7 +58,7 @@ func (a *App) Run(ctx context.Context, options *WorkerOptions) error {
 	w, err := a.newWorker(orZero(options))
 	for err == nil {
 		var registration *willow.WorkerRegistration
-		registration, err = w.register(ctx, w.declaration)
+		registration, err = w.register(ctx)
 		switch {
 		case err == nil:
 			return w.work(ctx, registration, w.runUntilStopped)
@@ -82,7 +82,7 @@ func (a *App) RunUntilEmpty(ctx context.Context, options *WorkerOptions) error {
 	if local.OmitsSchedules(ctx) {
 		w.declaration.Schedules = nil
 	}
-	registration, err := w.register(ctx, w.declaration)
+	registration, err := w.register(ctx)
 	if err != nil {
 		return err
 	}
@@ -97,6 +97,10 @@ type worker struct {
 	id          atomic.Pointer[willow.ID]
 	tasks       []*servedTask
 	declaration *willow.Declaration
+	// Stands for the declaration and the tasks in requests. It is lazy, because RunUntilEmpty may change the declaration.
+	poolHash func() string
+	// Set once a server has not accepted the hash.
+	omitsPoolHash atomic.Bool
 	// That of the registration.
 	version  string
 	problems textSet
@@ -125,6 +129,7 @@ func (a *App) newWorker(options WorkerOptions) (*worker, error) {
 	options.Name = cmp.Or(options.Name, calls.ProcessName())
 	w := &worker{app: a, client: client, options: options, declaration: new(a.Declaration())}
 	w.id.Store(newWorkerID())
+	w.poolHash = sync.OnceValue(w.hashPool)
 	// Tasks without a fair key share the slots of the first one in their queue that has one.
 	firstFair := map[string]string{}
 	for _, task := range selected {
