@@ -3,6 +3,7 @@ package willow
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
 
 	"github.com/willow-project/willow/clients/go/internal/workers"
@@ -30,6 +31,13 @@ func (k KeepLogs) Validate() error {
 	return fmt.Errorf("KeepLogs %q is not valid; use failed, all or none", string(k))
 }
 
+// LogHandler makes the handler that writes the logs of one attempt for the server. It is a [WorkerOption]. Pass the function that
+// builds your application's handler, so that its filters and ReplaceAttr apply: slog cannot read them from an existing handler.
+// Attempts call it concurrently. The default, also for nil, is a [slog.TextHandler] without either.
+type LogHandler func(io.Writer) slog.Handler
+
+func (h LogHandler) changeWorker(worker *Worker) { worker.logHandler = h }
+
 // Logger returns the logger of the attempt that has this context. It writes to the logger of the client (see [WithLogger]), with
 // the queue and the item, and to the logs that [KeepLogs] sends to the server. Outside of an attempt, it is [slog.Default].
 func Logger(ctx context.Context) *slog.Logger {
@@ -48,7 +56,7 @@ func (w *Worker) newLogs(first *Item, items int) *workers.Logs {
 		}
 		return w.logFor(first)
 	}
-	return &workers.Logs{Base: base, IsOff: w.keepLogs == KeepLogsNone, Items: items}
+	return &workers.Logs{Base: base, NewHandler: w.logHandler, IsOff: w.keepLogs == KeepLogsNone, Items: items}
 }
 
 // logsFor returns the logs that go with this action.

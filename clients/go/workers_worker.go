@@ -25,7 +25,7 @@ const (
 	firstWait = 20 * time.Second
 )
 
-// A WorkerOption changes a [Worker]. Also [Lease], [KeepLogs], a [Search] and a [DequeueOrder] are such options.
+// A WorkerOption changes a [Worker]. Also [Lease], [KeepLogs], a [LogHandler], a [Search] and a [DequeueOrder] are such options.
 type WorkerOption interface{ changeWorker(*Worker) }
 
 type workerOption func(*Worker)
@@ -81,6 +81,7 @@ type Worker struct {
 	grace       time.Duration
 	graceEnd    <-chan struct{}
 	keepLogs    KeepLogs
+	logHandler  LogHandler
 	log         *slog.Logger
 	// So that it reports only once that an output cannot be sent.
 	lostOutput sync.Once

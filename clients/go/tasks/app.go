@@ -35,6 +35,8 @@ type Config struct {
 	Connect func() (*willow.Client, error)
 	// The default is [slog.Default].
 	Logger *slog.Logger
+	// Applies your filters and redaction to the logs that workers send to the server. Of Logger, only the level applies to those.
+	LogHandler willow.LogHandler
 	// Validates inputs and outputs that are structs, or slices of them. It gets a pointer to each struct, so the method Struct
 	// of go-playground/validator fits. A method "Validate() error" of the type is called in any case.
 	Validate func(any) error

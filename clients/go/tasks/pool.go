@@ -78,7 +78,7 @@ func (p *pool) query() *willow.Search {
 
 func (w *worker) newSlots(p *pool) *willow.Worker {
 	options := []willow.WorkerOption{
-		p.query(), willow.Consumer(w.options.Name), willow.WorkerVersion(w.version), w.options.KeepLogs,
+		p.query(), willow.Consumer(w.options.Name), willow.WorkerVersion(w.version), w.options.KeepLogs, w.app.config.LogHandler,
 		willow.Concurrency(w.options.Concurrency), willow.Prefetch(w.options.Prefetch),
 		willow.Grace(w.options.Grace), willow.EndGraceOn(w.options.graceEnd),
 	}

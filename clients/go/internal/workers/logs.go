@@ -3,7 +3,10 @@ package workers
 import (
 	"context"
 	"fmt"
+	"io"
 	"log/slog"
+	"math"
+	"slices"
 	"strings"
 	"sync"
 	"unicode/utf8"
@@ -22,10 +25,15 @@ const (
 type Logs struct {
 	// Makes the logger of the worker for this attempt. Most attempts never need it.
 	Base func() *slog.Logger
+	// Makes the handler that writes these logs. With nil, they have all records, as text.
+	NewHandler func(io.Writer) slog.Handler
 	// Whether the worker keeps no logs.
 	IsOff bool
 	// The number of items that share these logs.
 	Items int
+
+	handlerOnce sync.Once
+	handler     slog.Handler
 
 	mutex sync.Mutex
 	tail  []byte
@@ -50,7 +58,14 @@ func (l *Logs) Tee(logger *slog.Logger) *slog.Logger {
 	if l == nil || l.IsOff {
 		return logger
 	}
-	return slog.New(tee{logger.Handler(), slog.NewTextHandler(l, nil)})
+	l.handlerOnce.Do(func() {
+		if l.NewHandler != nil {
+			l.handler = l.NewHandler(l)
+		} else {
+			l.handler = slog.NewTextHandler(l, &slog.HandlerOptions{Level: slog.Level(math.MinInt)})
+		}
+	})
+	return slog.New(tee{logger.Handler(), l.handler})
 }
 
 func (l *Logs) Write(line []byte) (int, error) {
@@ -92,14 +107,16 @@ func (t tee) Enabled(ctx context.Context, level slog.Level) bool {
 }
 
 func (t tee) Handle(ctx context.Context, record slog.Record) error {
-	// Logs.Write cannot fail.
-	_ = t.attempt.Handle(ctx, record)
+	if t.attempt.Enabled(ctx, record.Level) {
+		// Logs.Write cannot fail. Each handler may add attributes to its record.
+		_ = t.attempt.Handle(ctx, record.Clone())
+	}
 	return t.application.Handle(ctx, record)
 }
 
 func (t tee) WithAttrs(attributes []slog.Attr) slog.Handler {
-	// A handler owns the slice that it gets, so the one that may change it comes last.
-	attempt := t.attempt.WithAttrs(attributes)
+	// A handler owns the slice that it gets, and may change it.
+	attempt := t.attempt.WithAttrs(slices.Clone(attributes))
 	return tee{t.application.WithAttrs(attributes), attempt}
 }
 
