@@ -1257,6 +1257,8 @@ type Delivery struct {
 	LastAttempt bool `json:"last_attempt,omitzero"`
 	// True if it was enqueued with declared. Its producer is then a task layer that reads the current wire forms.
 	Declared bool `json:"declared,omitzero"`
+	// True if the item can have other data under the same id. Deduplicate it by item and revision together.
+	Versioned bool `json:"versioned,omitzero"`
 }
 
 // DequeueReply has the items that were taken. Empty if none arrived before the timeout.
@@ -4434,6 +4436,10 @@ type TaintChannelsRequest struct {
 	Taints []Taint `json:"taints"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// With true, the new taints replace only those with the same keys, and the others stay.
+	KeepOthers bool `json:"keep_others,omitzero"`
+	// The keys of taints to remove. The others stay.
+	Remove []string `json:"remove,omitzero"`
 }
 
 // TaintEffect says what a taint does.

@@ -292,3 +292,9 @@ crate::object::object! {
     ApplyRequest,
     ResetRequest,
 }
+
+impl DeclarationProblem {
+    /// The detail of the problem that ends by itself, once all partitions and isolated queues have a change.
+    pub const PENDING: &str = "the declaration is not in force everywhere yet, because it is large or a partition is unavailable; \
+        the server continues, and a dry run shows what is left";
+}

@@ -42,6 +42,13 @@ pub struct TaintChannelsRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// With `true`, the new taints replace only those with the same keys, and the others stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_others: bool,
+    /// The keys of taints to remove. The others stay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
+    pub remove: Vec<String>,
 }
 
 /// The taints for a query were changed.

@@ -364,6 +364,9 @@ pub struct Delivery {
     /// True if it was enqueued with `declared`. Its producer is then a task layer that reads the current wire forms.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub declared: bool,
+    /// True if the item can have other data under the same id. Deduplicate it by `item` and `revision` together.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub versioned: bool,
 }
 
 /// The state of an item.

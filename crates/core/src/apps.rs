@@ -17,6 +17,7 @@ mod desired;
 mod lineage;
 mod plan;
 mod reads;
+mod shape;
 mod state;
 mod workers;
 

@@ -270,6 +270,7 @@ impl Space {
 
     /// Continues one job after the other, until the budget is used up or no job is left.
     pub(crate) fn do_jobs(&mut self) {
+        let holds_plan = self.has_jobs() && self.waits_for_limits();
         while !self.cx.work.is_spent()
             && !self.is_frozen()
             && let Some(job) = self.cx.jobs.next()
@@ -293,6 +294,9 @@ impl Space {
                 Job::Dependents => self.queues.continue_notifying(&mut self.cx),
             }
             self.follow_up();
+        }
+        if holds_plan && !self.waits_for_limits() {
+            self.apps.plan_at(self.cx.now_ms, &mut self.cx);
         }
     }
 
@@ -344,6 +348,11 @@ impl Space {
     }
 
     fn dispatch(&mut self, command: Command) -> Reply {
+        if let (Some(key), Command::Queue(command)) = (self.partition_key(), &command)
+            && self.cx.has(Feature::RoutedHandlers)
+        {
+            command.check_handlers(key)?;
+        }
         let note = self.begin_note(&command);
         let reply =
             if self.is_partitioned() && command.is_definition() { self.define(command) } else { self.apply(command) };

@@ -114,7 +114,12 @@ impl Stage {
             self.ask(Pause { queue: selector(queue), query: query.cloned(), kind: PauseKind::Dequeue, for_ms });
         }
         for one in &queue.taints {
-            self.ask(TaintChannels { queue: selector(queue), filter: one.filter.clone(), taints: one.taints.clone() });
+            self.ask(TaintChannels {
+                queue: selector(queue),
+                filter: one.filter.clone(),
+                taints: one.taints.clone(),
+                only_removes: None,
+            });
         }
     }
 

@@ -3,6 +3,7 @@
 mod adaptive_metrics;
 pub(crate) mod chains;
 mod data_usage;
+pub(crate) mod drift;
 pub(crate) mod follow;
 pub(crate) mod forecasts;
 pub(crate) mod other_values;

@@ -1581,6 +1581,9 @@ class Delivery(TypedDict):
     traceparent: NotRequired[str]
     """The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context."""
 
+    versioned: NotRequired[bool]
+    """True if the item can have other data under the same id. Deduplicate it by `item` and `revision` together."""
+
 
 class DequeueOrderRoundRobin(TypedDict):
     """Channels take turns. The cursor remembers whose turn it is."""
@@ -6202,8 +6205,14 @@ class TaintChannelsReply(TypedDict):
 class TaintChannelsRequest(TypedDict):
     """Replaces the taints for all channels that match a query, also for those that are created later."""
 
+    keep_others: NotRequired[bool]
+    """With `true`, the new taints replace only those with the same keys, and the others stay."""
+
     query: NotRequired[Query | str]
     """Selects channels by conditions on their keys and metadata. Leave it out for the whole queue."""
+
+    remove: NotRequired[list[str]]
+    """The keys of taints to remove. The others stay."""
 
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-

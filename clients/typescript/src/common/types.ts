@@ -1269,6 +1269,8 @@ export interface Delivery {
   timeout_in_ms?: number;
   /** The trace to which the work on it belongs, like the header `traceparent` of W3C Trace Context. */
   traceparent?: string;
+  /** True if the item can have other data under the same id. Deduplicate it by `item` and `revision` together. */
+  versioned?: boolean;
 }
 
 /** Channels take turns. The cursor remembers whose turn it is. */
@@ -5001,8 +5003,12 @@ export interface TaintChannelsReply {
 
 /** Replaces the taints for all channels that match a query, also for those that are created later. */
 export interface TaintChannelsRequest {
+  /** With `true`, the new taints replace only those with the same keys, and the others stay. */
+  keep_others?: boolean;
   /** Selects channels by conditions on their keys and metadata. Leave it out for the whole queue. */
   query?: Query | string;
+  /** The keys of taints to remove. The others stay. */
+  remove?: string[];
   /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
    * Key` does the same.

@@ -18,6 +18,7 @@ mod records;
 pub(super) mod result;
 pub(crate) mod schedule;
 mod stats;
+mod taint;
 pub(super) mod when;
 pub(crate) mod which;
 pub(crate) mod work;

@@ -34,7 +34,15 @@ pub(crate) async fn fill(client: &Client) -> anyhow::Result<()> {
         .pause(&QueueActionRequest { query: Some(r#"language = "fr""#.parse()?), request_id: None, for_ms: None })
         .await?;
     let taints = vec![Taint { key: "needs-gpu".into(), value: String::new(), effect: TaintEffect::NoSchedule }];
-    queue.taint(&TaintChannelsRequest { query: Some(r#"model = "large""#.parse()?), taints, request_id: None }).await?;
+    queue
+        .taint(&TaintChannelsRequest {
+            query: Some(r#"model = "large""#.parse()?),
+            taints,
+            request_id: None,
+            keep_others: false,
+            remove: Vec::new(),
+        })
+        .await?;
     for (kind, (key_values, count)) in TRANSCRIPTS.into_iter().enumerate() {
         for number in 0..count {
             let mut item = NewItem::new(KeyValues::parse(Origin::User, key_values)?);

@@ -1,6 +1,6 @@
 //! Reads YAML 1.2. An unquoted scalar is a number only if JSON could write it so, and `yes` and `no` are text.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use granit_parser::{Event, Parser};
 
@@ -22,6 +22,7 @@ struct Open {
 pub(super) fn read(text: &str) -> Result<Node, String> {
     let (mut open, mut anchors) = (Vec::<Open>::new(), HashMap::<usize, Node>::new());
     let (mut root, mut copied_bytes) = (None, 0);
+    let (aliased, mut kept_bytes) = (aliased_anchors(text), 0);
     for event in Parser::new_from_str(text) {
         let (event, span) = event.map_err(|error| {
             format!("line {}: {}{}", error.marker().line(), error.info(), cure(text, error.marker().line()))
@@ -40,10 +41,7 @@ pub(super) fn read(text: &str) -> Result<Node, String> {
                 let node =
                     anchors.get(&anchor_id).ok_or_else(|| format!("line {line}: an alias cannot contain itself"))?;
                 check_depth(open.len() + depth(node), line)?;
-                copied_bytes += node.json().len();
-                if copied_bytes > MAX_COPIED_BYTES {
-                    return Err(format!("line {line}: the aliases expand to more than {} MiB", MAX_COPIED_BYTES >> 20));
-                }
+                count_copy(node, &mut copied_bytes, line)?;
                 (Node { line, ..node.clone() }, 0)
             }
             Event::SequenceStart { anchor_id, .. } | Event::MappingStart { anchor_id, .. } => {
@@ -58,7 +56,8 @@ pub(super) fn read(text: &str) -> Result<Node, String> {
             }
             _ => continue,
         };
-        if anchor != 0 {
+        if aliased.contains(&anchor) {
+            count_copy(&node, &mut kept_bytes, line)?;
             anchors.insert(anchor, node.clone());
         }
         match open.last_mut() {
@@ -69,6 +68,22 @@ pub(super) fn read(text: &str) -> Result<Node, String> {
         }
     }
     Ok(root.unwrap_or(Node { line: 1, value: Value::Null }))
+}
+
+/// Only these need a copy. Nested anchors would otherwise multiply the memory.
+fn aliased_anchors(text: &str) -> HashSet<usize> {
+    let events = Parser::new_from_str(text).map_while(Result::ok);
+    events
+        .filter_map(|(event, _)| if let Event::Alias { anchor_id, .. } = event { Some(anchor_id) } else { None })
+        .collect()
+}
+
+fn count_copy(node: &Node, bytes: &mut usize, line: usize) -> Result<(), String> {
+    *bytes += node.json().len();
+    if *bytes > MAX_COPIED_BYTES {
+        return Err(format!("line {line}: the aliases expand to more than {} MiB", MAX_COPIED_BYTES >> 20));
+    }
+    Ok(())
 }
 
 fn plain(text: &str) -> Value {
@@ -95,10 +110,11 @@ fn mapping(children: Vec<Node>) -> Result<Value, String> {
             value => fields.push((name, Node { line, value })),
         }
     }
+    let mut names: HashSet<_> = fields.iter().filter(|_| !merged.is_empty()).map(|(name, _)| name.clone()).collect();
     for Node { line, value } in merged {
         let Value::Object(inherited) = value else { return Err(format!("line {line}: {MERGE} needs an object")) };
         for (name, node) in inherited {
-            if fields.iter().all(|(own, _)| *own != name) {
+            if names.insert(name.clone()) {
                 fields.push((name, node));
             }
         }

@@ -103,6 +103,8 @@ pub(super) struct Submission<'a> {
 impl Submission<'_> {
     pub(super) fn admit(self, apps: &Apps, before: &App, world: World<'_>) -> Result<Prepared, Error> {
         let (declaration, authority) = (self.declaration, self.rights.authority());
+        // A worker still starts, for the jobs that exist. Its plan reports the problem.
+        world.key.filter(|_| !self.by_worker).map_or(Ok(()), |key| declaration.check_handlers(key))?;
         if self.may_manage(before) {
             let app = self.added_to(before, Sender::Manager, world);
             // Workers that manage nothing cannot use up the capacity for a deployment.

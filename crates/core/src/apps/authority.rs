@@ -135,6 +135,8 @@ impl Authority {
             Step::Limit(L::CreateRule(it)) => self.limits.contains(None, &it.key_values),
             Step::Limit(L::UpdateRule(it)) => has_rule(&it.rule),
             Step::Limit(L::DeleteRule(it)) => has_rule(&it.rule),
+            Step::Limit(L::RetireRule(it)) => has_rule(&Selector::Id(it.rule)),
+            Step::Barrier | Step::Replan => true,
             Step::Queue(_) | Step::Limit(_) => false,
         }
     }

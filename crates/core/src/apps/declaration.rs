@@ -199,6 +199,14 @@ impl AppDeclaration {
         })
     }
 
+    /// Refuses failure handlers that a space with this partition key cannot have.
+    pub(super) fn check_handlers(&self, key: &Key) -> Result<(), Error> {
+        let check = |handler: &queue::FailureHandler| handler.check_partition(key).map_err(|error| error.to_string());
+        each("queues", &self.queues, |queue| queue.settings.on_failure.iter().try_for_each(check))?;
+        each("tasks", &self.tasks, |task| task.settings.on_failure.iter().try_for_each(check))?;
+        each("schedules", &self.schedules, |schedule| schedule.item.handlers().try_for_each(check))
+    }
+
     fn check_rules(&self, key: Option<&Key>) -> Result<(), Error> {
         let (mut names, mut by_keys) = (BTreeSet::new(), BTreeMap::<_, Vec<&CreateRule>>::new());
         each("rules", &self.rules, |rule| {

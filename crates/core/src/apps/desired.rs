@@ -9,6 +9,7 @@ use willow_model::{
 use super::{
     declaration::{AppDeclaration, DeclaredLimit, DeclaredQueue, DeclaredTask, TaskName},
     lineage::{self, Lineage},
+    shape::{Shape, Subjects, subject_of_keys, subject_of_task},
     state::{App, Version},
 };
 use crate::{
@@ -22,9 +23,12 @@ use crate::{
 #[derive(Debug, Default)]
 pub(super) struct Desired<'a> {
     pub(super) queues: BTreeMap<&'a str, WantedQueue<'a>>,
+    /// By name, before [`Feature::LastingLimits`].
     pub(super) rules: BTreeMap<Box<str>, WantedRule<'a>>,
     pub(super) problems: Vec<DeclarationProblem>,
     version: LogVersion,
+    /// Since then, by what they count, and whether they are shadow rules.
+    pub(super) shapes: BTreeMap<(Shape, bool), WantedRule<'a>>,
 }
 
 /// What apps want of a queue.
@@ -48,6 +52,9 @@ pub(super) struct WantedRule<'a> {
     pub(super) shared: Option<&'a DeclaredLimit>,
     /// For a limit of a task with several names: that limit, and these names. Each may have had a rule of its own.
     pub(super) renamed: Option<(&'a DeclaredLimit, &'a [TaskName])>,
+    pub(super) subjects: Subjects,
+    /// All that declare it.
+    pub(super) apps: BTreeSet<&'a str>,
 }
 
 pub(super) fn problem(apps: &[&str], kind: Problem, detail: String) -> DeclarationProblem {
@@ -71,6 +78,10 @@ impl<'a> Desired<'a> {
         let mut apps = apps.to_vec();
         // In a conflict, the first app wins.
         apps.sort_by_key(|app| std::cmp::Reverse((app.in_force().next().map(|(it, _)| it.introduced_ms), app.number)));
+        if version.has(Feature::LastingLimits) {
+            // The order in which files were applied does not matter.
+            apps.sort_by_key(|app| app.in_force().all(|(it, _)| it.workers == it.guests).then_some(&app.name));
+        }
         let mut desired = Self { version, ..Self::default() };
         apps.into_iter().for_each(|app| desired.add_app(app));
         desired.check_shared_limits();
@@ -92,7 +103,17 @@ impl<'a> Desired<'a> {
                 self.add_settings(app, version, queue);
             }
             for rule in declaration.rules.iter().filter(|rule| rules.insert(&rule.name)).cloned() {
-                self.add_rule(WantedRule { app, rule, queues: BTreeSet::new(), shared: None, renamed: None });
+                let (subjects, apps) =
+                    ([subject_of_keys(&rule.key_values, rule.unit.as_deref())].into(), [&*app.name].into());
+                self.add_rule(WantedRule {
+                    app,
+                    rule,
+                    subjects,
+                    apps,
+                    queues: BTreeSet::new(),
+                    shared: None,
+                    renamed: None,
+                });
             }
         }
         let (index, tasks) = (lineage::index(&app.lineages), tasks_in_force(app));
@@ -172,7 +193,16 @@ impl<'a> Desired<'a> {
             costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone() }));
             let queues = lineage.names.iter().map(|name| &*name.queue).collect();
             let renamed = (limit.name.is_none() && rule.spans_queues).then_some((limit, &lineage.names[..]));
-            self.add_rule(WantedRule { app, rule, queues, shared: limit.name.is_some().then_some(limit), renamed });
+            let subjects = lineage.names.iter().map(|name| subject_of_task(name, limit.unit.as_deref())).collect();
+            self.add_rule(WantedRule {
+                app,
+                rule,
+                subjects,
+                apps: [&*app.name].into(),
+                queues,
+                shared: limit.name.is_some().then_some(limit),
+                renamed,
+            });
         }
         let mut costs: Vec<_> = costs.into_iter().collect();
         costs.dedup_by(|later, first| later.unit == first.unit);
@@ -191,9 +221,13 @@ impl<'a> Desired<'a> {
         for name in &lineage.names {
             match self.queues.entry(&name.queue).or_default().tasks.entry(name.task.clone()) {
                 Entry::Vacant(entry) => _ = entry.insert(new.clone()),
-                Entry::Occupied(first)
+                Entry::Occupied(mut first)
                     if (&first.get().settings, &first.get().costs) != (&new.settings, &new.costs) =>
                 {
+                    if self.version.has(Feature::LastingLimits) {
+                        // The limits of both apply.
+                        first.get_mut().add_costs(&new.costs);
+                    }
                     let first = &first.get().app;
                     let detail = format!(
                         "the apps {first} and {} declare the task {} in the queue {} differently; the settings of \
@@ -207,13 +241,30 @@ impl<'a> Desired<'a> {
         }
     }
 
-    /// Of two limits with one name, the lower wins, because the other may be exceeded without harm.
+    /// Of two limits that count the same, the lower wins, because the other may be exceeded without harm.
     fn add_rule(&mut self, new: WantedRule<'a>) {
-        let Some(old) = self.rules.get_mut(&new.rule.name) else {
-            self.rules.insert(new.rule.name.clone(), new);
+        let by_shape = self.version.has(Feature::LastingLimits);
+        let shape = by_shape.then(|| (Shape::of_new(&new.rule), new.rule.mode == RuleMode::Shadow));
+        let old = match &shape {
+            Some(shape) => self.shapes.get_mut(shape),
+            None => self.rules.get_mut(&new.rule.name),
+        };
+        let Some(old) = old else {
+            match shape {
+                Some(shape) => self.shapes.insert(shape, new),
+                None => self.rules.insert(new.rule.name.clone(), new),
+            };
             return;
         };
         old.queues.extend(&new.queues);
+        old.subjects.extend(&new.subjects);
+        old.apps.extend(&new.apps);
+        if by_shape && (old.rule.limit, old.rule.flow) == (new.rule.limit, new.rule.flow) {
+            if new.app.name < old.app.name {
+                (old.app, old.rule) = (new.app, new.rule);
+            }
+            return;
+        }
         if old.rule == new.rule {
             return;
         }
@@ -234,7 +285,7 @@ impl<'a> Desired<'a> {
     /// A rule counts all jobs with its unit. So a task is also under the rules that only other apps declare for its shared limit.
     fn check_shared_limits(&mut self) {
         let mut by_unit = BTreeMap::<_, &WantedRule<'_>>::new();
-        for wanted in self.rules.values().filter(|wanted| wanted.shared.is_some()) {
+        for wanted in self.rules.values().chain(self.shapes.values()).filter(|wanted| wanted.shared.is_some()) {
             let first = *by_unit.entry(&wanted.rule.unit).or_insert(wanted);
             if first.app.number != wanted.app.number {
                 let (one, other) = (&*first.app.name, &*wanted.app.name);
@@ -323,7 +374,7 @@ fn short_hash(text: &str) -> String {
     blake3::hash(text.as_bytes()).to_hex()[..12].to_owned()
 }
 
-fn valid_name(name: String) -> Box<str> {
+pub(super) fn valid_name(name: String) -> Box<str> {
     if willow_model::check_name(&name).is_ok() {
         return name.into();
     }

@@ -1,8 +1,10 @@
 //! The difference between what is desired and what exists: as commands, and for people.
 
+mod pairing;
 mod queues;
 mod rules;
 mod settings;
+mod transition;
 
 use std::collections::BTreeMap;
 
@@ -16,7 +18,7 @@ use super::{
     state::{App, Apps, Upkeep},
 };
 use crate::{
-    Context, LogVersion,
+    Context, Feature, LogVersion,
     limiter::{self, Limiter},
     queue::{self, Queues},
     types::app::{DeclarationChange, DeclarationProblem, Declared},
@@ -37,6 +39,11 @@ impl<'a> World<'a> {
     pub(crate) const fn new(queues: &'a Queues, limiter: &'a Limiter, key: Option<&'a Key>, cx: &Context) -> Self {
         Self { queues, limiter, key, version: cx.version, now_ms: cx.now_ms }
     }
+
+    /// Whether a limit does not count all usage yet.
+    pub(crate) fn is_counting(self) -> bool {
+        self.limiter.is_changing() || self.version.has(Feature::LastingLimits) && self.queues.is_recounting()
+    }
 }
 
 /// A command of a plan.
@@ -44,6 +51,10 @@ impl<'a> World<'a> {
 pub(crate) enum Step {
     Queue(queue::Command),
     Limit(limiter::Command),
+    /// The later steps wait until the earlier ones are in force.
+    Barrier,
+    /// The same, but they come from a new plan.
+    Replan,
 }
 
 /// See the module.
@@ -96,15 +107,20 @@ impl Planner<'_> {
 
 impl Plan {
     fn of(apps: &[&App], upkeep: &Upkeep, world: World<'_>) -> Self {
-        let Desired { queues, rules, problems, .. } = Desired::of(apps, world.version);
+        let Desired { queues, rules, shapes, problems, .. } = Desired::of(apps, world.version);
         let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
         let plan = Self { problems, rows, ..Self::default() };
         let mut planner = Planner { apps, upkeep, world, plan, successors: BTreeMap::new() };
-        // Limits come before the schedules whose jobs they count, and old rules go last, so that no job escapes both.
         planner.create_queues(&queues);
-        let kept = planner.set_rules(&rules);
-        planner.declare_queues(&queues);
-        planner.remove_rules(&kept, &queues);
+        if world.version.has(Feature::LastingLimits) {
+            let mut rules: Vec<_> = shapes.into_values().collect();
+            rules.sort_by(|one, other| (&one.rule.name, &one.app.name).cmp(&(&other.rule.name, &other.app.name)));
+            planner.plan_transition(&queues, &rules);
+        } else {
+            let kept = planner.set_rules(&rules);
+            planner.declare_queues(&queues);
+            planner.remove_rules(&kept, &queues);
+        }
         planner.plan.problems.sort_unstable();
         planner.plan.problems.dedup();
         planner.plan

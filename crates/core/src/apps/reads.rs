@@ -174,7 +174,7 @@ impl Answer for IsReconciled {
     type Progress = ();
 
     fn answer(&self, (): &mut (), (apps, world, is_pushing): Self::Input<'_>, _: Lookup<'_>) -> Answered<Self::Reply> {
-        let is_done = apps.due_ms().is_none() && !world.limiter.is_changing() && !is_pushing;
+        let is_done = apps.due_ms().is_none() && !world.is_counting() && !is_pushing;
         Ok(Step::Done(is_done.then(|| apps.upkeep().failures)))
     }
 }

@@ -43,4 +43,7 @@ operations! {
     /// Returns buckets of an adaptive rule to their ceiling.
     ResetRule(it) => limiter.reset_rule(&it, cx),
         RuleView = Outcome::Rule(rule) => rule;
+    /// Deletes a declared rule, and keeps its usage.
+    RetireRule(it) => limiter.retire_rule(it, cx),
+        () = Outcome::Deleted => ();
 }

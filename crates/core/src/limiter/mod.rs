@@ -46,6 +46,7 @@ pub use commands::delete_rule::DeleteRule;
 pub use commands::heartbeat_hold::HeartbeatHold;
 pub use commands::release_hold::ReleaseHold;
 pub use commands::reset_rule::ResetRule;
+pub use commands::retire_rule::RetireRule;
 pub use commands::set_counter::SetCounter;
 pub use commands::update_override::UpdateOverride;
 pub use commands::update_rule::UpdateRule;
@@ -73,8 +74,8 @@ pub use crate::{
         limit::check::{CheckStatus, Checked, CheckedLimit},
         limit::flow::{AdaptiveView, BreakerState, Feedback, FlowChange, FlowControl, Signal},
         limit::{
-            AnchorDate, Blocking, CounterView, HoldView, Increment, Incremented, Lent, Limit, Outcome, OverrideView,
-            Renewal, Retry, RuleOwner, RuleView, State,
+            AnchorDate, Blocking, CounterView, Heritage, HoldView, Increment, Incremented, Lent, Limit, Outcome,
+            OverrideView, Renewal, Retry, RuleOwner, RuleView, State,
         },
         limit_error::Error,
     },

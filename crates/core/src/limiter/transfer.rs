@@ -81,7 +81,7 @@ impl Limiter {
     pub(crate) fn may_have_rule_without(&self, key: &Key) -> bool {
         let rules = &self.rule_set.rules;
         rules.end().index() > crate::limits::READ_ROWS
-            || rules.iter().any(|(_, rule)| rule.key_values.get_encoded(key).is_none())
+            || rules.iter().any(|(_, rule)| !rule.is_retired && rule.key_values.get_encoded(key).is_none())
     }
 
     /// Whether a rule or an override is still being created or deleted.
@@ -170,7 +170,9 @@ impl Limiter {
             LimitRows::Rules => {
                 let (unshifted, _): (Rule, Option<RuleWindow>) = parcel.open(TimeShift::NONE);
                 let (rule, window): (Rule, Option<RuleWindow>) = parcel.open(unshifted.shift_of_usage(shift));
-                let rule = self.rule_set.insert_rule(Rule { shadow_denials: 0, succession: None, ..rule }, None);
+                let rule = self
+                    .rule_set
+                    .insert_rule(Rule { shadow_denials: 0, succession: None, inheritance: None, ..rule }, None);
                 window.into_iter().for_each(|window| self.rule_set.windows.replace(RuleWindow { rule, ..window }));
             }
             LimitRows::Overrides => {

@@ -365,7 +365,12 @@ fn taints_for_queries_are_limited() {
     let taint = |query: &str, keys: &[&str]| {
         let taint = |key: &&str| queue::Taint { key: (*key).into(), value: "".into(), effect: TaintEffect::NoSchedule };
         let (filter, taints) = (query.parse::<Query>().unwrap().filter, keys.iter().map(taint).collect());
-        Command::from(queue::Command::TaintChannels(queue::TaintChannels { queue: named("q"), filter, taints }))
+        Command::from(queue::Command::TaintChannels(queue::TaintChannels {
+            queue: named("q"),
+            filter,
+            taints,
+            only_removes: None,
+        }))
     };
     let too_many = Refusal::Queue(queue::Error::TooManyQueryTaints);
     for number in 0..QUERY_TAINTS_PER_QUEUE {

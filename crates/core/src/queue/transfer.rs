@@ -132,7 +132,12 @@ pub(super) fn check_row(queues: &Queues, kind: QueueRows, row: u64, key: &Key) -
     {
         return Err(PartitionError::key_missing(key, name, key_values));
     }
+    if kind == QueueRows::Schedules {
+        queues.schedules.rows().at(row).item.handlers().try_for_each(|handler| handler.check_partition(key))?;
+    }
     let Some(item) = item_in(queues, kind, row) else { return Ok(()) };
+    let mut handlers = item.options.job.iter().flat_map(|job| job.on_failure.iter().chain(&job.declared_handler));
+    handlers.try_for_each(|handler| handler.check_partition(key))?;
     let tied = item.dependencies().iter().copied().chain(item.membership().map(|member| member.group));
     if tied.filter_map(|id| owner_of_id(queues, id, None)).any(|other| other.hash(key) != owner.hash(key)) {
         return Err(PartitionError::across_values(
@@ -427,9 +432,35 @@ impl Command {
         };
         check_size_limits("a queue", max_items.or_else(|| max_bytes.filter(|bytes| *bytes != NO_MAX_BYTES)), key)
     }
+
+    /// Refuses the failure handlers in it that would belong to another partition.
+    pub(crate) fn check_handlers(&self, key: &Key) -> Result<(), PartitionError> {
+        let change = if let Self::ConfigureQueue(configure) = self { Some(&configure.change) } else { None };
+        let (of_queue, items, merge) = match (self, change) {
+            (Self::CreateQueue(it), _) | (_, Some(QueueChange::Create(it))) => {
+                (it.config.on_failure.as_ref(), &[][..], None)
+            }
+            (Self::UpdateQueue(it), _) | (_, Some(QueueChange::Update(it))) => {
+                (it.config.on_failure.as_ref(), &[][..], None)
+            }
+            (Self::PatchQueue(it), _) | (_, Some(QueueChange::Patch(it))) => (it.on_failure.as_ref(), &[][..], None),
+            (Self::Enqueue(it), _) => (None, &it.items[..], None),
+            (Self::EnqueueMap(it), _) => (None, &it.items[..], it.merge.as_ref().map(|merge| &merge.1)),
+            (Self::SetSchedule(it), _) => (None, std::slice::from_ref(&it.item), None),
+            _ => return Ok(()),
+        };
+        items
+            .iter()
+            .chain(merge)
+            .flat_map(|item| item.handlers())
+            .chain(of_queue)
+            .try_for_each(|it| it.check_partition(key))
+    }
 }
 
 fn check_queue(queue: &QueueRow, key: &Key) -> Result<(), PartitionError> {
+    let of_tasks = queue.declared.iter().flat_map(|it| it.tasks.values()).flat_map(|task| &task.settings.on_failure);
+    of_tasks.chain(&queue.config.on_failure).try_for_each(|handler| handler.check_partition(key))?;
     let name = format!("the queue {:?}", queue.name);
     if queue.moved_to.is_some() {
         return Err(PartitionError::inexact("isolated queues", &format!("delete {name}, or partition another space")));

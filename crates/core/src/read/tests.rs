@@ -115,7 +115,7 @@ fn machine() -> Machine {
     let schedule = SetSchedule { queue: named("q"), item: item.clone(), timetable, due_ms: Some(1) };
     let enqueue = Enqueue { queue: named("q"), items: vec![item] };
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
-    let taints = TaintChannels { queue: named("q"), filter: Filter::all(), taints: vec![taint] };
+    let taints = TaintChannels { queue: named("q"), filter: Filter::all(), taints: vec![taint], only_removes: None };
     // A new member of a cancelled group is finished at once.
     let group = CreateItemGroup { key_values: kv("g=1"), on_failure: OnFailure::Fail, keep_ms: 60_000 };
     let cancel = ChangeItemGroup { key_values: kv("g=1"), change: GroupChange::Cancel };

@@ -1,5 +1,7 @@
 //! Executes the plans of [`crate::apps`].
 
+use std::collections::BTreeSet;
+
 use willow_model::{Key, words::DeclarationProblemKind};
 
 use crate::{
@@ -17,8 +19,19 @@ const RETRY_MS: u64 = 100;
 /// The cost of a command of a plan, in rows, besides what it spends itself.
 const STEP: usize = 32;
 
+/// The most plans in a row, if each needs to see the result of the one before.
+const PLANS_AT_ONCE: usize = 2;
+
+/// How far a plan has got.
+enum Progress {
+    /// With the steps that were refused.
+    Complete(Vec<DeclarationProblem>),
+    Replan,
+    Later,
+}
+
 impl Space {
-    fn partition_key(&self) -> Option<&Key> {
+    pub(super) fn partition_key(&self) -> Option<&Key> {
         self.partition.only().map(|partition| &partition.key)
     }
 
@@ -37,49 +50,80 @@ impl Space {
         if self.apps.due_ms().is_none_or(|due_ms| due_ms > self.cx.now_ms) {
             return;
         }
-        let plan = self.apps.plan(self.world());
-        let (caller, mut failures, mut is_complete) = (self.cx.identity_name.take(), Vec::new(), true);
-        // The plan is paid for last, so that a large one still gets to its commands.
-        for (number, (app, what, step)) in plan.steps.into_iter().enumerate() {
-            if number > 0 && self.cx.work.is_spent() {
-                is_complete = false;
+        let caller = self.cx.identity_name.take();
+        let mut progress = Progress::Replan;
+        for _ in 0..PLANS_AT_ONCE {
+            if !matches!(progress, Progress::Replan) || self.waits_for_limits() {
                 break;
             }
-            match self.execute_step(&app, step) {
-                Ok(()) => {}
-                Err(refusal) if self.is_temporary(&refusal) => {
-                    is_complete = false;
-                    break;
+            let plan = self.apps.plan(self.world());
+            progress = self.execute_steps(plan.steps);
+            // The plan is paid for last, so that a large one still gets to its commands.
+            self.cx.work.spend(plan.rows);
+            if let Progress::Complete(failures) = &mut progress {
+                self.apps.complete_plan(std::mem::take(failures), &mut self.cx);
+            }
+            self.apps.remember_plan(plan.problems, &self.cx);
+        }
+        self.cx.identity_name = caller;
+        if !matches!(progress, Progress::Complete(_)) {
+            self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
+        }
+    }
+
+    /// Whether a plan is due, and waits until all limits count all usage.
+    pub(super) fn waits_for_limits(&self) -> bool {
+        self.apps.due_ms().is_some() && self.cx.has(Feature::LastingLimits) && self.world().is_counting()
+    }
+
+    fn execute_steps(&mut self, steps: Vec<(Box<str>, Box<str>, Step)>) -> Progress {
+        // An app whose new limits are not all in force keeps its old ones.
+        let (mut failures, mut held, mut has_begun) = (Vec::<DeclarationProblem>::new(), BTreeSet::new(), false);
+        for (app, what, step) in steps {
+            let command = match step {
+                Step::Barrier | Step::Replan if self.waits_for_limits() => return Progress::Later,
+                Step::Replan if has_begun => return Progress::Replan,
+                Step::Barrier | Step::Replan => {
+                    held.extend(failures.iter().flat_map(|failure| failure.apps.clone()));
+                    continue;
                 }
+                Step::Queue(queue::Command::DeclareQueue(it))
+                    if it.declaration.tasks.values().any(|it| held.contains(&it.app)) =>
+                {
+                    continue;
+                }
+                _ if held.contains(&app) => continue,
+                Step::Queue(command) => Command::Queue(command),
+                Step::Limit(command) => Command::Limit(command),
+            };
+            if has_begun && self.cx.work.is_spent() {
+                return Progress::Later;
+            }
+            // Steps that always fail must not use up every entry.
+            has_begun |= !self.cx.has(Feature::LastingLimits);
+            match self.execute_step(&app, command) {
+                Ok(()) => has_begun = true,
+                Err(refusal) if self.is_temporary(&refusal) => return Progress::Later,
                 Err(refusal) => {
                     let detail = format!("{what} cannot be changed as the app {app} declares: {refusal}").into();
                     failures.push(DeclarationProblem { apps: vec![app], kind: DeclarationProblemKind::Failed, detail });
                 }
             }
         }
-        self.cx.work.spend(plan.rows);
-        self.cx.identity_name = caller;
-        if is_complete {
-            self.apps.complete_plan(failures, &mut self.cx);
-        } else {
-            self.apps.plan_at(self.cx.after(RETRY_MS), &mut self.cx);
-        }
-        self.apps.remember_plan(plan.problems, &self.cx);
+        Progress::Complete(failures)
     }
 
-    fn execute_step(&mut self, app: &str, step: Step) -> Result<(), Refusal> {
-        let checked = match &step {
-            Step::Queue(queue::Command::DeclareQueue(DeclareQueue { queue: Selector::Name(name), .. })) => {
-                Some(name.clone())
-            }
+    fn execute_step(&mut self, app: &str, command: Command) -> Result<(), Refusal> {
+        let checked = match &command {
+            Command::Queue(queue::Command::DeclareQueue(DeclareQueue {
+                queue: Selector::Name(name),
+                only_costs: false,
+                ..
+            })) => Some(name.clone()),
             _ => None,
         };
         self.cx.work.spend(STEP);
         self.cx.identity_name = Some(format!("app {app}").into());
-        let command = match step {
-            Step::Queue(command) => Command::Queue(command),
-            Step::Limit(command) => Command::Limit(command),
-        };
         if let Outcome::Waiting(waiter) = self.dispatch(command)? {
             // The change continues without a caller.
             self.end_wait(waiter);

@@ -184,7 +184,7 @@ pub struct RuleView {
 }
 
 /// The app that declares a rule.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RuleOwner {
     /// Its name.
     pub app: Box<str>,
@@ -195,11 +195,37 @@ pub struct RuleOwner {
     /// The flow control that it declares.
     #[serde(rename = "+22 flow")]
     pub flow: FlowControl,
+    /// For a rule that spans queues: the tasks that it counts, as hashes.
+    #[serde(rename = "+23 subjects")]
+    pub subjects: std::collections::BTreeSet<u64>,
+    /// The queues of these.
+    #[serde(rename = "+23 queues")]
+    pub queues: Vec<Box<str>>,
+    /// The name of the rule that takes its place, and gets its overrides.
+    #[serde(rename = "+23 heir")]
+    pub heir: Option<Box<str>>,
+    /// Only in a command: what the rule gets from others.
+    #[serde(rename = "+23 heritage")]
+    pub heritage: Option<Box<Heritage>>,
+    /// Set when it is deleted: until when its usage is kept, by the clock of the space's home.
+    #[serde(rename = "+23 retired_until_ms")]
+    pub retired_until_ms: Option<u64>,
+}
+
+/// The rules whose place a declared rule takes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Heritage {
+    /// It gets the overrides of this one.
+    pub overrides_of: Option<Id>,
+    /// These have counted different work, so it gets the sum of their usage.
+    pub sum_of: Vec<Id>,
+    /// These may have counted the same, so it gets at least the usage of each.
+    pub at_least: Vec<Id>,
 }
 
 impl RuleOwner {
     pub(crate) fn of(app: &str, (limit, mode, flow): (Limit, RuleMode, FlowControl)) -> Self {
-        Self { app: app.into(), declared: Some((limit, mode)), is_overridden: false, flow }
+        Self { app: app.into(), declared: Some((limit, mode)), flow, ..Self::default() }
     }
 }
 

@@ -169,6 +169,9 @@ pub struct Delivery {
     /// The fields of its input, and its failure handler.
     #[serde(rename = "+21 job")]
     pub job: Option<Arc<JobOptions>>,
+    /// Whether the item can have other data under the same id.
+    #[serde(rename = "+23 is_versioned")]
+    pub is_versioned: bool,
 }
 
 impl Delivery {

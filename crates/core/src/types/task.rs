@@ -8,6 +8,7 @@ use willow_model::{Id, Key, KeyValues, words::Death};
 use super::{
     costs::Unit,
     item::{FailureHandler, NewItem, SomeItemOptions, TaskSettings},
+    partition::PartitionError,
     queue::Timetable,
 };
 
@@ -108,4 +109,26 @@ pub struct QueueSettings {
 #[must_use]
 pub fn schedule_in_keys(key_values: &KeyValues) -> Option<&str> {
     task_of(key_values).and(key_values.get("schedule")?.as_str())
+}
+
+impl TaskInForce {
+    /// Adds the costs in units that it does not have yet.
+    pub(crate) fn add_costs(&mut self, costs: &[DerivedCost]) {
+        for cost in costs {
+            if let Err(at) = self.costs.binary_search_by(|own| own.unit.cmp(&cost.unit)) {
+                self.costs.insert(at, cost.clone());
+            }
+        }
+    }
+}
+
+impl FailureHandler {
+    /// A handler is enqueued in the step of its failure, and so in the same partition.
+    pub(crate) fn check_partition(&self, key: &Key) -> Result<(), PartitionError> {
+        if self.task.is_none() || key.as_str() != TASK_KEY {
+            return Ok(());
+        }
+        let cure = "name only a queue as the handler, or partition by another key";
+        Err(PartitionError::inexact("a failure handler with another value of its key `task`", cure))
+    }
 }

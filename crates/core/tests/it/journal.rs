@@ -195,7 +195,7 @@ fn settings_of_a_queue_are_there_if_they_are_different() {
         on_failure: None,
     };
     let taint = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
-    let taint_all = |taints| TaintChannels { queue: q(), filter: Filter::all(), taints };
+    let taint_all = |taints| TaintChannels { queue: q(), filter: Filter::all(), taints, only_removes: None };
     let schedule = |cron: &str| {
         let timetable = Timetable {
             cron: vec![cron.into()],

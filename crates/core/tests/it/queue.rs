@@ -5,6 +5,7 @@ mod backlog;
 mod behaviour;
 mod costs;
 pub(crate) mod dependencies;
+mod deployments_model;
 mod failures;
 mod fair;
 mod finished;

@@ -210,7 +210,7 @@ fn without_a_ground_there_is_no_estimate() {
     });
     let taints = vec![Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule }];
     let filter = r#"repo = "frozen""#.parse::<willow_query::Query>().unwrap().filter;
-    world.ask(TaintChannels { queue: queue(), filter, taints });
+    world.ask(TaintChannels { queue: queue(), filter, taints, only_removes: None });
     let key_values = KeyValues::parse(Origin::User, "repo=held").unwrap();
     world.ask(SetCounter { key_values, amount: 1, only_begun: false, unit: None });
     world.workers(2, "w", "");

@@ -355,6 +355,7 @@ pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
         declared: delivery.job.as_ref().is_some_and(|job| job.fields.is_some() || job.schema.is_some()),
         fields: delivery.job.and_then(|job| job.fields.as_deref().map(task::texts)),
         last_attempt: delivery.is_last_attempt,
+        versioned: delivery.is_versioned,
         failure: failure.map(|failure| task::failure(*failure)),
     }
 }

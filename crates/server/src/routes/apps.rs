@@ -23,6 +23,7 @@ use crate::{
     extract::{Args, Body, Parameters},
     reply::{self, Failure, HandlerResult},
     space::InSpace,
+    views::drift,
     visibility,
 };
 
@@ -53,7 +54,7 @@ pub(super) async fn in_isolated<F: Future<Output = Result<Option<Declared>, Fail
     declared: &mut Declared,
     request: impl Fn(Option<Box<str>>) -> F,
 ) -> bool {
-    let queues = std::mem::take(&mut declared.isolated);
+    let queues = declared.isolated.clone();
     let requests = queues.iter().map(|queue| tokio::time::timeout(WAIT, request(Some(queue.clone()))));
     let mut is_complete = true;
     for (queue, response) in queues.iter().zip(futures_util::future::join_all(requests).await) {
@@ -84,33 +85,49 @@ pub(super) async fn in_isolated<F: Future<Output = Result<Option<Declared>, Fail
     is_complete
 }
 
-/// Waits until the changes are in force in all partitions, and adds those that were refused.
-pub(super) async fn await_changes(app: &InSpace, declared: &mut Declared) {
-    if declared.changes.is_empty() && !declared.is_pending {
-        return;
-    }
+/// Waits until the changes are in force in all partitions and isolated queues. Returns what is not.
+pub(super) async fn await_changes(app: &InSpace, declared: &Declared) -> Vec<DeclarationProblem> {
+    let failures = || async {
+        let mut spaces = vec![app.number()];
+        if !declared.isolated.is_empty() {
+            let all = app.with_isolated(Consistency::Linearizable).await.ok()?;
+            spaces.extend(
+                all.queues().iter().filter(|(name, _)| declared.isolated.contains(name)).map(|(_, space)| *space),
+            );
+        }
+        let mut failures = Vec::new();
+        for space in spaces {
+            // The change was made, so this must not fail the request.
+            failures.extend(App::read(app, space, IsReconciled, Consistency::Linearizable).await.ok()??);
+        }
+        Some(failures)
+    };
     let reconciled = async {
         loop {
-            match App::read(app, app.number(), IsReconciled, Consistency::Linearizable).await {
-                Ok(Some(failures)) => return failures,
-                // The change was made, so this must not fail the request.
-                Ok(None) | Err(_) => tokio::time::sleep(POLL).await,
+            match failures().await {
+                Some(all) => return all.into_iter().filter(|it| it.apps.contains(&declared.app)).collect(),
+                None => tokio::time::sleep(POLL).await,
             }
         }
     };
-    let failures = tokio::time::timeout(WAIT, reconciled).await.unwrap_or_default();
-    declared.problems.extend(failures.into_iter().filter(|failure| failure.apps.contains(&declared.app)));
+    // Another wait after that for an isolated queue would outlast the timeout of clients.
+    let has_waited = declared.problems.iter().any(|problem| problem.apps.is_empty());
+    tokio::time::timeout(if has_waited { WAIT / 5 } else { WAIT }, reconciled).await.unwrap_or_else(|_elapsed| {
+        let detail = willow_api::app::DeclarationProblem::PENDING.into();
+        vec![DeclarationProblem { apps: Vec::new(), kind: DeclarationProblemKind::Failed, detail }]
+    })
 }
 
-async fn change<O>(app: &InSpace, caller: Caller, command: impl Fn(Option<Box<str>>) -> O) -> HandlerResult
+async fn change<O>(app: &InSpace, caller: Caller, command: impl Fn(Option<Box<str>>) -> O) -> Result<Declared, Failure>
 where
     O: willow_core::Operation<Reply = Declared> + visibility::Restrict,
 {
     let mut declared = app.propose(command(None), caller.clone()).await?;
     let propose = |command| async { app.propose(command, caller.on_the_side()).await.map(Some) };
     in_isolated(&mut declared, |queue| propose(command(queue))).await;
-    await_changes(app, &mut declared).await;
-    Ok(reply::json(&to::applied(declared)))
+    let failures = await_changes(app, &declared).await;
+    declared.problems.extend(failures);
+    Ok(declared)
 }
 
 pub(crate) async fn apply_declaration(app: Allowed<QueuesManage>, body: Body<ApplyRequest>) -> HandlerResult {
@@ -120,12 +137,20 @@ pub(crate) async fn apply_declaration(app: Allowed<QueuesManage>, body: Body<App
         rights: rights(&app, false),
         only_queue,
     };
-    if !body.value.dry_run {
-        return change(&app, body.caller, apply).await;
-    }
-    let plan = |queue| app.read(PlanDeclaration(apply(queue)), Consistency::Linearizable);
-    let mut declared = plan(None).await?;
-    in_isolated(&mut declared, |queue| async { plan(queue).await.map(Some) }).await;
+    let mut declared = if body.value.dry_run {
+        let plan = |queue| app.read(PlanDeclaration(apply(queue)), Consistency::Linearizable);
+        let mut declared = plan(None).await?;
+        in_isolated(&mut declared, |queue| async { plan(queue).await.map(Some) }).await;
+        // The home may have everything, and a partition not.
+        if declared.changes.is_empty() {
+            let failures = await_changes(&app, &declared).await;
+            declared.problems.extend(failures);
+        }
+        declared
+    } else {
+        change(&app, body.caller, apply).await?
+    };
+    drift::add_unseen(&app, &declaration, &mut declared).await;
     Ok(reply::json(&to::applied(declared)))
 }
 
@@ -148,12 +173,14 @@ pub(crate) async fn reset_app(
     let (rule, queue) = (body.value.rule.map(Box::from), body.value.queue.map(Box::from));
     let reset =
         |only_queue| ResetApp { app: name.as_str().into(), rule: rule.clone(), queue: queue.clone(), only_queue };
-    change(&app, body.caller, reset).await
+    Ok(reply::json(&to::applied(change(&app, body.caller, reset).await?)))
 }
 
 pub(crate) async fn delete_app(app: Allowed<QueuesManage>, Args(name): Args<String>, caller: Caller) -> HandlerResult {
     check_all_rules(&app, Permission::LimitsManage)?;
-    change(&app, caller, |only_queue| DeleteApp { app: name.as_str().into(), only_queue }).await
+    Ok(reply::json(&to::applied(
+        change(&app, caller, |only_queue| DeleteApp { app: name.as_str().into(), only_queue }).await?,
+    )))
 }
 
 pub(crate) async fn list_apps(app: Allowed<QueuesRead>, Parameters(params): Parameters<ReadParams>) -> HandlerResult {

@@ -19,7 +19,7 @@ use crate::{
     extract::{Args, Body, Parameters},
     reply::{self, Failure, HandlerResult},
     space::InSpace,
-    views::unserved,
+    views::{drift, unserved},
     visibility,
 };
 
@@ -59,7 +59,13 @@ pub(crate) async fn register_worker(
     };
     let order = std::mem::take(&mut declared.order);
     let registered = in_isolated(&mut declared, |queue| propose(queue, order.clone())).await;
-    await_changes(&app, &mut declared).await;
+    if !declared.changes.is_empty() || declared.is_pending {
+        let failures = await_changes(&app, &declared).await;
+        declared.problems.extend(failures);
+        if let Some((declaration, _)) = &register.declaration {
+            drift::add_unseen(&app, declaration, &mut declared).await;
+        }
+    }
     let mut tasks = Vec::new();
     for advice in App::read(&app, app.number(), GetWorkerAdvice { worker }, Consistency::Linearizable).await? {
         tasks.push(task_advice(&app, advice).await);

@@ -66,7 +66,7 @@ impl<'a> WithIsolated<'a> {
     }
 
     /// The isolated queues: their names and their spaces.
-    pub(super) fn queues(&self) -> &[(Box<str>, SpaceNumber)] {
+    pub(crate) fn queues(&self) -> &[(Box<str>, SpaceNumber)] {
         &self.queues
     }
 

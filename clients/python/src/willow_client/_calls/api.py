@@ -715,7 +715,10 @@ class Queue(SubClient[R]):
 
         Arguments:
             taints (list[Taint], required): The new taints, which replace those for the same query.
+            keep_others (bool): With `true`, the new taints replace only those with the same keys, and the others
+                stay.
             query (Query | str): Selects channels by conditions on their keys and metadata.
+            remove (list[str]): The keys of taints to remove.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
         """
         return await self._core.change("PUT /v1/queues/{queue}/taints", *self._scope, body=request)

@@ -1,13 +1,16 @@
 //! `willow apply`.
 
-use std::path::PathBuf;
+use std::{
+    path::PathBuf,
+    time::{Duration, Instant},
+};
 
-use willow_api::app::{ApplyRequest, DeclarationProblemKind};
+use willow_api::app::{ApplyRequest, DeclarationProblem};
 use willow_client::{Client, Error};
 
 use super::{file, needs_newer_server, show_changes};
 use crate::{
-    args::stdin_or,
+    args::{duration, stdin_or},
     document::{Node, Syntax},
     output::{
         Output,
@@ -39,16 +42,19 @@ pub(crate) struct Arguments {
     /// Print the difference, without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Like --dry-run, but exit with 8 if there is a difference, or an operator has overridden a declared value
+    /// Like --dry-run, but exit with 8 if there is a difference, such as a conflict or an operator's value
     #[arg(long)]
     check: bool,
+    /// How long to wait until the declaration is in force everywhere, before failing
+    #[arg(long, value_name = "DURATION", value_parser = duration, default_value = "2m")]
+    wait: Duration,
     /// Syntax of the file [default: by its extension, otherwise by its content]
     #[arg(long, value_enum)]
     format: Option<Syntax>,
 }
 
 pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) -> Result<(), Failure> {
-    let Arguments { file, app, dry_run, check, format } = arguments;
+    let Arguments { file, app, dry_run, check, wait: timeout, format } = arguments;
     let is_stdin = file.as_os_str() == "-";
     let name = if is_stdin { "standard input".to_owned() } else { file.display().to_string() };
     let wrong = |reason: String| Failure::usage(format!("{name}: {}", crate::output::printable(&reason)));
@@ -62,10 +68,33 @@ pub(crate) async fn run(client: &Client, arguments: Arguments, output: &Output) 
     declaration.app = app.or(declaration.app);
     let request = ApplyRequest { declaration, dry_run: dry_run || check, request_id: None };
     let reply = client.apps().apply(&request).await;
-    let reply = reply.map_err(|error| in_file(&error, &root).map_or_else(|| needs_newer_server(error), wrong))?;
+    let mut reply = reply.map_err(|error| in_file(&error, &root).map_or_else(|| needs_newer_server(error), wrong))?;
+    if !request.dry_run && reply.problems.iter().any(is_pending) && is_in_force(client, &request, timeout).await? {
+        reply.problems.retain(|problem| !is_pending(problem));
+    }
     show_changes(&reply, request.dry_run, output)?;
-    let is_overridden = reply.problems.iter().any(|problem| problem.kind == DeclarationProblemKind::Overridden);
-    if check && (is_overridden || !reply.changes.is_empty()) { Err(Failure::Silent(code::DIFFERENT)) } else { Ok(()) }
+    let differs = !reply.problems.is_empty() || !reply.changes.is_empty();
+    if check && differs { Err(Failure::Silent(code::DIFFERENT)) } else { Ok(()) }
+}
+
+fn is_pending(problem: &DeclarationProblem) -> bool {
+    problem.detail == DeclarationProblem::PENDING
+}
+
+/// Waits until a dry run has nothing left to do.
+async fn is_in_force(client: &Client, applied: &ApplyRequest, timeout: Duration) -> Result<bool, Failure> {
+    let (dry_run, began, mut shown) = (ApplyRequest { dry_run: true, ..applied.clone() }, Instant::now(), None);
+    while began.elapsed() < timeout {
+        let left = client.apps().apply(&dry_run).await?;
+        if left.changes.is_empty() && !left.problems.iter().any(is_pending) {
+            return Ok(true);
+        }
+        if shown.replace(left.changes.len()) != Some(left.changes.len()) {
+            eprintln!("waiting until the declaration is in force everywhere; changes left: {}", left.changes.len());
+        }
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    Ok(false)
 }
 
 /// A refusal with its line, if the server has named a field of the file.

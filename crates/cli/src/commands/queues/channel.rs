@@ -160,7 +160,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
     }
 }
 
-fn taint(text: &str) -> Result<Taint, Failure> {
+pub(super) fn taint(text: &str) -> Result<Taint, Failure> {
     let text = text.strip_suffix(":NoSchedule").unwrap_or(text);
     if let Some(effect) = [":NoExecute", ":PreferNoSchedule"].iter().find(|effect| text.ends_with(**effect)) {
         let detail =

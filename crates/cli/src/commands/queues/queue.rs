@@ -5,7 +5,6 @@ use std::{collections::BTreeSet, time::Duration};
 use clap::Subcommand;
 use willow_api::{
     ErrorCode, Revision,
-    channel::TaintChannelsRequest,
     limiter::Limit,
     queue::{CreateQueueRequest, FailureHandler, PatchQueueRequest, QueueActionRequest, StandingPause},
     space::IsolateQueueRequest,
@@ -14,7 +13,7 @@ use willow_client::{Client, Error};
 use willow_model::fields;
 use willow_query::Query;
 
-use super::{bulk, channel::Taints, history, records, stats};
+use super::{bulk, history, records, stats, taint::TaintChange};
 use crate::commands::{
     NO_FIELDS,
     admin::space::{Place, arrived},
@@ -176,7 +175,7 @@ pub(crate) enum Verb {
         #[command(flatten)]
         some: Part,
         #[command(flatten)]
-        taints: Taints,
+        taints: TaintChange,
     },
     /// List the query-based taints of a queue
     Taints {
@@ -342,9 +341,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         }
         Verb::Resume(some) => resume(client, &some).await,
         Verb::Taint { some, taints } => {
-            let QueueActionRequest { query, request_id, .. } = some.request(None)?;
-            let request = TaintChannelsRequest { query, taints: taints.list()?, request_id };
-            let tainted = client.queue(&some.queue).taint(&request).await?;
+            let tainted = client.queue(&some.queue).taint(&taints.request(some.request(None)?)?).await?;
             note_unknown_keys("channel", &NO_FIELDS, &tainted.unknown_keys);
             Ok(())
         }

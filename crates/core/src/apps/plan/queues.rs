@@ -9,14 +9,15 @@ use super::{
     settings::{Known, merge, show_task},
 };
 use crate::{
+    Feature,
     apps::{
         desired::{WantedQueue, problem},
         state::App,
     },
     ids::Selector,
     queue::{
-        Command, CreateQueue, DeclareQueue, QueueDeclaration, QueueSettings, ScheduleInForce, TaskInForce, Timetable,
-        task_of,
+        Command, CreateQueue, DeclareQueue, FailureHandler, QueueDeclaration, QueueSettings, ScheduleInForce,
+        TaskInForce, Timetable, task_of,
     },
 };
 
@@ -36,6 +37,37 @@ impl Planner<'_> {
                 let create = CreateQueue { name: (*name).into(), key_values, config: config.clone() };
                 self.queue_step(&app.name, name, Command::CreateQueue(create));
                 self.note(&app.name, Kind::Queue, name, Action::Create, [None, None]);
+            }
+        }
+    }
+
+    /// Lets jobs count under the new rules of their tasks, and still under the old ones.
+    pub(super) fn add_costs(&mut self, queues: &WantedQueues<'_>) {
+        for (name, wanted) in queues {
+            let Some((_, old)) = self.world.queues.declared_state(name).filter(|_| self.is_here(name)) else {
+                continue;
+            };
+            let (mut declaration, mut app) = (Arc::clone(&old), None);
+            for (name, task) in &wanted.tasks {
+                let has =
+                    |unit: &str| old.tasks.get(name).is_some_and(|old| old.costs.iter().any(|it| *it.unit == *unit));
+                if !task.costs.iter().all(|cost| has(&cost.unit)) {
+                    Arc::make_mut(&mut declaration)
+                        .tasks
+                        .entry(name.clone())
+                        .or_insert_with(|| task.clone())
+                        .add_costs(&task.costs);
+                    app = Some(&task.app);
+                }
+            }
+            if let Some(app) = app {
+                let declare = DeclareQueue {
+                    queue: Selector::Name((*name).into()),
+                    declaration,
+                    resets: Vec::new(),
+                    only_costs: true,
+                };
+                self.queue_step(app, name, Command::DeclareQueue(declare));
             }
         }
     }
@@ -69,7 +101,12 @@ impl Planner<'_> {
         if new != *old || self.upkeep.unchecked_queues.contains(name) {
             let app = wanted.needed_by.map(|(app, _)| &app.name);
             let app = new.schedules.iter().chain(&old.schedules).next().map(|it| &it.app).or(app).cloned();
-            let declare = DeclareQueue { queue: Selector::Name(name.into()), declaration: Arc::new(new), resets };
+            let declare = DeclareQueue {
+                queue: Selector::Name(name.into()),
+                declaration: Arc::new(new),
+                resets,
+                only_costs: false,
+            };
             self.queue_step(&app.unwrap_or_default(), name, Command::DeclareQueue(declare));
         }
     }
@@ -78,7 +115,7 @@ impl Planner<'_> {
         app.versions.is_empty() || self.upkeep.resets_queue(&app.name, queue)
     }
 
-    /// Returns what is declared now. A setting that is no longer declared keeps its value.
+    /// Returns what is declared now. A queue that no app names keeps its settings.
     fn change_settings(
         &mut self,
         name: &str,
@@ -86,12 +123,19 @@ impl Planner<'_> {
         current: &QueueSettings,
         declared_before: &QueueSettings,
     ) -> QueueSettings {
-        let (Some((app, version, queue)), Some((_, new_queue))) = (wanted.settings, wanted.needed_by) else {
+        let (reverts, nothing) = (self.world.version.has(Feature::LastingLimits), QueueSettings::default());
+        let Some((app, new_queue)) = wanted.needed_by.filter(|_| reverts || wanted.settings.is_some()) else {
             return declared_before.clone();
         };
+        let (app, takes_over, settings) = wanted
+            .settings
+            .map_or((app, false, &nothing), |(app, version, queue)| (app, version.is_applied, &queue.settings));
+        if reverts {
+            self.check_handler(&app.name, name, &format!("the queue {name}"), settings.on_failure.as_ref());
+        }
         let (defaults, resets) = (&QueueSettings::of_new(new_queue), self.upkeep.resets_queue(&app.name, name));
-        let known = Known { current, declared_before, defaults, resets, takes_over: version.is_applied };
-        let merged = merge(&queue.settings, &known);
+        let known = Known { current, declared_before, defaults, resets, takes_over, reverts };
+        let merged = merge(settings, &known);
         for (current, declared) in &merged.overridden {
             let (app, cure) = (&app.name, format!("willow app reset {} --queue {name}", app.name));
             let detail = format!(
@@ -128,21 +172,31 @@ impl Planner<'_> {
             }
         }
         for (name, task) in new {
-            let other = task.settings.on_failure.as_ref().and_then(|handler| handler.queue.as_deref());
-            if let Some(other) = other.filter(|other| !self.is_here(other)) {
-                let detail = format!(
-                    "the failure handler of the task {name} cannot be enqueued, because {queue} or {other} is an \
-                     isolated queue; put both tasks into one queue"
-                );
-                self.plan.problems.push(problem(&[&task.app], Problem::Failed, detail));
-            }
+            self.check_handler(&task.app, queue, &format!("the task {name}"), task.settings.on_failure.as_ref());
         }
+    }
+
+    fn check_handler(&mut self, app: &str, queue: &str, of: &str, handler: Option<&FailureHandler>) {
+        let key = self.world.key.filter(|_| self.world.version.has(Feature::LastingLimits));
+        let why = match handler.and_then(|it| it.queue.as_deref()).filter(|other| !self.is_here(other)) {
+            Some(other) => format!("{queue} or {other} is an isolated queue; put both tasks into one queue"),
+            None if key.zip(handler).is_some_and(|(key, it)| it.check_partition(key).is_err()) => {
+                "the space is partitioned by `task`; name only a queue as the handler".to_owned()
+            }
+            None => return,
+        };
+        let detail = format!("the failure handler of {of} cannot be enqueued, because {why}");
+        self.plan.problems.push(problem(&[app], Problem::Failed, detail));
     }
 
     fn note_schedules(&mut self, queue: &str, old: &[ScheduleInForce], new: &[ScheduleInForce]) {
         for schedule in new.iter().chain(old.iter().filter(|it| find(new, it).is_none())) {
             let (app, keys) = (&schedule.app, &schedule.item.key_values);
             let (before, after) = (find(old, schedule), find(new, schedule));
+            if self.world.version.has(Feature::LastingLimits) {
+                let handler = after.and_then(|it| it.item.on_failure.as_deref());
+                self.check_handler(app, queue, &format!("the schedule {keys}"), handler);
+            }
             let stored = self.world.queues.stored_schedule(queue, keys);
             // A partition has the schedule, which is then assumed to be as it was declared.
             let current = if self.world.key.is_some() { before.map(|it| &it.timetable) } else { stored.map(|it| it.0) };

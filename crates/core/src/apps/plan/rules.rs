@@ -1,4 +1,4 @@
-//! Plans rules. One that exists is changed and not replaced, because it has overrides, and the usage of its window.
+//! The steps for single rules. [`super::transition`] orders them, and before [`Feature::LastingLimits`], [`Planner::set_rules`] does.
 //!
 //! A released task layer records its declared limit in the name of the rule, as in `….default-3`. Adoption removes this suffix, so
 //! such a worker then takes the rule for an operator's, and leaves it alone.
@@ -17,14 +17,14 @@ use crate::{
     apps::desired::{WantedRule, pattern, problem, show_limit},
     ids::Selector,
     limiter::{
-        Command, CreateOverride, CreateRule, DeleteRule, FlowChange, FlowControl, Limit, RuleMode, RuleOwner, RuleView,
-        UpdateRule, split_declared_limit,
+        Command, CreateOverride, CreateRule, DeleteRule, FlowChange, FlowControl, Limit, RetireRule, RuleMode,
+        RuleOwner, RuleView, UpdateRule, split_declared_limit,
     },
     queue::{TASK_KEY, task_of},
 };
 
 /// What an operator can change of a rule.
-type Terms = (Limit, RuleMode, FlowControl);
+pub(super) type Terms = (Limit, RuleMode, FlowControl);
 type WantedRules<'a> = BTreeMap<Box<str>, WantedRule<'a>>;
 
 /// A released task layer cuts a long name after so many bytes.
@@ -33,8 +33,15 @@ const UNCUT_BYTES: usize = 90;
 const MOVED_OVERRIDES: u32 = 1000;
 
 impl Planner<'_> {
-    fn rule_step(&mut self, app: &str, rule: &str, command: Command) {
+    pub(super) fn rule_step(&mut self, app: &str, rule: &str, command: Command) {
         self.plan.steps.push((app.into(), format!("the rule {rule}").into(), Step::Limit(command)));
+    }
+
+    pub(super) fn is_rule_here(&self, wanted: &WantedRule<'_>) -> bool {
+        match wanted.rule.key_values.get(QUEUE_NAME).and_then(|queue| queue.as_str()) {
+            Some(queue) => self.is_here(queue),
+            None => wanted.queues.is_empty() || wanted.queues.iter().any(|queue| self.is_here(queue)),
+        }
     }
 
     /// Returns the ids of the existing rules that stay.
@@ -43,12 +50,7 @@ impl Planner<'_> {
         // A shadow rule can be created beside an enforced one, but not the other way round.
         let in_mode = |mode| all.values().filter(move |wanted| wanted.rule.mode == mode);
         for wanted in in_mode(RuleMode::Enforce).chain(in_mode(RuleMode::Shadow)) {
-            let named = wanted.rule.key_values.get(QUEUE_NAME).and_then(|queue| queue.as_str());
-            let is_here = match named {
-                Some(queue) => self.is_here(queue),
-                None => wanted.queues.is_empty() || wanted.queues.iter().any(|queue| self.is_here(queue)),
-            };
-            if !is_here {
+            if !self.is_rule_here(wanted) {
                 continue;
             }
             let per_queue = self.rules_for_one_queue(wanted);
@@ -97,7 +99,7 @@ impl Planner<'_> {
     }
 
     /// A released task layer makes a rule in each queue for a shared limit. Its workers may still rely on it, so it follows the limit.
-    fn rules_for_one_queue(&self, wanted: &WantedRule<'_>) -> Vec<(CreateRule, RuleView)> {
+    pub(super) fn rules_for_one_queue(&self, wanted: &WantedRule<'_>) -> Vec<(CreateRule, RuleView)> {
         let Some(limit) = wanted.shared else { return Vec::new() };
         let in_queue = |queue: &&str| {
             let (key_values, unit) = (pattern((*queue).into(), None, limit)?, limit.unit.clone());
@@ -151,7 +153,14 @@ impl Planner<'_> {
             && self.world.limiter.copies_of_overrides(&rule.name).all(|it| it.guarantee.is_none())
     }
 
-    fn delete(&self, stored: &RuleView) -> Command {
+    pub(super) fn delete(&self, stored: &RuleView) -> Command {
+        if let Some(per_ms) = stored.limit.per_ms().filter(|_| self.world.version.has(Feature::LastingLimits)) {
+            // A calendar period can be a little longer than its nominal length.
+            let retired_until_ms = Some(self.world.now_ms + per_ms + per_ms / 8);
+            let owner =
+                RuleOwner { retired_until_ms, heir: None, ..stored.owner.as_deref().cloned().unwrap_or_default() };
+            return Command::RetireRule(RetireRule { rule: stored.id, owner: Some(Box::new(owner)) });
+        }
         let successor = self.successors.get(&stored.id).cloned();
         Command::DeleteRule(DeleteRule { rule: Selector::Id(stored.id), if_match: None, successor })
     }
@@ -178,16 +187,25 @@ impl Planner<'_> {
         self.note(&app.name, Kind::Rule, &earlier.name, Action::Delete, [Some(before), None]);
     }
 
-    /// The key values, the unit and the anchor of a rule cannot change.
-    fn replace_rule(&mut self, wanted: &WantedRule<'_>, stored: &RuleView) {
-        let (app, name) = (&*wanted.app.name, &*stored.name);
-        if (stored.overrides > 0 || is_overridden(stored)) && !self.upkeep.resets_rule(app, name) {
+    /// The key values, the unit and the anchor of a rule cannot change, and what an operator has set would not fit others.
+    pub(super) fn is_irreplaceable(&mut self, app: &str, stored: &RuleView) -> bool {
+        let name = &*stored.name;
+        let is_kept = (stored.overrides > 0 || is_overridden(stored)) && !self.upkeep.resets_rule(app, name);
+        if is_kept {
             let detail = format!(
                 "the app {app} declares other key values, another unit or another anchor for the rule {name}, which \
                  has overrides or an operator's limit; to replace it and lose these, run `{}`",
                 reset_command(app, name)
             );
-            return self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
+            self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
+        }
+        is_kept
+    }
+
+    fn replace_rule(&mut self, wanted: &WantedRule<'_>, stored: &RuleView) {
+        let (app, name) = (&*wanted.app.name, &*stored.name);
+        if self.is_irreplaceable(app, stored) {
+            return;
         }
         self.rule_step(app, name, self.delete(stored));
         self.create_rule(wanted, None);
@@ -196,7 +214,7 @@ impl Planner<'_> {
         self.note(app, Kind::Rule, name, Action::Update, [Some(before), Some(after)]);
     }
 
-    fn update_rule(&mut self, app: &str, rule: &CreateRule, stored: &RuleView) {
+    pub(super) fn update_rule(&mut self, app: &str, rule: &CreateRule, stored: &RuleView) {
         let resets = [&rule.name, &stored.name].iter().any(|name| self.upkeep.resets_rule(app, name));
         let (declared, current) = (terms_of_new(rule), terms_of(stored));
         let texts = [current, declared].map(show);
@@ -214,7 +232,8 @@ impl Planner<'_> {
             );
             self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
         }
-        let owner = RuleOwner { is_overridden: is_kept, ..RuleOwner::of(app, declared) };
+        let owner = rule.owner.as_deref().cloned().unwrap_or_else(|| RuleOwner::of(app, declared));
+        let owner = RuleOwner { is_overridden: is_kept, ..owner };
         let terms = if is_kept { current } else { declared };
         let zone = rule.zone.clone().filter(|zone| !is_kept && Some(&zone.name) != stored.time_zone.as_ref());
         let has_other_terms = terms != current || zone.is_some();
@@ -237,21 +256,26 @@ impl Planner<'_> {
     pub(super) fn remove_rules(&mut self, kept: &BTreeSet<Id>, queues: &WantedQueues<'_>) {
         for stored in self.world.limiter.declared_rules().filter(|rule| !kept.contains(&rule.id)) {
             self.plan.rows += 8;
-            let of_task = || {
-                let ValueRef::String(queue) = stored.key_values.get(QUEUE_NAME)? else { return None };
-                let task = queues.get(queue)?.tasks.get(task_of(&stored.key_values)?)?;
-                // After a rollback to a released task layer, its rules are the current ones.
-                self.app(&task.app).filter(|app| app.in_force().any(|(it, _)| it.workers > 0 || it.is_applied))
-            };
-            let app = stored.owner.as_ref().map_or_else(of_task, |owner| self.app(&owner.app));
-            if let Some((app, is_deleted)) = app.map(|app| (app.name.clone(), app.versions.is_empty())) {
+            if let Some((app, is_deleted)) = self.app_of_rule(&stored, queues) {
                 self.remove_rule(&app, &stored, is_deleted || self.upkeep.resets_rule(&app, &stored.name));
             }
         }
     }
 
+    /// The app that may remove a rule, and whether it is being deleted.
+    pub(super) fn app_of_rule(&self, stored: &RuleView, queues: &WantedQueues<'_>) -> Option<(Box<str>, bool)> {
+        let of_task = || {
+            let ValueRef::String(queue) = stored.key_values.get(QUEUE_NAME)? else { return None };
+            let task = queues.get(queue)?.tasks.get(task_of(&stored.key_values)?)?;
+            // After a rollback to a released task layer, its rules are the current ones.
+            self.app(&task.app).filter(|app| app.in_force().any(|(it, _)| it.workers > 0 || it.is_applied))
+        };
+        let app = stored.owner.as_ref().map_or_else(of_task, |owner| self.app(&owner.app));
+        app.map(|app| (app.name.clone(), app.versions.is_empty()))
+    }
+
     /// What an operator has set stays, because a rollback may need it.
-    fn remove_rule(&mut self, app: &str, stored: &RuleView, resets: bool) {
+    pub(super) fn remove_rule(&mut self, app: &str, stored: &RuleView, resets: bool) {
         let (name, before, is_overridden) = (&*stored.name, show(terms_of(stored)), is_overridden(stored));
         if resets || !is_overridden && stored.overrides == 0 {
             self.rule_step(app, name, self.delete(stored));
@@ -268,7 +292,8 @@ impl Planner<'_> {
         } else {
             (stored.limit.with_most(None), stored.mode, FlowControl::OFF)
         };
-        let owner = RuleOwner { app: app.into(), declared: None, is_overridden, flow: FlowControl::OFF };
+        let subjects = stored.owner.iter().flat_map(|owner| &owner.subjects).copied().collect();
+        let owner = RuleOwner { app: app.into(), is_overridden, subjects, ..RuleOwner::default() };
         if stored.owner.as_deref() != Some(&owner) {
             let name = split_declared_limit(name).map(|(stem, _)| stem.into());
             let successor = self.successors.get(&stored.id).cloned();
@@ -284,12 +309,12 @@ impl Planner<'_> {
     }
 }
 
-fn is_alike(rule: &CreateRule, stored: &RuleView) -> bool {
+pub(super) fn is_alike(rule: &CreateRule, stored: &RuleView) -> bool {
     (&rule.key_values, &rule.unit, rule.anchor, rule.spans_queues)
         == (&stored.key_values, &stored.unit, stored.anchor, stored.spans_queues)
 }
 
-fn is_overridden(rule: &RuleView) -> bool {
+pub(super) fn is_overridden(rule: &RuleView) -> bool {
     match (&rule.owner, split_declared_limit(&rule.name)) {
         (Some(owner), _) => owner.is_overridden,
         (None, Some((_, declared))) => rule.limit.most() != Some(declared) || rule.mode != RuleMode::Enforce,
@@ -297,7 +322,7 @@ fn is_overridden(rule: &RuleView) -> bool {
     }
 }
 
-fn update(stored: &RuleView, (limit, mode, flow): Terms, owner: RuleOwner) -> UpdateRule {
+pub(super) fn update(stored: &RuleView, (limit, mode, flow): Terms, owner: RuleOwner) -> UpdateRule {
     // In an update, a window of 0 ms removes the window.
     let limit = if limit.per_ms().is_none() { Limit::new(limit.most(), Some(0)) } else { limit };
     let (rule, owner) = (Selector::Id(stored.id), Some(Box::new(owner)));
@@ -321,15 +346,15 @@ fn reset_command(app: &str, rule: &str) -> String {
     format!("willow app reset {app} --rule {rule}")
 }
 
-const fn terms_of(rule: &RuleView) -> Terms {
+pub(super) const fn terms_of(rule: &RuleView) -> Terms {
     (rule.limit, rule.mode, rule.flow)
 }
 
-const fn terms_of_new(rule: &CreateRule) -> Terms {
+pub(super) const fn terms_of_new(rule: &CreateRule) -> Terms {
     (rule.limit, rule.mode, rule.flow)
 }
 
-fn show((limit, mode, flow): Terms) -> String {
+pub(super) fn show((limit, mode, flow): Terms) -> String {
     let limit = show_limit(limit, flow);
     if mode == RuleMode::Shadow { format!("{limit} (shadow)") } else { limit }
 }

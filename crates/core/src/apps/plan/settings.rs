@@ -99,6 +99,8 @@ pub(super) struct Known<'a> {
     pub(super) resets: bool,
     /// Whether it wins if it was not declared before. A file may describe a queue that exists.
     pub(super) takes_over: bool,
+    /// Whether a setting that is no longer declared returns to its default, unless an operator has changed it.
+    pub(super) reverts: bool,
 }
 
 /// The result of the comparison.
@@ -120,7 +122,8 @@ pub(super) fn merge(wanted: &QueueSettings, known: &Known<'_>) -> Merged {
     macro_rules! settings {
         ($($name:literal: $($field:ident).+,)+) => {$(
             let (new, current, before) = (&wanted.$($field).+, &known.current.$($field).+, &known.declared_before.$($field).+);
-            merged.declared.$($field).+.clone_from(if new.is_some() { new } else { before });
+            merged.declared.$($field).+.clone_from(if new.is_some() || known.reverts { new } else { before });
+            let new = if known.reverts && new.is_none() && current == before { &known.defaults.$($field).+ } else { new };
             if new.is_some() && new != current {
                 let is_untouched = if before.is_some() { current == before } else { known.takes_over || *current == known.defaults.$($field).+ };
                 let texts = [current, new].map(|value| shown($name, value.as_ref()).unwrap_or_default());

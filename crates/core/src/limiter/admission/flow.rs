@@ -247,7 +247,10 @@ impl Limiter {
     /// Whether grants cover all work in the bucket of a counter. A signal holds all of it back.
     fn covers_bucket(&self, reach: &Reach, limit: LimitRef, counter: &KeyValues) -> bool {
         let bucket = bucket_of(self.rule_set.pattern(limit), counter);
-        reach.contains(bucket.get(QUEUE_NAME).and_then(|queue| queue.as_str()), &bucket)
+        match self.rule_set.rule(self.rule_set.rule_of(limit)).owner.as_ref().filter(|it| !it.queues.is_empty()) {
+            Some(owner) => owner.queues.iter().all(|queue| reach.contains(Some(queue), &bucket)),
+            None => reach.contains(bucket.get(QUEUE_NAME).and_then(|queue| queue.as_str()), &bucket),
+        }
     }
 
     /// Work ends, for whatever reason. If it was a probe, the next one is due after a backoff. The caller then releases it.

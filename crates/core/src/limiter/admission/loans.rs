@@ -195,6 +195,11 @@ impl Limiter {
         self.borrower.replace(Borrower { key: key.clone(), generation: generation + 1, fence, limits_defined });
     }
 
+    /// Set in a partition.
+    pub(crate) fn partition_key(&self) -> Option<&Key> {
+        self.borrower.only().map(|borrower| &borrower.key)
+    }
+
     /// Whether requests may be waiting for a loan.
     pub(crate) fn may_need_loans(&self) -> bool {
         !self.borrower.is_empty() && (self.buckets.with_line_after(None).is_some() || !self.loan_requests.is_empty())

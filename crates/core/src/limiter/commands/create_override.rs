@@ -57,10 +57,21 @@ declare! {
 
 impl Limiter {
     pub(in crate::limiter) fn create_override(&mut self, command: CreateOverride, cx: &mut Context) -> Reply {
+        let limit = self.add_override(command, cx)?;
+        let is_done = self.rule_set.stage(limit).is_some_and(Stage::is_in_force);
+        let view = self.view_of(limit, cx);
+        self.answer_when_done(limit, is_done, view, cx)
+    }
+
+    pub(in crate::limiter) fn add_override(
+        &mut self,
+        command: CreateOverride,
+        cx: &mut Context,
+    ) -> Result<LimitRef, crate::Refusal> {
         let CreateOverride { rule, name, key_values, limit, guarantee, anchor } = command;
         check_name(&name)?;
         check_no_window(limit)?;
-        let parent = self.rule_set.find_live_rule(&rule)?;
+        let parent = self.rule_for_overrides(&rule)?;
         let rule = self.rule_set.rule(parent);
         check_anchor(anchor, if guarantee.is_some() { limit } else { rule.limit })?;
         let key_values = if let Some(guarantee) = guarantee {
@@ -92,9 +103,7 @@ impl Limiter {
         let slot = self.rule_set.insert_override(stored);
         let limit = LimitRef::Override(slot);
         self.continue_change(limit, cx);
-        let is_done = self.rule_set.stage(limit).is_some_and(Stage::is_in_force);
-        let view = self.view_of(limit, cx);
-        self.answer_when_done(limit, is_done, view, cx)
+        Ok(limit)
     }
 
     /// Refuses a name that another override of the rule already has.

@@ -15,7 +15,7 @@ use crate::{
         },
         state::{
             calendar::Zone,
-            rows::{CounterScan, LimitRef, Rule, Stage, is_for_waiting},
+            rows::{CounterScan, Inheritance, LimitRef, Rule, Stage, is_for_waiting},
         },
     },
     limits,
@@ -121,7 +121,7 @@ impl Rule {
 impl Limiter {
     pub(in crate::limiter) fn create_rule(&mut self, command: CreateRule, cx: &mut Context) -> Reply {
         command.check_unit_and_anchor()?;
-        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor, spans_queues, owner, flow } =
+        let CreateRule { name, key_values, limit, mode, zone, beside, unit, anchor, spans_queues, mut owner, flow } =
             command;
         check_name(&name)?;
         check_window(limit, zone.as_deref(), cx.version)?;
@@ -131,15 +131,21 @@ impl Limiter {
             // A client that ensures a rule changes the one that the refusal names, and the name says best which one it means.
             self.check_rule_name(&name, None)?;
         }
-        let number =
-            self.free_number((&key_values, spans_queues), unit.as_deref(), (limit, mode), beside, cx.version)?;
+        // A declared rule stands beside the one that it replaces, even if only their time zones differ.
+        if owner.is_none() || !cx.has(Feature::LastingLimits) {
+            self.check_new_kind((&key_values, spans_queues), unit.as_deref(), (limit, mode), beside, cx.version)?;
+        }
+        let number = self.free_number(&key_values, spans_queues)?;
         let id = id_of(&key_values, number);
         self.check_rule_name(&name, None)?;
         if self.rule_set.rules.len() >= limits::RULES {
             return Err(Error::TooMany.into());
         }
         self.rule_set.rule_shapes.check(&shape_of(number, &[&key_values]))?;
+        self.forget_retired_rule(id, cx);
         let rule = Rule {
+            inheritance: Inheritance::take_from(&mut owner),
+            is_retired: false,
             id,
             name,
             key_values,
@@ -170,24 +176,30 @@ impl Limiter {
         self.answer_when_done(limit, is_done, Outcome::Rule(self.rule_view(slot)), cx)
     }
 
-    /// The number of a new rule among those with its key values. Refuses it if one of them counts in the same way.
-    fn free_number(
+    /// The number of a new rule among those with its key values. If all are taken, the retired rule that ends first makes way.
+    fn free_number(&self, key_values: &KeyValues, spans_queues: bool) -> Result<u8, Error> {
+        let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number));
+        let retired =
+            |number| Some((rule_with(number).filter(|it| it.is_retired)?.owner.as_ref()?.retired_until_ms, number));
+        let free = numbers(spans_queues).find(|number| rule_with(*number).is_none());
+        free.or_else(|| Some(numbers(spans_queues).filter_map(retired).min()?.1)).ok_or(Error::TooMany)
+    }
+
+    /// Refuses a new rule if one with its key values counts in the same way.
+    fn check_new_kind(
         &self,
         (key_values, spans_queues): (&KeyValues, bool),
         unit: Option<&str>,
         terms: (Limit, RuleMode),
         beside: bool,
         version: LogVersion,
-    ) -> Result<u8, Error> {
-        let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number));
+    ) -> Result<(), Error> {
+        let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number)).filter(|it| !it.is_retired);
         let others = || numbers(spans_queues).filter_map(rule_with).filter(|rule| rule.unit.as_deref() == unit);
         // An enforced rule is not added beside a shadow rule: a client that renames that one must not start to enforce it.
         let is_its_shadow = |rule: &&Rule| terms.1 == RuleMode::Enforce && rule.limit.has_window_of(terms.0);
         let same = others().find(|rule| !beside || rule.is_of_kind(terms, version));
-        if let Some(rule) = same.or_else(|| others().find(is_its_shadow)) {
-            return Err(rule.already_exists());
-        }
-        numbers(spans_queues).find(|number| rule_with(*number).is_none()).ok_or(Error::TooMany)
+        same.or_else(|| others().find(is_its_shadow)).map_or(Ok(()), |rule| Err(rule.already_exists()))
     }
 
     /// Refuses an update after which two rules with the same key values would count in the same way.
@@ -200,7 +212,8 @@ impl Limiter {
         let rule = self.rule_set.rule(slot);
         let with_same_keys = numbers(rule.spans_queues).map(|number| id_of(&rule.key_values, number));
         let mut others = with_same_keys.filter(|id| *id != rule.id).filter_map(|id| self.rule_set.rules.by_key(&id));
-        let same = others.find(|other| other.unit == rule.unit && other.is_of_kind(terms, version));
+        let same =
+            others.find(|other| !other.is_retired && other.unit == rule.unit && other.is_of_kind(terms, version));
         same.map_or(Ok(()), |other| Err(other.already_exists()))
     }
 

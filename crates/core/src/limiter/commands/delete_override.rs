@@ -44,7 +44,7 @@ declare! {
 impl Limiter {
     pub(in crate::limiter) fn delete_override(&mut self, command: DeleteOverride, cx: &mut Context) -> Reply {
         let DeleteOverride { rule, override_, if_match } = command;
-        let parent = self.rule_set.find_live_rule(&rule)?;
+        let parent = self.rule_for_overrides(&rule)?;
         let slot = self.rule_set.find_live_override(parent, &override_)?;
         check_revision(if_match, self.rule_set.override_(slot).revision)?;
         self.begin_override_deletion(slot, cx);

@@ -57,6 +57,7 @@ impl Limiter {
         let counted = if let Stage::Counting(scan) = self.rule_set.rule(slot).stage { scan } else { CounterScan::DONE };
         let limit = LimitRef::Rule(slot);
         self.end_item_scan(slot);
+        self.rule_set.set_inheritance(slot, None);
         // A caller may still be waiting for its creation.
         self.answer_caller(limit, Err(Error::NoSuchRule.into()), cx);
         self.enter_stage(limit, Stage::Removing { counted, scan: CounterScan::start(cx) }, cx);

@@ -56,7 +56,7 @@ impl Limiter {
     pub(in crate::limiter) fn update_override(&mut self, command: UpdateOverride, cx: &mut Context) -> Reply {
         let UpdateOverride { rule, override_, name, key_values, limit, if_match, guarantee, anchor } = command;
         check_no_window(limit)?;
-        let parent = self.rule_set.find_live_rule(&rule)?;
+        let parent = self.rule_for_overrides(&rule)?;
         let slot = self.rule_set.find_live_override(parent, &override_)?;
         let stored = self.rule_set.override_(slot);
         check_revision(if_match, stored.revision)?;

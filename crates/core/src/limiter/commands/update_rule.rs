@@ -5,11 +5,14 @@ use willow_model::{KeyValues, Revision};
 
 use super::create_rule::{check_name, check_revision, check_same, check_unchanged, check_window};
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     limiter::{
         AnchorDate, FlowChange, FlowControl, Limiter, RuleMode, Selector, Unit,
         admission::{flow::check_flow, waiting_items::check_rule},
-        state::{calendar::Zone, rows::LimitRef},
+        state::{
+            calendar::Zone,
+            rows::{Inheritance, LimitRef},
+        },
     },
     types::limit::{Limit, Outcome, RuleOwner},
 };
@@ -85,7 +88,10 @@ impl Limiter {
         check_rule(&stored.key_values, limit)?;
         let flow = stored.flow.with(flow.unwrap_or_default());
         check_flow(flow, &stored.key_values, limit, self.rule_set.has_shares(slot))?;
-        self.check_beside(slot, (limit, mode), cx.version)?;
+        let keeps_kind = stored.limit.has_window_of(limit) && stored.mode == mode;
+        if !cx.has(Feature::LastingLimits) || owner.is_none() && !keeps_kind {
+            self.check_beside(slot, (limit, mode), cx.version)?;
+        }
         self.check_shares_fit(slot, limit)?;
         let loses_window = stored.limit.per_ms().is_some() && !stored.limit.has_window_of(limit);
         let by_operator = |old: &RuleOwner| {
@@ -94,7 +100,7 @@ impl Limiter {
             let is_overridden = if is_changed { !is_declared } else { old.is_overridden };
             Box::new(RuleOwner { is_overridden, ..old.clone() })
         };
-        let owner = owner.or_else(|| stored.owner.as_deref().map(by_operator));
+        let mut owner = owner.or_else(|| stored.owner.as_deref().map(by_operator));
         // What a bucket has learned survives a new ceiling or burst.
         let kind = |flow: FlowControl| (flow != FlowControl::OFF, flow.is_adaptive);
         let starts_afresh =
@@ -109,6 +115,9 @@ impl Limiter {
         }
         if let Some(name) = &name {
             self.rule_set.rename_rule(slot, name);
+        }
+        if let Some(inheritance) = Inheritance::take_from(&mut owner) {
+            self.rule_set.set_inheritance(slot, Some(inheritance));
         }
         self.rule_set.set_owner(slot, owner);
         self.start_succession(slot, successor);

@@ -42,6 +42,10 @@ impl Limiter {
         })
     }
 
+    pub(crate) fn retired_rules(&self) -> impl Iterator<Item = RuleView> {
+        self.rule_set.retired.iter().take(2 * limits::DECLARED_IN_SPACE).map(|slot| self.rule_view(*slot))
+    }
+
     /// The rules that an app owns, and those that a released task layer has made.
     pub(crate) fn declared_rules(&self) -> impl Iterator<Item = RuleView> {
         let rules = self.rule_set.declared.iter().take(2 * limits::DECLARED_IN_SPACE).map(|slot| self.rule_view(*slot));

@@ -321,7 +321,9 @@ impl Limiter {
         queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> Vec<BucketRow<'a>> {
-        let Some(row) = self.starts.get(slot) else { return Vec::new() };
+        let Some(row) = self.starts.get(slot).filter(|row| !self.rule_set.retired.contains(&row.rule)) else {
+            return Vec::new();
+        };
         let used = self.window_of(row, now_ms).map_or(0, |window| clamp(row.starts.begun(window, now_ms)));
         let is_shown = used > 0 || self.adaptation_end_ms(row, now_ms).is_some();
         let Some(key_values) = row.key_values.as_ref().filter(|_| is_shown) else { return Vec::new() };

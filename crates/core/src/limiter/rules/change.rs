@@ -38,6 +38,7 @@ impl Limiter {
         while let Some(stage) = self.rule_set.stage(limit)
             && self.continue_recheck(self.rule_set.rule_of(limit), cx)
             && self.continue_succession(self.rule_set.rule_of(limit), cx)
+            && (matches!(limit, LimitRef::Override(_)) || self.continue_inheritance(self.rule_set.rule_of(limit), cx))
             && stage != Stage::Active
             && !self.awaits_item_scan(limit, stage)
             && self.scan_counters(limit, cx)
@@ -52,8 +53,11 @@ impl Limiter {
         let is_changing = self.rule_set.stage(limit).is_some_and(|stage| stage != Stage::Active);
         let (job, is_open) = match limit {
             LimitRef::Rule(slot) => {
-                let has_work =
-                    self.rule_set.rules.get(slot).is_some_and(|it| it.recheck.is_some() || it.succession.is_some());
+                let has_work = self
+                    .rule_set
+                    .rules
+                    .get(slot)
+                    .is_some_and(|it| it.recheck.is_some() || it.succession.is_some() || it.inheritance.is_some());
                 (Job::Rule(slot.tag()), is_changing || has_work || self.item_scans.slot(&slot).is_some())
             }
             LimitRef::Override(slot) => (Job::Override(slot.tag()), is_changing),
@@ -159,6 +163,9 @@ impl Limiter {
                     cx.jobs.remove(Job::Override(child.tag()));
                 }
                 self.answer_caller(limit, Ok(Outcome::Deleted.into()), cx);
+                if self.rule_set.retire(slot) {
+                    return true;
+                }
                 let had_rows =
                     self.rule_set.rule(slot).limit.per_ms().is_some() || self.rule_set.rule(slot).flow.is_adaptive;
                 self.rule_set.remove_rule(slot);

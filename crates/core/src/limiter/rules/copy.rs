@@ -43,7 +43,8 @@ impl RuleCopy {
                     // Its counters are counted anew. So it is complete at once.
                     let is_kept = !is_ending(rule.stage) && can_count(&rule.key_values, &self.queue);
                     let (stage, caller, recheck, succession) = (Stage::Active, None, None, None);
-                    is_kept.then_some(Rule { stage, caller, recheck, succession, ..rule })
+                    let inheritance = rule.inheritance.as_ref().map(|it| it.restarted());
+                    is_kept.then_some(Rule { inheritance, stage, caller, recheck, succession, ..rule })
                 };
                 let copied = to.rule_set.rules.add_copy(row, rule)?;
                 self.rules.extend(copied.map(|copied| (Slot::of_doc(row.slot), copied)));
@@ -122,7 +123,8 @@ impl Limiter {
             self.serve_due(freed_buckets, cx);
         }
         let goes = |stage, key_values: &KeyValues| !is_ending(stage) && !can_count(key_values, queue);
-        let rules = self.rule_set.rules.iter().filter(|(_, rule)| goes(rule.stage, &rule.key_values));
+        let rules =
+            self.rule_set.rules.iter().filter(|(_, rule)| !rule.is_retired && goes(rule.stage, &rule.key_values));
         for rule in rules.map(|(slot, _)| slot).collect::<Vec<_>>() {
             self.begin_rule_deletion(rule, cx);
         }

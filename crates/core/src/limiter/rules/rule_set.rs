@@ -1,5 +1,7 @@
 //! Rules and overrides, and which of them a counter falls under.
 
+mod succession;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use roaring::RoaringBitmap;
@@ -64,6 +66,8 @@ pub(in crate::limiter) struct RuleSet {
     pub(in crate::limiter) declared: BTreeSet<Slot<Rule>>,
     /// Set while a partition applies a definition: the revision at which the home did. So windows have the same ids in all partitions.
     pub(in crate::limiter) defined_at: Option<Revision>,
+    /// These are in nothing else above.
+    pub(in crate::limiter) retired: BTreeSet<Slot<Rule>>,
 }
 
 impl Default for RuleSet {
@@ -90,6 +94,7 @@ impl Default for RuleSet {
             overrides_by_rule: BTreeMap::new(),
             shares_by_rule: BTreeMap::new(),
             declared: BTreeSet::new(),
+            retired: BTreeSet::new(),
         }
     }
 }
@@ -138,7 +143,7 @@ impl RuleSet {
 
     pub(in crate::limiter) fn find_rule(&self, selector: &Selector) -> Option<Slot<Rule>> {
         match selector {
-            Selector::Id(id) => self.rules.slot(id),
+            Selector::Id(id) => self.rules.slot(id).filter(|slot| !self.rule(*slot).is_retired),
             Selector::Name(name) => self.rule_names.get(name).copied(),
         }
     }
@@ -405,11 +410,15 @@ impl RuleSet {
 
     fn link_rule(&mut self, slot: Slot<Rule>) {
         let rule = self.rules.get(slot).expect("the caller stored it");
+        if rule.is_retired {
+            self.retired.insert(slot);
+            return;
+        }
         self.shadows += usize::from(rule.mode == RuleMode::Shadow);
         self.adaptive += usize::from(rule.flow.is_adaptive);
         self.with_unit += usize::from(rule.unit.is_some());
         self.on_waiting_items += usize::from(is_for_waiting(&rule.key_values));
-        self.changing += usize::from(rule.stage != Stage::Active);
+        self.changing += usize::from(rule.stage != Stage::Active) + usize::from(rule.inheritance.is_some());
         self.rule_patterns.insert(slot.doc(), &rule.key_values);
         self.rule_shapes.add(shape_of(number_of(rule.id, &rule.key_values), &[&rule.key_values]));
         let extra = [(reserved::RULE_NAME, ValueRef::String(&rule.name))];
@@ -420,15 +429,22 @@ impl RuleSet {
 
     /// Removes a rule, whose overrides are gone.
     pub(in crate::limiter) fn remove_rule(&mut self, slot: Slot<Rule>) {
-        let Some(rule) = self.rules.remove(slot) else { return };
+        if !self.retired.remove(&slot) {
+            self.unlink_rule(slot);
+        }
+        self.rules.remove(slot);
         if let Some(window) = self.windows.slot(&slot) {
             self.windows.remove(window);
         }
+    }
+
+    fn unlink_rule(&mut self, slot: Slot<Rule>) {
+        let Some(rule) = self.rules.get(slot) else { return };
         self.shadows -= usize::from(rule.mode == RuleMode::Shadow);
         self.adaptive -= usize::from(rule.flow.is_adaptive);
         self.with_unit -= usize::from(rule.unit.is_some());
         self.on_waiting_items -= usize::from(is_for_waiting(&rule.key_values));
-        self.changing -= usize::from(rule.stage != Stage::Active);
+        self.changing -= usize::from(rule.stage != Stage::Active) + usize::from(rule.inheritance.is_some());
         self.rule_patterns.remove(slot.doc(), &rule.key_values);
         self.rule_shapes.remove(&shape_of(number_of(rule.id, &rule.key_values), &[&rule.key_values]));
         self.rule_index.remove(slot.doc());

@@ -1,5 +1,5 @@
 //! Copies the usage and the throttles of a rule to the one that takes its place, in steps. Otherwise, a renamed task would get a fresh
-//! window, and a closed circuit breaker.
+//! window, and a closed circuit breaker. Since [`crate::Feature::LastingLimits`], [`crate::limiter::commands::inheritance`] does this.
 
 use crate::{
     Context,

@@ -11,7 +11,7 @@ use crate::{
         Row, Slot,
         tag::{self, tagged},
     },
-    types::limit::{Limit, RuleOwner, flow::FlowControl, split_declared_limit},
+    types::limit::{Heritage, Limit, RuleOwner, flow::FlowControl, split_declared_limit},
 };
 
 /// A rule's own limit, or an override's. Limits are checked in this order.
@@ -58,6 +58,12 @@ pub(crate) struct Rule {
     /// The revision at which its flow control last started afresh. Earlier throttles are void. 0 if it never had any.
     #[serde(rename = "+22 generation")]
     pub(in crate::limiter) generation: Revision,
+    /// See [`crate::limiter::commands::inheritance`].
+    #[serde(rename = "+23 inheritance")]
+    pub(in crate::limiter) inheritance: Option<Box<Inheritance>>,
+    /// See [`crate::limiter::commands::retire_rule`].
+    #[serde(rename = "+23 is_retired")]
+    pub(in crate::limiter) is_retired: bool,
 }
 
 /// The rule that gets the usage of another, and the next row of usage to look at.
@@ -65,6 +71,14 @@ pub(crate) struct Rule {
 pub(in crate::limiter) struct Succession {
     pub(in crate::limiter) successor: Id,
     pub(in crate::limiter) next: u64,
+}
+
+/// What a rule has yet to get from its predecessors.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::limiter) struct Inheritance {
+    pub(in crate::limiter) from: Heritage,
+    pub(in crate::limiter) last_override: Box<str>,
+    pub(in crate::limiter) next_row: u64,
 }
 
 impl Rule {

@@ -15,6 +15,7 @@ shift_fields! {
     Rule {
         id, name, key_values, limit, mode, revision, shadow_denials: count, epoch, stage: not_moved, caller,
         recheck: not_moved, unit, anchor, spans_queues, owner, succession: not_moved, flow, generation,
+        inheritance: not_moved, is_retired,
     }
     RuleWindow { rule, since, from_ms: log_time, zone }
     Override { id, rule, name, key_values, limit, revision, stage: not_moved, caller, guarantee: count, anchor }

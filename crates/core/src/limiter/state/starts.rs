@@ -136,6 +136,32 @@ impl Starts {
         }
     }
 
+    /// Adds as little as it takes to count at least as much as `other`, now and at all later times.
+    pub(in crate::limiter) fn raise_to(&mut self, other: &Self, window: Window, now_ms: u64) {
+        let own = self.within(window, now_ms).map(|start| (*start, 0));
+        let mut both: Vec<_> = own.chain(other.within(window, now_ms).map(|start| (*start, 1))).collect();
+        both.sort_by_key(|(start, _)| std::cmp::Reverse(start.at_ms));
+        let (mut sums, mut most) = ([0_u64; 2], Self::default());
+        for (Start { at_ms, amount }, of) in both {
+            let before = sums[0].max(sums[1]);
+            sums[of] = sums[of].saturating_add(amount);
+            most.0.extend((sums[of] > before).then(|| Start { at_ms, amount: sums[of] - before }));
+        }
+        self.0.clear();
+        self.add_all(&most, 0, window, now_ms);
+    }
+
+    /// What counts now. A calendar period does not know when its work has started, so that may have been just now.
+    pub(in crate::limiter) fn for_other_window(&self, window: Window, now_ms: u64) -> Self {
+        let mut current = self.current(window, now_ms);
+        current
+            .0
+            .iter_mut()
+            .filter(|_| window.until_ms.is_some())
+            .for_each(|start| start.at_ms = start.at_ms.max(now_ms));
+        current
+    }
+
     pub(in crate::limiter) const fn len(&self) -> usize {
         self.0.len()
     }

@@ -63,6 +63,10 @@ impl WindowTable {
         self.counts.get(&(rule, since)).copied().unwrap_or(0)
     }
 
+    pub(in crate::limiter) fn has_rows_of(&self, rule: Slot<Rule>) -> bool {
+        self.counts.range((rule, Revision(0))..=(rule, Revision(u64::MAX))).next().is_some()
+    }
+
     pub(in crate::limiter) fn insert(&mut self, row: BucketStarts) -> Slot<BucketStarts> {
         self.bytes += bytes_of(&row);
         self.adapted.extend(has_adaptation(&row).then(|| self.rows.vacant()));

@@ -37,6 +37,9 @@ pub struct DeclareQueue {
     pub declaration: Arc<QueueDeclaration>,
     /// The apps whose schedules lose what an operator has changed.
     pub resets: Vec<Box<str>>,
+    /// Whether a later step of the plan brings the rest, and the schedules stay until then.
+    #[serde(rename = "+23 only_costs")]
+    pub only_costs: bool,
 }
 
 declare! {
@@ -99,7 +102,7 @@ impl DeclareQueue {
 
     /// What is left to do after [`DeclareQueue::apply`]. A partition has only the schedules that it `owns`.
     pub(crate) fn schedule_commands(&self, queues: &Queues, owns: impl Fn(&KeyValues) -> bool) -> Vec<Command> {
-        let Ok(queue) = queues.active_queue(&self.queue) else { return Vec::new() };
+        let Some(queue) = queues.active_queue(&self.queue).ok().filter(|_| !self.only_costs) else { return Vec::new() };
         let QueueDeclaration { tasks, schedules, .. } = &*self.declaration;
         let current_name = |item: &KeyValues| tasks.get(task_of(item)?).map(|task| &task.name);
         let declared: BTreeSet<_> = schedules.iter().map(|it| it.item.key_values.as_bytes()).collect();

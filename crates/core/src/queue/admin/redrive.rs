@@ -138,7 +138,7 @@ fn redrive_corrected(
     check_bytes(queues, queue, data.len() as u64, letter.item.data_bytes())?;
     let newer =
         queues.channels.slot(&letter.channel).filter(|channel| is_outdated(queues.channel_row(*channel), &letter.item));
-    if letter.item.options.updatable && newer.is_some() {
+    if letter.item.options.updatable && (newer.is_some() || letter.item.is_outdated()) {
         return Err(validate::out_of_bounds("item", "one without newer data in its channel"));
     }
     let added_by = queues.extras.get(*item).added_by;
@@ -146,6 +146,9 @@ fn redrive_corrected(
         letter.item.revision = cx.next_revision();
         // The checkpoint is for the old data.
         letter.item.forget_attempts();
+        if cx.has(Feature::CurrentJobs) {
+            letter.item.notes_mut().is_revised = true;
+        }
         (letter.item.data, letter.item.payload) = cx.store(data.clone());
         letter.item.content_type = content_type.clone().into();
         return_dead_letter(queues, letter, added_by, false, limiter, cx);

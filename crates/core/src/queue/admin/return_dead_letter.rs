@@ -42,6 +42,7 @@ pub(in crate::queue) fn return_dead_letter(
         return queues.update_channel(channel, limiter, cx);
     }
     let DeadLetter { queue, mut item, .. } = letter;
+    let handler = item.rare.notes_mut().and_then(|notes| notes.handler.take());
     if let Some(finished) = queues.finished.take(item.id) {
         queues.item_groups.return_member(item.membership(), finished.ending.result);
         queues.item_groups.resume_map(item.membership(), cx);
@@ -80,6 +81,19 @@ pub(in crate::queue) fn return_dead_letter(
     queues.change_extra(slot, |extra| extra.added_by = added_by);
     break_group_cycles(queues, slot, cx);
     queues.update_channel(channel, limiter, cx);
+    handler.into_iter().for_each(|handler| withdraw_handler(queues, handler, limiter, cx));
+}
+
+/// A handler that still waits would report the failure after the retry has succeeded.
+fn withdraw_handler(queues: &mut Queues, handler: Id, limiter: &mut Limiter, cx: &mut Context) {
+    let waits = |slot: &Slot<Item>| !matches!(queues.item_row(*slot).state, State::InFlight(_));
+    let Some(slot) = queues.items.slot(&handler).filter(waits) else { return };
+    cx.work.spend(crate::queue::CHANNEL_REMOVED);
+    queues.item_mut(slot).rare.to_mut().reason = Some("withdrawn, because its job was retried".into());
+    queues.remember_cancelled(slot, JobState::Cancelled, cx);
+    if let Some(item) = queues.remove_item(slot, cx) {
+        queues.update_channel(item.channel, limiter, cx);
+    }
 }
 
 /// Takes an updatable item out of its channel. Returns its id, and its slot if it stays stored for its entry in the history.
@@ -93,7 +107,7 @@ fn displace(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) -> (Id, Opt
     (id, None)
 }
 
-/// Whether the channel has a newer item, in any state.
+/// Whether the channel has a newer item, in any state, or has had one.
 pub(super) fn is_outdated(channel: &Channel, item: &Item) -> bool {
-    channel.newest() > Some(item.revision)
+    item.is_outdated() || channel.newest() > Some(item.revision)
 }

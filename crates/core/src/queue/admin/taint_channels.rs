@@ -21,6 +21,9 @@ pub struct TaintChannels {
     pub filter: Filter,
     /// The new taints. If there are none, those for exactly this condition are removed.
     pub taints: Vec<Taint>,
+    /// If set, the old taints stay, except for those with these keys, or with the key of a new one.
+    #[serde(rename = "+23 only_removes")]
+    pub only_removes: Option<Vec<Box<str>>>,
 }
 
 declare! {
@@ -45,7 +48,17 @@ declare! {
 impl TaintChannels {
     pub(in crate::queue) fn apply(self, queues: &mut Queues, cx: &mut Context) -> Reply {
         let queue = queues.active_queue(&self.queue)?;
-        let Self { filter, taints, .. } = self;
+        let Self { filter, mut taints, only_removes, .. } = self;
+        if let Some(removed) = only_removes {
+            validate::length("remove", removed.len(), limits::TAINTS)?;
+            let old =
+                queues.query_taints.of(queue).iter().filter(|old| old.filter == filter).flat_map(|old| &old.taints);
+            if !removed.iter().all(|key| old.clone().any(|old| old.key == *key)) {
+                return Err(Error::NoSuchQueryTaints.into());
+            }
+            let kept = old.filter(|old| !removed.contains(&old.key) && taints.iter().all(|new| new.key != old.key));
+            taints = kept.chain(&taints).cloned().collect();
+        }
         validate::query(&Query::of(filter.clone()))?;
         validate::length("taints", taints.len(), limits::TAINTS)?;
         let taints = check_taints(taints)?;

@@ -15,6 +15,7 @@ use crate::{
         Error, PauseKind, Position, QueueState, Queues,
         dispatch::{oversized_items::set_aside_if_oversized, owners::want_back_if_wanted},
         item_groups::members::{check_duplicate_is_member, member_added, notes_for, same_member},
+        item_groups::merges::same_merge,
         state::{
             byte_limit::check_bytes,
             dependencies::{check_deadlock_in_order, ended::unknown_channels, held_state, hold_for},
@@ -181,7 +182,7 @@ pub(super) fn enqueue_one(
         check_duplicate_is_member(queues, &new, known.item)?;
         return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
     }
-    if let Some(known) = same_member(queues, queue, id, &new)? {
+    if let Some(known) = same_member(queues, queue, id, &new)?.or_else(|| same_merge(queues, id, &new, cx)) {
         return Ok(known);
     }
     if period.is_some() {

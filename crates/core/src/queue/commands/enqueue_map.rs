@@ -5,12 +5,12 @@ use willow_model::{Key, KeyValues, Origin, limits::GROUP_ITEMS};
 
 use super::enqueue::{Enqueue, enqueue_one};
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     ids::Selector,
     limiter::Limiter,
     queue::{
         ChangeItemGroup, CreateItemGroup, Error, GroupChange, GroupConflict, Queues,
-        item_groups::merges::{merge_of, set_merge},
+        item_groups::merges::{merge_of, set_merge, unsealed_merge},
         validate,
     },
     types::{
@@ -135,7 +135,9 @@ impl EnqueueMap {
         }
         let view = queues.item_groups.find(&key_values)?.1.view(Vec::new(), cx.now_ms);
         if view.counts.total >= total && results.iter().all(Result::is_ok) {
-            match (merge.map(|merge| *merge), merge_of(queues, slot)) {
+            let like = merge.as_ref().filter(|_| cx.has(Feature::CurrentJobs));
+            let known = merge_of(queues, slot).or_else(|| unsealed_merge(queues, slot, &like?.1));
+            match (merge.map(|merge| *merge), known) {
                 (Some(_), Some((queue, item))) => set_merge(queues, slot, queue, item, limiter, cx),
                 (Some(_), None) if view.is_sealed => {
                     return Err(queues.item_groups.find(&key_values)?.1.refuse(GroupConflict::Sealed).into());

@@ -313,5 +313,6 @@ pub(in crate::queue) fn delivery_view(queues: &Queues, slot: Slot<Item>, cx: &Co
         details,
         is_last_attempt: item.is_last_attempt(item.attempts),
         job: item.options.job.clone(),
+        is_versioned: item.is_versioned() && cx.has(crate::Feature::CurrentJobs),
     })
 }

@@ -16,7 +16,7 @@ use crate::{
     limiter::Limiter,
     limits,
     queue::{
-        Death, JobState, Queues, WorkResult,
+        Death, Enqueued, How, JobState, NewItem, Other, Queues, WorkResult,
         admin::return_dead_letter::return_dead_letter,
         state::{
             cancellation::stop_work,
@@ -33,6 +33,34 @@ pub(in crate::queue) fn merge_of(queues: &Queues, slot: Slot<ItemGroup>) -> Opti
         let item = queues.ties.readers_of(group.id).next().filter(|_| group.is_sealed)?;
         Some((queues.queue_row(queues.find_anywhere(item)?.0).name.clone(), item))
     })
+}
+
+/// The merge that a released task layer has added to a group before it could seal it.
+pub(in crate::queue) fn unsealed_merge(
+    queues: &Queues,
+    slot: Slot<ItemGroup>,
+    like: &NewItem,
+) -> Option<(Box<str>, Id)> {
+    let item = queues.ties.readers_of(queues.item_groups.get(slot).id).next()?;
+    let (queue, ..) = queues.find_anywhere(item).filter(|(_, keys, _)| **keys == like.key_values)?;
+    Some((queues.queue_row(queue).name.clone(), item))
+}
+
+/// The reply if such a layer repeats the merge of a map that has one. It sends an item with the idempotency key `map:FIRST_MEMBER`.
+pub(in crate::queue) fn same_merge(queues: &Queues, channel: Id, new: &NewItem, cx: &Context) -> Option<Enqueued> {
+    let [Other::Group(group)] = new.dependencies() else { return None };
+    // The key may follow the number of its identity.
+    new.idempotency_key
+        .as_deref()?
+        .rsplit(' ')
+        .next()
+        .filter(|key| key.starts_with("map:") && cx.has(Feature::CurrentJobs))?;
+    let (_, id) = *queues.item_groups.find(group).ok()?.1.merge.as_ref()?;
+    let known = queues.find_anywhere(id);
+    let revision = known.map_or_else(|| cx.revision(), |(.., item)| item.revision);
+    known
+        .is_none_or(|(_, keys, _)| *keys == new.key_values)
+        .then(|| Enqueued::new(id, channel, revision, How::Duplicate))
 }
 
 pub(in crate::queue) fn set_merge(
@@ -161,7 +189,7 @@ pub(in crate::queue) fn continue_maps(queues: &mut Queues, limiter: &mut Limiter
     }
 }
 
-/// If a member of a map reports that its result could not be stored, returns the reason of its failure. The merge could not run
+/// If a member of a group reports that its result could not be stored, returns the reason of its failure. The merge could not run
 /// without that result, and a retry would skip a member that counts as done.
 pub(in crate::queue) fn lost_result(
     queues: &Queues,
@@ -170,7 +198,7 @@ pub(in crate::queue) fn lost_result(
     cx: &Context,
 ) -> Option<Box<str>> {
     let member = queues.item_row(slot).membership().filter(|_| cx.has(Feature::Declarations))?;
-    queues.item_groups.by_id(member.group).filter(|group| group.is_map())?;
+    queues.item_groups.by_id(member.group).filter(|group| group.is_map() || cx.has(Feature::CurrentJobs))?;
     let fields = output.strip_prefix(b"{")?.trim_ascii_start().strip_prefix(b"\"")?;
     let value = fields.strip_prefix(RESULT_ERROR.as_bytes())?.strip_prefix(b"\"")?;
     let why = String::from_utf8_lossy(value);

@@ -1,4 +1,5 @@
 //! Adds and removes the dead letters in memory. Those beyond `max_dead_letters` move to the records, unless a group needs them.
+//! The newest version of an updatable item stays, too, because only in memory can it learn of a newer one.
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
@@ -22,6 +23,9 @@ pub(in crate::queue) struct DeadLettersByChannel(BTreeSet<LetterKey>);
 
 type LetterKey = (Id, bool, Reverse<Revision>, Slot<DeadLetter>);
 
+/// Each dead letter outdates those before it, so only the newest few of a channel can be current.
+const OUTDATED_AT_ONCE: usize = 16;
+
 impl DeadLettersByChannel {
     fn key(slot: Slot<DeadLetter>, letter: &DeadLetter) -> LetterKey {
         (letter.channel, letter.item.options.updatable, Reverse(letter.item.revision), slot)
@@ -44,6 +48,7 @@ impl Queues {
         limiter: &mut Limiter,
         cx: &mut Context,
     ) {
+        self.outdate_dead_letters(item.channel, item.revision, cx);
         self.enqueue_handler(&mut item, (death, added_by), limiter, cx);
         let Channel { id, queue, key_values, .. } = self.channel_row(item.channel);
         let (channel, queue, key_values) = (*id, *queue, key_values.clone());
@@ -57,6 +62,22 @@ impl Queues {
         let letter = DeadLetter { queue, channel, key_values, item, death, died, died_ms, waited_ms, is_pinned: false };
         self.insert_dead_letter(letter, added_by);
         self.trim_dead_letters(queue, cx);
+    }
+
+    /// Keeps the updatable dead letters of a channel that are older than this revision from ever running again.
+    pub(super) fn outdate_dead_letters(&mut self, channel: Slot<Channel>, newer: Revision, cx: &mut Context) {
+        let Channel { id, queue, .. } = *self.channel_row(channel);
+        let all = &self.state(queue).dead_letters_by_channel.0;
+        if all.is_empty() || !cx.has(Feature::CurrentJobs) {
+            return;
+        }
+        let older = all.range((id, true, Reverse(newer), Slot::MAX)..).take_while(|(of, ..)| *of == id);
+        let older = older.take(OUTDATED_AT_ONCE).map(|(.., slot)| *slot);
+        for slot in older.filter(|slot| !self.dead_letter(*slot).item.is_outdated()).collect::<Vec<_>>() {
+            cx.work.spend(ROW_CHANGED);
+            self.dead_letters.get_mut(slot).into_iter().for_each(|letter| letter.item.notes_mut().is_outdated = true);
+            self.unpin_dead_letter(self.dead_letter(slot).item.id, cx);
+        }
     }
 
     pub(in crate::queue) fn insert_dead_letter(&mut self, letter: DeadLetter, added_by: Option<IdentityNumber>) {
@@ -92,13 +113,16 @@ impl Queues {
             return false;
         }
         let (max, mut removed) = (row.config.max_dead_letters, 0);
+        let keeps_versions = cx.has(Feature::CurrentJobs) && row.config.keep_records_ms() > 0;
         while removed < 2 || !cx.work.is_spent() {
             let capacity = &self.state(queue).dead_letter_capacity;
             let next = capacity.next_to_go(cx.version).filter(|_| capacity.len() as u64 > max);
             let Some((_, slot)) = next else { return true };
             let item = &self.dead_letter(slot).item;
             let added_by = self.extras.get(item.id).added_by;
-            if has_records && self.is_tied_to_group(item) {
+            if has_records && self.is_tied_to_group(item)
+                || keeps_versions && item.options.updatable && !item.is_outdated()
+            {
                 self.set_pinned(slot, true);
             } else if let Some(letter) = self.remove_dead_letter(slot).filter(|_| has_records) {
                 self.archive(letter, added_by, cx);

@@ -79,6 +79,13 @@ impl Queues {
         Some((&schedule.timetable, schedule.is_overridden(), schedule.is_paused))
     }
 
+    /// Whether running jobs are still getting the costs of new limits.
+    pub(crate) fn is_recounting(&self) -> bool {
+        let mut queues =
+            self.declared_queues().filter_map(|name| self.directory.find(name)).map(|it| self.queue_row(it));
+        queues.any(|queue| queue.recount_from.is_some() && !queue.deleting && queue.moved_to.is_none())
+    }
+
     pub(crate) fn has_isolated(&self) -> bool {
         !self.directory.moved().is_empty()
     }

@@ -16,7 +16,7 @@ use super::{
     rows::{Item, ItemNotes, QueueRow, RareFields, State},
 };
 use crate::{
-    Context,
+    Context, Feature,
     access::identity::IdentityNumber,
     limiter::Limiter,
     limits,
@@ -75,6 +75,11 @@ impl Queues {
         if death != Death::GivenUp && bugs::is_on(Bug::HandlerOnlyForGiveUp) {
             return;
         }
+        if cx.has(Feature::RoutedHandlers)
+            && limiter.partition_key().is_some_and(|key| handler.check_partition(key).is_err())
+        {
+            return note_lost_handler(failed, "the space is partitioned by `task`");
+        }
         let own = self.channel_row(failed.channel);
         let (queue, key_values) = match (self.queue_of_handler(own.queue, handler), handler.key_values(&own.key_values))
         {
@@ -115,6 +120,9 @@ impl Queues {
             payload: failed.payload.clone(),
             rare: RareFields { trace: failed.rare.trace.clone(), notes, ..RareFields::default() }.into(),
         };
+        if cx.has(Feature::CurrentJobs) {
+            failed.notes_mut().handler = Some(item.id);
+        }
         let slot = self.insert_item(item, cx);
         self.change_extra(slot, |extra| extra.added_by = added_by);
         self.histories.count(queue, cx, |minute| add(&mut minute.enqueued));

@@ -23,6 +23,22 @@ impl Item {
         self.rare.notes.as_ref()?.membership
     }
 
+    pub(in crate::queue) fn is_outdated(&self) -> bool {
+        self.rare.notes.as_ref().is_some_and(|notes| notes.is_outdated)
+    }
+
+    /// Whether its id alone does not identify its data.
+    pub(in crate::queue) fn is_versioned(&self) -> bool {
+        self.options.updatable || self.rare.notes.as_ref().is_some_and(|notes| notes.is_revised)
+    }
+
+    /// Gives an item that is about to become a dead letter a reason, unless an attempt has.
+    pub(in crate::queue) fn ensure_reason(&mut self, reason: &str, cx: &Context) {
+        if self.rare.reason.is_none() && cx.has(crate::Feature::CurrentJobs) {
+            self.rare.to_mut().reason = Some(reason.into());
+        }
+    }
+
     /// The group whose merge it is.
     pub(in crate::queue) fn merged_group(&self) -> Option<Id> {
         Some(self.rare.notes.as_ref().filter(|notes| notes.is_merge)?.awaited_groups.first()?.0)

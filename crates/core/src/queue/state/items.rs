@@ -295,6 +295,10 @@ impl Queues {
             () if is_last && !is_superseded => WorkResult::Dead,
             () => WorkResult::Failed,
         };
+        if result == WorkResult::Dead {
+            let reason = if is_expired && !gives_up { "expired" } else { "an attempt failed" };
+            self.item_mut(slot).ensure_reason(reason, cx);
+        }
         delivery.end = (is_superseded && !is_cancelled).then_some(JobState::Superseded);
         let waited_ms = self.remember_work(slot, delivery, result, cx);
         let nacked = if is_cancelled {
@@ -360,6 +364,7 @@ impl Queues {
                 self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
             }
         } else if self.item_row(slot).expired {
+            self.item_mut(slot).ensure_reason("expired", cx);
             self.remember_work(slot, delivery, WorkResult::Dead, cx);
         }
         let item = self.item_mut(slot);
@@ -499,6 +504,7 @@ impl Queues {
         cx: &mut Context,
     ) -> Option<Slot<Item>> {
         let slot = self.channel_row(channel).next_item(&self.items)?;
+        self.outdate_dead_letters(channel, self.item_row(slot).revision, cx);
         self.unlink_item(slot, cx);
         let waited_ms = cx.now_ms.saturating_sub(self.due_since_ms(slot));
         self.histories.count(self.channel_row(channel).queue, cx, |minute| {

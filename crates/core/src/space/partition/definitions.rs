@@ -48,7 +48,7 @@ impl Space {
         }
         let unfinished = Ok(Outcome::Partition(PartitionOutcome::Unfinished));
         if definition.number > defined {
-            if self.is_paused() || self.limiter.is_changing() {
+            if self.is_paused() || self.world().is_counting() {
                 return unfinished;
             }
             if matches!(definition.command, Command::Limit(_)) {
@@ -70,7 +70,7 @@ impl Space {
             }
             self.note_defined(&definition);
         }
-        if self.limiter.is_changing() { unfinished } else { Ok(Outcome::Done) }
+        if self.world().is_counting() { unfinished } else { Ok(Outcome::Done) }
     }
 
     fn note_defined(&mut self, definition: &Definition) {

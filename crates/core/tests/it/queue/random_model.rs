@@ -116,6 +116,8 @@ struct Run {
     logged: Logged,
     items: Vec<Item>,
     dead: Vec<Item>,
+    /// The revisions of the dead letters after which a newer item has run or died.
+    outdated: Vec<Revision>,
     /// The last delivery from each channel, as a place in the order of all events.
     delivered: BTreeMap<Channel, i64>,
     tainted: BTreeMap<Channel, bool>,
@@ -229,6 +231,7 @@ impl Run {
             logged,
             items: vec![],
             dead: vec![],
+            outdated: vec![],
             delivered: BTreeMap::new(),
             tainted: BTreeMap::new(),
             tainted_queries: BTreeSet::new(),
@@ -488,6 +491,8 @@ impl Run {
             item.state = State::InFlight(delivery.token, now + LEASE_MS);
             self.places += 1;
             self.delivered.insert(item.channel, self.places);
+            let item = item.clone();
+            self.outdate_letters_before(&item);
             if by.order == ROUND_ROBIN {
                 self.cursors
                     .extend([Some((by.query, by.tolerant)), None].map(|whose| (whose, channel_id(item.channel))));
@@ -510,6 +515,7 @@ impl Run {
 
     fn bury(&mut self, at: usize) {
         let item = self.items.remove(at);
+        self.outdate_letters_before(&item);
         self.dead.push(item);
         if self.dead.len() > DEAD_LETTERS {
             let count = |by: Option<u32>| self.dead.iter().filter(|letter| letter.added_by == by).count();

@@ -280,7 +280,7 @@ fn dequeues_beside_many_channels_with_a_taint_for_a_query() {
     let frozen = Taint { key: "frozen".into(), value: "".into(), effect: TaintEffect::NoSchedule };
     let taint = |taints| {
         let filter = "namespace = \"prod\"".parse::<Query>().expect("a query").filter;
-        queue::Command::TaintChannels(TaintChannels { queue: q(), filter, taints })
+        queue::Command::TaintChannels(TaintChannels { queue: q(), filter, taints, only_removes: None })
     };
     bounded(&mut bench, "taint 20,000 channels", taint(vec![frozen])).expect("few taints");
     assert_eq!(take(&mut bench, "the first that passes them", dequeue("app < 1", 1, 0)), 1);

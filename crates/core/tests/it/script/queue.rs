@@ -196,7 +196,7 @@ impl Vocabulary {
             "label" | "taint" => queue::Command::PatchMetadata(patch(words)?),
             "taint-all" => {
                 let (filter, taints) = (query(words)?.unwrap_or_default().filter, taints(words));
-                queue::Command::TaintChannels(TaintChannels { queue, filter, taints })
+                queue::Command::TaintChannels(TaintChannels { queue, filter, taints, only_removes: None })
             }
             "repeat" => {
                 let cron = vec![words.option("cron").unwrap_or("0 * * * *").into()];

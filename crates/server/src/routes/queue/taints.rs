@@ -18,11 +18,12 @@ pub(crate) async fn taint_channels(
     Args(Named(queue)): Args<Named>,
     body: Body<TaintChannelsRequest>,
 ) -> HandlerResult {
-    let TaintChannelsRequest { query, taints, .. } = body.value;
+    let TaintChannelsRequest { query, taints, keep_others, remove, .. } = body.value;
+    let only_removes = (keep_others || !remove.is_empty()).then(|| remove.into_iter().map(Into::into).collect());
     let filter = to::taint_filter(query.as_ref())?;
     let search = FindUnknownKeys { queue: queue.clone(), query: Query::of(filter.clone()) };
     let taints = taints.into_iter().map(to::taint).collect();
-    app.propose(TaintChannels { queue, filter, taints }, body.caller).await?;
+    app.propose(TaintChannels { queue, filter, taints, only_removes }, body.caller).await?;
     Ok(reply::json(&TaintChannelsReply { unknown_keys: unknown_keys(&app, Some(search)).await }))
 }
 

@@ -23,6 +23,15 @@ pub(in crate::queue) struct ItemNotes {
     /// The item that it was restored from.
     #[serde(rename = "+22 copy_of")]
     pub(in crate::queue) copy_of: Option<Id>,
+    /// Of an updatable dead letter: a newer item of its channel has run or died since.
+    #[serde(rename = "+23 is_outdated")]
+    pub(in crate::queue) is_outdated: bool,
+    /// Of a dead letter: the item that handles its failure.
+    #[serde(rename = "+23 handler")]
+    pub(in crate::queue) handler: Option<Id>,
+    /// It has had other data under the same id. An updatable item may have, too.
+    #[serde(rename = "+23 is_revised")]
+    pub(in crate::queue) is_revised: bool,
 }
 
 /// The place of an item in a group.

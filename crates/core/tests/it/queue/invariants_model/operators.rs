@@ -161,7 +161,9 @@ impl Model {
         };
         let (key_values, set) = (channel.key_values(), vec![]);
         drop(match (by_query, on) {
-            (true, _) => self.bench.apply(TaintChannels { queue, filter: channel.query().filter, taints }),
+            (true, _) => {
+                self.bench.apply(TaintChannels { queue, filter: channel.query().filter, taints, only_removes: None })
+            }
             (false, true) => self.bench.apply(PrepareChannel { queue, key_values, set, taints: Some(taints) }),
             (false, false) => self.bench.apply(PatchMetadata {
                 queue,

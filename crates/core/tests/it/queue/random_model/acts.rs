@@ -145,7 +145,8 @@ impl Run {
         let now = self.now();
         for (at, letter) in std::mem::take(&mut self.dead).into_iter().enumerate() {
             let beside = |item: &Item| item.channel == letter.channel;
-            if letter.updatable && self.items.iter().any(|item| beside(item) && item.revision > letter.revision) {
+            let has_newer = self.items.iter().any(|item| beside(item) && item.revision > letter.revision);
+            if letter.updatable && (has_newer || self.outdated.contains(&letter.revision)) {
                 continue;
             }
             if letter.updatable {
@@ -164,6 +165,13 @@ impl Run {
                 state: State::Waiting,
                 ..letter
             });
+        }
+    }
+
+    pub(super) fn outdate_letters_before(&mut self, newer: &Item) {
+        if self.has(Feature::CurrentJobs) {
+            let older = self.dead.iter().filter(|it| it.channel == newer.channel && it.revision < newer.revision);
+            self.outdated.extend(older.map(|letter| letter.revision));
         }
     }
 

@@ -31,7 +31,8 @@ impl Run {
             return;
         }
         let taints = if on { vec![special()] } else { vec![] };
-        let reply = self.apply(TaintChannels { queue: name(), filter: query(index).filter, taints });
+        let reply =
+            self.apply(TaintChannels { queue: name(), filter: query(index).filter, taints, only_removes: None });
         let was_tainted = if on { !self.tainted_queries.insert(index) } else { self.tainted_queries.remove(&index) };
         assert_eq!(reply.is_ok(), on || was_tainted, "{reply:?}");
     }

@@ -370,3 +370,67 @@ async fn an_isolated_queue_orders_versions_like_its_space() {
     }
     assert_eq!(jobs.take("q").await.len(), 3);
 }
+
+#[tokio::test]
+async fn a_budget_keeps_its_usage_through_edits_and_a_removal_in_every_placement() {
+    for partitions in [0, 2] {
+        let mut jobs = Jobs::start(&[]).await;
+        if partitions > 0 {
+            jobs.server.enter_shop().await;
+            jobs.server.partition("tenant", partitions).await;
+        }
+        let with = |limits: Value| json!({"app": "shop", "tasks": [{"name": "send", "queue": "q", "limits": limits}]});
+        let budget = |limit: u64, hours: u64, name: Option<&str>| {
+            with(json!([{"limit": limit, "per_ms": hours * super::HOUR_MS, "per": ["tenant"], "name": name}]))
+        };
+        jobs.apply(&budget(2, 1, None)).await;
+        for _ in 0..9 {
+            jobs.add_job("send", json!({})).await;
+        }
+        assert_eq!(jobs.take("q").await.len(), 2);
+        for (declaration, is_removed) in
+            [(budget(3, 24, None), false), (budget(4, 24, Some("llm")), false), (budget(5, 1, None), true)]
+        {
+            if is_removed {
+                jobs.apply(&with(json!([]))).await;
+                assert_eq!(jobs.post("limiter/buckets/query", json!({})).await["items"], json!([]));
+            }
+            assert_eq!(jobs.apply(&declaration).await["problems"], json!([]));
+            assert_eq!(jobs.take("q").await.len(), 1, "{declaration}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn the_state_follows_the_files_and_no_app_removes_the_limit_of_another() {
+    let jobs = Jobs::start(&[]).await;
+    let rule = |key: &str| json!({"name": "r", "key_values": {key: {"any": true}}, "limit": 5, "each": "month"});
+    let first = json!({"app": "mail", "queues": [{"name": "mail"}], "rules": [rule("tenant")]});
+    let mut second = first.clone();
+    (second["queues"][0]["max_items"], second["rules"][0]["time_zone"]) = (json!(1), json!("Asia/Tokyo"));
+    for declaration in [&first, &second, &first] {
+        assert_eq!(jobs.apply(declaration).await["problems"], json!([]));
+    }
+    assert_ne!(jobs.get("queues/mail").await["max_items"], 1);
+    assert_ne!(jobs.get("limiter/rules/r").await["time_zone"], "Asia/Tokyo");
+    assert_eq!(jobs.apply(&json!({"app": "video", "rules": [rule("host")]})).await["problems"][0]["kind"], "conflict");
+    assert_eq!(jobs.get("limiter/rules/r").await["declared"]["app"], "mail");
+    jobs.get("limiter/rules/r.video").await;
+    jobs.apply(&json!({"app": "mail"})).await;
+    assert_eq!(jobs.get("limiter/rules/r").await["declared"]["app"], "video");
+}
+
+#[tokio::test]
+async fn a_dry_run_sees_schedules_in_partitions_and_jobs_without_the_key() {
+    let mut jobs = Jobs::start(&[]).await;
+    jobs.server.enter_shop().await;
+    jobs.server.partition("tenant", 2).await;
+    let mut declaration = with_schedule("0 3 1 1 *");
+    jobs.apply(&declaration).await;
+    jobs.post("queues/q/schedules/delete", json!({"key_values": {"task": "send", "tenant": "a"}})).await;
+    jobs.add_job("send", json!({})).await;
+    declaration["tasks"][0]["limits"][0]["per"] = json!(["user"]);
+    let planned = jobs.post("apps/apply", json!({"declaration": declaration, "dry_run": true})).await;
+    assert!(actions(&planned).contains(&"create schedule q/task=send tenant=a".to_owned()), "{planned}");
+    assert!(planned["problems"][0]["detail"].as_str().unwrap().contains("do not count 1 of"), "{planned}");
+}

@@ -83,3 +83,40 @@ async fn a_batch_has_one_tenant_and_ends_when_it_is_full_or_its_time_is_over() {
     };
     assert_eq!(tokio::join!(batch(), wait).0, "b");
 }
+
+#[tokio::test]
+async fn an_old_version_never_runs_after_a_newer_one() {
+    for max_dead_letters in [0, 10] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.server
+            .call(http::Method::PATCH, "/v1/queues/q", &json!({"max_dead_letters": max_dead_letters}))
+            .await
+            .ok(200);
+        let fails = json!({"action": "nack", "give_up": true});
+        for (tenant, end) in [("a", fails.clone()), ("b", fails), ("a", json!({"action": "ack"}))] {
+            jobs.add(tenant, json!({"updatable": true})).await;
+            jobs.settle(&jobs.next("q").await, end).await;
+        }
+        jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+        assert_has(&jobs.next("q").await, &json!({"key_values": {"tenant": "b"}, "versioned": true}));
+        assert_eq!(jobs.take("q").await.len(), 0);
+    }
+}
+
+#[tokio::test]
+async fn one_taint_changes_without_the_others() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.add("a", json!({})).await;
+    let add = |key| json!({"taints": [{"key": key, "value": "", "effect": "NoSchedule"}], "keep_others": true});
+    let remove = |key| json!({"taints": [], "remove": [key]});
+    for (change, status, taken) in [
+        (add("frozen"), 200, 0),
+        (add("gpu"), 200, 0),
+        (remove("gpu"), 200, 0),
+        (remove("gpu"), 404, 0),
+        (remove("frozen"), 200, 1),
+    ] {
+        assert_eq!(jobs.server.put("/v1/queues/q/taints", &change).await.status, status);
+        assert_eq!(jobs.take("q").await.len(), taken, "{change}");
+    }
+}

@@ -55,3 +55,31 @@ async fn an_items_handler_replaces_that_of_its_queue_and_a_handler_has_none() {
     assert_eq!(jobs.next("other").await["key_values"], json!({"tenant": "a"}));
     assert_eq!(patch(json!({})).await.ok(200)["on_failure"], Value::Null);
 }
+
+#[tokio::test]
+async fn a_retry_withdraws_the_handler_that_still_waits() {
+    let jobs = Jobs::start(&[]).await;
+    let id = jobs.add("a", json!({"on_failure": {"task": "h"}, "expires_in_ms": 1000})).await;
+    jobs.server.clock.advance(2000);
+    let letters = jobs.until("queues/q/dead-letters/query", json!({}), |page| page["items"][0].is_object()).await;
+    assert_eq!(letters["items"][0]["reason"], "expired", "{letters}");
+    jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+    assert_eq!(Vec::from_iter(jobs.take("q").await.iter().map(|it| it["item"].clone())), [json!(id)]);
+}
+
+#[tokio::test]
+async fn partitions_by_task_refuse_a_handler_with_another_task() {
+    let mut jobs = Jobs::start(&[]).await;
+    jobs.server.enter_shop().await;
+    jobs.server.partition("task", 2).await;
+    jobs.post("queues", json!({"name": "q"})).await;
+    for (handler, is_accepted) in [(json!({"task": "h"}), false), (json!({"queue": "q"}), true)] {
+        for (path, body) in [
+            ("/v1/queues", json!({"name": "new", "on_failure": handler})),
+            ("/v1/queues/q/items", json!({"key_values": {"task": "t"}, "on_failure": handler})),
+            ("/v1/apps/apply", json!({"declaration": {"tasks": [{"name": "t", "on_failure": handler}]}})),
+        ] {
+            assert_eq!(jobs.server.post(path, &body).await.status.is_success(), is_accepted, "{body}");
+        }
+    }
+}

@@ -159,3 +159,12 @@ async fn a_merge_whose_results_are_invalid_waits_while_another_version_runs() {
     let decline = json!({"action": "decline", "reason": "invalid input", "input_schema": "py:new"});
     assert_eq!(jobs.settle(&jobs.next("q").await, decline).await["status"], "snoozed");
 }
+
+#[tokio::test]
+async fn a_released_task_layer_that_repeats_a_map_gets_its_merge() {
+    let jobs = Jobs::start(&[]).await;
+    let merge = map(&jobs, "fail").await;
+    let keys = &jobs.get(&format!("queues/other/items/{merge}")).await["key_values"];
+    let again = json!({"key_values": keys, "after": [{"group": group()}], "idempotency_key": "map:first"});
+    assert_eq!(jobs.post("queues/other/items", again).await["item"], merge);
+}

@@ -12,6 +12,7 @@ use http::{
 };
 use serde_json::value::{RawValue, to_raw_value};
 use willow_api::item::Delivery;
+use willow_model::{Id, Kind};
 
 use super::credentials::Credentials;
 
@@ -30,7 +31,10 @@ pub(super) fn of(
     if let Some(traceparent) = &delivery.traceparent {
         headers.insert("traceparent", traceparent.parse()?);
     }
-    let (id, timestamp) = (delivery.item.to_string(), now.duration_since(UNIX_EPOCH)?.as_secs());
+    // Receivers drop a request whose id they have seen, so other data needs another one.
+    let revision = delivery.revision.0.to_be_bytes();
+    let id = if delivery.versioned { Id::derive(Kind::Item, Some(delivery.item), &revision) } else { delivery.item };
+    let (id, timestamp) = (id.to_string(), now.duration_since(UNIX_EPOCH)?.as_secs());
     if let Some(signatures) = credentials.signatures(&id, timestamp, &body) {
         headers.insert("webhook-id", id.try_into()?);
         headers.insert("webhook-timestamp", timestamp.into());
