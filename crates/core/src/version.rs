@@ -300,7 +300,7 @@ features! {
     WorkerPools = 23,
     /// A declared rule is what it counts. It is enforced until its heir is, which gets its usage and overrides. Undeclared settings are reset.
     LastingLimits = 23,
-    /// An outdated dead letter never returns, and a retry withdraws its handler. Each has a reason. A map has one merge in all libraries.
+    /// An outdated dead letter never returns, and a retry withdraws its handler. An expiry is a reason. A map has one merge in all libraries.
     CurrentJobs = 23,
     /// A space that is partitioned by `task` refuses failure handlers with another task.
     RoutedHandlers = 23,

@@ -798,7 +798,7 @@ export class FinishedItems extends SubClient {
 
   /**
    * Enqueues a new item with the same key values, data, costs and options. It is in no group, but depends on the same
-   * groups.
+   * groups. An updatable item is refused if it has a newer version.
    */
   rerun(item: string, options: CallOptions = {}): Promise<t.EnqueueReply> {
     return this.core.change("POST /v1/queues/{queue}/finished-items/{item}/rerun", [...this.scope, item], undefined, options);

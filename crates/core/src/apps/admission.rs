@@ -63,6 +63,9 @@ impl Apps {
             return Vec::new();
         }
         let has_pools = world.version.has(Feature::WorkerPools);
+        if has_pools && app.summary().limits_all_queues {
+            return world.queues.isolated_names().cloned().collect();
+        }
         let queues: BTreeSet<_> =
             if has_pools { app.summary().queues.iter().collect() } else { app.queues().collect() };
         queues.into_iter().filter(|queue| world.queues.is_isolated(queue)).cloned().collect()

@@ -311,7 +311,9 @@ impl Apps {
         if self.upkeep.is_empty() {
             return;
         }
-        let has_rule = |app: &App| cx.has(Feature::WorkerPools) && app.summary().queues.contains(queue);
+        let has_rule = |app: &App| {
+            cx.has(Feature::WorkerPools) && (app.summary().limits_all_queues || app.summary().queues.contains(queue))
+        };
         self.apps.retain(|app| has_rule(app) || app.queues().any(|name| **name == *queue));
         let kept: BTreeSet<_> = self.all().map(|app| app.number).collect();
         self.keep_workers(|app| kept.contains(&app), cx);

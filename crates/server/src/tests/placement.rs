@@ -96,6 +96,7 @@ fn the_api_is_the_same_in_another_space() {
         "hidden_resources_are_not_counted",
         // These name or list spaces.
         "a_declared_schedule_runs_skips_an_overlap",
+        "an_isolated_queue_gets_all_rules",
         "an_isolated_queue_orders_versions_like_its_space",
         "an_overview_is_shared_for_a_moment",
         "pages_of_spaces_and_changes",
@@ -122,6 +123,7 @@ fn the_api_is_the_same_with_isolated_queues() {
         "an_operators_limit_and_overrides_follow",
         "failure_160",
         "of_a_released_task_layer_are_adopted",
+        "the_state_follows_the_files",
         // A rule that is created after the isolation does not apply to the queue.
         "a_producer_does_not_see_the_rules",
         "a_rule_limits_how_many_items_wait",

@@ -1201,7 +1201,7 @@ class FinishedItems(SubClient[R]):
     @adding
     async def rerun(self, item: str, /) -> t.EnqueueReply:
         """Enqueues a new item with the same key values, data, costs and options. It is in no group, but depends on the
-        same groups.
+        same groups. An updatable item is refused if it has a newer version.
 
         The `result` of the answer waits for the end of the work.
         """

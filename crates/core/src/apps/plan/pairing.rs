@@ -180,6 +180,8 @@ impl<'a> Pairing<'a> {
                 && bucket_keys(&rule.key_values, rule.spans_queues).all(|key| it.rule.key_values.get(key).is_some())
                 && (self.loses(it, subjects) || it.subjects.is_subset(all) && it.rule.limit.has_window_of(rule.limit))
         });
+        // Rules that have each got the whole usage of one shared limit must not add it up.
+        let shared: Vec<_> = sources.iter().copied().filter(|it| it.subjects.len() > 1).take(RELATIVES).collect();
         // A shared limit does not know the part of each task, and a quota not the times. So these count only for want of a better rule.
         let is_exact = |it: &Stored| it.subjects.is_subset(all) && it.rule.limit.has_window_of(rule.limit);
         let is_current = |it: &Stored| it.is_live() && it.rule.owner.as_ref().is_none_or(|it| it.declared.is_some());
@@ -195,7 +197,8 @@ impl<'a> Pairing<'a> {
             if source.subjects.is_disjoint(&summed)
                 && (summed.is_empty() || !source.subjects.is_disjoint(subjects) && !summed.is_disjoint(subjects))
             {
-                summed.extend(&source.subjects);
+                let origins = shared.iter().filter(|it| !it.subjects.is_disjoint(&source.subjects));
+                summed.extend(origins.flat_map(|it| &it.subjects).chain(&source.subjects));
                 sum_of.push(*source);
             }
         }
@@ -217,13 +220,22 @@ impl<'a> Pairing<'a> {
         // Two old rules must not each rely on the other.
         let heirs =
             heirs.filter(|it| it.wanted.is_some() || it.heir().is_none() || it.rule.revision > old.rule.revision);
-        let donors = self.all(old.subjects.first().and_then(|subject| self.by_subject.get(subject))).into_iter();
-        let donors = donors.filter(|it| it.wanted.is_some() && it.heir() == Some(old.declared_name()));
+        let donors = old.subjects.iter().flat_map(|subject| self.all(self.by_subject.get(subject)));
+        let donors = donors.filter(|it| it.wanted.is_some() && self.is_ancestor(it, old));
         heirs.chain(donors).filter(|it| it.is_live()).map(|it| &it.rule).find(|it| {
             it.id != old.rule.id
                 && it.overrides >= old.rule.overrides
                 && (!is_overridden(&old.rule) || terms_of(it) == terms_of(&old.rule))
         })
+    }
+
+    /// Whether the links to heirs lead from one rule to another.
+    fn is_ancestor(&self, first: &Stored, last: &Stored) -> bool {
+        let heir = |of: &&Stored| {
+            let namesakes = self.all(self.by_name.get(of.heir()?));
+            namesakes.into_iter().find(|it| it.is_live() && it.rule.id != of.rule.id)
+        };
+        std::iter::successors(Some(first), heir).take(RELATIVES).any(|it| it.heir() == Some(last.declared_name()))
     }
 
     /// The rule from which a new one gets what operators have changed. A task with several windows keeps each with the nearest.

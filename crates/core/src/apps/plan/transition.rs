@@ -37,8 +37,22 @@ struct Later<'a> {
     replaced: BTreeMap<Id, &'a str>,
     /// The heirs of the rules whose overrides are being copied.
     heirs: BTreeMap<Id, Box<str>>,
-    /// Whether a rule lacks a name that this plan may free.
-    awaits_name: bool,
+    /// Whether a rule can get its name, or lose the link to its heir, only after this plan.
+    needs_another_plan: bool,
+}
+
+impl Later<'_> {
+    /// Only the name of an heir shows that the overrides of an old rule have a copy. So names and links stay until that rule is gone.
+    fn keep_links(&mut self, pairing: &Pairing<'_>) {
+        let old = pairing.stored.values().filter(|it| it.is_live() && !self.kept.contains(&it.rule.id));
+        let linked: BTreeSet<_> = old.filter_map(|it| Some(pairing.copy_of(it)?.id)).collect();
+        for (_, new, stored) in self.updates.iter_mut().filter(|(.., stored)| linked.contains(&stored.id)) {
+            let heir = pairing.stored[&stored.id].heir();
+            self.needs_another_plan |= heir.is_some() || new.name != stored.name;
+            new.name.clone_from(&stored.name);
+            new.owner.iter_mut().for_each(|owner| owner.heir = heir.map(Into::into));
+        }
+    }
 }
 
 impl Planner<'_> {
@@ -51,6 +65,7 @@ impl Planner<'_> {
         (0..pairing.wanted.len()).for_each(|at| self.prepare_rule(at, &pairing, &mut later));
         // The next plan sees whether all overrides have arrived.
         self.mark(if later.heirs.is_empty() { Step::Barrier } else { Step::Replan });
+        later.keep_links(&pairing);
         later.updates.sort_by_key(|(_, new, old)| allows_more(new, old));
         later.updates.iter().for_each(|(app, new, old)| self.update_rule(app, new, old));
         let first = self.plan.steps.len();
@@ -59,7 +74,7 @@ impl Planner<'_> {
         self.remove_old_rules(&pairing, &later, queues);
         self.plan.steps.extend(of_queues);
         self.forget_retired_rules(&pairing);
-        if later.awaits_name && self.plan.steps.iter().any(|(.., step)| matches!(step, Step::Limit(_))) {
+        if later.needs_another_plan && self.plan.steps.iter().any(|(.., step)| matches!(step, Step::Limit(_))) {
             self.mark(Step::Replan);
         }
     }
@@ -70,21 +85,26 @@ impl Planner<'_> {
 
     /// An isolated queue counts in its own copy of a rule.
     fn check_placement(&mut self, wanted: &WantedRule<'_>) {
-        let (app, of_queue) = (wanted.app, wanted.rule.key_values.get(QUEUE_NAME));
-        let queues = match of_queue {
-            _ if !self.world.queues.has_isolated() => return,
-            Some(ValueRef::Any) if wanted.shared.is_some() => wanted.queues.clone(),
-            None => app.summary().queues.iter().map(|queue| &**queue).collect(),
-            Some(_) => return,
+        let queues = self.world.queues;
+        let isolated = match wanted.rule.key_values.get(QUEUE_NAME) {
+            Some(ValueRef::Any) if wanted.shared.is_some() && wanted.queues.len() > 1 => {
+                wanted.queues.iter().copied().find(|queue| queues.is_isolated(queue))
+            }
+            // An app with only one queue means that one.
+            None => queues.isolated_names().next().map(|queue| &**queue).filter(|_| !has_one_queue(wanted)),
+            Some(_) => None,
         };
-        if let Some(queue) = queues.iter().find(|queue| queues.len() > 1 && self.world.queues.is_isolated(queue)) {
-            let detail = format!(
-                "the limit {} does not hold across its queues, because the isolated queue {queue} has its own copy; declare a \
-                 limit for each queue, or put their tasks into one",
-                wanted.rule.name
+        if let Some(queue) = isolated {
+            let why = format!(
+                "the isolated queue {queue} has its own copy; declare a limit for each queue, or put their tasks into one"
             );
-            self.plan.problems.push(problem(&Vec::from_iter(wanted.apps.iter().copied()), Problem::Failed, detail));
+            self.report_placement(wanted, &why);
         }
+    }
+
+    fn report_placement(&mut self, wanted: &WantedRule<'_>, why: &str) {
+        let detail = format!("the limit {} does not hold across its queues, because {why}", wanted.rule.name);
+        self.plan.problems.push(problem(&Vec::from_iter(wanted.apps.iter().copied()), Problem::Failed, detail));
     }
 
     fn prepare_rule<'a>(&mut self, at: usize, pairing: &Pairing<'a>, later: &mut Later<'a>) {
@@ -100,6 +120,13 @@ impl Planner<'_> {
         if wanted.rule.spans_queues {
             (owner.subjects, owner.queues) =
                 (wanted.subjects.clone(), wanted.queues.iter().map(|it| (*it).into()).collect());
+        }
+        let has_moved =
+            stored.and_then(|id| pairing.stored[&id].rule.owner.as_ref()).is_none_or(|it| it.queues != owner.queues);
+        if has_moved && wanted.renamed.is_some() && !wanted.queues.iter().all(|queue| self.is_here(queue)) {
+            let why = "its task moves to or from an isolated queue, which counts by itself; pause the new queue until the jobs of the \
+                old one have ended and left the window";
+            self.report_placement(wanted, why);
         }
         let rule = CreateRule { name, owner: Some(Box::new(owner)), ..wanted.rule.clone() };
         let Some(stored) = stored.map(|id| &pairing.stored[&id]) else {
@@ -150,7 +177,7 @@ impl Planner<'_> {
             let is_own =
                 |it: &&Stored| it.belongs_to(wanted) && (it.rule.owner.is_some() || is_alike(&wanted.rule, &it.rule));
             if later.names.contains(&name) || holder.is_some() && leaving.filter(is_own).is_none() {
-                later.awaits_name |= leaving.is_some();
+                later.needs_another_plan |= leaving.is_some();
                 continue;
             }
             if let Some(old) = leaving {
@@ -227,6 +254,12 @@ impl Planner<'_> {
             let heir = later.heirs.get(&rule.id).cloned().or_else(|| Some(pairing.copy_of(stored)?.name.clone()));
             let resets = is_deleted
                 || [stored.declared_name(), &rule.name].iter().any(|name| self.upkeep.resets_rule(&app, name));
+            // Its copy is in force in the isolated queue.
+            let has_left =
+                rule.key_values.get(QUEUE_NAME).and_then(|it| it.as_str()).is_some_and(|it| !self.is_here(it));
+            if has_left && stored.has_operators_changes() && !resets && heir.is_none() {
+                continue;
+            }
             let is_updated =
                 later.names.contains(&rule.name) && (resets || heir.is_some() || !stored.has_operators_changes());
             if !is_updated && heir.is_none() {
@@ -260,6 +293,11 @@ impl Planner<'_> {
             self.rule_step("", name, Command::RetireRule(RetireRule { rule, owner: None }));
         }
     }
+}
+
+fn has_one_queue(wanted: &WantedRule<'_>) -> bool {
+    let mut queues = wanted.app.queues();
+    queues.next().is_some_and(|first| queues.all(|other| other == first))
 }
 
 /// The owner that a rule has, or gets when an app adopts it.

@@ -26,6 +26,8 @@ pub(in crate::apps) struct Summary {
     pub(in crate::apps) current: Vec<VersionKey>,
     /// For each version with workers.
     pub(in crate::apps) advice: BTreeMap<VersionKey, Vec<TaskAdvice>>,
+    /// Whether one of its rules counts the items of every queue.
+    pub(in crate::apps) limits_all_queues: bool,
 }
 
 /// What other versions have declared of a task.
@@ -42,11 +44,13 @@ pub struct TaskAdvice {
 impl App {
     pub(in crate::apps) fn summary(&self) -> &Summary {
         self.summary.get_or_init(|| {
-            let rules = self.in_force().flat_map(|(_, it)| &it.rules);
-            let of_rules = rules.filter_map(|rule| Some(rule.key_values.get(QUEUE_NAME)?.as_str()?.into()));
+            let rules = || self.in_force().flat_map(|(_, it)| &it.rules);
+            let named = || rules().map(|rule| rule.key_values.get(QUEUE_NAME).and_then(|queue| queue.as_str()));
+            let (of_rules, limits_all_queues) =
+                (named().flatten().map(Into::into), named().any(|queue| queue.is_none()));
             let queues = self.queues().chain(&self.isolated).cloned().chain(of_rules).collect();
             let current = self.current_pools().into_iter().map(|at| self.versions[at].key()).collect();
-            Arc::new(Summary { queues, current, advice: self.advice() })
+            Arc::new(Summary { queues, current, advice: self.advice(), limits_all_queues })
         })
     }
 

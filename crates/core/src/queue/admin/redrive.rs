@@ -136,9 +136,7 @@ fn redrive_corrected(
     check_dependencies_of_dead_letter(queues, slot, cx)?;
     let letter = queues.dead_letter(slot);
     check_bytes(queues, queue, data.len() as u64, letter.item.data_bytes())?;
-    let newer =
-        queues.channels.slot(&letter.channel).filter(|channel| is_outdated(queues.channel_row(*channel), &letter.item));
-    if letter.item.options.updatable && (newer.is_some() || letter.item.is_outdated()) {
+    if is_outdated(queues, letter, cx) {
         return Err(validate::out_of_bounds("item", "one without newer data in its channel"));
     }
     let added_by = queues.extras.get(*item).added_by;

@@ -7,12 +7,12 @@ use crate::{
     access::identity::IdentityNumber,
     limiter::Limiter,
     queue::{
-        JobState, Position, QueueState, Queues,
+        JobState, Position, QueueState, Queues, WorkResult,
         state::{
             dependencies::{held_state, hold_again},
             group_cycles::break_group_cycles,
             positions::position_at,
-            rows::{Channel, DeadLetter, Item, QueueRow, State},
+            rows::{DeadLetter, Item, QueueRow, State},
         },
     },
     table::Slot,
@@ -37,7 +37,7 @@ pub(in crate::queue) fn return_dead_letter(
         Some(channel) => channel,
         None => queues.create_channel(letter.queue, letter.channel, letter.key_values.clone(), cx),
     };
-    if letter.item.options.updatable && is_outdated(queues.channel_row(channel), &letter.item) {
+    if is_outdated(queues, &letter, cx) {
         queues.record_dead_letter(&letter, JobState::Superseded, cx);
         return queues.update_channel(channel, limiter, cx);
     }
@@ -107,7 +107,13 @@ fn displace(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) -> (Id, Opt
     (id, None)
 }
 
-/// Whether the channel has a newer item, in any state, or has had one.
-pub(super) fn is_outdated(channel: &Channel, item: &Item) -> bool {
-    item.is_outdated() || channel.newest() > Some(item.revision)
+/// Whether it is updatable, and its channel has a newer item in any state, or has had one.
+pub(super) fn is_outdated(queues: &Queues, letter: &DeadLetter, cx: &Context) -> bool {
+    let present = queues.channels.by_key(&letter.channel).and_then(|channel| channel.newest());
+    // A dead letter of an earlier release has no mark.
+    let done = || {
+        let last = queues.histories.last_of_channel(letter.queue, &letter.key_values)?;
+        (last.result == WorkResult::Done && cx.has(Feature::CurrentJobs)).then_some(last.revision)
+    };
+    letter.item.options.updatable && (letter.item.is_outdated() || present.max(done()) > Some(letter.item.revision))
 }

@@ -86,6 +86,10 @@ impl Queues {
         queues.any(|queue| queue.recount_from.is_some() && !queue.deleting && queue.moved_to.is_none())
     }
 
+    pub(crate) fn isolated_names(&self) -> impl Iterator<Item = &Box<str>> {
+        self.directory.moved().iter().map(|queue| &self.queue_row(*queue).name)
+    }
+
     pub(crate) fn has_isolated(&self) -> bool {
         !self.directory.moved().is_empty()
     }

@@ -61,7 +61,7 @@ pub(in crate::queue) fn item_expired(queues: &mut Queues, slot: Slot<Item>, limi
     if matches!(item.state, State::InFlight(_)) {
         return;
     }
-    item.ensure_reason("expired", cx);
+    item.note_expiry(cx);
     let added_by = queues.extra(slot).added_by;
     let waited_ms = if cx.has(Feature::ItemResults) {
         queues.remember_unworked(slot, WorkResult::Dead, None, cx)

@@ -32,10 +32,10 @@ impl Item {
         self.options.updatable || self.rare.notes.as_ref().is_some_and(|notes| notes.is_revised)
     }
 
-    /// Gives an item that is about to become a dead letter a reason, unless an attempt has.
-    pub(in crate::queue) fn ensure_reason(&mut self, reason: &str, cx: &Context) {
+    /// Gives an item that expires a reason, unless an attempt has.
+    pub(in crate::queue) fn note_expiry(&mut self, cx: &Context) {
         if self.rare.reason.is_none() && cx.has(crate::Feature::CurrentJobs) {
-            self.rare.to_mut().reason = Some(reason.into());
+            self.rare.to_mut().reason = Some("expired".into());
         }
     }
 

@@ -295,9 +295,8 @@ impl Queues {
             () if is_last && !is_superseded => WorkResult::Dead,
             () => WorkResult::Failed,
         };
-        if result == WorkResult::Dead {
-            let reason = if is_expired && !gives_up { "expired" } else { "an attempt failed" };
-            self.item_mut(slot).ensure_reason(reason, cx);
+        if result == WorkResult::Dead && is_expired && !gives_up {
+            self.item_mut(slot).note_expiry(cx);
         }
         delivery.end = (is_superseded && !is_cancelled).then_some(JobState::Superseded);
         let waited_ms = self.remember_work(slot, delivery, result, cx);
@@ -364,7 +363,7 @@ impl Queues {
                 self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
             }
         } else if self.item_row(slot).expired {
-            self.item_mut(slot).ensure_reason("expired", cx);
+            self.item_mut(slot).note_expiry(cx);
             self.remember_work(slot, delivery, WorkResult::Dead, cx);
         }
         let item = self.item_mut(slot);

@@ -3,10 +3,10 @@
 use willow_api::{Consistency, ErrorCode, Id, Problem, QueryInput};
 use willow_core::{
     limiter::Selector,
-    queue::{FinishedView, GetFinishedItem, QueryFinishedItems},
+    queue::{FinishedView, GetFinishedItem, GetJob, ItemView, QueryFinishedItems, QueryJobs},
 };
-use willow_model::fields;
-use willow_query::Filter;
+use willow_model::{Key, fields};
+use willow_query::{Filter, Op, Query};
 
 use super::{
     items::{DataParams, add},
@@ -78,5 +78,33 @@ pub(crate) async fn rerun_item(
     if let Some(error) = error.filter(|_| view.item.payload.is_some()) {
         return Err(Problem::new(ErrorCode::ItemNotFound, format!("the item cannot run again: {error}")).into());
     }
+    if view.item.options.updatable {
+        check_is_newest(&app, &queue, &view.item).await?;
+    }
     add(&app, queue, to::again(view.item), caller).await
+}
+
+/// Refuses an updatable item whose channel has got other data since. A rerun would undo that version, or replace it while it waits.
+async fn check_is_newest(app: &InSpace, queue: &Selector, item: &ItemView) -> Result<(), Failure> {
+    let latest: Query = "order by @age_ms asc limit 100".parse().map_err(|error| Failure::unexpected(&error))?;
+    let pairs = item
+        .key_values
+        .iter()
+        .filter_map(|(key, value)| Some(Filter::term(Key::new(key).ok()?, Op::Eq(value.to_value()))));
+    let query = Query { filter: Filter::and(pairs), ..latest };
+    let jobs = app.read(QueryJobs { queue: queue.clone(), query, with_data: false }, Consistency::Linearizable).await?;
+    let newer = jobs
+        .items
+        .into_iter()
+        .map(|job| job.item)
+        .filter(|it| it.channel == item.channel && it.revision > item.revision);
+    let Some(newest) = newer.max_by_key(|it| it.revision) else { return Ok(()) };
+    let data_of =
+        |item| app.read(GetJob { queue: queue.clone(), item, within: Filter::all() }, Consistency::Linearizable);
+    let (old, new) = (data_of(item.id).await?.item, data_of(newest.id).await?.item);
+    if (old.data, old.payload) == (new.data, new.payload) {
+        return Ok(());
+    }
+    let detail = format!("the item {} is a newer version; to go back to the old data, enqueue it", newest.id);
+    Err(Problem::new(ErrorCode::RevisionMismatch, detail).into())
 }

@@ -307,12 +307,12 @@ endpoints! { "queue"
     /// Run a finished item again
     ///
     /// Enqueues a new item with the same key values, data, costs and options. It is in no group, but depends on the same
-    /// groups.
+    /// groups. An updatable item is refused if it has a newer version.
     post "/v1/queues/{queue}/finished-items/{item}/rerun" finished::rerun_item {
         allowed: QueuesManage, effect: Changes, time: Long, reply: Small, batched: false,
         parameters: [], body: [],
         answers: [201 "The item was added" EnqueueReply] [200 "A waiting item was updated" EnqueueReply],
-        errors: [QueueNotFound, QueueDeleting, QueueFull, QueueDraining, BacklogFull, ItemNotFound, ItemGroupNotFound],
+        errors: [QueueNotFound, QueueDeleting, QueueFull, QueueDraining, BacklogFull, ItemNotFound, ItemGroupNotFound, RevisionMismatch],
     }
 
     /// Query items

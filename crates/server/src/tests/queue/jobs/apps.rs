@@ -434,3 +434,37 @@ async fn a_dry_run_sees_schedules_in_partitions_and_jobs_without_the_key() {
     assert!(actions(&planned).contains(&"create schedule q/task=send tenant=a".to_owned()), "{planned}");
     assert!(planned["problems"][0]["detail"].as_str().unwrap().contains("do not count 1 of"), "{planned}");
 }
+
+#[tokio::test]
+async fn usage_adds_up_once_when_limits_are_joined_and_split() {
+    let jobs = Jobs::start(&[]).await;
+    let version = |name: Option<&str>| {
+        let task = |task| json!({"name": task, "queue": "q", "limits": [{"limit": 5, "per_ms": super::HOUR_MS, "name": name}]});
+        json!({"app": "shop", "tasks": [task("a"), task("b")]})
+    };
+    for (names, added, started) in [(&[None][..], 1, 2), (&[Some("llm"), None, Some("llm")][..], 5, 3)] {
+        for name in names {
+            jobs.apply(&version(*name)).await;
+        }
+        for task in ["a", "b"].repeat(added) {
+            jobs.add_job(task, json!({})).await;
+        }
+        assert_eq!(jobs.take("q").await.len(), started);
+    }
+}
+
+#[tokio::test]
+async fn an_isolated_queue_gets_all_rules_and_says_which_it_cannot_share() {
+    let jobs = Jobs::start(&[]).await;
+    isolate(&jobs.server.faults.node, "q").await;
+    let rules = json!([{"name": "r", "key_values": {"tenant": {"any": true}}, "limit": 1}]);
+    assert_eq!(jobs.apply(&json!({"rules": rules})).await["problems"][0]["kind"], "failed");
+    for _ in 0..2 {
+        jobs.add("a", json!({})).await;
+    }
+    assert_eq!(jobs.take("q").await.len(), 1);
+    for (queue, problem) in [("q", Value::Null), ("other", json!("failed"))] {
+        let tasks = json!([{"name": "send", "queue": queue, "limits": [{"limit": 1}]}]);
+        assert_eq!(jobs.apply(&json!({"app": "shop", "tasks": tasks})).await["problems"][0]["kind"], problem);
+    }
+}

@@ -120,3 +120,17 @@ async fn one_taint_changes_without_the_others() {
         assert_eq!(jobs.take("q").await.len(), taken, "{change}");
     }
 }
+
+#[tokio::test]
+async fn a_rerun_replaces_no_newer_version() {
+    let jobs = Jobs::start(&[]).await;
+    let first = jobs.add("a", json!({"updatable": true, "data": 1})).await;
+    jobs.settle(&jobs.next("q").await, json!({"action": "ack", "output": 1})).await;
+    let rerun =
+        async || jobs.server.post(&format!("/v1/queues/q/finished-items/{first}/rerun"), &json!({})).await.status;
+    assert_eq!([rerun().await, rerun().await], [201, 200]);
+    jobs.add("a", json!({"updatable": true, "data": 2})).await;
+    assert_eq!(rerun().await, 412);
+    jobs.settle(&jobs.next("q").await, json!({"action": "ack"})).await;
+    assert_eq!(rerun().await, 412);
+}

@@ -165,6 +165,7 @@ async fn a_released_task_layer_that_repeats_a_map_gets_its_merge() {
     let jobs = Jobs::start(&[]).await;
     let merge = map(&jobs, "fail").await;
     let keys = &jobs.get(&format!("queues/other/items/{merge}")).await["key_values"];
-    let again = json!({"key_values": keys, "after": [{"group": group()}], "idempotency_key": "map:first"});
+    let again =
+        json!({"key_values": keys, "after": [{"group": group()["key_values"]}], "idempotency_key": "map:first"});
     assert_eq!(jobs.post("queues/other/items", again).await["item"], merge);
 }
