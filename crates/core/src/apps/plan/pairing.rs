@@ -41,6 +41,11 @@ impl Stored {
         self.retired_until_ms().is_none()
     }
 
+    /// Whether it was still declared at the last plan.
+    fn is_current(&self) -> bool {
+        self.is_live() && self.rule.owner.as_ref().is_none_or(|it| it.declared.is_some())
+    }
+
     pub(super) fn has_operators_changes(&self) -> bool {
         self.rule.overrides > 0 || is_overridden(&self.rule)
     }
@@ -184,8 +189,7 @@ impl<'a> Pairing<'a> {
         let shared: Vec<_> = sources.iter().copied().filter(|it| it.subjects.len() > 1).take(RELATIVES).collect();
         // A shared limit does not know the part of each task, and a quota not the times. So these count only for want of a better rule.
         let is_exact = |it: &Stored| it.subjects.is_subset(all) && it.rule.limit.has_window_of(rule.limit);
-        let is_current = |it: &Stored| it.is_live() && it.rule.owner.as_ref().is_none_or(|it| it.declared.is_some());
-        let exact = sources.iter().filter(|it| is_exact(it) && is_current(it));
+        let exact = sources.iter().filter(|it| is_exact(it) && it.is_current());
         let known: Subjects = exact.flat_map(|it| it.subjects.iter().copied()).collect();
         sources.retain(|it| {
             is_exact(it)
@@ -220,13 +224,23 @@ impl<'a> Pairing<'a> {
         // Two old rules must not each rely on the other.
         let heirs =
             heirs.filter(|it| it.wanted.is_some() || it.heir().is_none() || it.rule.revision > old.rule.revision);
-        let donors = old.subjects.iter().flat_map(|subject| self.all(self.by_subject.get(subject)));
-        let donors = donors.filter(|it| it.wanted.is_some() && self.is_ancestor(it, old));
-        heirs.chain(donors).filter(|it| it.is_live()).map(|it| &it.rule).find(|it| {
+        heirs.chain(self.wanted_ancestor(old)).filter(|it| it.is_live()).map(|it| &it.rule).find(|it| {
             it.id != old.rule.id
                 && it.overrides >= old.rule.overrides
                 && (!is_overridden(&old.rule) || terms_of(it) == terms_of(&old.rule))
         })
+    }
+
+    fn wanted_ancestor(&self, old: &Stored) -> Option<&Stored> {
+        let mut relatives = old.subjects.iter().flat_map(|subject| self.all(self.by_subject.get(subject)));
+        relatives.find(|it| it.wanted.is_some() && self.is_ancestor(it, old))
+    }
+
+    /// The live rules that are not `kept`. A plan can stop after any removal, so a chain of heirs goes from its far end.
+    pub(super) fn old_rules(&self, kept: &BTreeSet<Id>) -> Vec<&Stored> {
+        let mut old: Vec<_> = self.stored.values().filter(|it| it.is_live() && !kept.contains(&it.rule.id)).collect();
+        old.sort_by_cached_key(|it| self.wanted_ancestor(it).map_or(it.rule.revision.0, |_| !it.rule.revision.0));
+        old
     }
 
     /// Whether the links to heirs lead from one rule to another.
@@ -250,6 +264,10 @@ impl<'a> Pairing<'a> {
         all.retain(|it| {
             it.wanted.is_some() || self.copy_of(it).is_none_or(|heir| self.stored[&heir.id].wanted.is_some())
         });
+        // What an earlier deployment has left behind is older than what is in force.
+        if all.iter().any(|it| it.is_current() && it.has_operators_changes() && gap(it, at) < u64::MAX) {
+            all.retain(|it| it.is_current());
+        }
         let namesake = all.iter().copied().find(|it| *it.declared_name() == *wanted.rule.name);
         let least = all.iter().map(|it| gap(it, at)).min().filter(|gap| *gap < u64::MAX);
         let is_nearest = |it: &&Stored| {

@@ -44,7 +44,7 @@ struct Later<'a> {
 impl Later<'_> {
     /// Only the name of an heir shows that the overrides of an old rule have a copy. So names and links stay until that rule is gone.
     fn keep_links(&mut self, pairing: &Pairing<'_>) {
-        let old = pairing.stored.values().filter(|it| it.is_live() && !self.kept.contains(&it.rule.id));
+        let old = pairing.old_rules(&self.kept).into_iter();
         let linked: BTreeSet<_> = old.filter_map(|it| Some(pairing.copy_of(it)?.id)).collect();
         for (_, new, stored) in self.updates.iter_mut().filter(|(.., stored)| linked.contains(&stored.id)) {
             let heir = pairing.stored[&stored.id].heir();
@@ -246,7 +246,7 @@ impl Planner<'_> {
     }
 
     fn remove_old_rules(&mut self, pairing: &Pairing<'_>, later: &Later<'_>, queues: &WantedQueues<'_>) {
-        for stored in pairing.stored.values().filter(|it| it.is_live() && !later.kept.contains(&it.rule.id)) {
+        for stored in pairing.old_rules(&later.kept) {
             let replaced = || Some(((*later.replaced.get(&stored.rule.id)?).into(), false));
             let Some((app, is_deleted)) = self.app_of_rule(&stored.rule, queues).or_else(replaced) else { continue };
             let mut rule = stored.rule.clone();
