@@ -19,7 +19,7 @@ use crate::{
     extract::{Args, Body, Parameters},
     reply::{self, Failure, HandlerResult},
     space::InSpace,
-    views::{drift, unserved},
+    views::unserved,
     visibility,
 };
 
@@ -62,9 +62,6 @@ pub(crate) async fn register_worker(
     if !declared.changes.is_empty() || declared.is_pending {
         let failures = await_changes(&app, &declared).await;
         declared.problems.extend(failures);
-        if let Some((declaration, _)) = &register.declaration {
-            drift::add_unseen(&app, declaration, &mut declared).await;
-        }
     }
     let mut tasks = Vec::new();
     for advice in App::read(&app, app.number(), GetWorkerAdvice { worker }, Consistency::Linearizable).await? {
