@@ -1,12 +1,19 @@
 """Whose defaults a job gets, and repeats of a job with and without them."""
 
+import json
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 import pytest
-from test_task_fields import Page, received, sent
+from pydantic import BaseModel
+from test_task_fields import Page, sent
 
 from willow_client import Client, RefusedError
 from willow_client.tasks import App, NewJob
+from willow_client.tasks._defaults import describe, filled, separate
+from willow_client.tasks._job import Attempt
+from willow_client.tasks.testing import capture
 
 
 def purge(tenant: str, dry_run: bool = True) -> list[str]:
@@ -37,11 +44,79 @@ def test_the_defaults_of_models_are_sent_but_not_placeholders() -> None:
     assert sent(App().task(nested), [Page(text="a")]) == ({"pages": [page]}, ["pages", "pages.text"])
 
 
-def test_another_version_applies_its_own_default() -> None:
-    def changed(tenant: str, dry_run: bool = False) -> bool:
-        return dry_run
+def run_by(function: Any, job: NewJob, outputs: list[object] | None = None) -> tuple[Any, ...]:
+    data, declared = job.item["data"], job.item["declared"]
+    attempt = Attempt(data=data, fields=declared.get("fields"), defaults=declared.get("defaults"), outputs=outputs)
+    return tuple(App().task(function)._signature.receive(attempt).args)
 
-    assert received(App().task(changed), *sent(App().task(purge), "acme")) == ("acme", False)
+
+@pytest.mark.parametrize("remote", [False, True])
+def test_only_a_worker_without_a_default_uses_that_of_the_producer(remote: bool) -> None:
+    def changed(tenant: str, dry_run: bool = False) -> None: ...
+
+    def required(tenant: str, dry_run: bool | None) -> None: ...
+
+    def older(tenant: str) -> None: ...
+
+    job = App().task(remote=remote)(purge)._new_job(["a"], {})
+    assert [run_by(each, job) for each in (changed, required, older)] == [("a", False), ("a", True), ("a",)]
+
+
+class German(BaseModel):
+    text: str
+    lang: str = "de"
+
+
+@dataclass
+class Plain:
+    text: str
+    lang: str
+
+
+def render(pages: list[Page], copies: int = 1) -> None:
+    print(pages)
+
+
+@pytest.mark.parametrize("remote", [False, True])
+def test_nested_defaults(remote: bool) -> None:
+    def own(pages: list[German], copies: int) -> None: ...
+
+    def required(pages: list[Plain | int], copies: int = 2) -> None: ...
+
+    def untyped(pages: Any, copies: int = 2) -> None: ...
+
+    job = App().task(remote=remote)(render)._new_job([[Page(text="a"), Page(text="b", lang="en")]], {})
+    assert run_by(own, job) == ([German(text="a"), German(text="b", lang="en")], 1)
+    assert run_by(required, job) == ([Plain("a", "en"), Plain("b", "en")], 2)
+    assert run_by(untyped, job) == ([{"text": "a", "lang": "en"}, {"text": "b", "lang": "en"}], 2)
+
+
+def test_a_merge_has_defaults_without_further_arguments() -> None:
+    def total(parts: list[list[str]], end: str = ".") -> None: ...
+
+    def required(parts: list[list[str]], end: str) -> None: ...
+
+    app = App()
+    with capture() as jobs:
+        app.task(purge).map(["a"]).then(app.task(total)).enqueue()
+    assert run_by(required, jobs[-1], []) == ([], ".")
+
+
+def test_defaults_that_are_too_large_go_into_the_data() -> None:
+    def large(text: str = "x" * 70_000) -> str:
+        return text
+
+    item = App().task(large)._new_job([], {}).item
+    assert len(item["data"]["text"]) == 70_000 and "defaults" not in item["declared"]
+
+
+def test_the_vectors() -> None:
+    for vector in json.loads((Path(__file__).parents[3] / "conformance/tasks/vectors.json").read_text())["defaults"]:
+        passed, complete = vector["passed"], vector["complete"]
+        assert json.loads(describe(passed, complete, in_data=False) or "") == vector["defaults"]
+        assert filled(*separate(passed, json.dumps(vector["defaults"]))) == complete
+        assert separate(complete, describe(passed, complete, in_data=True))[0] == passed
+        assert all(separate(passed, text) == (passed, {}) for text in ("{", "null", '{"parts": 1}'))
 
 
 @pytest.mark.parametrize("is_first_remote", [False, True])

@@ -72,12 +72,13 @@ def test_the_declaration_describes_the_app(monkeypatch: pytest.MonkeyPatch) -> N
     declared_limits = [{"limit": 2, "per": ["tenant"]}, {"limit": 9, "per_ms": 1000, "unit": "api", "name": "api"}]
     task = {"name": "report", "queue": "tasks", "aliases": ["old"], "fields": ["tenant"], "limits": declared_limits}
     schedule = {"queue": "tasks", "cron": [YEARLY], "if_overlapping": "skip"}
+    defaults = '{"values":{"tenant":"all"},"in_data":true}'
     assert dict(app.declaration()) == {
         "app": "shop",
         "version": "1.4",
         "queues": [{"name": "tasks", "keep_results_ms": 60_000}],
         "tasks": [task | known],
-        "schedules": [schedule | {"item": item | {"declared": known | {"fields": []}}}],
+        "schedules": [schedule | {"item": item | {"declared": known | {"fields": [], "defaults": defaults}}}],
     }
     with pytest.raises(ValueError, match="both have the name old"):
         App().task(old).app.task(aliases="old")(new)

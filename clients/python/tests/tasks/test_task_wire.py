@@ -249,6 +249,7 @@ def test_settings_options_and_hooks_shape_the_item(willow_jobs: Captured) -> Non
             "max_attempts": 3,
             "max_runtime_ms": 60_500,
             "fields": ["tenant"],
+            "defaults": '{"values":{"size":3}}',
             "schema": send._signature.schema,
         },
         "delay_ms": 1100,

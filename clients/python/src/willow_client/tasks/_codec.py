@@ -103,6 +103,15 @@ class Codec:
         except ValueError as error:
             raise self._invalid(error) from error
 
+    def missing(self, data: object) -> list[tuple[str | int, ...]]:
+        """Returns the locations of the required fields that the data lacks."""
+        try:
+            self._load(data)
+        except ValueError as error:
+            faults = error.errors() if isinstance(error, ValidationError) else []
+            return [fault["loc"] for fault in faults if fault["type"] == "missing" and fault["loc"]]
+        return []
+
     @functools.cached_property
     def _lenient_decoder(self) -> SchemaValidator:
         return SchemaValidator(with_absent_as_none(self._read), **RECOMPILED)

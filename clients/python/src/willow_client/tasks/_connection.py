@@ -18,6 +18,8 @@ from ..errors import RefusedError, WillowError
 T = TypeVar("T")
 C = TypeVar("C", Client, AsyncClient)
 
+NEW_FIELDS = ("declared", "declared.defaults", "declared.equivalent_data")
+
 
 async def either(call: Coroutine[Any, Any, T]) -> T:
     """Awaits a call of an `AsyncClient`. That of a `Client` is its result already."""
@@ -30,7 +32,7 @@ def needing_new_server() -> Iterator[None]:
     try:
         yield
     except RefusedError as error:
-        is_unknown_field = error.code == "INVALID_FIELD" and error.problem.get("field", "").endswith("declared")
+        is_unknown_field = error.code == "INVALID_FIELD" and error.problem.get("field", "").endswith(NEW_FIELDS)
         if is_unknown_field or error.code in ("ROUTE_NOT_FOUND", "METHOD_NOT_ALLOWED"):
             raise WillowError(f"the server is too old for these tasks; upgrade the server first ({error})") from error
         raise

@@ -23,6 +23,7 @@ from .._workers.worker import Run, Worker
 from ..errors import NotDoneError, OutputError
 from ..types import JobFailure, KeyValues, Query, Settlement
 from ._connection import either
+from ._defaults import separate
 from ._failure import Failure
 from ._handles import outputs
 from ._job import Attempt, Decline, Job, describe, log_fields
@@ -54,6 +55,7 @@ async def attempt_of(client: AsyncClient, item: Item[Any], task: str, other_fiel
         is_last=item.is_last_attempt,
         data=item.data,
         fields=item.delivery.get("fields"),
+        defaults=item.delivery.get("defaults"),
         other_fields=other_fields,
     )
     if item.failure:
@@ -83,7 +85,7 @@ def failure_of(item: Item[Any], failed: JobFailure) -> Failure:
         reason=failed.get("reason", ""),
         death=failed["death"],
         attempts=failed["attempts"],
-        input=item.delivery.get("data_base64") or item.data,
+        input=item.delivery.get("data_base64") or separate(item.data, item.delivery.get("defaults"))[0],
     )
 
 

@@ -41,6 +41,8 @@ class Attempt:
     data: Any = None
     fields: Sequence[str] | None = None
     """The fields that the producer has passed, if it says so."""
+    defaults: str | None = None
+    """Those of the producer."""
     other_fields: Sequence[str] = ()
     """The fields that only other versions of the task know."""
     outputs: list[object] | None = None

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import contextlib
 import functools
 import uuid
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, get_args
@@ -98,17 +97,9 @@ class Map(Generic[R]):
             if RECORDERS:
                 RECORDERS[-1].extend([*jobs, merge] if merge else jobs)
                 return cast(ItemGroup, {"key_values": request["key_values"], "merge": {"item": str(uuid.uuid4())}})
-            if not merge:
-                return await send_chunks(client, [task], request, jobs)
-            request["merge"] = {"queue": merge.task.queue, "item": merge.item}
-            try:
-                return await send_chunks(client, [task, merge.task], request, jobs)
-            except RefusedError as error:
-                if error.code == "ITEM_GROUP_CONFLICT" and (other := in_other_form(merge)):
-                    request["merge"]["item"] = other
-                    with contextlib.suppress(RefusedError):
-                        return await send_chunks(client, [task, merge.task], request, jobs)
-                raise
+            if merge:
+                request["merge"] = {"queue": merge.task.queue, "item": merge.item}
+            return await send_chunks(client, [task, merge.task] if merge else [task], request, jobs)
 
 
 class Merge(Generic[R]):

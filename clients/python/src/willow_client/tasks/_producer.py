@@ -10,7 +10,7 @@ from collections.abc import Callable, Coroutine, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any, TypeVar
 
-from .._calls.core import log
+from .._calls.core import ENCODER, log
 from .._calls.item_group import chunks
 from .._client import AsyncClient
 from .._explain import pairs
@@ -18,6 +18,7 @@ from ..errors import RefusedError, refusal
 from ..types import CreateQueueRequest, NewItem
 from . import _tracing
 from ._connection import either, needing_new_server
+from ._defaults import MAX_TEXT
 
 if TYPE_CHECKING:
     from ._signature import Encoded
@@ -53,13 +54,25 @@ def prepared(job: NewJob, traceparent: str | None) -> NewJob:
     return job
 
 
+def in_both_forms(job: NewJob) -> NewItem:
+    """Lets the server recognize a repeat of the idempotency key, whichever version of this library comes first."""
+    item, encoded = job.item, job._encoded
+    if encoded and item.get("idempotency_key") and item.get("data") == encoded.data != encoded.other_data:
+        other = ENCODER.encode(encoded.other_data)
+        if "declared" in item and len(other.encode()) <= MAX_TEXT:
+            item = item.copy()
+            item["declared"] = {**item["declared"], "equivalent_data": other}
+    return item
+
+
 def in_other_form(job: NewJob) -> NewItem | None:
     """Returns the item of a prepared job as another version of this library sends it, if its data differs.
 
-    The server recognizes a repeat only by equal data. Send this only after a conflict, so that it adds no job.
+    It is for what `in_both_forms` leaves out: members of maps, large data, and data that a hook has changed.
+    Send this only after a conflict, so that it adds no job.
     """
     encoded = job._encoded
-    if not encoded or not encoded.other_data or (data := encoded.other_data()) == encoded.data:
+    if not encoded or (data := encoded.other_data) == encoded.data:
         return None
     if job.item.get("data") != encoded.data:
         # A hook has changed the data.
@@ -87,7 +100,7 @@ async def send(client: AsyncClient, job: NewJob) -> str:
         return str(uuid.uuid4())
     add = functools.partial(client._core.change, "POST /v1/queues/{queue}/items", job.task.queue)
     try:
-        reply = await in_queues(client, [job.task], lambda: add(body=job.item))
+        reply = await in_queues(client, [job.task], lambda: add(body=in_both_forms(job)))
     except RefusedError as error:
         if error.code != "IDEMPOTENCY_KEY_REUSED" or not (other := in_other_form(job)):
             raise
@@ -103,7 +116,7 @@ async def enqueue_many(client: AsyncClient, task: Task[..., Any], jobs: list[New
         jobs = [prepared(job, traceparent) for job in jobs]
         if RECORDERS:
             return [await send(client, job) for job in jobs]
-        for items in chunks(dict(job.item) for job in jobs):
+        for items in chunks(dict(in_both_forms(job)) for job in jobs):
             start, body = len(ids), {"items": items}
             call = functools.partial(client._core.change, "POST /v1/queues/{queue}/items/batch", task.queue, body=body)
             try:

@@ -13,6 +13,7 @@ from pydantic import BaseModel, RootModel
 from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
+from ._defaults import MAX_TEXT, Gaps, describe, filled, parent_of, paths_for, separate
 from ._failure import Failure
 from ._fields import Fields, has_path, keywords_of, with_keywords, without
 from ._functions import Passed, accepts, as_passed, is_stub, keywords_in, wrapper_signature
@@ -25,7 +26,7 @@ class Arguments(inspect.BoundArguments):
 
 
 class PackedCall(dict[str, Any]):
-    """An input in which a framework has packed the arguments of another function."""
+    """An input in which a framework has packed the arguments of another function. It also marks the type of one."""
 
     keywords: Sequence[str] = ()
     defaults: Sequence[str] = ()
@@ -44,8 +45,10 @@ class Encoded(NamedTuple):
     """The data with the defaults of keys and of models."""
     arguments: Arguments
     """As the worker will see them."""
-    other_data: Callable[[], Any] | None = None
-    """Returns the data with the defaults if `data` lacks them, and vice versa. Earlier libraries send either form."""
+    other_data: Any
+    """The data with the defaults if `data` lacks them, and vice versa. Earlier libraries send either form."""
+    defaults: str | None
+    """For a worker that has none of its own."""
 
 
 class Signature:
@@ -61,8 +64,8 @@ class Signature:
         is_remote: bool = False,
     ) -> None:
         self._task = task
-        self._sends_defaults = is_remote or is_stub(function)
-        """The worker of such a task may have no defaults, as in Go. That of any other task must apply its own."""
+        self._is_stub = is_remote or is_stub(function)
+        """Its defaults are also in the data, which is all that a Go worker of an earlier library reads."""
         hints = get_type_hints(function, include_extras=True)
         parameters = list(inspect.signature(function).parameters.values())
         first = hints.get(parameters[0].name) if parameters else None
@@ -85,6 +88,8 @@ class Signature:
         self.is_handler = first is Failure and len(self.names) == 1
         self._is_whole = is_batch or (len(self.names) == 1 and is_record(first))
         """Whether the only argument is the whole input."""
+        self._has_parameters = not self._is_whole or PackedCall in get_args(first)
+        """Whether the outer fields are parameters, so that an optional one has a default."""
         is_extended = len(self.names) > 1 and all(other.default is not other.empty for other in parameters[1:])
         self._former_fields = field_names(first) if is_extended else set()
         """The fields of the input before the task got optional parameters after its model."""
@@ -118,7 +123,9 @@ class Signature:
         further = dict(self._bound(([], *args), kwargs).arguments)
         del further[self.names[0]]
         if not further:
-            return Encoded(None, [], {}, self._bind({}, False))
+            defaults = describe({}, self._with_defaults({}, self.names[1:]), in_data=False)
+            fitting = defaults if len(defaults or "") <= MAX_TEXT else None
+            return Encoded(None, [], {}, self._bind({}, False), None, fitting)
         return self._encode(self._further, further, {}, kwargs)
 
     @functools.cached_property
@@ -145,17 +152,20 @@ class Signature:
             # Any field can stand for the whole input.
             fields = with_keywords(fields, fields[:1] if self._is_whole else keywords)
         arguments = self._bind(encoded.received, self._is_whole)
+        is_merge = codec is not self._input
+        full = encoded.complete if self._is_whole else self._with_defaults(encoded.complete, self.names[is_merge:])
+        # No library has sent the defaults of a merge in its data.
+        in_data = self._is_stub and not is_merge
+        text = describe(encoded.sent, full, in_data=in_data)
+        if text and len(text) > MAX_TEXT:
+            in_data, text = True, None
+        data, other = (full, encoded.sent) if in_data else (encoded.sent, full)
+        return Encoded(data, fields, complete, arguments, other, text)
 
-        def with_defaults() -> Any:
-            if self._is_whole:
-                return encoded.complete
-            data = copy.deepcopy(self._encoded_defaults) | encoded.complete
-            # The server compares the text of a repeated job, so the order matters.
-            return {name: data[name] for name in self.names[codec is not self._input :] if name in data}
-
-        if self._sends_defaults:
-            return Encoded(with_defaults(), fields, complete, arguments, lambda: encoded.sent)
-        return Encoded(encoded.sent, fields, complete, arguments, with_defaults)
+    def _with_defaults(self, passed: dict[str, Any], names: list[str]) -> dict[str, Any]:
+        data = copy.deepcopy(self._encoded_defaults) | passed
+        # The server compares the text of a repeated job, so the order matters.
+        return {name: data[name] for name in names if name in data}
 
     @functools.cached_property
     def _encoded_defaults(self) -> dict[str, Any]:
@@ -184,9 +194,10 @@ class Signature:
                 raise UnknownFieldError(f"it does not know the field `{path}`")
         if is_merge:
             return self._receive_merge(attempt, None if listed is None else passed)
+        data, gaps = separate(data, attempt.defaults)
         if prefix:
-            data = {self.names[0]: data}
-        return self._decode(data, None if listed is None else [prefix + path for path in passed])
+            data, gaps = {self.names[0]: data}, {(self.names[0], *path): value for path, value in gaps.items()}
+        return self._complete(data, gaps, None if listed is None else [prefix + path for path in passed])
 
     def call_of(self, arguments: Arguments, attempt: Attempt) -> Passed:
         """Returns the arguments as the caller has passed them, which matters to a decorator."""
@@ -212,14 +223,40 @@ class Signature:
             if not self.fields.knows(path) and has_path(results, path):
                 raise UnknownFieldError(f"it does not know the field `{path}`")
         data = self._merge_input(attempt.outputs, attempt.data)
-        return self._decode(data, None if self._is_whole else listed, f"{self.names[0]}.")
+        data, gaps = separate(data, attempt.defaults)
+        return self._complete(data, gaps, None if self._is_whole else listed, f"{self.names[0]}.")
 
     def _merge_input(self, outputs: object, further: object) -> object:
         if not self.names:
             raise self._invalid("a merge gets the list of results as its first argument; add that parameter")
         return outputs if self._is_whole else {**(further if isinstance(further, dict) else {}), self.names[0]: outputs}
 
-    def _decode(self, data: object, listed: list[str] | None, unlisted: str | None = None) -> Arguments:
+    def _complete(self, data: object, gaps: Gaps, listed: list[str] | None, unlisted: str | None = None) -> Arguments:
+        """Decodes the data, with the producer's default for each gap that has none here."""
+        used: Gaps = {}
+        for location in self._input.missing(data) if gaps else ():
+            if path := next((path for path in paths_for(data, location) if path in gaps), None):
+                used[path] = gaps[path]
+        try:
+            value = self._decode(filled(data, used), listed, unlisted)
+        except InvalidInputError:
+            if len(used) == len(gaps):
+                raise
+            # An alias or a validator can hide which field is missing.
+            return self._bind(self._decode(filled(data, gaps), listed, unlisted), self._is_whole)
+        in_dicts = {
+            path: default
+            for path, default in gaps.items()
+            if len(path) > 1 or not self._has_parameters
+            if isinstance(parent := parent_of(value, path), dict) and path[-1] not in parent
+        }
+        if in_dicts:
+            # The job is valid without them.
+            with contextlib.suppress(InvalidInputError):
+                value = self._decode(filled(data, used | in_dicts), listed, unlisted)
+        return self._bind(value, self._is_whole)
+
+    def _decode(self, data: object, listed: list[str] | None, unlisted: str | None) -> Any:
         """With the list of the fields that were passed, whatever else the data has is only a default of its sender.
 
         The list does not cover the paths that start with `unlisted`.
@@ -238,12 +275,11 @@ class Signature:
 
         data = {} if data is None and not self._is_root else data
         try:
-            value = self._input.decode(data)
+            return self._input.decode(data)
         except InvalidInputError:
             if (stripped := without(data, is_dropped)) == data:
                 raise
-            value = self._input.decode(stripped)
-        return self._bind(value, self._is_whole)
+            return self._input.decode(stripped)
 
     def _is_first_argument(self, data: object) -> bool:
         if not isinstance(data, dict):

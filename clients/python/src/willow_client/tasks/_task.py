@@ -200,6 +200,8 @@ class Task(Generic[P, R]):
         declared = {**self._defaults, "schema": self._signature.schema}
         if encoded.fields is not None:
             declared["fields"] = encoded.fields
+        if encoded.defaults:
+            declared["defaults"] = encoded.defaults
         key_values = self._key_values(keys_from)
         item = cast(NewItem, {**self._fields, "key_values": key_values, "data": encoded.data, "declared": declared})
         if costs := self._costs(arguments):
