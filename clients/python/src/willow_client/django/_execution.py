@@ -9,7 +9,7 @@ import os
 import socket
 from collections.abc import Callable
 from datetime import timedelta
-from typing import Any
+from typing import Annotated, Any
 
 from asgiref.sync import sync_to_async
 from django.utils import timezone
@@ -21,9 +21,10 @@ from .._workers.outcomes import GiveUp, Release, Snooze
 from ..errors import LeaseLostError
 from ..tasks._failure import Failure
 from ..tasks._job import Job
+from ..tasks._signature import PackedCall
 from ._arguments import Parameters
 from ._framework import Status, TaskContext, TaskError, normalize_json, signals
-from ._results import RESULT_KEY, new_result, path_of, update, variant
+from ._results import RESULT_KEY, known_times, new_result, path_of, stable, update, variant
 
 
 def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Callable[..., Any]:
@@ -54,7 +55,7 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
 
     function = arun if inspect.iscoroutinefunction(source.func) else run
     function.__module__ = source.func.__module__
-    input_type = Failure if is_handler else parameters.input_type
+    input_type = Failure if is_handler else Annotated[parameters.input_type, PackedCall]
     function.__annotations__ = {"job": Job, "data": input_type, "return": JsonValue}
     if not is_handler:
         # A schedule passes no arguments.
@@ -80,8 +81,8 @@ class Call:
         update(
             self._result,
             status=Status.RUNNING,
-            enqueued_at=now - timedelta(milliseconds=job._attempt.age_ms),
-            started_at=now,
+            enqueued_at=stable(id, "enqueued", now - timedelta(milliseconds=job._attempt.age_ms)),
+            started_at=stable(id, "started", now) if job.attempt == 1 else known_times(id).get("started", now),
             last_attempted_at=now,
             # Django counts the attempts by this list. A delivery does not name the earlier workers.
             worker_ids=[""] * (job.attempt - 1) + [f"{socket.gethostname()}:{os.getpid()}"],

@@ -37,8 +37,8 @@ _MODES = ("on_commit", "outbox", "immediately")
 _JOB_ID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _DEFERRED_ID = re.compile(r"[0-9a-f]{32}")
 
-_FIND_ROW = f"""SELECT queue, key_values ->> 'task', data::text, options ->> 'priority', created_at
-FROM willow_outbox WHERE key_values ->> '{RESULT_KEY}' = %s"""
+_FIND_ROW = f"""SELECT queue, key_values ->> 'task', data::text, options ->> 'priority', created_at,
+options -> 'declared' ->> 'fields' FROM willow_outbox WHERE key_values ->> '{RESULT_KEY}' = %s"""
 
 
 class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
@@ -163,8 +163,8 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
             row = cursor.fetchone()
         if row is None or (entry := self._entry_of(row[1])) is None:
             return None
-        queue, _, data, priority, created_at = row
-        result = _result_of(entry, id, queue, int(priority or 0), json.loads(data))
+        queue, _, data, priority, created_at, listed = row
+        result = _result_of(entry, id, queue, int(priority or 0), json.loads(data), json.loads(listed or "null"))
         is_naive = timezone.is_naive(timezone.now())
         update(result, enqueued_at=stable(id, "enqueued", timezone.make_naive(created_at) if is_naive else created_at))
         return result
@@ -207,6 +207,6 @@ def _with_options(entry: Entry, task: Any) -> Task[..., Any]:
     return declared.options(**options) if options else declared
 
 
-def _result_of(entry: Entry, id: str, queue: str, priority: int, data: object) -> Any:
+def _result_of(entry: Entry, id: str, queue: str, priority: int, data: object, listed: list[str] | None = None) -> Any:
     fields = data if isinstance(data, dict) and not entry.is_handler else {}
-    return new_result(variant(entry.source, queue, priority), id, *entry.parameters.decode(fields))
+    return new_result(variant(entry.source, queue, priority), id, *entry.parameters.decode(fields, listed))

@@ -81,6 +81,18 @@ class Results(WillowTestCase):
         self.assertEqual((result.attempts, result.errors), (1, []))
         self.assertTrue(before < result.enqueued_at <= result.started_at <= result.finished_at)
 
+    def test_a_signal_has_the_timestamps_of_the_result(self) -> None:
+        seen = []
+
+        def note_times(task_result, **others):
+            seen.append((task_result.enqueued_at, task_result.started_at))
+
+        signals.task_started.connect(note_times)
+        self.addCleanup(signals.task_started.disconnect, note_times)
+        result = tasks.note.enqueue("text")
+        drain()
+        self.assertEqual(seen, [(result.enqueued_at, refreshed(result).started_at)])
+
     def test_a_refresh_keeps_the_timestamps(self) -> None:
         results = tasks.note.enqueue("text"), tasks.fail.enqueue("tea")
         drain(allow_dead=True)
@@ -241,10 +253,10 @@ class Transactions(WillowTestCase):
             lost = tasks.note.enqueue("rolled back")
             tasks.typed_note.enqueue_in_transaction(connection, "rolled back")
         with transaction.atomic():
-            result = tasks.note.using(priority=9).enqueue("committed")
+            result = tasks.note.using(priority=9).enqueue(text="committed")
             tasks.typed_note.enqueue_in_transaction(connection, "typed")
         waiting = tasks.note.get_result(result.id)
-        self.assertEqual((waiting.status, waiting.args, waiting.task.priority), ("READY", ["committed"], 9))
+        self.assertEqual((waiting.status, waiting.kwargs, waiting.task.priority), ("READY", {"text": "committed"}, 9))
         task_backends["default"].app.apply()
         tasks.app.apply()
         with postgres.relay(os.environ["DATABASE_HOST"], connection.settings_dict["NAME"]), connection.cursor() as rows:
