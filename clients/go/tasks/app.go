@@ -153,7 +153,8 @@ func (a *App) register(task *definition) error {
 // explainOldServer adds the cure to the error of a server that knows nothing of tasks.
 func explainOldServer(err error) error {
 	refusal, isRefused := errors.AsType[*willow.Error](err)
-	isUnknownField := isRefused && refusal.Code == willow.ErrInvalidField && strings.HasSuffix(refusal.Field, "declared")
+	isUnknownField := isRefused && refusal.Code == willow.ErrInvalidField && (strings.HasSuffix(refusal.Field, "declared") ||
+		strings.HasSuffix(refusal.Field, "declared.equivalent_data"))
 	if isUnknownField || errors.Is(err, willow.ErrRouteNotFound) || errors.Is(err, willow.ErrMethodNotAllowed) {
 		return fmt.Errorf("the server is too old for this version of package tasks; upgrade the server first: %w", err)
 	}

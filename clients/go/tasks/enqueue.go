@@ -140,6 +140,9 @@ func (a *App) submit(
 
 // send adds jobs, and stops after the first request with a refusal.
 func (a *App) send(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
+	for _, job := range jobs {
+		job.declareEarlierForm()
+	}
 	if len(jobs) == 1 {
 		return a.sendOne(ctx, client, jobs[0])
 	}

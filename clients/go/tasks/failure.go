@@ -3,6 +3,7 @@ package tasks
 import (
 	"encoding/json"
 	"maps"
+	"reflect"
 
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/tasks/internal/wire"
@@ -34,6 +35,7 @@ func failureOf(item *willow.Item) Failure {
 	}
 	return Failure{
 		ID: failed.Item, Task: failed.Task, Queue: failed.Queue, Keys: keys,
-		Reason: failed.Reason, Death: failed.Death, Attempts: int(failed.Attempts), Input: item.Data,
+		Reason: failed.Reason, Death: failed.Death, Attempts: int(failed.Attempts),
+		Input: wire.WithDefaults(item.Data, item.Defaults, reflect.TypeFor[json.RawMessage]()),
 	}
 }

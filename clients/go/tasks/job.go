@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"maps"
 	"net/http"
+	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -176,12 +177,13 @@ func (j *Job) SaveCheckpoint(ctx context.Context, state any) error {
 func (j *Job) LoadCheckpoint(into any) error { return j.Item.DecodeCheckpoint(into) }
 
 // input returns the JSON of the input. A failure handler and a merge get more than the item's data.
-func (j *Job) input(ctx context.Context) ([]byte, error) {
+func (j *Job) input(ctx context.Context, of reflect.Type) ([]byte, error) {
 	if j.task.isHandler && j.Item.Failure != nil {
 		return json.Marshal(failureOf(j.Item))
 	}
 	if len(j.Item.AfterGroups) == 0 {
-		return j.Item.Bytes()
+		data, err := j.Item.Bytes()
+		return wire.WithDefaults(data, j.Item.Defaults, of), err
 	}
 	client, err := j.client()
 	if err != nil {
@@ -212,6 +214,11 @@ func (j *Job) input(ctx context.Context) ([]byte, error) {
 	if len(arguments) == 0 || string(arguments) == null {
 		arguments = json.RawMessage("{}")
 	}
+	if of.Kind() == reflect.Pointer {
+		of = of.Elem()
+	}
+	field, _ := of.FieldByName("Args")
+	arguments = wire.WithDefaults(arguments, j.Item.Defaults, field.Type)
 	return json.Marshal(Merge[json.RawMessage, json.RawMessage]{outputs, arguments})
 }
 

@@ -15,27 +15,50 @@ type source struct {
 	data    json.RawMessage
 }
 
-// useEarlierForm reports whether a refused job is worth sending again, and if so, gives it the data of an earlier library: with
-// durations in nanoseconds, and null for nil fields. The server recognizes a repeat only by equal data.
-func (j *NewJob) useEarlierForm(refusal error) bool {
-	isConflict := errors.Is(refusal, willow.ErrIdempotencyKeyReused) || errors.Is(refusal, willow.ErrItemGroupConflict)
+// maxEquivalentData is the server's bound, in bytes.
+const maxEquivalentData = 64 << 10
+
+// earlierForm returns the data of an earlier library, if that differs: with durations in nanoseconds, and null for nil fields.
+func (j *NewJob) earlierForm() json.RawMessage {
 	sent, _ := j.Request.Data.(json.RawMessage)
-	if !isConflict || j.source == nil || !bytes.Equal(sent, j.source.data) {
-		return false
+	if j.source == nil || !bytes.Equal(sent, j.source.data) {
+		return nil
 	}
 	if input := reflect.ValueOf(j.source.pointer).Elem(); input.Kind() == reflect.Slice && input.IsNil() {
 		// All versions send an empty list.
-		return false
+		return nil
 	}
 	var buffer bytes.Buffer
 	encoder := json.NewEncoder(&buffer)
 	encoder.SetEscapeHTML(false)
-	if encoder.Encode(j.source.pointer) != nil {
+	err := encoder.Encode(j.source.pointer)
+	if earlier := bytes.TrimSpace(buffer.Bytes()); err == nil && !bytes.Equal(earlier, sent) {
+		return earlier
+	}
+	return nil
+}
+
+// declareEarlierForm lets the server recognize a repeat of the idempotency key, whichever library comes first.
+func (j *NewJob) declareEarlierForm() {
+	if j.Request.IdempotencyKey == "" || j.Request.Declared == nil {
+		return
+	}
+	if earlier := j.earlierForm(); len(earlier) <= maxEquivalentData {
+		j.Request.Declared.EquivalentData = string(earlier)
+	}
+}
+
+// useEarlierForm reports whether a refused job is worth sending again, and if so, gives it the data of an earlier library.
+// Members of maps and large jobs need this, because they cannot declare that form.
+func (j *NewJob) useEarlierForm(refusal error) bool {
+	if !errors.Is(refusal, willow.ErrIdempotencyKeyReused) && !errors.Is(refusal, willow.ErrItemGroupConflict) {
 		return false
 	}
-	earlier := json.RawMessage(bytes.TrimSpace(buffer.Bytes()))
-	j.Request.Data = earlier
-	return !bytes.Equal(earlier, sent)
+	earlier := j.earlierForm()
+	if earlier != nil {
+		j.Request.Data = earlier
+	}
+	return earlier != nil
 }
 
 // useEarlierForms is [NewJob.useEarlierForm] for the first of these jobs, which have these results.

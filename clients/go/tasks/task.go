@@ -241,7 +241,7 @@ func (t *Task[In, Out]) Implement(work func(context.Context, *Job, In) (Out, err
 
 func (t *Task[In, Out]) handlerOf(work func(context.Context, *Job, In) (Out, error)) Handler {
 	return func(ctx context.Context, job *Job) error {
-		data, err := job.input(ctx)
+		data, err := job.input(ctx, reflect.TypeFor[In]())
 		if err != nil {
 			return err
 		}
