@@ -5,6 +5,7 @@ import { Decline, GiveUp, Retry, SignalSnooze, Snooze } from "../common/outcomes
 import { untraced } from "../transport/observers.js";
 import type { Item } from "../workers/item.js";
 import type { SlotHooks } from "../workers/worker.js";
+import { separate } from "./defaults.js";
 import type { Definition } from "./definition.js";
 import { type Call, executeAll } from "./execute.js";
 import { pathsOfResults } from "./fields.js";
@@ -119,7 +120,8 @@ async function inputOf(registry: Registry, task: Definition, item: Item, options
     const { item: id, task = "", queue, reason = "", death, attempts } = item.failure;
     const { task: _, ...others } = item.keyValues;
     const keys = task ? { task, ...others } : others;
-    return { id, task, queue, keys, reason, death, attempts, input: item.data ?? null } satisfies Failure;
+    const input = separate(item.data ?? null, item.delivery.defaults).passed;
+    return { id, task, queue, keys, reason, death, attempts, input } satisfies Failure;
   }
   if (item.delivery.data_base64) throw new GiveUp(task.input.invalid("it is not JSON").message);
   if (!item.afterGroups.length) return item.data;

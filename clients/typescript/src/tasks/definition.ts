@@ -3,6 +3,7 @@
 import type { Costs } from "../common/costs.js";
 import type { DeclaredSchedule, DeclaredTask, JobDeclaration, KeyValues, NewItem } from "../common/types.js";
 import { Codec, type Schema } from "./codec.js";
+import { describeDefaults } from "./defaults.js";
 import { checkPaths, Fields, pathsOf, strippedOf } from "./fields.js";
 import { declareLimit, type Limit } from "./limits.js";
 import {
@@ -108,6 +109,8 @@ export class Definition {
     if (!this.schedule) return undefined;
     const { cron, timeZone, input, ifOverlapping } = this.schedule;
     const { item } = await this.newJob(input);
+    // A generated default would change the declaration, and so the version, at each start.
+    delete item.declared!.defaults;
     return { queue: this.queue, item, cron: [cron], time_zone: timeZone, if_overlapping: ifOverlapping };
   }
 
@@ -116,6 +119,8 @@ export class Definition {
     const { json, value: input } = await this.input.roundTrip(given);
     const keyValues = this.keyValuesOf(Array.isArray(input) ? input[0] : input);
     const item = this.newItem(keyValues, json, input, await this.strippedIn(json, input));
+    const defaults = await describeDefaults(this, json, input);
+    if (defaults) item.declared!.defaults = defaults;
     if (this.fields.isOpaque) item.declared!.schema = acceptedByOpaque;
     return { task: this.name, queue: this.queue, input, item };
   }
@@ -127,6 +132,7 @@ export class Definition {
         `the task ${this.name} cannot merge, because its input is not known in advance; remove its cost function`,
       );
     let [data, keys, stripped]: [unknown, unknown, string[]] = [null, first, []];
+    let defaults: string | undefined;
     if (given || this.takesResultsField) {
       // What depends on the results is checked by the worker.
       const ignores = (path: string[]) => !path.length || path[0] === "results";
@@ -136,8 +142,10 @@ export class Definition {
         throw new TypeError(`the further arguments of the merge ${this.name} are empty; pass some, or leave them out`);
       [data, keys] = [rest, { ...(first as object), ...(value as object) }];
       stripped = await this.strippedIn(json, value);
+      defaults = await describeDefaults(this, json, value);
     }
     const item = this.newItem(this.keyValuesOf(keys, "the first input of the map"), data, null, stripped);
+    if (defaults) item.declared!.defaults = defaults;
     return { task: this.name, queue: this.queue, input: null, item };
   }
 

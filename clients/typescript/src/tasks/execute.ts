@@ -4,6 +4,7 @@ import { Decline, GiveUp, isRequest, unwrap } from "../common/outcomes.js";
 import { resultError } from "../workers/failures.js";
 import { Batch } from "./batch.js";
 import { InvalidDataError } from "./codec.js";
+import { withDefaults } from "./defaults.js";
 import type { Definition } from "./definition.js";
 import { pathsOf, pathsOfResults, strippedOf } from "./fields.js";
 import { type Attempt, Job, requestOf } from "./job.js";
@@ -77,7 +78,7 @@ async function inputOf(
   const passed = [...(listed ?? []), ...otherFields.filter((path) => present?.has(path))];
   const undeclared = delivery.failure ? [] : fields.undeclared(passed);
   declineIf(undeclared.find((path) => !fields.isInOpenValue(path)));
-  const json = fields.pruned(data, !!listed);
+  const json = await withDefaults(task, fields.pruned(data, !!listed), delivery.failure ? undefined : delivery.defaults);
   if (!task.input.schema) return json ?? undefined;
   const input = await task.input.decode(json).catch((error: unknown) => {
     throw error instanceof InvalidDataError ? new Decline(error.message, fields.schema) : error;

@@ -41,6 +41,8 @@ export class Fields {
   private readonly known = new Set<string>();
   /** The paths below which any field is known. The input itself has the empty path. */
   private readonly open = new Set<string>();
+  /** The paths for which the JSON Schema names a default. */
+  readonly defaulted = new Set<string>();
   /** The objects whose schema refuses other keys. */
   private readonly strict = new Set<string>();
   /** The declared paths that a job lists if it has them. */
@@ -76,6 +78,11 @@ export class Fields {
   /** Returns those of a job's fields that the task does not declare. Go lists paths with `#` for its older workers. */
   undeclared(fields: string[]): string[] {
     return fields.filter((path) => !this.known.has(path) && !path.includes("#") && !this.isIgnored(path));
+  }
+
+  /** Returns whether the task may read a field. */
+  reads(path: string): boolean {
+    return this.known.has(path) || (this.isInOpenValue(path) && !this.isIgnored(path));
   }
 
   /** Returns whether the input itself has this field, and is not a list of such objects. */
@@ -138,6 +145,7 @@ export class Fields {
     if (additionalProperties === false) this.strict.add(path);
     for (const [key, part] of Object.entries(properties ?? {})) {
       this.known.add(join(path, key));
+      if (isObject(part) && "default" in part) this.defaulted.add(join(path, key));
       this.addSchema(root, part, join(path, key), depth + 1, new Set());
     }
   }
@@ -226,7 +234,7 @@ function spoiled(value: unknown, field: string, path = ""): unknown {
   return Object.fromEntries(Object.entries(value).map(([key, part]) => [key, spoiled(part, field, join(path, key))]));
 }
 
-function isPlain(value: unknown): value is Record<string, any> {
+export function isPlain(value: unknown): value is Record<string, any> {
   return isObject(value) && value.constructor?.name === "Object";
 }
 
@@ -293,7 +301,7 @@ function isWithin(path: string, fields: string[]): boolean {
   return fields.some((field) => path === field || path.startsWith(`${field}.`));
 }
 
-function join(path: string, key: string): string {
+export function join(path: string, key: string): string {
   return path ? `${path}.${key}` : key;
 }
 

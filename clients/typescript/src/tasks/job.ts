@@ -12,7 +12,7 @@ import { type Duration, type Logger, optionalMs, toMs } from "./options.js";
 export interface Attempt extends Pick<Item, "signal" | "log" | "report" | "reportUsage" | "saveCheckpoint"> {
   readonly delivery: Pick<
     Delivery,
-    "item" | "key_values" | "attempt" | "checkpoint" | "traceparent" | "fields" | "failure"
+    "item" | "key_values" | "attempt" | "checkpoint" | "traceparent" | "fields" | "defaults" | "failure"
   > & {
     last_attempt?: boolean;
   };

@@ -148,7 +148,8 @@ export class Registry {
 export function explainOldServer(error: unknown): never {
   const isOld =
     hasCode(error, "ROUTE_NOT_FOUND") ||
-    (hasCode(error, "INVALID_FIELD") && /unknown field.{0,3}(declared|adaptive|pace|burst)\b/.test(error.problem.detail));
+    (hasCode(error, "INVALID_FIELD") &&
+      /unknown field.{0,3}(declared|defaults|adaptive|pace|burst)\b/.test(error.problem.detail));
   if (isOld) (error as Error).message += "; tasks need a newer version of Willow, so upgrade the server first";
   throw error;
 }
