@@ -31,9 +31,25 @@ def check_zeros_arrive(producers: list[Driver], worker: Driver) -> None:
         assert worker.wait_for_run(purge(producer, producer.name, ZEROS))["input"] == ZEROS
 
 
-def test_the_defaults_of_a_remote_python_task_arrive(fleet: Fleet, language: Language) -> None:
-    producer, worker = fleet.producer("python", REMOTE), fleet.worker(language, LOCAL)
-    assert worker.wait_for_run(purge(producer, "a", {"tenant": "acme"}))["input"] == DEFAULTS
+def with_default(keep_days: int) -> App:
+    return {"tasks": [{"name": "purge", "kind": "purge", "keep_days": keep_days}]}
+
+
+def check_omitted(fleet: Fleet, worker: Driver, expected: Json) -> None:
+    python = [fleet.producer("python", app) for app in (LOCAL, REMOTE)]
+    for producer in [*python, fleet.producer("typescript", with_default(30))]:
+        assert worker.wait_for_run(purge(producer, producer.name, {"tenant": "acme"}))["input"] == expected
+        assert worker.wait_for_run(purge(producer, f"{producer.name}-passed", DEFAULTS))["input"] == DEFAULTS
+
+
+@pytest.mark.parametrize("layer", ["typescript", "go"])
+def test_a_worker_without_defaults_gets_those_of_the_producer(fleet: Fleet, layer: Language) -> None:
+    check_omitted(fleet, fleet.worker(layer, LOCAL), DEFAULTS)
+
+
+@pytest.mark.parametrize("layer", ["python", "typescript"])
+def test_the_default_of_a_worker_wins(fleet: Fleet, layer: Language) -> None:
+    check_omitted(fleet, fleet.worker(layer, with_default(7)), DEFAULTS | {"keep_days": 7})
 
 
 def test_a_released_worker_runs_current_jobs(fleet: Fleet, release: Programs, language: Language) -> None:
@@ -67,5 +83,7 @@ def test_a_repeat_of_a_released_producer_adds_nothing(
         assert enqueue(old, "a", input) == enqueue(new, "a", input)
         with pytest.raises(CommandError, match=r"IDEMPOTENCY_KEY_REUSED|ITEM_GROUP_CONFLICT"):
             enqueue(new, "a", input | {"tenant": "initech"})
-    assert purge(new, "b", ZEROS) == purge(old, "b", ZEROS)
+    assert purge(new, "b", input) == purge(old, "b", input)
+    with pytest.raises(CommandError, match="IDEMPOTENCY_KEY_REUSED"):
+        purge(old, "b", ZEROS | {"keep_days": 1})
     assert (len(space.jobs("purge")), len(space.jobs("join"))) == (4, 1)

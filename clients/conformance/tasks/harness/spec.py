@@ -31,6 +31,8 @@ class Task(TypedDict, total=False):
     """In this version, the field `n` is a string."""
     parameters: bool
     """In Python, the fields are parameters, instead of one model."""
+    keep_days: int
+    """The default of that field of a `purge`."""
     remote: bool
     queue: str
     aliases: list[str]

@@ -166,7 +166,7 @@ def values_function(spec: Json) -> Callable[..., Values]:
 
 
 def purge_function(spec: Json) -> Callable[..., str]:
-    def run(job: Job, tenant: str, dry_run: bool = True, keep_days: int = 30) -> str:
+    def run(job: Job, tenant: str, dry_run: bool = True, keep_days: int = spec.get("keep_days", 30)) -> str:
         report(job, {"tenant": tenant, "dry_run": dry_run, "keep_days": keep_days})
         return tenant
 

@@ -127,7 +127,9 @@ function declare(spec: Json): DeclaredTask<any, any> {
     case "cron":
       return app.task({ ...settings, run: (_: void, job) => report(job, null) });
     case "purge": {
-      const input = z.object({ tenant: z.string(), dry_run: z.boolean(), keep_days: z.int() });
+      const dry_run = spec.keep_days ? z.boolean().default(true) : z.boolean();
+      const keep_days = spec.keep_days ? z.int().default(spec.keep_days) : z.int();
+      const input = z.object({ tenant: z.string(), dry_run, keep_days });
       const run = (purge: z.infer<typeof input>, job: Job) => (report(job, purge), purge.tenant);
       declared.set("join", app.task({ name: "join", run: (results: string[]) => results.join("+") }));
       return app.task({ ...settings, input, run: local(run) });
