@@ -148,7 +148,7 @@ macro_rules! reads {
                     space: &Space,
                     lookup: Lookup<'_>,
                 ) -> Answered<Self::Reply> {
-                    self.answer(progress, Input::of(space), lookup)
+                    self.answer(progress, Input::of(space, lookup.version), lookup)
                 }
             }
         )*
@@ -479,7 +479,7 @@ impl Space {
             machine_ms: self.cx.now_ms,
             loaded: &[],
             revision: self.cx.revision(),
-            version: LogVersion::FIRST,
+            version: LogVersion::NEWEST,
             rows: limits::READ_ROWS_FIRST,
             cursors: &self.cursors,
             advanced: None,

@@ -1,7 +1,7 @@
 //! Known bugs that the simulation puts back on purpose, to prove that its checkers find them.
 //!
-//! [`is_on`] is always false in normal builds. Only the simulation enables this crate's feature `bugs`, and then switches on one
-//! bug at a time, per thread. Each bug is one line where a developer would make the mistake.
+//! [`is_on`] is always false in normal builds. Only the simulation and tests enable this crate's feature `bugs`, and then switch on one
+//! bug at a time. Each bug is one line where a developer would make the mistake.
 
 /// A bug that systems like this one have had.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -234,6 +234,24 @@ pub enum Bug {
     LastStartDecides,
     /// Failure handlers: only an item that was given up gets its handler.
     HandlerOnlyForGiveUp,
+    /// Declarations: a replaced rule is deleted while its successor is still counting.
+    OldRuleEndsEarly,
+    /// Declarations: a renamed rate limit starts at zero.
+    UsageNotInherited,
+    /// Declarations: a pool without workers loses its limits.
+    StoppedPoolDropped,
+    /// Grants: a declaration needs grants for its own text, but not for what it replaces.
+    DeclarationExceedsGrant,
+    /// Grants: one tenant's worker can pause a bucket that others share.
+    SignalExceedsGrant,
+    /// Grants: an item can depend on one that its producer may not see.
+    HiddenDependencyShown,
+    /// Queue: a redrive runs an old version once the newer one has ended.
+    OutdatedLetterReturns,
+    /// Queue: a failure handler runs although its job was retried.
+    HandlerNotWithdrawn,
+    /// Partitions: a failure handler stays in the partition of its job, although it has another value.
+    HandlerSkipsRouting,
 }
 
 impl Bug {
@@ -335,11 +353,20 @@ pub fn switch(bug: Option<Bug>) {
     ON.set(bug);
 }
 
+#[cfg(feature = "bugs")]
+static ON_EVERYWHERE: std::sync::OnceLock<Bug> = std::sync::OnceLock::new();
+
+/// Switches a bug on for all threads, until the process ends. Only the first call counts.
+#[cfg(feature = "bugs")]
+pub fn switch_for_process(bug: Bug) {
+    ON_EVERYWHERE.get_or_init(|| bug);
+}
+
 /// Whether this bug is switched on.
 #[cfg(feature = "bugs")]
 #[must_use]
 pub fn is_on(bug: Bug) -> bool {
-    ON.get() == Some(bug)
+    ON.get() == Some(bug) || ON_EVERYWHERE.get() == Some(&bug)
 }
 
 /// Whether this bug is switched on: never in this build.

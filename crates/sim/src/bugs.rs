@@ -134,6 +134,15 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::OldTransferBlocksSnapshots
         | Bug::CutOffLeaderKeepsRequests
         | Bug::StoppedGroupAwaitsDigest
+        | Bug::OldRuleEndsEarly
+        | Bug::UsageNotInherited
+        | Bug::StoppedPoolDropped
+        | Bug::DeclarationExceedsGrant
+        | Bug::SignalExceedsGrant
+        | Bug::HiddenDependencyShown
+        | Bug::OutdatedLetterReturns
+        | Bug::HandlerNotWithdrawn
+        | Bug::HandlerSkipsRouting
         | Bug::LearnerPromotedEarly => &[],
     }
 }

@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 
 use willow_model::{
     Id, Key,
+    bugs::{self, Bug},
     words::{DeclarationAction, DeclaredKind},
 };
 
@@ -40,8 +41,16 @@ impl<'a> World<'a> {
         Self { queues, limiter, key, version: cx.version, now_ms: cx.now_ms }
     }
 
+    /// For a read, because a space has the version of its log only while it applies an entry.
+    pub(crate) const fn at_version(self, version: LogVersion) -> Self {
+        Self { version, ..self }
+    }
+
     /// Whether a limit does not count all usage yet.
     pub(crate) fn is_counting(self) -> bool {
+        if bugs::is_on(Bug::OldRuleEndsEarly) {
+            return false;
+        }
         self.limiter.is_changing() || self.version.has(Feature::LastingLimits) && self.queues.is_recounting()
     }
 }
