@@ -1259,6 +1259,8 @@ type Delivery struct {
 	Declared bool `json:"declared,omitzero"`
 	// True if the item can have other data under the same id. Deduplicate it by item and revision together.
 	Versioned bool `json:"versioned,omitzero"`
+	// Its producer's defaults of the fields that the data leaves out, as JSON text.
+	Defaults string `json:"defaults,omitzero"`
 }
 
 // DequeueReply has the items that were taken. Empty if none arrived before the timeout.
@@ -2437,6 +2439,12 @@ type JobDeclaration struct {
 	OnFailure *FailureHandler `json:"on_failure,omitzero"`
 	// Identifies the types of the input: the language, a colon, and a hash.
 	Schema string `json:"schema,omitzero"`
+	// The producer's defaults of the fields that the data leaves out, as JSON text of at most 64 KiB. They are for
+	// workers that have none.
+	Defaults string `json:"defaults,omitzero"`
+	// The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same
+	// idempotency_key and either form is a duplicate.
+	EquivalentData string `json:"equivalent_data,omitzero"`
 }
 
 // JobFailure says that the item whose failure a handler was enqueued for.
@@ -3212,6 +3220,10 @@ type PatchMetadataRequest struct {
 	Taints []Taint `json:"taints,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// With true, the new taints replace only those with the same keys, and the others stay.
+	KeepOtherTaints bool `json:"keep_other_taints,omitzero"`
+	// The keys of taints to remove. The others stay.
+	RemoveTaints []string `json:"remove_taints,omitzero"`
 }
 
 // PatchQueueRequest changes some settings of a queue. Those that you leave out stay as they are.
@@ -3359,6 +3371,10 @@ type PrepareChannelRequest struct {
 	Taints []Taint `json:"taints,omitzero"`
 	// A repeat with the same id gets the recorded answer. By default, the client makes an id for each call.
 	RequestID string `json:"request_id,omitzero"`
+	// With true, the new taints replace only those with the same keys, and the others stay.
+	KeepOtherTaints bool `json:"keep_other_taints,omitzero"`
+	// The keys of taints to remove. The others stay.
+	RemoveTaints []string `json:"remove_taints,omitzero"`
 }
 
 // Provider is a provider at which people log in, without its secret.

@@ -127,6 +127,13 @@ pub struct PatchMetadataRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// With `true`, the new taints replace only those with the same keys, and the others stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_other_taints: bool,
+    /// The keys of taints to remove. The others stay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
+    pub remove_taints: Vec<String>,
 }
 
 /// Changes the metadata and taints of a channel, which is created if it does not exist.
@@ -153,6 +160,13 @@ pub struct PrepareChannelRequest {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(min_length = 1, max_length = 128))]
     pub request_id: Option<String>,
+    /// With `true`, the new taints replace only those with the same keys, and the others stay.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keep_other_taints: bool,
+    /// The keys of taints to remove. The others stay.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schema(max_items = 32))]
+    pub remove_taints: Vec<String>,
 }
 
 /// Refuses a key that is given twice. A plain map would keep the last value.

@@ -367,6 +367,10 @@ pub struct Delivery {
     /// True if the item can have other data under the same id. Deduplicate it by `item` and `revision` together.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub versioned: bool,
+    /// Its producer's defaults of the fields that the data leaves out, as JSON text.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub defaults: Option<String>,
 }
 
 /// The state of an item.

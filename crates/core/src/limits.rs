@@ -361,6 +361,8 @@ pub const DECLARED_IN_SPACE: usize = 5000;
 pub const TASK_NAMES: usize = 8;
 /// The fields of a task's input, and of a job's.
 pub const TASK_FIELDS: usize = 512;
+/// The defaults of a job's input, and its equivalent data.
+pub const JOB_DEFAULTS_BYTES: usize = 64 << 10;
 /// The registered workers of a space.
 pub const WORKERS: usize = 10_000;
 /// The tasks of one worker whose running jobs are stored by name. The others are added up.

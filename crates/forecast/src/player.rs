@@ -354,7 +354,7 @@ impl<F: FnMut(usize, u32) -> Option<Work>> Player<'_, F> {
         if !others.is_empty() {
             let after =
                 Some(After { others, ignores_failures: item.ignores_failures, ended: Vec::new(), within: None });
-            new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+            new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after, newest_known: None }));
         }
         new
     }

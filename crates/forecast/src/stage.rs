@@ -103,7 +103,7 @@ impl Stage {
             let pairs = channel.metadata.iter().flat_map(KeyValues::iter);
             let set = pairs.filter_map(|(key, value)| Some((Key::new(key).ok()?, Some(value.to_value())))).collect();
             let (key_values, taints) = (channel.key_values.clone(), Some(channel.taints.clone()));
-            self.ask(PrepareChannel { queue: selector(queue), key_values, set, taints });
+            self.ask(PrepareChannel { queue: selector(queue), key_values, set, taints, only_removes: None });
         }
     }
 

@@ -1539,6 +1539,9 @@ class Delivery(TypedDict):
     declared: NotRequired[bool]
     """True if it was enqueued with `declared`. Its producer is then a task layer that reads the current wire forms."""
 
+    defaults: NotRequired[str]
+    """Its producer's defaults of the fields that the data leaves out, as JSON text."""
+
     expires_in_ms: int
     """The time left until the lease expires, in ms."""
 
@@ -3517,6 +3520,16 @@ class JobDeclaration(TypedDict):
     backoff: NotRequired[Backoff]
     """The delay between two attempts."""
 
+    defaults: NotRequired[str]
+    """The producer's defaults of the fields that the data leaves out, as JSON text of at most 64 KiB. They are for
+    workers that have none.
+    """
+
+    equivalent_data: NotRequired[str]
+    """The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same
+    `idempotency_key` and either form is a duplicate.
+    """
+
     fields: NotRequired[list[str]]
     """The fields of the input that this job passes, as paths such as `page.lang`. A worker that does not know one of
     them declines the job.
@@ -4476,6 +4489,12 @@ class PatchMetadataReply(TypedDict):
 class PatchMetadataRequest(TypedDict):
     """Changes a channel's metadata and taints."""
 
+    keep_other_taints: NotRequired[bool]
+    """With `true`, the new taints replace only those with the same keys, and the others stay."""
+
+    remove_taints: NotRequired[list[str]]
+    """The keys of taints to remove. The others stay."""
+
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
     Key` does the same.
@@ -4647,8 +4666,14 @@ Position: TypeAlias = Literal["front", "back"]
 class PrepareChannelRequest(TypedDict):
     """Changes the metadata and taints of a channel, which is created if it does not exist."""
 
+    keep_other_taints: NotRequired[bool]
+    """With `true`, the new taints replace only those with the same keys, and the others stay."""
+
     key_values: KeyValues
     """The key values of the channel."""
+
+    remove_taints: NotRequired[list[str]]
+    """The keys of taints to remove. The others stay."""
 
     request_id: NotRequired[str]
     """Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-

@@ -1241,6 +1241,8 @@ export interface Delivery {
   data_base64?: string;
   /** True if it was enqueued with `declared`. Its producer is then a task layer that reads the current wire forms. */
   declared?: boolean;
+  /** Its producer's defaults of the fields that the data leaves out, as JSON text. */
+  defaults?: string;
   /** The time left until the lease expires, in ms. */
   expires_in_ms: number;
   /** If it is a failure handler: the item that has failed. */
@@ -2839,6 +2841,16 @@ export interface JobDeclaration {
   /** The delay between two attempts. */
   backoff?: Backoff;
   /**
+   * The producer's defaults of the fields that the data leaves out, as JSON text of at most 64 KiB. They are for
+   * workers that have none.
+   */
+  defaults?: string;
+  /**
+   * The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same
+   * `idempotency_key` and either form is a duplicate.
+   */
+  equivalent_data?: string;
+  /**
    * The fields of the input that this job passes, as paths such as `page.lang`. A worker that does not know one of
    * them declines the job.
    */
@@ -3586,6 +3598,10 @@ export interface PatchMetadataReply {
 
 /** Changes a channel's metadata and taints. */
 export interface PatchMetadataRequest {
+  /** With `true`, the new taints replace only those with the same keys, and the others stay. */
+  keep_other_taints?: boolean;
+  /** The keys of taints to remove. The others stay. */
+  remove_taints?: string[];
   /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
    * Key` does the same.
@@ -3730,8 +3746,12 @@ export type Position = "front" | "back";
 
 /** Changes the metadata and taints of a channel, which is created if it does not exist. */
 export interface PrepareChannelRequest {
+  /** With `true`, the new taints replace only those with the same keys, and the others stay. */
+  keep_other_taints?: boolean;
   /** The key values of the channel. */
   key_values: KeyValues;
+  /** The keys of taints to remove. The others stay. */
+  remove_taints?: string[];
   /**
    * Idempotency key: for ten minutes, a retry with the same id gets the recorded response. The header `Idempotency-
    * Key` does the same.

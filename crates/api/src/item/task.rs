@@ -41,6 +41,13 @@ pub struct JobDeclaration {
     /// What is enqueued when a job becomes a dead letter.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on_failure: Option<FailureHandler>,
+    /// The producer's defaults of the fields that the data leaves out, as JSON text of at most 64 KiB. They are for workers that have none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub defaults: Option<String>,
+    /// The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same `idempotency_key` and
+    /// either form is a duplicate.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub equivalent_data: Option<String>,
 }
 
 /// The item whose failure a handler was enqueued for.

@@ -163,6 +163,8 @@ async fn prepare(client: &Client) {
         set: BTreeMap::new(),
         taints: Some(vec![taint]),
         request_id: None,
+        keep_other_taints: false,
+        remove_taints: Vec::new(),
     };
     client.queue("objects").channels().prepare(&channel).await.expect("it gets its taint before its first item");
 }

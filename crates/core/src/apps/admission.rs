@@ -8,7 +8,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use willow_model::words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind};
+use willow_model::{
+    bugs::{self, Bug},
+    words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind},
+};
 
 use super::{
     authority::Rights,
@@ -108,12 +111,13 @@ impl Submission<'_> {
         let (declaration, authority) = (self.declaration, self.rights.authority());
         // A worker still starts, for the jobs that exist. Its plan reports the problem.
         world.key.filter(|_| !self.by_worker).map_or(Ok(()), |key| declaration.check_handlers(key))?;
-        if self.may_manage(before) {
+        let is_unchecked = bugs::is_on(Bug::DeclarationExceedsGrant);
+        if self.may_manage(before) || is_unchecked && authority.is_some_and(|it| it.may_declare(declaration)) {
             let app = self.added_to(before, Sender::Manager, world);
             // Workers that manage nothing cannot use up the capacity for a deployment.
             apps.check_total(&app, 2 * limits::LIVE_VERSIONS)?;
             let (plan, upkeep) = self.plan(apps, &app, true, world);
-            if authority.is_none_or(|it| it.may_execute(&plan, &app, world)) {
+            if is_unchecked || authority.is_none_or(|it| it.may_execute(&plan, &app, world)) {
                 return Ok(Prepared::of(plan, app, upkeep, &declaration.version, world));
             }
         }

@@ -66,7 +66,7 @@ impl Rights {
 }
 
 impl Authority {
-    fn may_declare(&self, declaration: &AppDeclaration) -> bool {
+    pub(super) fn may_declare(&self, declaration: &AppDeclaration) -> bool {
         // A new part of a declaration does not compile without a decision here.
         let AppDeclaration {
             tasks,

@@ -120,6 +120,7 @@ impl DeclaredTask {
             fields: self.fields.clone(),
             schema: self.schema.clone(),
             settings: self.settings.clone(),
+            ..Default::default()
         };
         queue::check_job_declaration(&job, &new_queue.defaults).map_err(|error| error.to_string())?;
         let mut units = BTreeSet::new();

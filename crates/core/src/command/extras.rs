@@ -2,6 +2,8 @@
 //!
 //! A new operation needs nothing here, and a new field names its version itself: see [`willow_encoding`].
 
+use std::sync::Arc;
+
 use willow_model::Holding;
 
 use super::Command;
@@ -14,6 +16,7 @@ impl Command {
     pub fn complete_since(&self) -> LogVersion {
         let extras = match self.itself() {
             _ if self.has_grants() => Feature::DeclarationGrants.since(),
+            _ if self.has_job_hints() => Feature::CurrentJobs.since(),
             Self::Queue(queue::Command::Settle(settle)) if settle.has_logs() => Feature::Records.since(),
             _ if self.refers_to_records() => Feature::Records.since(),
             Self::Queue(queue::Command::Settle(settle)) if settle.has_traceback() => Feature::KeptResults.since(),
@@ -41,6 +44,12 @@ impl Command {
         }
         if !version.has(Feature::DeclarationGrants) {
             command.forget_grants();
+        }
+        if !version.has(Feature::CurrentJobs) && command.has_job_hints() {
+            command.change_new_items(|item| {
+                item.timing.iter_mut().for_each(|it| it.newest_known = None);
+                item.declared.iter_mut().for_each(|it| (it.defaults, it.equivalent_data) = (None, None));
+            });
         }
         if let Self::Queue(command) = command
             && !version.has(Feature::Records)
@@ -85,18 +94,19 @@ impl Command {
                 .iter()
                 .filter_map(|it| it.report.as_ref()?.feedback.as_ref())
                 .any(|it| it.within.is_some()),
-            _ => self
-                .new_items()
-                .iter()
-                .filter_map(|it| it.timing.as_ref()?.after.as_ref())
-                .any(|it| it.within.is_some()),
+            _ => self.new_items().filter_map(|it| it.timing.as_ref()?.after.as_ref()).any(|it| it.within.is_some()),
         }
     }
 
+    /// Whether a new item has defaults, equivalent data, or the condition of a rerun.
+    pub(crate) fn has_job_hints(&self) -> bool {
+        self.new_items().any(|item| {
+            item.timing.iter().any(|it| it.newest_known.is_some())
+                || item.declared.iter().any(|it| it.defaults.is_some() || it.equivalent_data.is_some())
+        })
+    }
+
     fn forget_grants(&mut self) {
-        let of_item = |item: &mut queue::NewItem| {
-            item.timing.iter_mut().flat_map(|it| &mut it.after).for_each(|after| after.within = None);
-        };
         match self {
             Self::App(
                 apps::Command::ApplyDeclaration(apps::ApplyDeclaration { declaration, rights, .. })
@@ -111,9 +121,9 @@ impl Command {
                     .filter_map(|it| it.report.as_mut()?.feedback.as_mut())
                     .for_each(|it| it.within = None);
             }
-            Self::Queue(queue::Command::Enqueue(it)) => it.items.iter_mut().for_each(of_item),
-            Self::Queue(queue::Command::SetSchedule(it)) => of_item(&mut it.item),
-            _ => {}
+            _ => self.change_new_items(|item| {
+                item.timing.iter_mut().flat_map(|it| &mut it.after).for_each(|after| after.within = None);
+            }),
         }
     }
 
@@ -147,14 +157,36 @@ impl Command {
 
     /// Whether it adds an item that belongs to a trace.
     pub(crate) fn has_trace(&self) -> bool {
-        self.new_items().iter().any(|item| item.trace.is_some())
+        matches!(self.itself(), Self::Queue(queue::Command::Enqueue(_) | queue::Command::SetSchedule(_)))
+            && self.new_items().any(|item| item.trace.is_some())
     }
 
-    fn new_items(&self) -> &[queue::NewItem] {
-        match self.itself() {
-            Self::Queue(queue::Command::Enqueue(enqueue)) => &enqueue.items,
-            Self::Queue(queue::Command::SetSchedule(set)) => std::slice::from_ref(&set.item),
-            _ => &[],
+    fn new_items(&self) -> impl Iterator<Item = &queue::NewItem> {
+        let (items, one, schedules): (&[_], _, &[_]) = match self.itself() {
+            Self::Queue(queue::Command::Enqueue(it)) => (&it.items, None, &[]),
+            Self::Queue(queue::Command::EnqueueMap(it)) => (&it.items, it.merge.as_ref().map(|merge| &merge.1), &[]),
+            Self::Queue(queue::Command::SetSchedule(it)) => (&[], Some(&it.item), &[]),
+            Self::App(
+                apps::Command::ApplyDeclaration(apps::ApplyDeclaration { declaration, .. })
+                | apps::Command::RegisterWorker(apps::RegisterWorker { declaration: Some((declaration, _)), .. }),
+            ) => (&[], None, &declaration.schedules),
+            _ => (&[], None, &[]),
+        };
+        items.iter().chain(one).chain(schedules.iter().map(|schedule| &schedule.item))
+    }
+
+    fn change_new_items(&mut self, change: impl Fn(&mut queue::NewItem)) {
+        match self {
+            Self::Queue(queue::Command::Enqueue(it)) => it.items.iter_mut().for_each(change),
+            Self::Queue(queue::Command::EnqueueMap(it)) => {
+                it.items.iter_mut().chain(it.merge.as_mut().map(|merge| &mut merge.1)).for_each(change);
+            }
+            Self::Queue(queue::Command::SetSchedule(it)) => change(&mut it.item),
+            Self::App(
+                apps::Command::ApplyDeclaration(apps::ApplyDeclaration { declaration, .. })
+                | apps::Command::RegisterWorker(apps::RegisterWorker { declaration: Some((declaration, _)), .. }),
+            ) => Arc::make_mut(declaration).schedules.iter_mut().for_each(|schedule| change(&mut schedule.item)),
+            _ => {}
         }
     }
 

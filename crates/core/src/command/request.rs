@@ -155,7 +155,7 @@ impl Fingerprint {
     /// The fingerprint of this command.
     #[must_use]
     pub fn of(command: &Command) -> Self {
-        if command.has_grants() {
+        if command.has_grants() || command.has_job_hints() {
             return Self::of(&command.clone().without_extras(Feature::FlowControl.since()));
         }
         // Times, traces, bounds, what a call waits within and hints about prefetch may differ when a request is retried.

@@ -190,7 +190,10 @@ fn handler(FailureHandler { task, queue }: &FailureHandler) -> Result<(), Error>
 
 /// Checks what a producer or an app declares of a task in a queue with these defaults.
 pub(crate) fn check_job_declaration(declared: &JobDeclaration, defaults: &ItemOptions) -> Result<(), Error> {
-    let JobDeclaration { fields, schema, settings } = declared;
+    let JobDeclaration { fields, schema, settings, defaults: of_input, equivalent_data } = declared;
+    for (field, text) in [("defaults", of_input), ("equivalent_data", equivalent_data)] {
+        length(field, text.as_deref().map_or(0, str::len), limits::JOB_DEFAULTS_BYTES)?;
+    }
     length("fields", fields.as_ref().map_or(0, Vec::len), limits::TASK_FIELDS)?;
     fields.iter().flatten().try_for_each(|field| label("fields", Some(field)))?;
     length("schema", schema.as_deref().map_or(0, str::len), limits::VERSION_BYTES)?;

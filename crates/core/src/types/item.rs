@@ -62,6 +62,11 @@ impl NewItem {
         Feature::ItemGroups.since_if(!self.dependencies().iter().all(is_older))
     }
 
+    /// Its data, and its equivalent data.
+    pub(crate) fn forms(&self) -> [Option<&[u8]>; 2] {
+        [Some(&self.data), self.declared.as_ref().and_then(|it| Some(it.equivalent_data.as_ref()?.as_bytes()))]
+    }
+
     /// What it waits for.
     #[must_use]
     pub fn dependencies(&self) -> &[Other] {
@@ -79,6 +84,9 @@ pub struct Timing {
     pub postpone_max_ms: Option<u64>,
     /// Not before these have ended. If it updates an item, this replaces what that one waits for.
     pub after: Option<After>,
+    /// For a rerun: the newest version that the server has seen in the channel. A newer one refuses the item.
+    #[serde(rename = "+23 newest_known")]
+    pub newest_known: Option<willow_model::Revision>,
 }
 
 /// The data of an item. It is shared, because every reply needs a copy.
@@ -203,6 +211,9 @@ pub struct JobOptions {
     pub on_failure: Option<FailureHandler>,
     /// That of its task, as its producer has declared it.
     pub declared_handler: Option<FailureHandler>,
+    /// See [`JobDeclaration`].
+    #[serde(rename = "+23 defaults")]
+    pub defaults: Option<Box<str>>,
 }
 
 /// What the producer of a job declares of its task.
@@ -214,6 +225,12 @@ pub struct JobDeclaration {
     pub schema: Option<Box<str>>,
     /// They apply until the server has a declaration of the task.
     pub settings: TaskSettings,
+    /// The producer's defaults of what the data leaves out.
+    #[serde(rename = "+23 defaults")]
+    pub defaults: Option<Box<str>>,
+    /// The data that another library sends for the same job.
+    #[serde(rename = "+23 equivalent_data")]
+    pub equivalent_data: Option<Box<str>>,
 }
 
 /// What a task sets for those of its jobs that do not. What is `None` comes from the queue.

@@ -42,7 +42,7 @@ shift_fields! {
         key_values, data, content_type, options, delay_ms: duration, expires_in_ms: duration, idempotency_key, trace, timing,
         source, costs, member, declared, on_failure, copy_of,
     }
-    Timing { due_ms: wall_time, postpone_max_ms: duration, after }
+    Timing { due_ms: wall_time, postpone_max_ms: duration, after, newest_known }
     After { others, ignores_failures, ended, within }
     ItemSource { name, position: count, id: count, created_ms: wall_time }
     Member { group, index }

@@ -3,7 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use willow_model::{Id, Key, KeyValues, words::Death};
+use willow_model::{
+    Id, Key, KeyValues,
+    bugs::{self, Bug},
+    words::Death,
+};
 
 use super::{
     costs::Unit,
@@ -125,7 +129,7 @@ impl TaskInForce {
 impl FailureHandler {
     /// A handler is enqueued in the step of its failure, and so in the same partition.
     pub(crate) fn check_partition(&self, key: &Key) -> Result<(), PartitionError> {
-        if self.task.is_none() || key.as_str() != TASK_KEY {
+        if self.task.is_none() || key.as_str() != TASK_KEY || bugs::is_on(Bug::HandlerSkipsRouting) {
             return Ok(());
         }
         let cure = "name only a queue as the handler, or partition by another key";

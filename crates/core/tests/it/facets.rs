@@ -58,7 +58,7 @@ fn items_are_counted_and_not_their_channels() {
     // A channel without items has no part in it.
     let channel = bench.enqueue(item("job=c", "")).channel;
     let set = vec![(Key::new("tier").unwrap(), Some(Value::from(1_i64)))];
-    bench.logged.call(PatchMetadata { queue: q(), channel, set, taints: None, if_match: None });
+    bench.logged.call(PatchMetadata { queue: q(), channel, set, taints: None, if_match: None, only_removes: None });
     assert_eq!(items(&bench, "", Some("metadata.tier")), "7 | metadata.tier 1/1: 1 1");
     let taken = bench.take_one("job = \"c\"");
     bench.ack(&taken);

@@ -175,7 +175,7 @@ fn normal_work_and_refused_commands_leave_nothing() {
 fn prepare_channel(owner: &str) -> PrepareChannel {
     let owner = Value::string(owner).expect("a short text");
     let set = vec![(Key::new("owner").expect("a key"), Some(owner))];
-    PrepareChannel { queue: q(), key_values: kv("a=1"), set, taints: None }
+    PrepareChannel { queue: q(), key_values: kv("a=1"), set, taints: None, only_removes: None }
 }
 
 #[test]

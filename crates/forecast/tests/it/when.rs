@@ -190,7 +190,7 @@ fn an_item_waits_for_its_delay_and_for_others() {
     let (mut deploy, mut later) = (Job::new(0, "step=deploy", MINUTE), Job::new(0, "step=report", MINUTE));
     let others = vec![Other::Channel(KeyValues::parse(Origin::User, "step=build").unwrap())];
     let after = Some(After { others, ignores_failures: false, ended: Vec::new(), within: None });
-    deploy.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+    deploy.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after, newest_known: None }));
     later.item.delay_ms = 90 * MINUTE;
     world.plan([deploy, later]);
     world.run_until(3 * MINUTE + SECOND);
@@ -308,7 +308,7 @@ fn an_item_starts_after_its_group_in_another_queue_once_that_is_sealed() {
         ended: Vec::new(),
         within: None,
     });
-    summary.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+    summary.item.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after, newest_known: None }));
     page.item.member = Some(Box::new(Member { group: group.clone(), index: None }));
     world.plan([vec![summary], vec![page; 60]].concat());
     world.run_until(10 * MINUTE + SECOND);

@@ -78,7 +78,16 @@ fn declared_queue(request: CreateQueueRequest) -> Result<core::DeclaredQueue, Fa
 
 fn declared_task(declared: DeclaredTask) -> Result<core::DeclaredTask, Failure> {
     let DeclaredTask { fields, schema, max_attempts, backoff, lease_ms, max_runtime_ms, on_failure, .. } = declared;
-    let job = JobDeclaration { fields, schema, max_attempts, backoff, lease_ms, max_runtime_ms, on_failure };
+    let job = JobDeclaration {
+        fields,
+        schema,
+        max_attempts,
+        backoff,
+        lease_ms,
+        max_runtime_ms,
+        on_failure,
+        ..Default::default()
+    };
     let job = task::declaration(job)?;
     let queue = declared.queue.as_deref().unwrap_or(DEFAULT_QUEUE).into();
     Ok(core::DeclaredTask {

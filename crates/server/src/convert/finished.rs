@@ -59,7 +59,7 @@ pub(crate) fn again(view: core::ItemView) -> core::NewItem {
         max_ms: Some(backoff.max_ms),
         jitter_milli: Some(backoff.jitter_milli),
     };
-    let core::JobOptions { fields, schema, on_failure, declared_handler, .. } =
+    let core::JobOptions { fields, schema, on_failure, declared_handler, defaults, .. } =
         job.as_deref().cloned().unwrap_or_default();
     let settings = core::TaskSettings {
         max_attempts: Some(max_attempts),
@@ -94,7 +94,8 @@ pub(crate) fn again(view: core::ItemView) -> core::NewItem {
         options,
         costs,
         timing,
-        declared: is_job.then(|| Box::new(core::JobDeclaration { fields, schema, settings })),
+        declared: is_job
+            .then(|| Box::new(core::JobDeclaration { fields, schema, settings, defaults, equivalent_data: None })),
         on_failure: on_failure.map(Box::new),
         ..core::NewItem::new(view.key_values, view.data.unwrap_or_default(), &view.content_type)
     }

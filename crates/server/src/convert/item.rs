@@ -67,6 +67,7 @@ pub(crate) fn new_item(item: NewItem, now_ms: u64) -> Result<core::NewItem, Fail
         due_ms: due_at(item.due_at.as_deref(), "due_at")?,
         postpone_max_ms: item.postpone_max_ms,
         after: after(item.after, item.if_failed)?,
+        newest_known: None,
     };
     Ok(core::NewItem {
         key_values,
@@ -353,6 +354,7 @@ pub(crate) fn delivery(delivery: core::Delivery) -> wire::Delivery {
         checkpoint: past.checkpoint.as_ref().and_then(json_of),
         last_progress: super::owned(past.progress),
         declared: delivery.job.as_ref().is_some_and(|job| job.fields.is_some() || job.schema.is_some()),
+        defaults: delivery.job.as_ref().and_then(|job| job.defaults.as_deref().map(Into::into)),
         fields: delivery.job.and_then(|job| job.fields.as_deref().map(task::texts)),
         last_attempt: delivery.is_last_attempt,
         versioned: delivery.is_versioned,

@@ -306,6 +306,11 @@ pub(crate) fn channel(view: core::ChannelView) -> Channel {
     }
 }
 
+/// `None` if all taints are replaced.
+pub(crate) fn removed_taints(keeps_others: bool, keys: &[String]) -> Option<Vec<Box<str>>> {
+    (keeps_others || !keys.is_empty()).then(|| keys.iter().map(|key| key.as_str().into()).collect())
+}
+
 pub(crate) fn taint(taint: Taint) -> core::Taint {
     core::Taint { key: taint.key.into(), value: taint.value.into(), effect: taint.effect }
 }

@@ -10,12 +10,24 @@ use super::{owned, queue};
 use crate::reply::Failure;
 
 pub(super) fn declaration(declared: JobDeclaration) -> Result<core::JobDeclaration, Failure> {
-    let JobDeclaration { fields, schema, max_attempts, backoff, lease_ms, max_runtime_ms, on_failure } = declared;
+    let JobDeclaration {
+        fields,
+        schema,
+        max_attempts,
+        backoff,
+        lease_ms,
+        max_runtime_ms,
+        on_failure,
+        defaults,
+        equivalent_data,
+    } = declared;
     let core::SomeItemOptions { max_attempts, backoff, .. } =
         queue::options(ItemDefaults { max_attempts, backoff, ..ItemDefaults::default() })?;
     Ok(core::JobDeclaration {
         fields: fields.map(|fields| fields.into_iter().map(Into::into).collect()),
         schema: schema.map(Into::into),
+        defaults: defaults.map(Into::into),
+        equivalent_data: equivalent_data.map(Into::into),
         settings: core::TaskSettings {
             max_attempts,
             backoff,
@@ -35,18 +47,29 @@ pub(super) fn of_job(mut declared: JobDeclaration) -> Result<core::JobDeclaratio
 }
 
 pub(super) fn declaration_out(
-    core::JobDeclaration { fields, schema, settings }: core::JobDeclaration,
+    core::JobDeclaration { fields, schema, settings, defaults, equivalent_data }: core::JobDeclaration,
 ) -> JobDeclaration {
     let core::TaskSettings { max_attempts, backoff, lease_ms, max_runtime_ms, on_failure } = settings;
     let ItemDefaults { max_attempts, backoff, .. } =
         queue::some_options_out(core::SomeItemOptions { max_attempts, backoff, ..Default::default() });
     let (fields, on_failure) = (fields.as_deref().map(texts), on_failure.map(queue::handler_out));
-    JobDeclaration { fields, schema: owned(schema), max_attempts, backoff, lease_ms, max_runtime_ms, on_failure }
+    JobDeclaration {
+        fields,
+        schema: owned(schema),
+        max_attempts,
+        backoff,
+        lease_ms,
+        max_runtime_ms,
+        on_failure,
+        defaults: owned(defaults),
+        equivalent_data: owned(equivalent_data),
+    }
 }
 
 pub(super) fn failure(failure: core::JobFailure) -> JobFailure {
     let core::JobFailure { item, queue, task, reason, death, attempts } = failure;
-    JobFailure { item, queue: queue.into(), task: owned(task), reason: owned(reason), death, attempts }
+    let reason = Some(reason.map_or_else(|| "its worker gave no reason".into(), Into::into));
+    JobFailure { item, queue: queue.into(), task: owned(task), reason, death, attempts }
 }
 
 pub(crate) fn texts(all: &[Box<str>]) -> Vec<String> {

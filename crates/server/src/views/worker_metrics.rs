@@ -7,7 +7,10 @@ use prometheus_client::{
     metrics::{MetricType, gauge::ConstGauge},
 };
 use willow_api::Consistency;
-use willow_core::{SpaceNumber, apps::GetWorkers};
+use willow_core::{
+    SpaceNumber,
+    apps::{GetWorkers, IsReconciled},
+};
 
 use super::{
     data_usage::{MAX_SERIES, label},
@@ -26,6 +29,7 @@ pub(super) struct WorkerMetrics {
     /// Workers, their slots, and the busy ones.
     versions: BTreeMap<Labels, [u64; 3]>,
     unserved: BTreeMap<Labels, u64>,
+    unapplied: BTreeMap<Labels, u64>,
 }
 
 impl WorkerMetrics {
@@ -38,6 +42,9 @@ impl WorkerMetrics {
             let [workers, slots, busy] = metrics.versions.entry(labels).or_default();
             (*workers, *slots) = (*workers + 1, *slots + u64::from(worker.slots));
             *busy += worker.tasks.iter().map(|(_, running)| u64::from(*running)).sum::<u64>();
+        }
+        if let Ok(failures) = app.read(space, IsReconciled, Consistency::Stale).await {
+            metrics.unapplied.insert(vec![label("space", name)], u64::from(failures.is_none_or(|all| !all.is_empty())));
         }
         if let Ok(Ok(found)) =
             tokio::time::timeout(COUNTING, unserved::find(app, space, &view.served, Consistency::Stale)).await
@@ -53,6 +60,7 @@ impl WorkerMetrics {
     pub(super) fn add(&mut self, other: Self) {
         self.versions.extend(other.versions);
         self.unserved.extend(other.unserved);
+        self.unapplied.extend(other.unapplied);
     }
 
     pub(super) fn encode(&self, encoder: &mut DescriptorEncoder<'_>) -> fmt::Result {
@@ -66,6 +74,12 @@ impl WorkerMetrics {
         gauges("workers", "Registered workers of one version of an app", column(0))?;
         gauges("worker_slots", "Jobs that these workers can run at once", column(1))?;
         gauges("worker_slots_busy", "Jobs that these workers are running", column(2))?;
+        let unapplied = self.unapplied.iter().map(|(labels, value)| (labels, *value)).collect();
+        gauges(
+            "declarations_unapplied",
+            "1 while a change of limits or declarations is pending or has failed",
+            unapplied,
+        )?;
         let unserved = self.unserved.iter().map(|(labels, jobs)| (labels, *jobs)).collect();
         gauges("queue_unserved_jobs", "Jobs of one queue that no live worker can run", unserved)
     }

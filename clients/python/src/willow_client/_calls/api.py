@@ -1064,6 +1064,9 @@ class Channels(SubClient[R]):
 
         Arguments:
             key_values (KeyValues, required): The key values of the channel.
+            keep_other_taints (bool): With `true`, the new taints replace only those with the same keys, and the
+                others stay.
+            remove_taints (list[str]): The keys of taints to remove.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             set (Mapping[str, Any]): The new values of some keys.
             taints (list[Taint]): The new taints, which replace all old ones.
@@ -1089,6 +1092,9 @@ class Channels(SubClient[R]):
         metadata or taints.
 
         Arguments:
+            keep_other_taints (bool): With `true`, the new taints replace only those with the same keys, and the
+                others stay.
+            remove_taints (list[str]): The keys of taints to remove.
             request_id (str): Idempotency key: for ten minutes, a retry with the same id gets the recorded response.
             set (Mapping[str, Any]): The new values of some keys.
             taints (list[Taint]): The new taints, which replace all old ones.

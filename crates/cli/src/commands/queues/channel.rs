@@ -11,6 +11,7 @@ use willow_api::{
 use willow_client::{Channels, Client};
 use willow_model::fields;
 
+use super::taint::TaintChange;
 use crate::commands::{
     diagnose::{explain, keys::KeysArguments},
     id_of, print_query,
@@ -55,32 +56,15 @@ pub(crate) enum Verb {
         #[arg(long)]
         if_match: Option<u64>,
     },
-    /// Replace the taints of a channel, which need not exist yet; only workers that tolerate them receive its items
+    /// Change the taints of a channel, which need not exist yet; only workers that tolerate them receive its items
     Taint {
         #[command(flatten)]
         which: Which,
         #[command(flatten)]
-        taints: Taints,
+        taints: TaintChange,
     },
     /// Explain why a channel delivers no items, what uses its limits, and how many items are ahead of it
     Explain(Which),
-}
-
-#[derive(clap::Args)]
-pub(crate) struct Taints {
-    /// New taint, as KEY or KEY=VALUE; can be repeated
-    #[arg(long = "with", value_name = "TAINT", required_unless_present = "none")]
-    taints: Vec<String>,
-    /// Remove all taints
-    #[arg(long, conflicts_with = "taints")]
-    none: bool,
-}
-
-impl Taints {
-    /// The new taints. With `--none`, there are none.
-    pub(crate) fn list(&self) -> Result<Vec<Taint>, Failure> {
-        self.taints.iter().map(|text| taint(text)).collect()
-    }
 }
 
 #[derive(clap::Args)]
@@ -131,11 +115,16 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             output.one(&channels.patch_metadata(id, &request, if_match.map(Revision)).await?.channel)
         }
         Verb::Taint { which, taints } => {
-            let taints = taints.list()?;
+            let (taints, keep_other_taints, remove_taints) = taints.parts()?;
             if let [id] = &*which.channel
                 && let Ok(id) = id.parse()
             {
-                let request = PatchMetadataRequest { taints: Some(taints), ..PatchMetadataRequest::default() };
+                let request = PatchMetadataRequest {
+                    taints: Some(taints),
+                    keep_other_taints,
+                    remove_taints,
+                    ..PatchMetadataRequest::default()
+                };
                 let channels = client.queue(&which.queue).channels();
                 return output.one(&channels.patch_metadata(id, &request, None).await?.channel);
             }
@@ -143,6 +132,8 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
                 key_values: key_values(&which.channel)?.into(),
                 set: BTreeMap::new(),
                 taints: Some(taints),
+                keep_other_taints,
+                remove_taints,
                 request_id: None,
             };
             output.one(&client.queue(&which.queue).channels().prepare(&request).await?.channel)

@@ -1,6 +1,9 @@
-//! The options of `willow queue taint`.
+//! The options of `willow queue taint` and `willow channel taint`.
 
-use willow_api::{channel::TaintChannelsRequest, queue::QueueActionRequest};
+use willow_api::{
+    channel::{Taint, TaintChannelsRequest},
+    queue::QueueActionRequest,
+};
 
 use super::channel::taint;
 use crate::output::failure::Failure;
@@ -13,10 +16,10 @@ pub(crate) struct TaintChange {
     /// Remove the taint with this key, and keep the others; can be repeated
     #[arg(long, value_name = "KEY", conflicts_with_all = ["with", "none"])]
     remove: Vec<String>,
-    /// Replace all taints of this query, as KEY or KEY=VALUE; can be repeated
+    /// Replace all taints of this query or channel, as KEY or KEY=VALUE; can be repeated
     #[arg(long, value_name = "TAINT", required_unless_present_any = ["none", "add", "remove"])]
     with: Vec<String>,
-    /// Remove all taints of this query
+    /// Remove all taints of this query or channel
     #[arg(long, conflicts_with = "with")]
     none: bool,
 }
@@ -26,7 +29,13 @@ impl TaintChange {
         self,
         QueueActionRequest { query, request_id, .. }: QueueActionRequest,
     ) -> Result<TaintChannelsRequest, Failure> {
+        let (taints, keep_others, remove) = self.parts()?;
+        Ok(TaintChannelsRequest { query, taints, request_id, keep_others, remove })
+    }
+
+    /// The new taints, whether they are added to the old ones, and the keys to remove.
+    pub(super) fn parts(self) -> Result<(Vec<Taint>, bool, Vec<String>), Failure> {
         let taints = self.with.iter().chain(&self.add).map(|text| taint(text)).collect::<Result<_, _>>()?;
-        Ok(TaintChannelsRequest { query, taints, request_id, keep_others: !self.add.is_empty(), remove: self.remove })
+        Ok((taints, !self.add.is_empty(), self.remove))
     }
 }

@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{
     Id, ValueRef,
+    bugs::{self, Bug},
     reserved::QUEUE_NAME,
     words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind},
 };
@@ -210,6 +211,9 @@ impl Planner<'_> {
     fn create_heir<'a>(&mut self, at: usize, mut rule: CreateRule, pairing: &Pairing<'a>, later: &mut Later<'a>) {
         let wanted = pairing.wanted[at].0;
         let (app, name, mut heritage) = (&*wanted.app.name, rule.name.clone(), pairing.heritage(at, &wanted.subjects));
+        if bugs::is_on(Bug::UsageNotInherited) {
+            heritage = Heritage::default();
+        }
         let donor = pairing.donor(at).filter(|it| !self.upkeep.resets_rule(app, &it.rule.name));
         let has_usage = heritage != Heritage::default() && rule.limit.per_ms().is_some();
         heritage.overrides_of = donor.map(|it| it.rule.id);

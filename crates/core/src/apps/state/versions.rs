@@ -123,7 +123,7 @@ impl App {
                     && !own.is_empty()
                     && own.is_disjoint(&covered)
             };
-            if is_pool {
+            if is_pool && !bugs::is_on(Bug::StoppedPoolDropped) {
                 chosen.push(at);
                 covered.extend(own);
             }

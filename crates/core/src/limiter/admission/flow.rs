@@ -1,6 +1,10 @@
 //! Connects [throttles](crate::limiter::state::throttle) to admission, and tells them how work has ended.
 
-use willow_model::{KeyValues, reserved::QUEUE_NAME};
+use willow_model::{
+    KeyValues,
+    bugs::{self, Bug},
+    reserved::QUEUE_NAME,
+};
 
 use super::denial::clamp;
 use crate::{
@@ -226,7 +230,9 @@ impl Limiter {
             let has_memory = self.starts.adapted().len() < limits::ADAPTED_BUCKETS
                 || self.adapted_row(bucket, terms, cx.now_ms).is_some();
             let is_addressed = feedback.is_for(&self.rule_set.rule(self.rule_set.rule_of(limit)).name)
-                && feedback.within.as_ref().is_none_or(|reach| self.covers_bucket(reach, limit, &work.counter));
+                && feedback.within.as_ref().is_none_or(|reach| {
+                    self.covers_bucket(reach, limit, &work.counter) || bugs::is_on(Bug::SignalExceedsGrant)
+                });
             let Some(key) = key.filter(|_| has_memory && is_addressed) else { continue };
             let load = self.load(adaptive, work, cx.now_ms);
             let window = self.rule_set.window(key.rule, key.anchor, cx.now_ms).map(|(_, window)| window);

@@ -38,6 +38,9 @@ pub struct PatchMetadata {
     pub taints: Option<Vec<Taint>>,
     /// If given, the channel must have this revision.
     pub if_match: Option<Revision>,
+    /// See [`crate::queue::TaintChannels::only_removes`].
+    #[serde(rename = "+23 only_removes")]
+    pub only_removes: Option<Vec<Box<str>>>,
 }
 
 declare! {
@@ -77,9 +80,10 @@ impl PatchMetadata {
                 }
             }
         }
-        let taints = match self.taints {
-            Some(taints) => check_taints(taints)?,
-            None => channel.taints().to_vec(),
+        let taints = match (self.taints, self.only_removes) {
+            (new, Some(removed)) => check_taints(merge_taints(channel.taints(), new.unwrap_or_default(), &removed)?)?,
+            (Some(taints), None) => check_taints(taints)?,
+            (None, None) => channel.taints().to_vec(),
         };
         if pairs.len() > limits::METADATA_PAIRS {
             return Err(Error::TooMuchMetadata.into());
@@ -136,4 +140,18 @@ pub(in crate::queue) fn check_taints(mut taints: Vec<Taint>) -> Result<Vec<Taint
     taints.sort_unstable();
     taints.dedup();
     Ok(taints)
+}
+
+/// The new taints, and those old ones whose keys are neither new nor removed.
+pub(in crate::queue) fn merge_taints(
+    old: &[Taint],
+    new: Vec<Taint>,
+    removed: &[Box<str>],
+) -> Result<Vec<Taint>, Error> {
+    validate::length("remove", removed.len(), limits::TAINTS)?;
+    if let Some(key) = removed.iter().find(|key| old.iter().all(|old| old.key != **key)) {
+        return Err(validate::out_of_bounds("remove", format!("the key of a taint that is set, which {key:?} is not")));
+    }
+    let kept = old.iter().filter(|old| !removed.contains(&old.key) && new.iter().all(|new| new.key != old.key));
+    Ok([kept.cloned().collect(), new].concat())
 }

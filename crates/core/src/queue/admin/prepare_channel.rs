@@ -22,6 +22,9 @@ pub struct PrepareChannel {
     pub set: Vec<(Key, Option<Value>)>,
     /// If given, replaces all taints.
     pub taints: Option<Vec<Taint>>,
+    /// See [`crate::queue::TaintChannels::only_removes`].
+    #[serde(rename = "+23 only_removes")]
+    pub only_removes: Option<Vec<Box<str>>>,
 }
 
 declare! {
@@ -43,14 +46,14 @@ declare! {
 impl PrepareChannel {
     pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
         let queue = queues.active_queue(&self.queue)?;
-        let Self { queue: selector, key_values, set, taints } = self;
+        let Self { queue: selector, key_values, set, taints, only_removes } = self;
         validate::key_values(&key_values)?;
         let id = Id::derive(Kind::Channel, Some(queues.queue_row(queue).id), key_values.as_bytes());
         let slot = match queues.channels.slot(&id) {
             Some(slot) => slot,
             None => queues.create_channel(queue, id, key_values, cx),
         };
-        let patch = PatchMetadata { queue: selector, channel: id, set, taints, if_match: None };
+        let patch = PatchMetadata { queue: selector, channel: id, set, taints, if_match: None, only_removes };
         let reply = patch.apply(queues, limiter, cx);
         if reply.is_err() {
             // A new channel goes again, because it has nothing.

@@ -1,6 +1,9 @@
 //! Moves one dead letter back to its channel.
 
-use willow_model::Id;
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+};
 
 use crate::{
     Context, Feature,
@@ -42,7 +45,8 @@ pub(in crate::queue) fn return_dead_letter(
         return queues.update_channel(channel, limiter, cx);
     }
     let DeadLetter { queue, mut item, .. } = letter;
-    let handler = item.rare.notes_mut().and_then(|notes| notes.handler.take());
+    let handler =
+        item.rare.notes_mut().and_then(|notes| notes.handler.take()).filter(|_| !bugs::is_on(Bug::HandlerNotWithdrawn));
     if let Some(finished) = queues.finished.take(item.id) {
         queues.item_groups.return_member(item.membership(), finished.ending.result);
         queues.item_groups.resume_map(item.membership(), cx);
@@ -110,6 +114,9 @@ fn displace(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) -> (Id, Opt
 /// Whether it is updatable, and its channel has a newer item in any state, or has had one.
 pub(super) fn is_outdated(queues: &Queues, letter: &DeadLetter, cx: &Context) -> bool {
     let present = queues.channels.by_key(&letter.channel).and_then(|channel| channel.newest());
+    if present.is_none() && bugs::is_on(Bug::OutdatedLetterReturns) {
+        return false;
+    }
     // A dead letter of an earlier release has no mark.
     let done = || {
         let last = queues.histories.last_of_channel(letter.queue, &letter.key_values)?;

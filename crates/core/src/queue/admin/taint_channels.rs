@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use willow_query::{Filter, Query};
 
-use super::patch_metadata::check_taints;
+use super::patch_metadata::{check_taints, merge_taints};
 use crate::{
     Context, Reply,
     ids::Selector,
@@ -50,14 +50,8 @@ impl TaintChannels {
         let queue = queues.active_queue(&self.queue)?;
         let Self { filter, mut taints, only_removes, .. } = self;
         if let Some(removed) = only_removes {
-            validate::length("remove", removed.len(), limits::TAINTS)?;
-            let old =
-                queues.query_taints.of(queue).iter().filter(|old| old.filter == filter).flat_map(|old| &old.taints);
-            if !removed.iter().all(|key| old.clone().any(|old| old.key == *key)) {
-                return Err(Error::NoSuchQueryTaints.into());
-            }
-            let kept = old.filter(|old| !removed.contains(&old.key) && taints.iter().all(|new| new.key != old.key));
-            taints = kept.chain(&taints).cloned().collect();
+            let old = queues.query_taints.of(queue).iter().find(|old| old.filter == filter);
+            taints = merge_taints(old.map_or(&[], |old| &old.taints), taints, &removed)?;
         }
         validate::query(&Query::of(filter.clone()))?;
         validate::length("taints", taints.len(), limits::TAINTS)?;

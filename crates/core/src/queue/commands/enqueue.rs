@@ -170,11 +170,14 @@ pub(super) fn enqueue_one(
     // In the first version of the log, callers could choose such a key themselves.
     let period = new.idempotency_key.as_deref().filter(|_| cx.has(Feature::OncePerPeriod)).and_then(Period::of_key);
     let key = match period {
-        Some(period) => Some((period.key_of(id, cx.clock_ms)?, None)),
-        None => new
-            .idempotency_key
-            .clone()
-            .map(|key| (key, cx.has(Feature::IdempotencyFingerprints).then(|| fingerprint(id, &new.data)))),
+        Some(period) => Some((period.key_of(id, cx.clock_ms)?, [None; 2])),
+        None => new.idempotency_key.clone().map(|key| {
+            (
+                key,
+                new.forms()
+                    .map(|data| Some(fingerprint(id, data?)).filter(|_| cx.has(Feature::IdempotencyFingerprints))),
+            )
+        }),
     };
     if let Some(key) = &key
         && let Some(known) = queues.idempotency_keys.first_reply(queues.queue_row(queue).created, key, cx)?
@@ -209,6 +212,11 @@ fn add_or_update(
     let channel = queues.channels.slot(&id);
     if is_draining(queues.queue_row(queue), &queues.channels, id, channel, &new) {
         return Err(Error::Draining);
+    }
+    if let Some(known) = new.timing.as_ref().and_then(|timing| timing.newest_known) {
+        let ended = queues.histories.last_of_channel(queue, &new.key_values).map(|last| last.revision);
+        let newest = channel.and_then(|channel| queues.channel_row(channel).newest()).max(ended);
+        newest.filter(|newest| *newest > known).map_or(Ok(()), |current| Err(Error::RevisionMismatch { current }))?;
     }
     let updated = channel.and_then(|channel| queues.channel_row(channel).state.updatable);
     let updated = updated.filter(|_| new.copy_of.is_none() || options.updatable);

@@ -24,7 +24,7 @@ use crate::{
     queue::{CHANNEL_REMOVED, Death, Error, Position, Queues, item_id, validate::out_of_bounds},
     table::Slot,
     types::{
-        item::{FailureHandler, Inherited, ItemOptions},
+        item::{FailureHandler, Inherited, ItemOptions, JobOptions},
         task::{JobFailure, TASK_KEY, task_of},
     },
 };
@@ -96,7 +96,7 @@ impl Queues {
             attempts: failed.attempts,
         };
         cx.work.spend(CHANNEL_REMOVED);
-        let options = Arc::new(options_of_handler(self.queue_row(queue), &key_values));
+        let options = Arc::new(options_of_handler(self.queue_row(queue), &key_values, &failed.options));
         let id = Id::derive(Kind::Channel, Some(self.queue_row(queue).id), key_values.as_bytes());
         let channel = self.channels.slot(&id).unwrap_or_else(|| self.create_channel(queue, id, key_values, cx));
         let revision = cx.next_revision();
@@ -130,9 +130,12 @@ impl Queues {
     }
 }
 
-fn options_of_handler(queue: &QueueRow, key_values: &KeyValues) -> ItemOptions {
+fn options_of_handler(queue: &QueueRow, key_values: &KeyValues, failed: &ItemOptions) -> ItemOptions {
     let defaults = &queue.config.defaults;
     let mut options = ItemOptions { updatable: false, inherited: Inherited::ALL, ..defaults.clone() };
+    if let Some(job) = failed.job.as_ref().filter(|job| job.defaults.is_some()) {
+        options.job = Some(Arc::new(JobOptions { defaults: job.defaults.clone(), ..JobOptions::default() }));
+    }
     queue.task(key_values).into_iter().for_each(|task| options.follow(task, defaults));
     options
 }

@@ -29,8 +29,8 @@ const ROW_BYTES: usize = 240;
 /// When a key may be forgotten, and its row.
 type Age = (u64, Slot<IdempotencyKey>);
 
-/// A key, and the fingerprint of the item that it comes with.
-pub(in crate::queue) type Key = (Box<str>, Option<u64>);
+/// A key, and the fingerprints of the item that it comes with: that of its data, and that of its equivalent data.
+pub(in crate::queue) type Key = (Box<str>, [Option<u64>; 2]);
 
 /// See [`IdempotencyKey::fingerprint`]. The id of a channel stands for its key values.
 pub(in crate::queue) fn fingerprint(channel: Id, data: &[u8]) -> u64 {
@@ -55,14 +55,15 @@ impl IdempotencyKeys {
     pub(in crate::queue) fn first_reply(
         &self,
         queue: Revision,
-        (name, fingerprint): &Key,
+        (name, fingerprints): &Key,
         cx: &Context,
     ) -> Result<Option<&Enqueued>, Error> {
         let find = |hash| self.rows.by_key(&(queue, name.clone(), hash)).filter(|row| row.expires_ms > cx.now_ms);
         // In a partition, each value has its own keys. Those from before the partitions apply to all values.
         let row = cx.value_hash.and_then(|hash| find(Some(hash))).or_else(|| find(None));
+        let is_given = |known: Option<u64>| known.is_some() && fingerprints.contains(&known);
         match row {
-            Some(row) if row.fingerprint.is_some() && row.fingerprint != *fingerprint => {
+            Some(row) if row.fingerprint.is_some() && !is_given(row.fingerprint) && !is_given(row.equivalent) => {
                 Err(Error::IdempotencyKeyReused { item: row.enqueued.item })
             }
             row => Ok(row.map(|row| &row.enqueued)),
@@ -85,7 +86,7 @@ impl IdempotencyKeys {
 
     /// Remembers the answer to the first use of a key.
     pub(in crate::queue) fn remember(&mut self, queue: Revision, key: Key, enqueued: Enqueued, cx: &Context) {
-        let (name, fingerprint) = key;
+        let (name, [fingerprint, equivalent]) = key;
         if let Some(slot) = self.rows.slot(&(queue, name.clone(), cx.value_hash)) {
             // It is too old. Otherwise the item would not have been enqueued.
             self.forget(slot);
@@ -98,7 +99,15 @@ impl IdempotencyKeys {
         }
         let expires_ms = period
             .map_or_else(|| cx.after(limits::REQUEST_ID_RETENTION_MS), |period| period.remembered_until_ms(cx.now_ms));
-        self.insert(IdempotencyKey { queue, name, enqueued, expires_ms, fingerprint, value_hash: cx.value_hash });
+        self.insert(IdempotencyKey {
+            queue,
+            name,
+            enqueued,
+            expires_ms,
+            fingerprint,
+            value_hash: cx.value_hash,
+            equivalent,
+        });
     }
 
     pub(in crate::queue) const fn rows(&self) -> &Table<IdempotencyKey> {
@@ -260,6 +269,9 @@ pub(in crate::queue) struct IdempotencyKey {
     /// The value of its item, if it was added to a partitioned space.
     #[serde(rename = "+16 value_hash")]
     pub(in crate::queue) value_hash: Option<ValueHash>,
+    /// The fingerprint of the item's equivalent data.
+    #[serde(rename = "+23 equivalent")]
+    pub(in crate::queue) equivalent: Option<u64>,
 }
 
 impl Row for IdempotencyKey {

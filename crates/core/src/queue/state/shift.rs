@@ -55,7 +55,7 @@ shift_fields! {
         number: log_minute, enqueued, started, done, failed, dead, cancelled, waited_ms: duration, worked_ms: duration,
     }
     Schedule { channel, queue, item, timetable, revision, due_ms: wall_time, last, set_by, is_paused, owner, is_unplanned }
-    IdempotencyKey { queue, name, enqueued, expires_ms: log_time, fingerprint: count, value_hash }
+    IdempotencyKey { queue, name, enqueued, expires_ms: log_time, fingerprint: count, value_hash, equivalent: count }
 }
 
 impl Shift for Rare {

@@ -84,6 +84,7 @@ impl ItemOptions {
         let job = JobOptions {
             fields: declared.and_then(|it| it.fields.clone()),
             schema: declared.and_then(|it| it.schema.clone()),
+            defaults: declared.and_then(|it| it.defaults.clone()),
             derived_units: Vec::new(),
             on_failure: new.on_failure.as_deref().cloned(),
             declared_handler: declared.and_then(|it| it.settings.on_failure.clone()),

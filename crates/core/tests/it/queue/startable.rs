@@ -90,7 +90,7 @@ impl World {
                     ended: Vec::new(),
                     within: None,
                 });
-                new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after }));
+                new.timing = Some(Box::new(Timing { due_ms: None, postpone_max_ms: None, after, newest_known: None }));
             }
             _ => {}
         }

@@ -191,7 +191,7 @@ impl Vocabulary {
             "prepare" => {
                 let PatchMetadata { set, taints, .. } = patch(words)?;
                 let key_values = kv(words.text());
-                queue::Command::PrepareChannel(PrepareChannel { queue, key_values, set, taints })
+                queue::Command::PrepareChannel(PrepareChannel { queue, key_values, set, taints, only_removes: None })
             }
             "label" | "taint" => queue::Command::PatchMetadata(patch(words)?),
             "taint-all" => {

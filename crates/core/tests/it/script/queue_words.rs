@@ -118,7 +118,7 @@ pub(super) fn new_item(group: &Group) -> Result<NewItem, String> {
         Ok::<_, String>(Box::new(ItemSource { id, created_ms, ..ItemSource::new(name, position) }))
     });
     let due_ms = number("at")?.map(|ms| EPOCH_MS + ms);
-    let timing = Timing { due_ms, postpone_max_ms: number("postpone")?, after: None };
+    let timing = Timing { due_ms, postpone_max_ms: number("postpone")?, after: None, newest_known: None };
     let has_timing = timing != Timing::default();
     Ok(NewItem {
         options,
@@ -197,7 +197,7 @@ pub(super) fn patch(words: &Words) -> Result<PatchMetadata, String> {
         set.push((key(name)?, None));
     }
     let taints = (words.verb != "label").then(|| taints(words));
-    Ok(PatchMetadata { queue: q(), channel: channel(words.text()), set, taints, if_match: None })
+    Ok(PatchMetadata { queue: q(), channel: channel(words.text()), set, taints, if_match: None, only_removes: None })
 }
 
 /// The id of a channel of the queue.

@@ -230,7 +230,14 @@ impl Bench {
         let taint = |key: &&str| Taint { key: (*key).into(), value: "".into(), effect: TaintEffect::NoSchedule };
         let set = set.iter().map(|(key, value)| (Key::new(*key).expect("a short key"), value.clone())).collect();
         let taints = taints.map(|taints| taints.iter().map(taint).collect());
-        let patch = PatchMetadata { queue: q(), channel: self.channel_id(key_values), set, taints, if_match: None };
+        let patch = PatchMetadata {
+            queue: q(),
+            channel: self.channel_id(key_values),
+            set,
+            taints,
+            if_match: None,
+            only_removes: None,
+        };
         self.apply(patch)
     }
 

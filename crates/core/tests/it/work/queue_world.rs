@@ -110,7 +110,14 @@ fn taints_and_pauses_of_many_channels() {
         let taint = Taint { key: number.to_string().into(), value: "".into(), effect: TaintEffect::NoSchedule };
         let (set, taints) = (Vec::new(), Some(vec![taint]));
         let channel = channel(&format!("n={number}"));
-        to_queue(queue::Command::PatchMetadata(PatchMetadata { queue: q(), channel, set, taints, if_match: None }))
+        to_queue(queue::Command::PatchMetadata(PatchMetadata {
+            queue: q(),
+            channel,
+            set,
+            taints,
+            if_match: None,
+            only_removes: None,
+        }))
     };
     world.fill((0..TAINTED).map(taint));
     let all = Toleration { key: None, operator: TolerationOperator::Exists, effect: None };

@@ -56,8 +56,9 @@ pub(crate) async fn patch_channel_metadata(
     IfMatch(if_match): IfMatch,
     body: Body<PatchMetadataRequest>,
 ) -> HandlerResult {
+    let only_removes = to::removed_taints(body.value.keep_other_taints, &body.value.remove_taints);
     let (set, taints) = to::metadata(body.value)?;
-    let patch = PatchMetadata { queue, channel, set, taints, if_match };
+    let patch = PatchMetadata { queue, channel, set, taints, if_match, only_removes };
     let Some(view) = app.propose(patch, body.caller).await? else {
         return Ok(reply::json(&PatchMetadataReply { channel: None }));
     };
@@ -71,9 +72,10 @@ pub(crate) async fn prepare_channel(
     Args(Named(queue)): Args<Named>,
     body: Body<PrepareChannelRequest>,
 ) -> HandlerResult {
-    let PrepareChannelRequest { key_values, set, taints, .. } = body.value;
+    let PrepareChannelRequest { key_values, set, taints, keep_other_taints, remove_taints, .. } = body.value;
+    let only_removes = to::removed_taints(keep_other_taints, &remove_taints);
     let key_values = convert::key_values(&key_values, Origin::User, "key_values")?;
-    let (set, taints) = to::metadata(PatchMetadataRequest { set, taints, request_id: None })?;
-    let view = app.propose(PrepareChannel { queue, key_values, set, taints }, body.caller).await?;
+    let (set, taints) = to::metadata(PatchMetadataRequest { set, taints, ..Default::default() })?;
+    let view = app.propose(PrepareChannel { queue, key_values, set, taints, only_removes }, body.caller).await?;
     Ok(reply::json(&PatchMetadataReply { channel: view.map(to::channel) }))
 }

@@ -5,7 +5,7 @@ use willow_core::{
     limiter::Selector,
     queue::{FinishedView, GetFinishedItem, GetJob, ItemView, QueryFinishedItems, QueryJobs},
 };
-use willow_model::{Key, fields};
+use willow_model::{Key, Revision, fields};
 use willow_query::{Filter, Op, Query};
 
 use super::{
@@ -78,14 +78,18 @@ pub(crate) async fn rerun_item(
     if let Some(error) = error.filter(|_| view.item.payload.is_some()) {
         return Err(Problem::new(ErrorCode::ItemNotFound, format!("the item cannot run again: {error}")).into());
     }
-    if view.item.options.updatable {
-        check_is_newest(&app, &queue, &view.item).await?;
+    let newest =
+        if view.item.options.updatable { Some(check_is_newest(&app, &queue, &view.item).await?) } else { None };
+    let mut again = to::again(view.item);
+    if newest.is_some() {
+        again.timing.get_or_insert_default().newest_known = newest;
     }
-    add(&app, queue, to::again(view.item), caller).await
+    add(&app, queue, again, caller).await
 }
 
 /// Refuses an updatable item whose channel has got other data since. A rerun would undo that version, or replace it while it waits.
-async fn check_is_newest(app: &InSpace, queue: &Selector, item: &ItemView) -> Result<(), Failure> {
+/// Returns the newest revision with the same data.
+async fn check_is_newest(app: &InSpace, queue: &Selector, item: &ItemView) -> Result<Revision, Failure> {
     let latest: Query = "order by @age_ms asc limit 100".parse().map_err(|error| Failure::unexpected(&error))?;
     let pairs = item
         .key_values
@@ -98,12 +102,12 @@ async fn check_is_newest(app: &InSpace, queue: &Selector, item: &ItemView) -> Re
         .into_iter()
         .map(|job| job.item)
         .filter(|it| it.channel == item.channel && it.revision > item.revision);
-    let Some(newest) = newer.max_by_key(|it| it.revision) else { return Ok(()) };
+    let Some(newest) = newer.max_by_key(|it| it.revision) else { return Ok(item.revision) };
     let data_of =
         |item| app.read(GetJob { queue: queue.clone(), item, within: Filter::all() }, Consistency::Linearizable);
     let (old, new) = (data_of(item.id).await?.item, data_of(newest.id).await?.item);
     if (old.data, old.payload) == (new.data, new.payload) {
-        return Ok(());
+        return Ok(newest.revision);
     }
     let detail = format!("the item {} is a newer version; to go back to the old data, enqueue it", newest.id);
     Err(Problem::new(ErrorCode::RevisionMismatch, detail).into())

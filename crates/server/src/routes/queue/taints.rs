@@ -19,7 +19,7 @@ pub(crate) async fn taint_channels(
     body: Body<TaintChannelsRequest>,
 ) -> HandlerResult {
     let TaintChannelsRequest { query, taints, keep_others, remove, .. } = body.value;
-    let only_removes = (keep_others || !remove.is_empty()).then(|| remove.into_iter().map(Into::into).collect());
+    let only_removes = to::removed_taints(keep_others, &remove);
     let filter = to::taint_filter(query.as_ref())?;
     let search = FindUnknownKeys { queue: queue.clone(), query: Query::of(filter.clone()) };
     let taints = taints.into_iter().map(to::taint).collect();

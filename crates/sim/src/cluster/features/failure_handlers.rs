@@ -220,7 +220,7 @@ impl Job {
         // The handler of the item wins over that of its task.
         let on_failure = (self.handler != Some(OF_QUEUE)).then(|| handler(OF_TASK));
         let settings = TaskSettings { on_failure, ..TaskSettings::default() };
-        item.declared = Some(JobDeclaration { fields: None, schema: Some(SCHEMA.into()), settings }.into());
+        item.declared = Some(JobDeclaration { schema: Some(SCHEMA.into()), settings, ..Default::default() }.into());
         item.on_failure = match self.handler {
             Some(OF_ITEM) => Some(handler(OF_ITEM).into()),
             Some(_) => None,

@@ -8,7 +8,11 @@
 //! If an item is refused for want of a trace, the server looks in the records, and sends it again with what it has found.
 //! A channel has no trace before its first item, so it must be possible to name one that has none.
 
-use willow_model::{Id, KeyValues, Kind, words::ItemGroupState};
+use willow_model::{
+    Id, KeyValues, Kind,
+    bugs::{self, Bug},
+    words::ItemGroupState,
+};
 use willow_query::Index;
 
 use crate::queue::state::rows::{Channel, DeadLetter, Item, QueueRow};
@@ -68,7 +72,7 @@ pub(super) fn check_ended_dependency(
 }
 
 fn is_hidden(queues: &Queues, queue: Slot<QueueRow>, id: Id, after: &After) -> bool {
-    let Some(reach) = &after.within else { return false };
+    let Some(reach) = after.within.as_ref().filter(|_| !bugs::is_on(Bug::HiddenDependencyShown)) else { return false };
     let keys = queues.find_anywhere(id).map(|(_, keys, _)| keys);
     let keys = keys.or_else(|| Some(&queues.histories.entry_of(queue, id)?.key_values));
     keys.is_some_and(|keys| !reach.contains(Some(&queues.queue_row(queue).name), keys))

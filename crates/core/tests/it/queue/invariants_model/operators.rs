@@ -164,13 +164,16 @@ impl Model {
             (true, _) => {
                 self.bench.apply(TaintChannels { queue, filter: channel.query().filter, taints, only_removes: None })
             }
-            (false, true) => self.bench.apply(PrepareChannel { queue, key_values, set, taints: Some(taints) }),
+            (false, true) => {
+                self.bench.apply(PrepareChannel { queue, key_values, set, taints: Some(taints), only_removes: None })
+            }
             (false, false) => self.bench.apply(PatchMetadata {
                 queue,
                 channel: channel.id(),
                 set,
                 taints: Some(taints),
                 if_match: None,
+                only_removes: None,
             }),
         });
     }

@@ -55,7 +55,9 @@ impl Model {
             costs: (new.tokens > 0).then_some((TOKENS, new.tokens)).into_iter().collect(),
             member: new.group.map(|group| Member { group: group_name(group), index: None }.into()),
             expires_in_ms: new.expires_in_ms,
-            timing: Some(Timing { after, postpone_max_ms: new.postpone_max_ms, due_ms: None }.into()),
+            timing: Some(
+                Timing { after, postpone_max_ms: new.postpone_max_ms, due_ms: None, newest_known: None }.into(),
+            ),
             idempotency_key: new.deduplication.map(|deduplication| match deduplication {
                 Deduplication::Key(key) => key.to_string().into(),
                 Deduplication::OncePerPeriod => Period { start_ms, end_ms: start_ms + PERIOD_MS }.idempotency_key(),

@@ -17,7 +17,8 @@ impl Run {
     pub(crate) fn taint(&mut self, channel: Channel, on: bool) {
         let id = channel_id(channel);
         let taints = Some(if on { vec![special()] } else { vec![] });
-        let patch = PatchMetadata { queue: name(), channel: id, set: vec![], taints, if_match: None };
+        let patch =
+            PatchMetadata { queue: name(), channel: id, set: vec![], taints, if_match: None, only_removes: None };
         let there = self.is_there(channel);
         let reply = self.apply(patch);
         assert_eq!(reply.is_ok(), there, "{reply:?}");
