@@ -2443,7 +2443,7 @@ type JobDeclaration struct {
 	// workers that have none.
 	Defaults string `json:"defaults,omitzero"`
 	// The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same
-	// idempotency_key and either form is a duplicate.
+	// idempotency_key or group index and either form is a duplicate.
 	EquivalentData string `json:"equivalent_data,omitzero"`
 }
 
@@ -2528,6 +2528,8 @@ type JobInfo struct {
 	Failure *JobFailure `json:"failure,omitzero"`
 	// The item that it was restored from, as by willow cluster restore --queue.
 	CopyOf ID `json:"copy_of,omitzero"`
+	// The fields of the input that its producer has passed. Only with its data.
+	Fields []string `json:"fields,omitzero"`
 }
 
 // JobLogs says what the attempts of a job have logged.

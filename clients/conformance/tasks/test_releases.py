@@ -83,7 +83,7 @@ def test_a_repeat_of_a_released_producer_adds_nothing(
         assert enqueue(old, "a", input) == enqueue(new, "a", input)
         with pytest.raises(CommandError, match=r"IDEMPOTENCY_KEY_REUSED|ITEM_GROUP_CONFLICT"):
             enqueue(new, "a", input | {"tenant": "initech"})
-    assert purge(new, "b", input) == purge(old, "b", input)
+        assert enqueue(new, "b", input) == enqueue(old, "b", input)
     with pytest.raises(CommandError, match="IDEMPOTENCY_KEY_REUSED"):
         purge(old, "b", ZEROS | {"keep_days": 1})
-    assert (len(space.jobs("purge")), len(space.jobs("join"))) == (4, 1)
+    assert (len(space.jobs("purge")), len(space.jobs("join"))) == (6, 2)

@@ -187,6 +187,9 @@ func (f *fanOut) submit(ctx context.Context, jobs []*NewJob) (*willow.Client, er
 
 func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
 	members := slices.DeleteFunc(slices.Clone(jobs), func(job *NewJob) bool { return job == f.merge })
+	for _, job := range members {
+		job.declareEarlierForm()
+	}
 	request := willow.EnqueueMapRequest{KeyValues: f.keyValues, Total: uint32(len(members)), Keep: willow.MillisOf(f.Keep)}
 	if f.CancelOnFailure {
 		request.OnFailure = willow.OnFailureCancel

@@ -38,9 +38,9 @@ func (j *NewJob) earlierForm() json.RawMessage {
 	return nil
 }
 
-// declareEarlierForm lets the server recognize a repeat of the idempotency key, whichever library comes first.
+// declareEarlierForm lets the server recognize a repeat of the idempotency key or the map, whichever library comes first.
 func (j *NewJob) declareEarlierForm() {
-	if j.Request.IdempotencyKey == "" || j.Request.Declared == nil {
+	if j.Request.IdempotencyKey == "" && j.Request.GroupIndex == nil || j.Request.Declared == nil {
 		return
 	}
 	if earlier := j.earlierForm(); len(earlier) <= maxEquivalentData {
@@ -49,7 +49,7 @@ func (j *NewJob) declareEarlierForm() {
 }
 
 // useEarlierForm reports whether a refused job is worth sending again, and if so, gives it the data of an earlier library.
-// Members of maps and large jobs need this, because they cannot declare that form.
+// Members of an earlier map and large jobs need this.
 func (j *NewJob) useEarlierForm(refusal error) bool {
 	if !errors.Is(refusal, willow.ErrIdempotencyKeyReused) && !errors.Is(refusal, willow.ErrItemGroupConflict) {
 		return false

@@ -134,6 +134,9 @@ pub struct Job {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub copy_of: Option<Id>,
+    /// The fields of the input that its producer has passed. Only with its data.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub fields: Vec<String>,
 }
 
 /// What the attempts of a job have logged.

@@ -17,6 +17,7 @@ mod desired;
 mod lineage;
 mod plan;
 mod reads;
+mod renamed_limits;
 mod shape;
 mod state;
 mod workers;

@@ -3469,6 +3469,9 @@ class JobInfo(TypedDict):
     failure: NotRequired[JobFailure]
     """If it is a failure handler: the item that has failed."""
 
+    fields: NotRequired[list[str]]
+    """The fields of the input that its producer has passed. Only with its data."""
+
     group: NotRequired[KeyValues]
     """The key values of its item group."""
 
@@ -3527,7 +3530,7 @@ class JobDeclaration(TypedDict):
 
     equivalent_data: NotRequired[str]
     """The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same
-    `idempotency_key` and either form is a duplicate.
+    `idempotency_key` or group index and either form is a duplicate.
     """
 
     fields: NotRequired[list[str]]

@@ -2801,6 +2801,8 @@ export interface JobInfo {
   failed_attempts?: FailedAttempt[];
   /** If it is a failure handler: the item that has failed. */
   failure?: JobFailure;
+  /** The fields of the input that its producer has passed. Only with its data. */
+  fields?: string[];
   /** The key values of its item group. */
   group?: KeyValues;
   /** Its index in that group. */
@@ -2847,7 +2849,7 @@ export interface JobDeclaration {
   defaults?: string;
   /**
    * The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same
-   * `idempotency_key` and either form is a duplicate.
+   * `idempotency_key` or group index and either form is a duplicate.
    */
   equivalent_data?: string;
   /**

@@ -44,8 +44,8 @@ pub struct JobDeclaration {
     /// The producer's defaults of the fields that the data leaves out, as JSON text of at most 64 KiB. They are for workers that have none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub defaults: Option<String>,
-    /// The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same `idempotency_key` and
-    /// either form is a duplicate.
+    /// The data that another library version sends for the same job, of at most 64 KiB. A repeat with the same `idempotency_key`
+    /// or group index and either form is a duplicate.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub equivalent_data: Option<String>,
 }

@@ -9,6 +9,7 @@ use willow_model::{
 use super::{
     declaration::{AppDeclaration, DeclaredLimit, DeclaredQueue, DeclaredTask, TaskName},
     lineage::{self, Lineage},
+    renamed_limits::LimitName,
     shape::{Shape, Subjects, subject_of_keys, subject_of_task},
     state::{App, Version},
 };
@@ -73,6 +74,22 @@ pub(super) fn tasks_in_force(app: &App) -> BTreeMap<usize, (&Version, &DeclaredT
     tasks
 }
 
+/// The shared limits of an app by name, then by the label of their version and their window.
+type SharedLimits<'a> = BTreeMap<&'a str, BTreeMap<(&'a str, Option<u64>), (&'a Version, &'a DeclaredLimit)>>;
+
+/// A shared limit keeps its old name until the last pool has the new one. Otherwise, each name would allow the whole value.
+fn before_rename<'a>(
+    shared: &SharedLimits<'a>,
+    version: &Version,
+    own: &'a DeclaredLimit,
+    names: &[&LimitName],
+) -> &'a DeclaredLimit {
+    let mut others = names.iter().filter_map(|it| shared.get(it.name.as_deref()?)).flat_map(BTreeMap::values);
+    let is_older = |other: &Version| other.name != version.name && other.introduced_ms <= version.introduced_ms;
+    let is_same = |old: &DeclaredLimit| (old.limit, old.per_ms, &old.per) == (own.limit, own.per_ms, &own.per);
+    others.find(|(other, old)| own.name.is_some() && is_older(other) && is_same(old)).map_or(own, |(_, old)| old)
+}
+
 impl<'a> Desired<'a> {
     pub(super) fn of(apps: &[&'a App], version: LogVersion) -> Self {
         let mut apps = apps.to_vec();
@@ -122,8 +139,19 @@ impl<'a> Desired<'a> {
             let schema = task.schema.clone().unwrap_or_default();
             index.get(&task.name).into_iter().for_each(|at| _ = schemas.entry(*at).or_default().insert(schema.clone()));
         }
-        for (at, (_, task)) in &tasks {
-            self.add_task(app, task, &app.lineages[*at], schemas.remove(at).unwrap_or_default());
+        let mut shared = SharedLimits::new();
+        for (version, task) in tasks.values().filter(|(version, _)| has_pools && !version.is_unlabelled()) {
+            for (name, limit) in task.limits.iter().filter_map(|it| Some((it.name.as_deref()?, it))) {
+                shared.entry(name).or_default().insert((&version.name, limit.per_ms), (version, limit));
+            }
+        }
+        for (at, (version, task)) in &tasks {
+            let lineage = &app.lineages[*at];
+            let limits = task
+                .limits
+                .iter()
+                .map(|own| (own, before_rename(&shared, version, own, &lineage.other_names_of(task, own))));
+            self.add_task(app, task, limits.collect(), lineage, schemas.remove(at).unwrap_or_default());
         }
         for (version, declaration) in app.in_force() {
             let decides = |name: TaskName| {
@@ -131,7 +159,7 @@ impl<'a> Desired<'a> {
             };
             let is_superseded =
                 |name: &TaskName| !std::ptr::eq(version, newest) && declaration.tasks.iter().any(|it| it.name == *name);
-            self.add_schedules(app, declaration, |name| {
+            self.add_schedules(app, declaration, &index, |name| {
                 is_current(version) && name.as_ref().is_none_or(|it| !is_superseded(it)) || name.is_some_and(decides)
             });
         }
@@ -156,17 +184,24 @@ impl<'a> Desired<'a> {
         &mut self,
         app: &'a App,
         declaration: &'a AppDeclaration,
+        index: &BTreeMap<&TaskName, usize>,
         counts: impl Fn(Option<TaskName>) -> bool,
     ) {
         for schedule in &declaration.schedules {
             let keys = &schedule.item.key_values;
-            if !counts(task_of(keys).map(|task| TaskName { queue: schedule.queue.clone(), task: task.into() })) {
+            let name = task_of(keys).map(|task| TaskName { queue: schedule.queue.clone(), task: task.into() });
+            let lineage =
+                name.as_ref().and_then(|name| index.get(name)).filter(|_| self.version.has(Feature::LastingLimits));
+            let others =
+                lineage.into_iter().flat_map(|at| &app.lineages[*at].names).filter(|it| Some(*it) != name.as_ref());
+            let other_names = others.map(|it| (it.queue.clone(), it.task.clone())).collect();
+            if !counts(name) {
                 continue;
             }
             let (item, timetable) = (schedule.item.clone(), schedule.timetable.clone());
             let all = &mut self.queues.entry(&schedule.queue).or_default().schedules;
             match all.iter().find(|other| other.item.key_values == *keys) {
-                None => all.push(ScheduleInForce { app: app.name.clone(), item, timetable }),
+                None => all.push(ScheduleInForce { app: app.name.clone(), item, timetable, other_names }),
                 Some(other) if other.app != app.name && (&other.item, &other.timetable) != (&item, &timetable) => {
                     let detail = format!(
                         "the apps {0} and {1} declare different schedules for {keys} in the queue {2}; that of {0} is \
@@ -180,20 +215,29 @@ impl<'a> Desired<'a> {
         }
     }
 
+    /// `limits` has each limit as the task declares it, and as it is in force.
     fn add_task(
         &mut self,
         app: &'a App,
         task: &'a DeclaredTask,
+        limits: Vec<(&'a DeclaredLimit, &'a DeclaredLimit)>,
         lineage: &'a Lineage,
         live_schemas: BTreeSet<Box<str>>,
     ) {
         let mut costs = BTreeSet::new();
-        for limit in &task.limits {
+        for (own, limit) in limits {
             let Some(rule) = rule_of(task, lineage, limit) else { continue };
-            costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone() }));
+            let units: BTreeSet<_> =
+                lineage.other_names_of(task, own).into_iter().map(|it| &it.unit).chain([&own.unit]).collect();
+            let other_sources = units.iter().filter(|it| ***it != limit.unit).copied().flatten().cloned().collect();
+            costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone(), other_sources }));
             let queues = lineage.names.iter().map(|name| &*name.queue).collect();
             let renamed = (limit.name.is_none() && rule.spans_queues).then_some((limit, &lineage.names[..]));
-            let subjects = lineage.names.iter().map(|name| subject_of_task(name, limit.unit.as_deref())).collect();
+            let subjects = lineage
+                .names
+                .iter()
+                .flat_map(|name| units.iter().map(|unit| subject_of_task(name, unit.as_deref())))
+                .collect();
             self.add_rule(WantedRule {
                 app,
                 rule,

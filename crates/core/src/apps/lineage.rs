@@ -4,7 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::declaration::{DeclaredTask, TaskName};
+use super::{
+    declaration::{DeclaredTask, TaskName},
+    renamed_limits::LimitName,
+};
 use crate::limits;
 
 /// What all versions of one task have declared.
@@ -16,6 +19,9 @@ pub(super) struct Lineage {
     pub(super) fields: BTreeSet<Box<str>>,
     /// Those that all typed versions have known.
     pub(super) common_fields: Option<BTreeSet<Box<str>>>,
+    /// For each limit that was renamed: whether it is a rate limit, and its names.
+    #[serde(rename = "+23 limit_names")]
+    pub(super) limit_names: Vec<(bool, Vec<LimitName>)>,
 }
 
 impl Lineage {
@@ -24,7 +30,7 @@ impl Lineage {
         let mut names: Vec<_> = task.names().collect();
         // Aliases are earlier names.
         names.reverse();
-        Self { names, fields: common_fields.clone().unwrap_or_default(), common_fields }
+        Self { names, fields: common_fields.clone().unwrap_or_default(), common_fields, limit_names: Vec::new() }
     }
 
     fn add(&mut self, newer: Self) {
@@ -40,6 +46,7 @@ impl Lineage {
         let capacity = (4 * limits::TASK_FIELDS).saturating_sub(self.fields.len());
         let new: Vec<_> = newer.fields.difference(&self.fields).take(capacity).cloned().collect();
         self.fields.extend(new);
+        self.limit_names.extend(newer.limit_names);
         self.common_fields = match (self.common_fields.take(), newer.common_fields) {
             (Some(old), Some(new)) => Some(&old & &new),
             (old, new) => old.or(new),

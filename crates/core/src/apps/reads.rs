@@ -93,6 +93,12 @@ pub struct AppView {
     pub versions: Vec<VersionView>,
     /// Its tasks, each with the version whose declaration of it is in force.
     pub tasks: Vec<(TaskName, Box<str>)>,
+    /// Each of its isolated queues.
+    #[serde(rename = "+23 isolated")]
+    pub isolated: Vec<Box<str>>,
+    /// The digests of the declarations that decide.
+    #[serde(rename = "+23 digests")]
+    pub digests: BTreeSet<u128>,
 }
 
 /// A version of an app.
@@ -112,7 +118,7 @@ fn decides(app: &App, version: &(Box<str>, u128)) -> bool {
     app.summary().current.contains(version)
 }
 
-fn app_view(app: &App, now_ms: u64) -> AppView {
+fn app_view(app: &App, world: World<'_>, now_ms: u64) -> AppView {
     let versions = app.versions.iter().rev().map(|it| VersionView {
         name: it.name.clone(),
         workers: it.workers,
@@ -120,7 +126,18 @@ fn app_view(app: &App, now_ms: u64) -> AppView {
         age_ms: now_ms.saturating_sub(it.introduced_ms),
     });
     let tasks = tasks_in_force(app).into_values().map(|(version, task)| (task.name.clone(), version.name.clone()));
-    AppView { name: app.name.clone(), versions: versions.collect(), tasks: tasks.collect() }
+    let mut view = AppView {
+        name: app.name.clone(),
+        versions: versions.collect(),
+        tasks: tasks.collect(),
+        isolated: Vec::new(),
+        digests: BTreeSet::new(),
+    };
+    if world.version.has(crate::Feature::WorkerPools) {
+        view.isolated = Apps::isolated_queues(app, world);
+        view.digests = app.summary().current.iter().map(|(_, digest)| *digest).collect();
+    }
+    view
 }
 
 impl Answer for GetApps {
@@ -137,7 +154,7 @@ impl Answer for GetApps {
             let versions = app.versions.iter().filter(|it| it.workers > 0 && !app.has_in_force(it.digest));
             view.problems.extend(versions.map(|version| unauthorized(app, &version.name)));
             view.isolated.extend(Apps::isolated_queues(app, world));
-            view.apps.push(app_view(app, lookup.now_ms));
+            view.apps.push(app_view(app, world, lookup.now_ms));
         }
         view.apps.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(Step::Done(view))

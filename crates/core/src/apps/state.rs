@@ -1,5 +1,6 @@
 //! The stored apps and workers, and which versions are in force.
 
+mod kinship;
 mod pools;
 mod summary;
 mod versions;
@@ -78,6 +79,9 @@ pub(super) struct Version {
     /// Those of its workers that may take only some jobs of the app.
     #[serde(rename = "+23 guests")]
     pub(super) guests: u32,
+    /// The versions of one pool have the same number.
+    #[serde(rename = "+23 pool")]
+    pub(super) pool: Option<u32>,
 }
 
 /// A registered worker.
@@ -172,6 +176,7 @@ impl Version {
             is_in_force: false,
             declaration: None,
             guests: 0,
+            pool: None,
         }
     }
 

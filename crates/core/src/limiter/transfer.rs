@@ -138,6 +138,7 @@ impl Limiter {
                 starts: Starts::default(),
                 awaited_by: Vec::new(),
                 throttle: None,
+                heirs: None,
                 ..*row
             };
             Some(Parcel::of(&(empty, self.rule_set.rule(row.rule).id, starts.current(window, now_ms))))

@@ -369,7 +369,7 @@ pub struct ItemSource {
 
 impl NewItem {
     /// Its own failure handler, and that which its producer declares for its task.
-    pub(crate) fn handlers(&self) -> impl Iterator<Item = &FailureHandler> {
+    pub fn handlers(&self) -> impl Iterator<Item = &FailureHandler> {
         self.on_failure.as_deref().into_iter().chain(self.declared.iter().flat_map(|it| &it.settings.on_failure))
     }
 }

@@ -195,7 +195,7 @@ pub struct RuleOwner {
     /// The flow control that it declares.
     #[serde(rename = "+22 flow")]
     pub flow: FlowControl,
-    /// For a rule that spans queues: the tasks that it counts, as hashes.
+    /// The tasks that it counts, as hashes, unless its key values and unit say so.
     #[serde(rename = "+23 subjects")]
     pub subjects: std::collections::BTreeSet<u64>,
     /// The queues of these.
@@ -210,6 +210,9 @@ pub struct RuleOwner {
     /// Set when it is deleted: until when its usage is kept, by the clock of the space's home.
     #[serde(rename = "+23 retired_until_ms")]
     pub retired_until_ms: Option<u64>,
+    /// When it has got the whole usage of a shared limit that its task has left.
+    #[serde(rename = "+23 split_ms")]
+    pub split_ms: Option<u64>,
 }
 
 /// The rules whose place a declared rule takes.
@@ -221,6 +224,8 @@ pub struct Heritage {
     pub sum_of: Vec<Id>,
     /// These may have counted the same, so it gets at least the usage of each.
     pub at_least: Vec<Id>,
+    /// Of these in the sum, it lacks only what has started since this time.
+    pub since_ms: Vec<(Id, u64)>,
 }
 
 impl RuleOwner {

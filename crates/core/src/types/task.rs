@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 use willow_model::{
-    Id, Key, KeyValues,
+    Id, Key, KeyValues, Origin,
     bugs::{self, Bug},
     words::Death,
 };
@@ -80,6 +80,15 @@ pub struct DerivedCost {
     pub unit: Unit,
     /// The unit in which producers state it. A job without such a cost counts 1.
     pub source: Option<Unit>,
+    /// The units in which other versions state it.
+    #[serde(rename = "+23 other_sources")]
+    pub other_sources: Vec<Unit>,
+}
+
+impl DerivedCost {
+    pub(crate) fn amount_in(&self, stated: &super::costs::Costs) -> Option<u64> {
+        self.source.iter().chain(&self.other_sources).find_map(|unit| stated.get(unit))
+    }
 }
 
 /// A declared schedule.
@@ -91,6 +100,9 @@ pub struct ScheduleInForce {
     pub item: NewItem,
     /// When it is due.
     pub timetable: Timetable,
+    /// The other queues and names that its task has had.
+    #[serde(rename = "+23 other_names")]
+    pub other_names: Vec<(Box<str>, Box<str>)>,
 }
 
 /// Some settings of a queue: see [`super::queue::QueueConfig`]. `None` is not declared.
@@ -128,7 +140,10 @@ impl TaskInForce {
 
 impl FailureHandler {
     /// A handler is enqueued in the step of its failure, and so in the same partition.
-    pub(crate) fn check_partition(&self, key: &Key) -> Result<(), PartitionError> {
+    ///
+    /// # Errors
+    /// If it would belong to another one.
+    pub fn check_partition(&self, key: &Key) -> Result<(), PartitionError> {
         if self.task.is_none() || key.as_str() != TASK_KEY || bugs::is_on(Bug::HandlerSkipsRouting) {
             return Ok(());
         }
@@ -136,3 +151,19 @@ impl FailureHandler {
         Err(PartitionError::inexact("a failure handler with another value of its key `task`", cure))
     }
 }
+
+impl ScheduleInForce {
+    /// The queues and key values that it has had under the other names of its task.
+    pub(crate) fn other_channels(&self) -> impl Iterator<Item = (&str, KeyValues)> {
+        self.other_names.iter().filter_map(|(queue, task)| Some((&**queue, with_task(&self.item.key_values, task)?)))
+    }
+}
+
+/// `None` if the key values would be too many.
+pub(crate) fn with_task(key_values: &KeyValues, task: &str) -> Option<KeyValues> {
+    let others = key_values.iter().filter(|(key, _)| *key != TASK_KEY).map(|(key, value)| (key, value.to_value()));
+    KeyValues::collect(Origin::User, others.chain([(TASK_KEY, task.into())])).ok()
+}
+
+/// The reason of a failure handler that is no longer needed.
+pub(crate) const WITHDRAWN: &str = "withdrawn, because its job was retried";

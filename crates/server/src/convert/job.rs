@@ -24,6 +24,8 @@ const LOGS_GONE: &str = "the logs are no longer kept: they have expired, or were
 pub(crate) fn job(view: core::JobView, with_data: bool, data_error: Option<String>) -> Job {
     let core::JobView { state, item, ending, output_bytes, ended_ago_ms, is_archived } = view;
     let (death, priority, progress) = (item.death, item.options.priority, owned(item.progress.clone()));
+    let fields = item.options.job.as_ref().and_then(|job| job.fields.as_deref()).filter(|_| with_data);
+    let fields = fields.map(super::task::texts).unwrap_or_default();
     let is_gone = with_data && item.data.is_none() && item.payload.is_none();
     let (output, output_error) = item::output(ending.as_ref().and_then(|ending| ending.output.as_ref()));
     let (waited_ms, worked_ms, item) = (item.waited_ms, item.worked_ms, item::item(item));
@@ -59,6 +61,7 @@ pub(crate) fn job(view: core::JobView, with_data: bool, data_error: Option<Strin
         archived: is_archived,
         failure: item.failure,
         copy_of: item.copy_of,
+        fields,
     }
 }
 

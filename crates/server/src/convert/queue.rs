@@ -339,7 +339,7 @@ pub(crate) fn query_taints(core::QueryTaints { filter, taints }: core::QueryTain
 pub(crate) type MetadataPatch = (Vec<(Key, Option<Value>)>, Option<Vec<core::Taint>>);
 
 pub(crate) fn metadata(request: PatchMetadataRequest) -> Result<MetadataPatch, Failure> {
-    if request.set.is_empty() && request.taints.is_none() {
+    if request.set.is_empty() && request.taints.is_none() && request.remove_taints.is_empty() {
         return Err(misplaced("set", "give `set`, `taints` or both"));
     }
     let pairs = request.set.into_iter().map(|(key, value)| {

@@ -187,9 +187,11 @@ pub(crate) async fn list_apps(app: Allowed<QueuesRead>, Parameters(params): Para
     let view = app.read(GetApps::default(), params.consistency).await?;
     let (changes, problems, isolated) = (view.pending, view.problems, view.isolated.into_iter().collect());
     let mut all = Declared { changes, problems, isolated, ..Declared::default() };
-    let part = |only_queue| async {
-        let view = app.read(GetApps { only_queue }, params.consistency).await?;
-        Ok(Some(Declared { changes: view.pending, problems: view.problems, ..Declared::default() }))
+    let (app, apps) = (&app, &view.apps);
+    let part = |only_queue: Option<Box<str>>| async move {
+        let mut there = app.read(GetApps { only_queue: only_queue.clone() }, params.consistency).await?;
+        there.problems.extend(drift::missed_deployments(apps, &only_queue.unwrap_or_default(), &there.apps));
+        Ok(Some(Declared { changes: there.pending, problems: there.problems, ..Declared::default() }))
     };
     in_isolated(&mut all, part).await;
     let all = to::applied(all);

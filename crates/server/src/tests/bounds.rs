@@ -12,8 +12,8 @@ const WAITS: std::time::Duration = std::time::Duration::from_millis(300);
 
 /// Fields that are not probed: a larger `limit` of a query is taken as the largest, and taints are looked at only after
 /// their channel was found. The only valid `total` of a group is its number of members, which also bounds `first_index`. The least
-/// `step_ms` depends on `since_ms`.
-const NOT_PROBED: [&str; 5] = ["limit", "taints", "total", "first_index", "step_ms"];
+/// `step_ms` depends on `since_ms`. Only a taint that is set can be removed.
+const NOT_PROBED: [&str; 7] = ["limit", "taints", "remove", "remove_taints", "total", "first_index", "step_ms"];
 
 /// A field of a request, by its JSON pointer, and a value for it.
 type Change = (String, Value);

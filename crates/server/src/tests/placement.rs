@@ -122,6 +122,7 @@ fn the_api_is_the_same_with_isolated_queues() {
         "an_operators_change_wins",
         "an_operators_limit_and_overrides_follow",
         "failure_160",
+        "jobs::deployments::",
         "of_a_released_task_layer_are_adopted",
         "the_state_follows_the_files",
         // A rule that is created after the isolation does not apply to the queue.

@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use willow_api::{Consistency, app::DeclarationProblemKind as Problem};
 use willow_core::{
     access::Permission,
-    apps::{AppDeclaration, DeclarationChange, DeclarationProblem, Declared, DeclaredSchedule},
+    apps::{AppDeclaration, AppView, DeclarationChange, DeclarationProblem, Declared, DeclaredSchedule},
     limiter::Selector,
     queue::{CountItems, GetSchedule, ItemState, TASK_KEY, task_of},
 };
@@ -124,4 +124,20 @@ async fn add_uncounted_jobs(
         }
     }
     Ok(())
+}
+
+/// The apps of which an isolated queue has another version than its space, such as after an outage during a deployment.
+pub(crate) fn missed_deployments(apps: &[AppView], queue: &str, there: &[AppView]) -> Vec<DeclarationProblem> {
+    let is_behind = |app: &&AppView| {
+        let copy = there.iter().find(|it| it.name == app.name);
+        // A pool of which it has never heard has nothing in it.
+        let is_current = copy.is_some_and(|it| it.digests.is_subset(&app.digests));
+        !is_current && !app.digests.is_empty() && app.isolated.iter().any(|it| **it == *queue)
+    };
+    let problem = |AppView { name, .. }: &AppView| DeclarationProblem {
+        apps: vec![name.clone()],
+        kind: Problem::Failed,
+        detail: format!("the isolated queue {queue} has another version of the app {name}; apply the app again").into(),
+    };
+    apps.iter().filter(is_behind).map(problem).collect()
 }

@@ -151,7 +151,7 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
                 continue
             if "data_error" in job:
                 raise TaskResultDoesNotExist(f"the result {id} is no longer kept: {job['data_error']}")
-            result = _result_of(entry, id, queue, job["priority"], job.get("data"))
+            result = _result_of(entry, id, queue, job["priority"], job.get("data"), job.get("fields"))
             is_simple = job["state"] in ("in_flight", "done") and job["attempts"] == 1
             describe(result, job, [] if is_simple else self.app.client.queue(queue).jobs.logs(job["id"])["attempts"])
             return result

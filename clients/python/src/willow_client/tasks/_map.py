@@ -15,7 +15,7 @@ from . import _tracing
 from ._codec import InvalidInputError
 from ._durations import Duration, to_ms
 from ._handles import Handle, MapHandle
-from ._producer import RECORDERS, NewJob, in_other_form, in_queues, is_conflict, prepared, warn_of_cost
+from ._producer import RECORDERS, NewJob, in_both_forms, in_other_form, in_queues, is_conflict, prepared, warn_of_cost
 
 if TYPE_CHECKING:
     from ._task import Task
@@ -147,7 +147,7 @@ async def send_chunks(
 
     start, reply = 0, {}
     try:
-        for items in chunks(dict(job.item) for job in jobs) if jobs else [[]]:
+        for items in chunks(dict(in_both_forms(job, is_member=True)) for job in jobs) if jobs else [[]]:
             reply = await send(items, start)
             if any(map(is_conflict, reply["results"])):
                 reply = await send_other_forms(reply, start)

@@ -54,10 +54,11 @@ def prepared(job: NewJob, traceparent: str | None) -> NewJob:
     return job
 
 
-def in_both_forms(job: NewJob) -> NewItem:
-    """Lets the server recognize a repeat of the idempotency key, whichever version of this library comes first."""
+def in_both_forms(job: NewJob, *, is_member: bool = False) -> NewItem:
+    """Lets the server recognize a repeat, whichever version of this library comes first."""
     item, encoded = job.item, job._encoded
-    if encoded and item.get("idempotency_key") and item.get("data") == encoded.data != encoded.other_data:
+    may_repeat = is_member or item.get("idempotency_key")
+    if encoded and may_repeat and item.get("data") == encoded.data != encoded.other_data:
         other = ENCODER.encode(encoded.other_data)
         if "declared" in item and len(other.encode()) <= MAX_TEXT:
             item = item.copy()
@@ -68,7 +69,7 @@ def in_both_forms(job: NewJob) -> NewItem:
 def in_other_form(job: NewJob) -> NewItem | None:
     """Returns the item of a prepared job as another version of this library sends it, if its data differs.
 
-    It is for what `in_both_forms` leaves out: members of maps, large data, and data that a hook has changed.
+    It is for what `in_both_forms` leaves out: members of an earlier map, large data, and data that a hook has changed.
     Send this only after a conflict, so that it adds no job.
     """
     encoded = job._encoded

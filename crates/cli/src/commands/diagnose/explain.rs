@@ -206,9 +206,10 @@ fn taint(taint: &Taint) -> String {
 
 /// Taints for a query, with the command that removes them.
 fn query_taints(QueryTaints { query, taints }: &QueryTaints, queue: &str) -> String {
+    let removals: Vec<_> = taints.iter().map(|taint| format!(" --remove {}", word(&taint.key))).collect();
     let taints: Vec<String> = taints.iter().map(output::taint).collect();
     let (taints, channels, option) = (taints.join(", "), channels(query.as_ref()), query_option(query.as_ref()));
-    format!("{taints} for {channels}; end this with `willow queue taint {}{option} --none`", word(queue))
+    format!("{taints} for {channels}; end this with `willow queue taint {}{option}{}`", word(queue), removals.concat())
 }
 
 /// A pause has no name. Its query identifies it.
@@ -402,8 +403,8 @@ mod tests {
         expect![[r#"
             reason   details
             tainted  frozen, effect NoSchedule
-                     frozen for channels with os = "linux"; end this with `willow queue taint builds --query 'os = "linux"' --none`
-                     frozen for the whole queue; end this with `willow queue taint builds --none`
+                     frozen for channels with os = "linux"; end this with `willow queue taint builds --query 'os = "linux"' --remove frozen`
+                     frozen for the whole queue; end this with `willow queue taint builds --remove frozen`
             only a worker that tolerates the taints gets an item now (`willow item dequeue --tolerate frozen`); no worker waits for one"#]]
         .assert_eq(&explained(true, &json!([]), &reasons));
     }

@@ -249,7 +249,7 @@ fn channels_and_counters_go_by_their_key_values() {
     ok(&["queue", "taint", "q", "--query", "os = \"linux\"", "--with", "frozen"]);
     assert!(ok(&["queue", "taints", "q"]).contains("frozen: channels with os = \"linux\""));
     let explained = ok(&["channel", "explain", "q", "os=linux", "cpu=4"]);
-    assert!(explained.contains("willow queue taint q --query 'os = \"linux\"' --none"), "{explained}");
+    assert!(explained.contains("willow queue taint q --query 'os = \"linux\"' --remove"), "{explained}");
     let (code, missing) = run(&["queue", "taint", "q", "--none"]);
     assert!(code != Some(0) && missing.contains("willow queue taints"), "{missing}");
     ok(&["queue", "taint", "q", "--query", "os = \"linux\"", "--none"]);

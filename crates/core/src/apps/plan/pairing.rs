@@ -1,5 +1,7 @@
 //! Pairs the wanted rules with the stored ones, and finds the predecessors of those that count something new.
 
+mod usage;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::Id;
@@ -14,7 +16,7 @@ use crate::{
         desired::WantedRule,
         shape::{Shape, Subjects, as_declared, bucket_keys, subject_of_keys, subject_of_task},
     },
-    limiter::{Heritage, Limit, RuleMode, RuleView, Unit},
+    limiter::{Limit, RuleMode, RuleView, Unit},
 };
 
 /// The most rules that are compared for one subject.
@@ -119,8 +121,8 @@ impl<'a> Pairing<'a> {
             return id;
         }
         let subjects = match &rule.owner {
-            _ if !rule.spans_queues => [subject_of_keys(&rule.key_values, rule.unit.as_deref())].into(),
             Some(owner) if !owner.subjects.is_empty() => owner.subjects.clone(),
+            _ if !rule.spans_queues => [subject_of_keys(&rule.key_values, rule.unit.as_deref())].into(),
             _ => rule.unit.as_ref().and_then(|unit| of_units.get(unit)).cloned().unwrap_or_default(),
         };
         let stored = Stored { rule, subjects, wanted: None };
@@ -153,8 +155,12 @@ impl<'a> Pairing<'a> {
     fn relatives(&self, at: usize, subjects: &Subjects) -> Vec<&Stored> {
         let (wanted, own) = self.wanted[at];
         let of_subjects = subjects.iter().flat_map(|subject| self.all(self.by_subject.get(subject)));
-        let of_subjects =
-            of_subjects.filter(|it| it.belongs_to(wanted) || it.rule.spans_queues || wanted.rule.spans_queues);
+        let of_subjects = of_subjects.filter(|it| {
+            it.belongs_to(wanted)
+                || it.rule.spans_queues
+                || wanted.rule.spans_queues
+                || is_alike(&wanted.rule, &it.rule)
+        });
         let namesakes = self.all(self.by_name.get(&wanted.rule.name)).into_iter();
         let namesakes =
             namesakes.filter(|it| it.wanted.is_none() && it.belongs_to(wanted) && it.rule.unit == wanted.rule.unit);
@@ -170,47 +176,6 @@ impl<'a> Pairing<'a> {
         let keeps =
             |at: usize| stored.subjects.intersection(subjects).all(|it| self.wanted[at].0.subjects.contains(it));
         !stored.wanted.is_some_and(keeps)
-    }
-
-    /// The rules whose usage a wanted one gets, because it begins to count these subjects.
-    pub(super) fn heritage(&self, at: usize, subjects: &Subjects) -> Heritage {
-        let (WantedRule { rule, subjects: all, .. }, own) = self.wanted[at];
-        let mut sources = self.relatives(at, subjects);
-        sources.retain(|it| {
-            let is_comparable = match (it.rule.limit.per_ms(), rule.limit.per_ms()) {
-                (None, None) => it.rule.flow.is_adaptive && rule.flow.is_adaptive,
-                (old, new) => old.is_some() && new.is_some(),
-            };
-            is_comparable
-                && bucket_keys(&rule.key_values, rule.spans_queues).all(|key| it.rule.key_values.get(key).is_some())
-                && (self.loses(it, subjects) || it.subjects.is_subset(all) && it.rule.limit.has_window_of(rule.limit))
-        });
-        // Rules that have each got the whole usage of one shared limit must not add it up.
-        let shared: Vec<_> = sources.iter().copied().filter(|it| it.subjects.len() > 1).take(RELATIVES).collect();
-        // A shared limit does not know the part of each task, and a quota not the times. So these count only for want of a better rule.
-        let is_exact = |it: &Stored| it.subjects.is_subset(all) && it.rule.limit.has_window_of(rule.limit);
-        let exact = sources.iter().filter(|it| is_exact(it) && it.is_current());
-        let known: Subjects = exact.flat_map(|it| it.subjects.iter().copied()).collect();
-        sources.retain(|it| {
-            is_exact(it)
-                || it.subjects.is_disjoint(subjects)
-                || it.subjects.intersection(subjects).any(|it| !known.contains(it))
-        });
-        let (mut summed, mut sum_of) = (Subjects::new(), Vec::new());
-        for source in sources.iter().filter(|_| own.is_none()) {
-            if source.subjects.is_disjoint(&summed)
-                && (summed.is_empty() || !source.subjects.is_disjoint(subjects) && !summed.is_disjoint(subjects))
-            {
-                let origins = shared.iter().filter(|it| !it.subjects.is_disjoint(&source.subjects));
-                summed.extend(origins.flat_map(|it| &it.subjects).chain(&source.subjects));
-                sum_of.push(*source);
-            }
-        }
-        // Unlike a sum, a maximum does not count twice what starts during the copy.
-        let is_one_to_one = matches!(&sum_of[..], [only] if self.has_buckets_of(only, at));
-        let sum_of: BTreeSet<_> = sum_of.iter().map(|it| it.rule.id).filter(|_| !is_one_to_one).collect();
-        let at_least = sources.iter().map(|it| it.rule.id).filter(|id| !sum_of.contains(id)).collect();
-        Heritage { overrides_of: None, sum_of: sum_of.into_iter().collect(), at_least }
     }
 
     fn has_buckets_of(&self, stored: &Stored, at: usize) -> bool {

@@ -155,8 +155,7 @@ impl Planner<'_> {
 
     pub(super) fn delete(&self, stored: &RuleView) -> Command {
         if let Some(per_ms) = stored.limit.per_ms().filter(|_| self.world.version.has(Feature::LastingLimits)) {
-            // A calendar period can be a little longer than its nominal length.
-            let retired_until_ms = Some(self.world.now_ms + per_ms + per_ms / 8);
+            let retired_until_ms = Some(self.world.now_ms + kept_ms(per_ms));
             let owner =
                 RuleOwner { retired_until_ms, heir: None, ..stored.owner.as_deref().cloned().unwrap_or_default() };
             return Command::RetireRule(RetireRule { rule: stored.id, owner: Some(Box::new(owner)) });
@@ -188,7 +187,7 @@ impl Planner<'_> {
     }
 
     /// The key values, the unit and the anchor of a rule cannot change, and what an operator has set would not fit others.
-    pub(super) fn is_irreplaceable(&mut self, app: &str, stored: &RuleView) -> bool {
+    fn is_irreplaceable(&mut self, app: &str, stored: &RuleView) -> bool {
         let name = &*stored.name;
         let is_kept = (stored.overrides > 0 || is_overridden(stored)) && !self.upkeep.resets_rule(app, name);
         if is_kept {
@@ -357,4 +356,9 @@ pub(super) const fn terms_of_new(rule: &CreateRule) -> Terms {
 pub(super) fn show((limit, mode, flow): Terms) -> String {
     let limit = show_limit(limit, flow);
     if mode == RuleMode::Shadow { format!("{limit} (shadow)") } else { limit }
+}
+
+/// How long the usage of a deleted rule is kept. A calendar period can be a little longer than its nominal length.
+pub(super) const fn kept_ms(per_ms: u64) -> u64 {
+    per_ms + per_ms / 8
 }

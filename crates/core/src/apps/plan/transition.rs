@@ -115,10 +115,12 @@ impl Planner<'_> {
         let has_substitute = stored.is_none() && per_queue.len() == 1 && wanted.queues.len() == 1;
         later.kept.extend(per_queue.iter().map(|(_, stored)| stored.id));
         later.updates.extend(per_queue.into_iter().map(|(rule, stored)| (app, rule, stored)));
-        let Some(name) = (!has_substitute).then(|| self.free_name(at, pairing, later)).flatten() else { return };
+        let Some(name) = (!has_substitute).then(|| self.free_name(at, pairing, later)) else { return };
         later.names.insert(name.clone());
         let mut owner = RuleOwner::of(app, terms_of_new(&wanted.rule));
-        if wanted.rule.spans_queues {
+        owner.split_ms = stored.and_then(|id| pairing.stored[&id].rule.owner.as_ref()?.split_ms);
+        let has_subjects = wanted.rule.spans_queues || wanted.subjects.len() > 1;
+        if has_subjects {
             (owner.subjects, owner.queues) =
                 (wanted.subjects.clone(), wanted.queues.iter().map(|it| (*it).into()).collect());
         }
@@ -135,9 +137,11 @@ impl Planner<'_> {
         };
         let old = owner_of(stored, app);
         let new = if old.declared.is_some() { &wanted.subjects - &stored.subjects } else { wanted.subjects.clone() };
-        let heritage = (!new.is_empty()).then(|| pairing.heritage(at, &new)).filter(|it| *it != Heritage::default());
+        let heritage = (!new.is_empty())
+            .then(|| pairing.heritage(at, &new, self.world.key.is_none()))
+            .filter(|it| *it != Heritage::default());
         if heritage.is_some() {
-            let subjects = if wanted.rule.spans_queues { &stored.subjects | &new } else { old.subjects.clone() };
+            let subjects = if has_subjects { &stored.subjects | &new } else { old.subjects.clone() };
             let declared = old.declared.or(Some((rule.limit, rule.mode)));
             self.change_owner(
                 app,
@@ -157,8 +161,8 @@ impl Planner<'_> {
         );
     }
 
-    /// The name that a wanted rule gets. Another rule of its app makes way, and those of others never do. `None` if it must not be created.
-    fn free_name<'a>(&mut self, at: usize, pairing: &Pairing<'a>, later: &mut Later<'a>) -> Option<Box<str>> {
+    /// The name that a wanted rule gets. Another rule of its app makes way, and those of others never do.
+    fn free_name<'a>(&mut self, at: usize, pairing: &Pairing<'a>, later: &mut Later<'a>) -> Box<str> {
         let (wanted, own) = pairing.wanted[at];
         let (app, declared) = (&*wanted.app.name, &wanted.rule.name);
         for attempt in 0.. {
@@ -182,14 +186,6 @@ impl Planner<'_> {
                 continue;
             }
             if let Some(old) = leaving {
-                if own.is_none()
-                    && old.wanted.is_none()
-                    && !is_alike(&wanted.rule, &old.rule)
-                    && self.is_irreplaceable(app, &old.rule)
-                {
-                    later.kept.insert(old.rule.id);
-                    return None;
-                }
                 let stem = &name[..name.floor_char_boundary(willow_model::limits::NAME_BYTES - 20)];
                 let aside = format!("{stem}{REPLACED}{:08x}", old.rule.id.to_u128() as u32);
                 let owner = RuleOwner { heir: later.heirs.get(&old.rule.id).cloned(), ..owner_of(old, app) };
@@ -203,14 +199,15 @@ impl Planner<'_> {
                 );
                 self.plan.problems.push(problem(&[app], Problem::Conflict, detail));
             }
-            return Some(name);
+            return name;
         }
-        None
+        unreachable!("a space has fewer rules than there are numbers")
     }
 
     fn create_heir<'a>(&mut self, at: usize, mut rule: CreateRule, pairing: &Pairing<'a>, later: &mut Later<'a>) {
         let wanted = pairing.wanted[at].0;
-        let (app, name, mut heritage) = (&*wanted.app.name, rule.name.clone(), pairing.heritage(at, &wanted.subjects));
+        let (app, name, mut heritage) =
+            (&*wanted.app.name, rule.name.clone(), pairing.heritage(at, &wanted.subjects, self.world.key.is_none()));
         if bugs::is_on(Bug::UsageNotInherited) {
             heritage = Heritage::default();
         }
@@ -231,6 +228,7 @@ impl Planner<'_> {
         (rule.limit, rule.mode, rule.flow) = operators.map_or_else(|| terms_of_new(&rule), terms_of);
         if let Some(owner) = &mut rule.owner {
             owner.is_overridden = operators.is_some();
+            owner.split_ms = pairing.is_split(at, &heritage).then_some(self.world.now_ms);
             owner.heritage = (heritage != Heritage::default()).then(|| heritage.into());
         }
         let mut after = show(terms_of_new(&rule));
@@ -238,6 +236,10 @@ impl Planner<'_> {
         let before = old.as_ref().map(|old| describe(old, &rule, &mut after));
         if has_usage {
             after += "; usage carries over";
+        }
+        if let Some(old) = donor.map(|it| &it.rule).filter(|it| it.overrides > 0 && !it.limit.has_window_of(rule.limit))
+        {
+            after += &format!("; check its overrides ({}), which keep their numbers in the new window", old.overrides);
         }
         self.note(
             app,

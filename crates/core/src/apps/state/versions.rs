@@ -2,12 +2,12 @@
 //!
 //! Workers that import different modules send different declarations. These *pools* add up, and one stays in force without workers.
 
-use std::{collections::BTreeSet, sync::Arc};
+use std::sync::Arc;
 
 use willow_model::bugs::{self, Bug};
 
 use super::{App, Version};
-use crate::apps::{declaration::AppDeclaration, lineage};
+use crate::apps::{declaration::AppDeclaration, lineage, renamed_limits};
 
 /// See [`crate::apps::admission`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -17,17 +17,9 @@ pub(in crate::apps) enum Sender {
     Guest,
 }
 
-/// Tasks, by the positions of their lineages.
-type Tasks = BTreeSet<usize>;
-
 impl Version {
     fn is_live(&self) -> bool {
         self.is_authorized && (self.workers > self.guests || self.is_applied)
-    }
-
-    /// Without a label, a version is named after its digest.
-    fn is_unlabelled(&self) -> bool {
-        *self.name == format!("{:032x}", self.digest.swap_bytes())[..12]
     }
 }
 
@@ -48,6 +40,8 @@ impl App {
         by_worker: bool,
         now_ms: u64,
     ) {
+        let before: Vec<_> =
+            self.versions.iter().filter(|it| it.is_in_force).flat_map(|it| it.declaration.clone()).collect();
         let key = (declaration.version.clone(), declaration.digest);
         let known = self.versions.iter().position(|version| version.is(&key));
         let mut version = known.map_or_else(|| Version::new(&key, now_ms), |at| self.versions.remove(at));
@@ -59,7 +53,9 @@ impl App {
         version.is_authorized |= is_introduced || sender == Sender::Worker && twin.is_some();
         let counts = version.is_authorized && sender != Sender::Guest;
         if is_introduced || counts && !version.is_in_force {
-            self.lineages = Arc::new(lineage::with_version(&self.lineages, &declaration.tasks, self.is_named));
+            let mut lineages = lineage::with_version(&self.lineages, &declaration.tasks, self.is_named);
+            renamed_limits::note(&mut lineages, &before, &declaration.tasks);
+            self.lineages = Arc::new(lineages);
             // So far, it may have had only the part of a guest.
             version.declaration = None;
         }
@@ -79,53 +75,33 @@ impl App {
 
     /// Applying replaces all versions without workers, except for other pools with the same label.
     fn introduce_last(&mut self, declaration: &Arc<AppDeclaration>, by_worker: bool, now_ms: u64) {
-        let mut tasks = self.tasks_of_versions();
-        let (Some(own), Some((new, others))) = (tasks.pop(), self.versions.split_last_mut()) else { return };
+        self.assign_pools();
+        let Some((new, others)) = self.versions.split_last_mut() else { return };
         new.introduced_ms = now_ms;
-        for (other, tasks) in others.iter_mut().zip(tasks) {
+        for other in others {
             if other.digest == new.digest && !other.is_authorized {
                 // Workers that could not declare it themselves run it under another label.
                 (other.is_authorized, other.declaration) = (true, Some(Arc::clone(declaration)));
             }
             let stays = if by_worker {
-                other.name == new.name || !other.is_applied
+                other.name == new.name || !other.is_applied || other.pool != new.pool && !other.is_unlabelled()
             } else {
-                other.name == new.name && !own.is_empty() && !tasks.is_empty() && own.is_disjoint(&tasks)
+                other.name == new.name && other.pool != new.pool && other.has_tasks() && new.has_tasks()
             };
             other.is_in_force &= stays || other.workers > 0;
             other.is_applied = false;
         }
     }
 
-    fn tasks_of_versions(&self) -> Vec<Tasks> {
-        let index = lineage::index(&self.lineages);
-        let of = |version: &Version| {
-            let tasks = version.declaration.iter().flat_map(|it| &it.tasks);
-            tasks.filter_map(|task| index.get(&task.name).copied()).collect()
-        };
-        self.versions.iter().map(of).collect()
-    }
-
-    /// Adds those candidates to the `chosen` versions that are other pools, and not earlier states of them. The newest goes first.
+    /// Adds the newest version in force of each other pool to the `chosen` ones, unless another release has taken over all its tasks.
     fn add_pools(&self, chosen: &mut Vec<usize>) {
         let tasks = self.tasks_of_versions();
-        let mut covered: Tasks = chosen.iter().flat_map(|at| &tasks[*at]).copied().collect();
-        let labels: BTreeSet<_> = chosen.iter().map(|at| &*self.versions[*at].name).collect();
-        let has_pools =
-            |label: &str| self.versions.iter().filter(|it| it.is_authorized && *it.name == *label).count() > 1;
-        let is_among_pools = labels.iter().any(|label| has_pools(label));
         for (at, version) in self.versions.iter().enumerate().rev().filter(|(_, it)| it.is_in_force) {
-            let own = &tasks[at];
-            let is_pool = if labels.contains(&*version.name) {
-                !own.is_subset(&covered) || own.is_empty() && chosen.iter().all(|at| !tasks[*at].is_empty())
-            } else {
-                (is_among_pools || has_pools(&version.name) || version.is_unlabelled())
-                    && !own.is_empty()
-                    && own.is_disjoint(&covered)
-            };
-            if is_pool && !bugs::is_on(Bug::StoppedPoolDropped) {
+            let others = || chosen.iter().map(|at| &self.versions[*at]);
+            let is_covered = |task| chosen.iter().any(|at| tasks[*at].contains_key(task));
+            let is_merged = others().all(|it| it.name != version.name) && tasks[at].keys().all(is_covered);
+            if others().all(|it| it.pool != version.pool) && !is_merged && !bugs::is_on(Bug::StoppedPoolDropped) {
                 chosen.push(at);
-                covered.extend(own);
             }
         }
     }
@@ -139,6 +115,7 @@ impl App {
 
     /// Without a live version, those in force stay. So limits and schedules outlast an outage of all workers.
     pub(in crate::apps) fn update_versions_and_pools(&mut self) {
+        self.assign_pools();
         let mut kept: Vec<_> = (0..self.versions.len()).filter(|at| self.versions[*at].is_live()).collect();
         if let Some(newest) = kept.last().copied() {
             self.add_pools(&mut kept);

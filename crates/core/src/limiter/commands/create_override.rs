@@ -73,7 +73,10 @@ impl Limiter {
         check_no_window(limit)?;
         let parent = self.rule_for_overrides(&rule)?;
         let rule = self.rule_set.rule(parent);
-        check_anchor(anchor, if guarantee.is_some() { limit } else { rule.limit })?;
+        check_anchor(
+            anchor.filter(|_| rule.inheritance.is_none()),
+            if guarantee.is_some() { limit } else { rule.limit },
+        )?;
         let key_values = if let Some(guarantee) = guarantee {
             check_unlimited(limit)?;
             if rule.flow != FlowControl::OFF {

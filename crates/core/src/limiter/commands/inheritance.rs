@@ -8,11 +8,12 @@ use willow_model::{Id, KeyValues, Origin, Value, ValueRef, reserved::QUEUE_NAME}
 use crate::{
     Context,
     limiter::{
-        CalendarPeriod, CreateOverride, Error, Limiter, RuleOwner, Selector,
+        CreateOverride, Error, Limiter, RuleOwner, Selector,
         state::{
             bucket::{pairs, values_of},
             rows::{BucketStarts, Inheritance, Rule},
             stage::CounterVersion,
+            window::Charge,
         },
     },
     limits,
@@ -22,6 +23,8 @@ use crate::{
 
 /// What it costs to add an override, in rows.
 const COST_OF_OVERRIDE: usize = 32;
+/// The most copies of a start that a refund reaches.
+const HEIRS: usize = 8;
 
 impl Inheritance {
     pub(in crate::limiter) fn take_from(owner: &mut Option<Box<RuleOwner>>) -> Option<Box<Self>> {
@@ -48,8 +51,8 @@ impl Limiter {
     pub(in crate::limiter) fn continue_inheritance(&mut self, heir: Slot<Rule>, cx: &mut Context) -> bool {
         let Some(mut at) = self.rule_set.rule(heir).inheritance.clone() else { return true };
         let is_done = self.inherit_overrides(heir, &mut at, cx)
-            && self.inherit_usage(heir, (&mut at.from.sum_of, &mut at.next_row), true, cx)
-            && self.inherit_usage(heir, (&mut at.from.at_least, &mut at.next_row), false, cx);
+            && self.inherit_usage(heir, (&mut at.from.sum_of, &mut at.next_row), Some(&at.from.since_ms), cx)
+            && self.inherit_usage(heir, (&mut at.from.at_least, &mut at.next_row), None, cx);
         self.rule_set.set_inheritance(heir, (!is_done).then_some(at));
         is_done
     }
@@ -65,7 +68,8 @@ impl Limiter {
             at.last_override.clone_from(&old.name);
             let rule = self.rule_set.rule(heir);
             let Some(key_values) = for_heir(&old.key_values, self.rule_set.rule(old.rule), rule) else { continue };
-            let anchor = old.anchor.filter(|_| rule.limit.calendar() >= Some(CalendarPeriod::Week));
+            // It stays under another window, for a rollback.
+            let anchor = old.anchor;
             let (rule, name, limit, guarantee) = (Selector::Id(rule.id), old.name, old.limit, old.guarantee);
             // If one is missing, the plan keeps the old rule, and reports it.
             let _refused = self.add_override(CreateOverride { rule, name, key_values, limit, guarantee, anchor }, cx);
@@ -74,11 +78,12 @@ impl Limiter {
         true
     }
 
+    /// Adds if `since_ms` is given, and otherwise takes the maximum.
     fn inherit_usage(
         &mut self,
         heir: Slot<Rule>,
         (from, next): (&mut Vec<Id>, &mut u64),
-        adds: bool,
+        since_ms: Option<&[(Id, u64)]>,
         cx: &mut Context,
     ) -> bool {
         if from.is_empty() {
@@ -93,20 +98,50 @@ impl Limiter {
             cx.work.spend(1);
             *next = row + 1;
             if sources.contains(&self.starts.at(row).rule) {
-                self.inherit_row(&self.starts.at(row).clone(), heir, adds, cx);
+                let mut row = self.starts.at(row).clone();
+                let since = since_ms.into_iter().flatten().find(|(id, _)| *id == self.rule_set.rule(row.rule).id);
+                since.into_iter().for_each(|(_, at_ms)| row.starts.forget_before(*at_ms));
+                let heirs = self.inherit_row(&row, heir, since_ms.is_some(), cx);
+                if let Some(slot) = self.starts.slot(&row.id).filter(|_| since.is_none() && !heirs.is_empty()) {
+                    self.starts.change_row(slot, |row| {
+                        let all = &mut row.heirs.get_or_insert_default().0;
+                        all.splice(..0, heirs.into_iter().map(|id| (id, cx.revision())));
+                        all.truncate(HEIRS);
+                    });
+                }
             }
         }
         (*from, *next) = Default::default();
         true
     }
 
-    fn inherit_row(&mut self, row: &BucketStarts, heir: Slot<Rule>, adds: bool, cx: &mut Context) {
+    /// The other rows that have a copy of a charge, and were not reset since.
+    pub(in crate::limiter) fn heirs_of(&self, charge: &Charge<'_>) -> Vec<Id> {
+        let (mut all, mut next) = (Vec::new(), 0);
+        while let Some(id) = charge.windows.iter().chain(&all).nth(next).copied().filter(|_| all.len() < HEIRS) {
+            let row = self.starts.by_key(&id).filter(|row| next >= charge.windows.len() || row.reset < charge.at);
+            for (heir, copied) in row.iter().flat_map(|row| &row.heirs).flat_map(|heirs| &heirs.0) {
+                let has_it = charge.at <= *copied && self.starts.by_key(heir).is_some_and(|row| row.reset <= *copied);
+                if has_it && !charge.windows.contains(heir) && !all.contains(heir) {
+                    all.push(*heir);
+                }
+            }
+            next += 1;
+        }
+        all
+    }
+
+    /// Returns the rows that certainly have each of its starts now. A maximum may be that of other work.
+    fn inherit_row(&mut self, row: &BucketStarts, heir: Slot<Rule>, adds: bool, cx: &mut Context) -> Vec<Id> {
+        let mut copies = Vec::new();
         let ([old, new], now_ms) = ([row.rule, heir].map(|rule| self.rule_set.rule(rule)), cx.now_ms);
         let starts = self.window_of(row, now_ms).map(|window| row.starts.for_other_window(window, now_ms));
         let is_alike = old.flow.is_adaptive == new.flow.is_adaptive && old.limit.has_window_of(new.limit);
         let mut throttle = row.throttle.clone().filter(|it| is_alike && it.generation == old.generation);
         throttle.iter_mut().for_each(|throttle| throttle.generation = new.generation);
-        let Some(key_values) = row.key_values.as_ref().and_then(|bucket| counted_by(bucket, new)) else { return };
+        let Some(key_values) = row.key_values.as_ref().and_then(|bucket| counted_by(bucket, new)) else {
+            return copies;
+        };
         let (all, mut done) = (self.rule_set.limits_of(&key_values, CounterVersion::NEW), BTreeSet::new());
         cx.work.spend((1 + all.len()) * limits::STARTS_COST + row.starts.len() / 8);
         // A share counts a part of what its rule does.
@@ -122,6 +157,8 @@ impl Limiter {
             let window = self.rule_set.window(heir, key.anchor, now_ms).map(|(_, window)| window);
             let slot = self.starts_row(key, window, (limit, &key_values), cx);
             self.starts.change_row(slot, |own| {
+                copies
+                    .extend((adds || own.starts.len() == 0 || Some(&own.starts) == starts.as_ref()).then_some(own.id));
                 match starts.as_ref().zip(window) {
                     Some((starts, window)) if adds => own.starts.add_all(starts, 0, window, now_ms),
                     Some((starts, window)) => own.starts.raise_to(starts, window, now_ms),
@@ -130,6 +167,7 @@ impl Limiter {
                 own.throttle = own.throttle.take().or_else(|| throttle.clone());
             });
         }
+        copies
     }
 }
 

@@ -147,7 +147,14 @@ pub(crate) struct BucketStarts {
     /// Set if the bucket is paced, or has adapted.
     #[serde(rename = "+22 throttle")]
     pub(in crate::limiter) throttle: Option<Box<Throttle>>,
+    /// The rows of other rules that have got its starts, each with the revision of the copy. A refund follows them.
+    #[serde(rename = "+23 heirs")]
+    pub(in crate::limiter) heirs: Option<Box<Heirs>>,
 }
+
+/// See [`BucketStarts::heirs`]. Few rows have any.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Heirs(pub(in crate::limiter) Vec<(Id, Revision)>);
 
 impl Row for BucketStarts {
     type Key = Id;

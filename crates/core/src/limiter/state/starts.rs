@@ -151,6 +151,10 @@ impl Starts {
         self.add_all(&most, 0, window, now_ms);
     }
 
+    pub(in crate::limiter) fn forget_before(&mut self, at_ms: u64) {
+        self.0.retain(|start| start.at_ms >= at_ms);
+    }
+
     /// What counts now. A calendar period does not know when its work has started, so that may have been just now.
     pub(in crate::limiter) fn for_other_window(&self, window: Window, now_ms: u64) -> Self {
         let mut current = self.current(window, now_ms);

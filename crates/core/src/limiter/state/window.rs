@@ -210,10 +210,15 @@ impl Limiter {
     /// Takes what was not `used` out of the windows, and serves those who wait for capacity. A window that has been reset since no longer
     /// has it.
     fn refund(&mut self, charge: &Charge<'_>, used: impl Fn(Option<&str>) -> Option<u64>, cx: &mut Context) {
-        for id in charge.windows {
+        let inherited = self.heirs_of(charge);
+        for id in charge.windows.iter().chain(&inherited) {
             cx.work.spend(limits::STARTS_COST);
             let Some((slot, row)) = self.starts.slot(id).zip(self.starts.by_key(id)) else { continue };
-            let Some(window) = self.window_of(row, cx.now_ms).filter(|_| row.reset < charge.at) else { continue };
+            let Some(window) =
+                self.window_of(row, cx.now_ms).filter(|_| row.reset < charge.at || inherited.contains(id))
+            else {
+                continue;
+            };
             let unit = self.rule_set.unit(LimitRef::Rule(row.rule));
             let Some(used) = used(unit) else { continue };
             // A transfer may have shifted the charge behind other starts.
@@ -265,6 +270,8 @@ impl Limiter {
             });
             let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(|key_values| {
                 are_short(key_values)
+ // An heir finds its bucket by them.
+ || cx.has(Feature::LastingLimits) && self.rule_set.rule(rule).owner.is_some()
                     || (cx.has(Feature::LongBucketValues) && key_values.as_bytes().len() <= STORED_BYTES_MAX)
             });
             let (starts, awaited_by) = (Starts::default(), Vec::new());
@@ -280,6 +287,7 @@ impl Limiter {
                 reset,
                 anchor,
                 throttle: None,
+                heirs: None,
             });
             cx.timers.set(due_ms, Timer::Starts(slot.tag()));
             slot

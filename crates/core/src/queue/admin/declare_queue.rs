@@ -128,17 +128,18 @@ impl DeclareQueue {
                 current_name(keys).is_some_and(|name| current_name(&row.item.key_values) == Some(name))
             };
             let earlier = outdated.iter().position(is_same_task).map(|at| outdated.remove(at));
+            let earlier = earlier.or_else(|| in_other_queue(queues, schedule).filter(|row| row.queue != queue));
             commands.push(self.set(schedule, earlier.filter(|row| !resets || !row.is_overridden())));
             if earlier.is_some_and(|row| row.is_paused) {
                 let pause = PauseSchedule { queue: self.queue.clone(), key_values: keys.clone(), is_paused: true };
                 commands.push(Command::PauseSchedule(pause));
             }
-            commands.extend(earlier.map(|row| self.delete(row)));
+            commands.extend(earlier.map(|row| delete(queues, row)));
         }
         // What an operator has changed or paused stays for a rollback. It adds no items while it is not declared.
         let is_reset = |row: &Schedule| row.owner.as_ref().is_some_and(|owner| self.resets.contains(&owner.app));
         let removed = outdated.into_iter().filter(|row| is_reset(row) || !row.is_overridden() && !row.is_paused);
-        commands.extend(removed.map(|row| self.delete(row)));
+        commands.extend(removed.map(|row| delete(queues, row)));
         commands
     }
 
@@ -156,8 +157,18 @@ impl DeclareQueue {
             due_ms: earlier.filter(is_as_before).and_then(|row| row.due_ms),
         })
     }
+}
 
-    fn delete(&self, row: &Schedule) -> Command {
-        Command::DeleteSchedule(DeleteSchedule { queue: self.queue.clone(), key_values: row.item.key_values.clone() })
-    }
+/// The schedule as it was before its task moved.
+fn in_other_queue<'a>(queues: &'a Queues, schedule: &ScheduleInForce) -> Option<&'a Schedule> {
+    schedule.other_channels().find_map(|(queue, keys)| {
+        let queue = queues.active_queue(&Selector::Name(queue.into())).ok()?;
+        let row = queues.schedules.get(queues.schedules.slot_of(queues.queue_row(queue), &keys)?);
+        row.owner.as_ref().is_some_and(|owner| owner.app == schedule.app).then_some(row)
+    })
+}
+
+fn delete(queues: &Queues, row: &Schedule) -> Command {
+    let queue = Selector::Name(queues.queue_row(row.queue).name.clone());
+    Command::DeleteSchedule(DeleteSchedule { queue, key_values: row.item.key_values.clone() })
 }

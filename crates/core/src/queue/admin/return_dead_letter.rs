@@ -88,12 +88,16 @@ pub(in crate::queue) fn return_dead_letter(
     handler.into_iter().for_each(|handler| withdraw_handler(queues, handler, limiter, cx));
 }
 
-/// A handler that still waits would report the failure after the retry has succeeded.
+/// A handler that still waits would report the failure after the retry has succeeded. One that runs may finish, but does not come back.
 fn withdraw_handler(queues: &mut Queues, handler: Id, limiter: &mut Limiter, cx: &mut Context) {
-    let waits = |slot: &Slot<Item>| !matches!(queues.item_row(*slot).state, State::InFlight(_));
-    let Some(slot) = queues.items.slot(&handler).filter(waits) else { return };
+    let Some(slot) = queues.items.slot(&handler) else { return };
     cx.work.spend(crate::queue::CHANNEL_REMOVED);
-    queues.item_mut(slot).rare.to_mut().reason = Some("withdrawn, because its job was retried".into());
+    let item = queues.item_mut(slot);
+    item.rare.to_mut().reason = Some(crate::types::task::WITHDRAWN.into());
+    if matches!(item.state, State::InFlight(_)) {
+        item.notes_mut().is_outdated = true;
+        return;
+    }
     queues.remember_cancelled(slot, JobState::Cancelled, cx);
     if let Some(item) = queues.remove_item(slot, cx) {
         queues.update_channel(item.channel, limiter, cx);

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 use willow_model::{
-    Id, Revision,
+    Id, Kind, Revision,
     bugs::{self, Bug},
     words::IfOverlapping,
 };
@@ -13,7 +13,11 @@ use crate::{
     ids::Selector,
     limiter::Limiter,
     queue::{Error, Queues, state::schedules::Schedule},
-    types::{queue::LastDue, queue_outcome::Outcome, task::task_of},
+    types::{
+        queue::LastDue,
+        queue_outcome::Outcome,
+        task::{ScheduleInForce, task_of},
+    },
 };
 
 /// Adds the item of a schedule. Does nothing if the schedule has changed, or is due at another time by now. So it does no
@@ -90,8 +94,11 @@ fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
     let (row, keys) = (queues.queue_row(schedule.queue), &schedule.item.key_values);
     let mut declared = row.declared.iter().flat_map(|declared| &declared.schedules);
     if let Some(owner) = &schedule.owner {
-        let is_declared = declared.any(|it| it.item.key_values == *keys);
-        return if is_declared { Ok(()) } else { Err(Error::ScheduleSuperseded { app: owner.app.clone() }) };
+        let declared = declared.find(|it| it.item.key_values == *keys);
+        let declared = declared.ok_or_else(|| Error::ScheduleSuperseded { app: owner.app.clone() })?;
+        let is_first = schedule.last.is_none() && schedule.timetable.if_overlapping == IfOverlapping::Skip;
+        let earlier = is_first.then(|| job_with_other_name(queues, declared)).flatten();
+        return earlier.map_or(Ok(()), |item| Err(Error::PreviousRunUnfinished { item }));
     }
     // A worker of a released task layer creates its schedule again whenever it starts.
     let Some(task) = schedule.declared_by_key().and_then(|_| row.task(keys)) else { return Ok(()) };
@@ -99,4 +106,15 @@ fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
         return Err(Error::ScheduleSuperseded { app: task.app.clone() });
     }
     Ok(())
+}
+
+/// An unfinished job from before the task of a schedule was renamed or moved.
+fn job_with_other_name(queues: &Queues, schedule: &ScheduleInForce) -> Option<Id> {
+    schedule.other_channels().find_map(|(queue, keys)| {
+        let queue = queues.queue_row(queues.find_queue(&Selector::Name(queue.into()))?);
+        let state = &queues.channels.by_key(&Id::derive(Kind::Channel, Some(queue.id), keys.as_bytes()))?.state;
+        let (_, item) =
+            state.in_flight.newest_item().max(state.waiting.newest_item()).max(state.delayed.newest_item())?;
+        Some(queues.item_row(item).id)
+    })
 }

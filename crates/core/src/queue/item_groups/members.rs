@@ -15,7 +15,10 @@ use crate::{
     payload::PayloadRef,
     queue::{
         Enqueued, Error, GroupConflict, How, JobState, NewItem, Other, Queues, WorkResult,
-        state::rows::{Held, Item, ItemNotes, Membership, QueueRow},
+        state::{
+            idempotency_keys::fingerprint,
+            rows::{Held, Item, ItemNotes, Membership, QueueRow},
+        },
         validate,
     },
     table::Slot,
@@ -45,6 +48,8 @@ pub(in crate::queue) fn same_member(
     let Some((its_queue, key_values, item)) = known else { return Ok(None) };
     let has_data =
         item.payload.as_deref().map_or_else(|| item.data == new.data, |payload| *payload == PayloadRef::of(&new.data));
+    let equivalent = item.rare.notes.as_ref().and_then(|notes| notes.equivalent);
+    let has_data = has_data || equivalent.is_some_and(|it| it == fingerprint(group.id, &new.data));
     if its_queue == queue && *key_values == new.key_values && has_data {
         return Ok(Some(Enqueued::new(item.id, channel, item.revision, How::Duplicate)));
     }
@@ -85,6 +90,7 @@ pub(in crate::queue) fn notes_for(
         membership: new.member.as_deref().map(|member| queues.item_groups.place_for(member)).transpose()?,
         awaited_groups: new.dependencies().iter().filter_map(group).collect(),
         awaited_queues: other_queues.into_iter().collect(),
+        equivalent: new.member.as_ref().and_then(|it| Some(fingerprint(ItemGroup::id_of(&it.group), new.forms()[1]?))),
         copy_of: new.copy_of.as_deref().copied(),
         ..ItemNotes::default()
     };

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use willow_model::{
-    Id, KeyValues, Kind, Origin,
+    Id, KeyValues, Kind,
     bugs::{self, Bug},
 };
 
@@ -25,7 +25,7 @@ use crate::{
     table::Slot,
     types::{
         item::{FailureHandler, Inherited, ItemOptions, JobOptions},
-        task::{JobFailure, TASK_KEY, task_of},
+        task::{JobFailure, task_of, with_task},
     },
 };
 
@@ -145,8 +145,7 @@ impl FailureHandler {
     #[must_use]
     pub fn key_values(&self, failed: &KeyValues) -> Option<KeyValues> {
         let Some(task) = &self.task else { return Some(failed.clone()) };
-        let others = failed.iter().filter(|(key, _)| *key != TASK_KEY).map(|(key, value)| (key, value.to_value()));
-        KeyValues::collect(Origin::User, others.chain([(TASK_KEY, (&**task).into())])).ok()
+        with_task(failed, task)
     }
 }
 

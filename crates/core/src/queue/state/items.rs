@@ -286,7 +286,7 @@ impl Queues {
         let delay_ms = delay_ms
             .unwrap_or_else(|| backoff_ms(&item.options.backoff, failures, mix(cx.entropy, id.to_u128() as u64)));
         let (is_cancelled, is_superseded) = (
-            extra.is_cancelled && !bugs::is_on(Bug::CancelledWorkRetried),
+            extra.is_cancelled && !bugs::is_on(Bug::CancelledWorkRetried) || item.is_outdated(),
             is_superseded(&self.channels, self.item_row(slot)),
         );
         let (is_expired, is_last) = (item.expired, item.expired || exhausted || gives_up);
@@ -352,7 +352,8 @@ impl Queues {
     ) -> Settled {
         let (is_superseded, extra) = (is_superseded(&self.channels, self.item_row(slot)), self.extra(slot));
         let waited_ms = delivery.started_ms.saturating_sub(delivery.due_ms);
-        if extra.is_cancelled {
+        let is_cancelled = extra.is_cancelled || self.item_row(slot).is_outdated();
+        if is_cancelled {
             self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
         } else if is_superseded {
             let failures = self.item_row(slot).attempts.saturating_sub(1).saturating_add(extra.earlier_failures);
@@ -369,7 +370,7 @@ impl Queues {
         let item = self.item_mut(slot);
         item.attempts = item.attempts.saturating_sub(1);
         let (channel, expired) = (item.channel, item.expired);
-        let settled = if extra.is_cancelled {
+        let settled = if is_cancelled {
             self.remove_ended_item(slot, cx);
             Settled::Cancelled
         } else if is_superseded {

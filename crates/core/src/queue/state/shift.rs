@@ -41,7 +41,7 @@ shift_fields! {
         token, expires_ms: log_time, lease_ms: duration, consumer, progress, request, windows, timeout_ms: log_time, version,
     }
     Held { others, ignores_failures, failed, due_ms: log_time }
-    ItemNotes { membership, awaited_groups, awaited_queues, past, failure, is_merge, copy_of, is_outdated, handler, is_revised }
+    ItemNotes { membership, awaited_groups, awaited_queues, past, failure, is_merge, copy_of, is_outdated, handler, is_revised, equivalent: count }
     Membership { group, index }
     DeadLetter { queue, channel, key_values, item, death, died, died_ms: log_time, waited_ms: duration, is_pinned }
     FinishedItem { queue, channel, key_values, item, ending, added_by }

@@ -68,8 +68,7 @@ impl ItemOptions {
         }
         let stated = self.stated_costs();
         let missing = || task.costs.iter().filter(|cost| stated.get(&cost.unit).is_none());
-        let derived =
-            missing().map(|it| (&*it.unit, it.source.as_ref().and_then(|unit| stated.get(unit)).unwrap_or(1)));
+        let derived = missing().map(|it| (&*it.unit, it.amount_in(&stated).unwrap_or(1)));
         self.costs = stated.iter().chain(derived).collect();
         let derived_units: Vec<_> = missing().map(|cost| Arc::clone(&cost.unit)).collect();
         if self.job.as_ref().map_or(&[][..], |job| &job.derived_units) != derived_units {
@@ -183,7 +182,7 @@ impl Queues {
     pub(in crate::queue) fn with_derived_usage(&self, slot: Slot<Item>, used: &Costs) -> Costs {
         let costs = self.task_of_item(self.item_row(slot)).into_iter().flat_map(|task| &task.costs);
         let missing = costs.filter(|cost| used.get(&cost.unit).is_none());
-        used.iter().chain(missing.filter_map(|it| Some((&*it.unit, used.get(it.source.as_ref()?)?)))).collect()
+        used.iter().chain(missing.filter_map(|it| Some((&*it.unit, it.amount_in(used)?)))).collect()
     }
 
     /// Whether the input that a worker with this schema rejects may be valid for another version of its task. The prefix of a

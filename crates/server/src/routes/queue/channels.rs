@@ -75,7 +75,7 @@ pub(crate) async fn prepare_channel(
     let PrepareChannelRequest { key_values, set, taints, keep_other_taints, remove_taints, .. } = body.value;
     let only_removes = to::removed_taints(keep_other_taints, &remove_taints);
     let key_values = convert::key_values(&key_values, Origin::User, "key_values")?;
-    let (set, taints) = to::metadata(PatchMetadataRequest { set, taints, ..Default::default() })?;
+    let (set, taints) = to::metadata(PatchMetadataRequest { set, taints, remove_taints, ..Default::default() })?;
     let view = app.propose(PrepareChannel { queue, key_values, set, taints, only_removes }, body.caller).await?;
     Ok(reply::json(&PatchMetadataReply { channel: view.map(to::channel) }))
 }

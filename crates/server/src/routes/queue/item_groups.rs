@@ -43,6 +43,10 @@ fn key_values(input: &KeyValuesInput) -> Result<KeyValues, Failure> {
 pub(super) fn shown(app: &InSpace, mut view: ItemGroupView) -> ItemGroup {
     if !app.scope_of(Permission::QueuesRead).is_all() {
         view.dependents.clear();
+        let scopes = [Permission::QueuesManage].into_iter().chain(READERS).map(|permission| app.scope_of(permission));
+        view.merge.take_if(|(queue, _)| {
+            scopes.into_iter().all(|it| it.of_queue(&Selector::Name(queue.clone())).is_nothing())
+        });
     }
     to::group(view)
 }

@@ -3,6 +3,7 @@
 mod apps;
 mod attempts;
 mod costs;
+mod deployments;
 mod groups;
 mod handlers;
 mod maps;

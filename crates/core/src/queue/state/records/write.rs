@@ -69,7 +69,9 @@ impl Record {
     fn end_with(&mut self, Ending { result, output, consumer, worked_ms, used, ended_ms, waited_ms }: Ending) {
         (self.tag.result, self.consumer) = (result, consumer);
         (self.waited_ms, self.worked_ms, self.ended_ms, self.recorded_ms) = (waited_ms, worked_ms, ended_ms, ended_ms);
-        self.reason.take_if(|_| matches!(result, WorkResult::Done | WorkResult::Cancelled));
+        self.reason.take_if(|it| {
+            result == WorkResult::Done || result == WorkResult::Cancelled && **it != *crate::types::task::WITHDRAWN
+        });
         if !used.is_empty() {
             self.details_mut().used = used;
         }

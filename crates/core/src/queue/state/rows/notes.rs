@@ -32,6 +32,9 @@ pub(in crate::queue) struct ItemNotes {
     /// It has had other data under the same id. An updatable item may have, too.
     #[serde(rename = "+23 is_revised")]
     pub(in crate::queue) is_revised: bool,
+    /// For a member: the fingerprint of its equivalent data.
+    #[serde(rename = "+23 equivalent")]
+    pub(in crate::queue) equivalent: Option<u64>,
 }
 
 /// The place of an item in a group.

@@ -444,6 +444,7 @@ async fn usage_adds_up_once_when_limits_are_joined_and_split() {
     };
     for (names, added, started) in [(&[None][..], 1, 2), (&[Some("llm"), None, Some("llm")][..], 5, 3)] {
         for name in names {
+            jobs.server.clock.advance(10);
             jobs.apply(&version(*name)).await;
         }
         for task in ["a", "b"].repeat(added) {

@@ -113,11 +113,19 @@ async fn one_taint_changes_without_the_others() {
         (add("frozen"), 200, 0),
         (add("gpu"), 200, 0),
         (remove("gpu"), 200, 0),
-        (remove("gpu"), 404, 0),
+        (remove("gpu"), 400, 0),
         (remove("frozen"), 200, 1),
     ] {
         assert_eq!(jobs.server.put("/v1/queues/q/taints", &change).await.status, status);
         assert_eq!(jobs.take("q").await.len(), taken, "{change}");
+    }
+    let most = willow_core::limits::TAINTS;
+    for (change, status) in [
+        (add("gpu"), 200),
+        (json!({"taints": [], "remove": vec!["gpu"; most + 1]}), 400),
+        (json!({"taints": [], "remove": vec!["gpu"; most]}), 200),
+    ] {
+        assert_eq!(jobs.server.put("/v1/queues/q/taints", &change).await.status, status);
     }
 }
 

@@ -6,7 +6,7 @@
 //! | 1 | `resize` | `notify` | `daily`, `weekly` | `a`, `b` |
 //! | 2 | `scale`, formerly `resize` | `notify` | `weekly` | `a`, `b`, `c` |
 //!
-//! The tasks of the first two queues share a limit, and each report has a schedule. No two limits or schedules are equal.
+//! The tasks of the first two queues share a limit, which version 1 renames, and each report has a schedule. No two limits or schedules are equal.
 
 use std::collections::BTreeSet;
 
@@ -90,7 +90,7 @@ pub(super) fn declaration(version: usize, reports: &str) -> AppDeclaration {
         per_ms: None,
         per: Vec::new(),
         unit: None,
-        name: Some("vendor".into()),
+        name: Some(["vendor", "supplier"][version % 2].into()),
         flow: Default::default(),
     };
     let per = vec![Key::new(TENANT).expect("a short word is a key")];

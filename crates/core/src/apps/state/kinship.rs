@@ -1,0 +1,83 @@
+//! Decides whether a new declaration is the next state of a pool, or another pool. Workers do not say, so their tasks must tell.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{App, Version};
+use crate::apps::{declaration::DeclaredTask, lineage};
+
+/// The tasks of a version, by the positions of their lineages.
+type Tasks<'a> = BTreeMap<usize, &'a DeclaredTask>;
+
+impl Version {
+    /// Without a label, a version is named after its digest.
+    pub(in crate::apps) fn is_unlabelled(&self) -> bool {
+        *self.name == format!("{:032x}", self.digest.swap_bytes())[..12]
+    }
+
+    pub(super) fn has_tasks(&self) -> bool {
+        self.declaration.as_ref().is_some_and(|it| !it.tasks.is_empty())
+    }
+}
+
+/// The numbers of the tasks that both have, only the first, and only the second.
+fn overlap(one: &Tasks<'_>, other: &Tasks<'_>) -> [usize; 3] {
+    let shared = one.keys().filter(|task| other.contains_key(task)).count();
+    [shared, one.len() - shared, other.len() - shared]
+}
+
+/// Whether two declarations are pools of one release. These have different tasks, and agree on those that they share.
+fn are_siblings((new, own): (&Version, &Tasks<'_>), (old, other): (&Version, &Tasks<'_>)) -> bool {
+    let [shared, added, removed] = overlap(own, other);
+    let may_be_edit = if new.name == old.name { new.is_applied } else { new.is_unlabelled() && old.is_unlabelled() };
+    let differs = if may_be_edit {
+        added.min(removed) > 0 && added.max(removed) >= shared
+    } else {
+        new.name == old.name && added + removed > 0
+    };
+    differs && own.iter().all(|(at, task)| other.get(at).is_none_or(|it| it == task))
+}
+
+impl App {
+    pub(super) fn tasks_of_versions(&self) -> Vec<Tasks<'_>> {
+        let index = lineage::index(&self.lineages);
+        let tasks = self.versions.iter().map(|version| version.declaration.iter().flat_map(|it| &it.tasks));
+        tasks.map(|tasks| tasks.filter_map(|task| Some((*index.get(&task.name)?, task))).collect()).collect()
+    }
+
+    pub(super) fn assign_pools(&mut self) {
+        while let Some(at) =
+            self.versions.iter().position(|it| it.pool.is_none() && it.is_authorized && it.declaration.is_some())
+        {
+            let unused = || (0..).find(|pool| self.versions.iter().all(|it| it.pool != Some(*pool)));
+            self.versions[at].pool = self.continued_pool(at).or_else(unused);
+        }
+    }
+
+    /// The most similar pool. A task that several pools have, such as a failure handler, is no sign of one of them.
+    fn continued_pool(&self, at: usize) -> Option<u32> {
+        let tasks = self.tasks_of_versions();
+        let (new, own) = (&self.versions[at], &tasks[at]);
+        if let Some(pool) = self.versions.iter().filter(|it| it.digest == new.digest).find_map(|it| it.pool) {
+            return Some(pool);
+        }
+        let known = || self.versions.iter().zip(&tasks).filter(|(it, _)| it.pool.is_some() && it.declaration.is_some());
+        let siblings: BTreeSet<_> =
+            known().filter(|old| are_siblings((new, own), *old)).map(|(it, _)| it.pool).collect();
+        let mut pools_of = BTreeMap::<usize, BTreeSet<_>>::new();
+        known().for_each(|(it, tasks)| {
+            tasks.keys().for_each(|task| _ = pools_of.entry(*task).or_default().insert(it.pool))
+        });
+        let is_related = |(old, tasks): &(&Version, &Tasks<'_>)| {
+            let typical = || tasks.keys().filter(|task| pools_of[task].len() == 1);
+            known().all(|(it, _)| it.pool == old.pool)
+                || typical().any(|task| own.contains_key(task))
+                || tasks.keys().eq(own.keys())
+                || typical().next().is_none() && overlap(own, tasks)[0] > 0
+        };
+        let similarity = |(_, tasks): &(&Version, &Tasks<'_>)| {
+            let [shared, added, removed] = overlap(own, tasks);
+            (shared << 16) / (shared + added + removed).max(1)
+        };
+        known().filter(|(it, _)| !siblings.contains(&it.pool)).filter(is_related).max_by_key(similarity)?.0.pool
+    }
+}

@@ -1,0 +1,149 @@
+//! What limits and schedules keep when their declarations change.
+
+use serde_json::{Value, json};
+
+use super::{HOUR_MS, Jobs};
+
+/// As a task layer declares it.
+fn rate(limit: u64, name: Option<&str>) -> Value {
+    json!({"limit": limit, "per_ms": HOUR_MS, "name": name, "unit": name})
+}
+
+fn app(version: Option<&str>, tasks: &[(&str, Value)]) -> Value {
+    let tasks: Vec<_> =
+        tasks.iter().map(|(name, limit)| json!({"name": name, "queue": "q", "limits": [limit]})).collect();
+    json!({"app": "shop", "version": version, "tasks": tasks})
+}
+
+impl Jobs {
+    async fn deploy(&self, declaration: Value) {
+        self.server.clock.advance(10);
+        self.post("apps/apply", json!({"declaration": declaration})).await;
+    }
+
+    /// Enqueues so many jobs, and returns how many start.
+    async fn starts(&self, task: &str, count: usize) -> usize {
+        let items = vec![json!({"key_values": {"task": task, "tenant": "t"}}); count];
+        self.post("queues/q/items/batch", json!({"items": items})).await;
+        self.take("q").await.len()
+    }
+}
+
+#[tokio::test]
+async fn a_renamed_limit_keeps_its_usage_and_the_costs_of_waiting_jobs() {
+    let jobs = Jobs::start(&[]).await;
+    let items = json!({"items": vec![json!({"key_values": {"task": "a"}, "costs": {"x": 100}}); 2]});
+    jobs.deploy(app(None, &[("a", rate(350, Some("x")))])).await;
+    jobs.post("queues/q/items/batch", items.clone()).await;
+    assert_eq!(jobs.take("q").await.len(), 2);
+    jobs.post("queues/q/items/batch", items).await;
+    jobs.deploy(app(None, &[("a", rate(350, Some("y")))])).await;
+    assert_eq!(jobs.take("q").await.len(), 1);
+}
+
+#[tokio::test]
+async fn each_start_counts_once_when_limits_are_joined_split_and_rolled_back() {
+    let [shared, own] = [Some("x"), None].map(|name| rate(10, name));
+    let per_tenant = json!({"limit": 10, "per_ms": HOUR_MS, "per": ["tenant"]});
+    // In the first two versions, each task starts two jobs.
+    for (versions, left) in [
+        ([[&shared, &own], [&shared, &own], [&shared, &shared]], 2),
+        ([[&shared, &shared], [&shared, &own], [&shared, &shared]], 2),
+        ([[&shared, &shared], [&own, &own], [&shared, &shared]], 2),
+        ([[&own, &own], [&own, &per_tenant], [&own, &own]], 6),
+        ([[&own, &own], [&shared, &shared], [&own, &own]], 4),
+    ] {
+        let jobs = Jobs::start(&[]).await;
+        for (at, [a, b]) in versions.into_iter().enumerate() {
+            jobs.deploy(app(None, &[("a", a.clone()), ("b", b.clone())])).await;
+            if at < 2 {
+                assert_eq!(jobs.starts("a", 2).await + jobs.starts("b", 2).await, 4);
+            }
+        }
+        assert_eq!(jobs.starts("b", 20).await, left, "{versions:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_shared_limit_holds_while_pools_rename_it_in_turn() {
+    let jobs = Jobs::start(&[]).await;
+    for (worker, version, task, name) in [(1, "1", "a", "x"), (2, "1", "b", "x"), (3, "2", "a", "y")] {
+        jobs.register(worker, &app(Some(version), &[(task, rate(1, Some(name)))])).await;
+    }
+    jobs.unregister(1).await;
+    assert_eq!(jobs.starts("a", 2).await + jobs.starts("b", 2).await, 1);
+    jobs.register(4, &app(Some("2"), &[("b", rate(1, Some("y")))])).await;
+    assert_eq!(jobs.take("q").await.len(), 0);
+}
+
+#[tokio::test]
+async fn a_canary_with_the_same_label_is_no_pool() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &app(Some("latest"), &[("a", rate(1, None))])).await;
+    jobs.register(2, &app(Some("latest"), &[("a", rate(9, None)), ("b", rate(9, None))])).await;
+    jobs.unregister(2).await;
+    assert_eq!(jobs.starts("a", 9).await, 1);
+}
+
+#[tokio::test]
+async fn a_schedule_keeps_its_pause_and_its_run_when_its_task_moves() {
+    let (jobs, item) = (Jobs::start(&[]).await, json!({"key_values": {"task": "a"}}));
+    let in_queue = |queue| {
+        let schedule = json!({"queue": queue, "cron": ["* * * * *"], "if_overlapping": "skip", "item": item});
+        json!({"app": "shop", "tasks": [{"name": "a", "queue": queue}], "schedules": [schedule]})
+    };
+    jobs.deploy(in_queue("q")).await;
+    for action in ["run", "pause"] {
+        jobs.post(&format!("queues/q/schedules/{action}"), item.clone()).await;
+    }
+    jobs.deploy(in_queue("other")).await;
+    let path = "queues/other/schedules/query";
+    assert_eq!(jobs.post(path, json!({})).await["items"][0]["paused"], true);
+    jobs.post("queues/other/schedules/resume", item.clone()).await;
+    let was_due = |page: &Value| {
+        jobs.server.clock.advance(10_000);
+        page["items"][0]["last"].is_object()
+    };
+    assert!(jobs.until(path, json!({}), was_due).await["items"][0]["last"]["not_added"].is_string());
+    jobs.server.metric_is(r#"willow_declarations_unapplied{space="default"}"#, 0).await;
+}
+
+#[tokio::test]
+async fn a_refund_follows_its_start_to_the_renamed_limit() {
+    let (jobs, item) = (Jobs::start(&[]).await, json!({"key_values": {"task": "a"}, "costs": {"x": 9}}));
+    jobs.deploy(app(None, &[("a", rate(10, Some("x")))])).await;
+    jobs.post("queues/q/items", item).await;
+    let job = jobs.next("q").await;
+    for name in ["y", "z"] {
+        jobs.deploy(app(None, &[("a", rate(10, Some(name)))])).await;
+    }
+    let ack = json!({"item": job["item"], "lease_token": job["lease_token"], "action": "ack", "used": {"x": 2}});
+    jobs.post("queues/q/settle", json!({"items": [ack]})).await;
+    assert_eq!(jobs.starts("a", 20).await, 8);
+}
+
+#[tokio::test]
+async fn a_window_that_two_apps_change_in_turn_keeps_its_usage() {
+    let (jobs, mut started) = (Jobs::start(&[]).await, 0);
+    for (app, hours) in [("one", 1), ("other", 1), ("other", 2), ("one", 2)] {
+        let rule = json!({"name": "r", "key_values": {"task": "a"}, "limit": 4, "per_ms": hours * HOUR_MS});
+        jobs.deploy(json!({"app": app, "rules": [rule]})).await;
+        started += jobs.starts("a", 4).await;
+    }
+    assert_eq!(started, 4);
+}
+
+#[tokio::test]
+async fn an_override_keeps_its_date_and_holds_back_no_new_rule() {
+    let (jobs, any) = (Jobs::start(&[]).await, json!({"any": true}));
+    let app = |keys, each, limit| json!({"app": "shop", "rules": [{"name": "r", "key_values": keys, "limit": limit, "each": each}]});
+    jobs.deploy(app(json!({"tenant": any}), "month", 9)).await;
+    let vip = json!({"name": "vip", "key_values": {"tenant": "vip"}, "limit": 99, "anchor_date": "2026-01-15"});
+    jobs.post("limiter/rules/r/overrides", vip).await;
+    for each in ["day", "month"] {
+        jobs.deploy(app(json!({"tenant": any}), each, 9)).await;
+    }
+    assert_eq!(jobs.get("limiter/rules/r/overrides/vip").await["anchor_date"], "2026-01-15");
+    jobs.deploy(app(json!({"tenant": any, "task": any}), "month", 2)).await;
+    assert_eq!(jobs.starts("a", 9).await, 2);
+}
