@@ -19,6 +19,7 @@ const PROCESS: &str = "package(willow) | package(willow-bench) | package(willow-
 /// Parts of the names of library tests that take many seconds each: random models, large states and simulated clusters.
 const SLOW: &[&str] = &[
     "_model::",
+    "tests::guarantees::",
     "tests::placement::",
     "work::",
     "queue::shares::",

@@ -15,6 +15,7 @@ mod facets;
 mod fast_path;
 mod faults;
 mod gateway;
+mod guarantees;
 mod harness;
 mod http;
 mod in_use;
