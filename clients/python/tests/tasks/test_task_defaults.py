@@ -11,6 +11,7 @@ from test_task_fields import Page, sent
 
 from willow_client import Client, RefusedError
 from willow_client.tasks import App, NewJob
+from willow_client.tasks._declaration import declared_schedule
 from willow_client.tasks._defaults import describe, filled, separate
 from willow_client.tasks._job import Attempt
 from willow_client.tasks.testing import capture
@@ -108,6 +109,26 @@ def test_defaults_that_are_too_large_go_into_the_data() -> None:
 
     item = App().task(large)._new_job([], {}).item
     assert len(item["data"]["text"]) == 70_000 and "defaults" not in item["declared"]
+
+
+def test_a_large_default_leaves_the_others_to_the_worker() -> None:
+    def producer(text: str = "x" * 70_000, dry: bool = False) -> object:
+        return text, dry
+
+    def worker(text: str, dry: bool = True) -> object:
+        return text, dry
+
+    assert run_by(worker, App().task(producer)._new_job([], {})) == ("x" * 70_000, True)
+
+
+def test_a_default_of_one_process_is_not_part_of_a_schedule() -> None:
+    def declared(default: int) -> object:
+        def tick(pid: int = default) -> int:
+            return pid
+
+        return declared_schedule(App().task(schedule="* * * * *")(tick))
+
+    assert declared(1) == declared(2)
 
 
 def test_the_vectors() -> None:

@@ -49,6 +49,9 @@ def declared_schedule(task: Task[..., Any]) -> DeclaredSchedule:
         item = task._new_job((), {}).item
     except InvalidInputError as error:
         raise InvalidInputError(f"{error}; a schedule passes no arguments, so give each parameter a default") from None
+    if not task._signature.is_stub:
+        # A default can differ between processes, which must still declare the same.
+        item["declared"].pop("defaults", None)
     schedule: DeclaredSchedule = {"queue": task.queue, "item": item, "cron": [task._settings["schedule"]]}
     if zone := task._settings.get("time_zone"):
         schedule["time_zone"] = zone

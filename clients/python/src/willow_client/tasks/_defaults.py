@@ -21,6 +21,18 @@ def describe(passed: object, complete: object, *, in_data: bool) -> str | None:
     return json.dumps(node | ({"in_data": True} if in_data else {}), separators=(",", ":")) if node else None
 
 
+def describe_smallest(passed: object, complete: object) -> str | None:
+    """For data that has all its defaults: describes as many as fit. The largest count as passed."""
+    if not isinstance(passed, dict) or not isinstance(complete, dict):
+        return None
+    given = dict(passed)
+    for name in sorted(complete, key=lambda name: -len(json.dumps(complete[name]))):
+        given[name] = complete[name]
+        if len((text := describe(given, complete, in_data=True)) or "") <= MAX_TEXT:
+            return text
+    return None
+
+
 def difference(passed: object, complete: object) -> dict[str, Any]:
     if passed == complete:
         return {}

@@ -13,7 +13,7 @@ from pydantic import BaseModel, RootModel
 from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
-from ._defaults import MAX_TEXT, Gaps, describe, filled, parent_of, paths_for, separate
+from ._defaults import MAX_TEXT, Gaps, describe, describe_smallest, filled, parent_of, paths_for, separate
 from ._failure import Failure
 from ._fields import Fields, has_path, keywords_of, with_keywords, without
 from ._functions import Passed, accepts, as_passed, is_stub, keywords_in, wrapper_signature
@@ -64,7 +64,7 @@ class Signature:
         is_remote: bool = False,
     ) -> None:
         self._task = task
-        self._is_stub = is_remote or is_stub(function)
+        self.is_stub = is_remote or is_stub(function)
         """Its defaults are also in the data, which is all that a Go worker of an earlier library reads."""
         hints = get_type_hints(function, include_extras=True)
         parameters = list(inspect.signature(function).parameters.values())
@@ -155,10 +155,10 @@ class Signature:
         is_merge = codec is not self._input
         full = encoded.complete if self._is_whole else self._with_defaults(encoded.complete, self.names[is_merge:])
         # No library has sent the defaults of a merge in its data.
-        in_data = self._is_stub and not is_merge
+        in_data = self.is_stub and not is_merge
         text = describe(encoded.sent, full, in_data=in_data)
         if text and len(text) > MAX_TEXT:
-            in_data, text = True, None
+            in_data, text = True, describe_smallest(encoded.sent, full)
         data, other = (full, encoded.sent) if in_data else (encoded.sent, full)
         return Encoded(data, fields, complete, arguments, other, text)
 
