@@ -135,6 +135,9 @@ impl<'a> Active<'a> {
             self.outbox.session.begin(Purpose::Take).await?;
             let blockers;
             (blockers, after) = self.outbox.blockers(id).await?;
+            if !blockers.is_empty() {
+                self.outbox.retry_unknown_fields(&Vec::from_iter(blockers.iter().map(|(_, id)| *id))).await?;
+            }
             self.outbox.session.commit().await?;
             blockers.into_iter().for_each(|(lane, id)| self.lanes.block(lane, id));
         }

@@ -76,6 +76,13 @@ impl Outbox {
         self.session.execute(&clear).await
     }
 
+    /// An older relay sets the rows of a newer task layer aside, for fields that this one may know.
+    pub(crate) async fn retry_unknown_fields(&self, ids: &[i64]) -> Result<(), Error> {
+        let retry =
+            "UPDATE willow_outbox SET refused = NULL WHERE id = ANY ($1) AND refused LIKE 'declared.%: unknown field%'";
+        self.session.query(retry, &[(&ids, Type::INT8_ARRAY)]).await.map(drop)
+    }
+
     /// Puts rows in flight, with consecutive positions above `floor`. Returns the first one.
     pub(crate) async fn give_positions(&self, ids: &[i64], floor: i64) -> Result<i64, Error> {
         let last: i64 = self.session.query_one(&format!("{LAST_POSITION} FOR UPDATE"), &[]).await?.get(0);

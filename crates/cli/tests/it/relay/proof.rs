@@ -104,3 +104,16 @@ fn a_relay_that_dies_before_it_has_the_reply_adds_nothing_twice() {
     taken.extend(world.take_all("jobs"));
     assert_eq!(taken, [1, 3, 2]);
 }
+
+#[test]
+fn a_new_relay_retries_a_row_whose_field_an_older_one_did_not_know() {
+    let world = World::with_tables();
+    world.execute(&format!(r#"{INSERT} VALUES ('jobs', '{{"job": 1}}', '1', '{{"declared": {{"newer": 1}}}}')"#));
+    let older = world.relay();
+    world.until_rows("refused IS NULL", 0);
+    drop(older);
+    world.execute(r#"UPDATE willow_outbox SET options = '{"declared": {"defaults": "{}"}}'"#);
+    let _relay = world.relay();
+    world.until_rows("true", 0);
+    assert_eq!(world.take_all("jobs"), [1]);
+}
