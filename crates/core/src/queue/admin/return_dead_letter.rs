@@ -10,7 +10,7 @@ use crate::{
     access::identity::IdentityNumber,
     limiter::Limiter,
     queue::{
-        JobState, Position, QueueState, Queues, WorkResult,
+        JobState, Position, QueueState, Queues,
         state::{
             dependencies::{held_state, hold_again},
             group_cycles::break_group_cycles,
@@ -90,6 +90,9 @@ pub(in crate::queue) fn return_dead_letter(
 
 /// A handler that still waits would report the failure after the retry has succeeded. One that runs may finish, but does not come back.
 fn withdraw_handler(queues: &mut Queues, handler: Id, limiter: &mut Limiter, cx: &mut Context) {
+    if let Some(letter) = queues.dead_letters.slot(&handler).and_then(|slot| queues.dead_letters.get_mut(slot)) {
+        letter.item.notes_mut().is_outdated = true;
+    }
     let Some(slot) = queues.items.slot(&handler) else { return };
     cx.work.spend(crate::queue::CHANNEL_REMOVED);
     let item = queues.item_mut(slot);
@@ -115,16 +118,16 @@ fn displace(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) -> (Id, Opt
     (id, None)
 }
 
-/// Whether it is updatable, and its channel has a newer item in any state, or has had one.
+/// Whether it is a withdrawn handler, or is updatable, and its channel has or has had a newer item.
 pub(super) fn is_outdated(queues: &Queues, letter: &DeadLetter, cx: &Context) -> bool {
     let present = queues.channels.by_key(&letter.channel).and_then(|channel| channel.newest());
     if present.is_none() && bugs::is_on(Bug::OutdatedLetterReturns) {
         return false;
     }
     // A dead letter of an earlier release has no mark.
-    let done = || {
+    let attempted = || {
         let last = queues.histories.last_of_channel(letter.queue, &letter.key_values)?;
-        (last.result == WorkResult::Done && cx.has(Feature::CurrentJobs)).then_some(last.revision)
+        Some(last.attempted.filter(|_| cx.has(Feature::CurrentJobs))?.1)
     };
-    letter.item.options.updatable && (letter.item.is_outdated() || present.max(done()) > Some(letter.item.revision))
+    letter.item.is_outdated() || letter.item.options.updatable && present.max(attempted()) > Some(letter.item.revision)
 }

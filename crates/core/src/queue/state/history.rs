@@ -244,12 +244,18 @@ pub(in crate::queue) struct LastEntry {
     pub(in crate::queue) result: WorkResult,
     /// The revision of the item's data.
     pub(in crate::queue) revision: Revision,
+    /// The number and the revision of the newest entry that is no cancellation.
+    pub(in crate::queue) attempted: Option<(u64, Revision)>,
 }
 
 impl HistoryIndex {
     fn add(&mut self, entry: &HistoryEntry) {
-        let last = LastEntry { number: entry.number, older: 0, result: entry.result, revision: entry.revision };
-        let follow = |old: &mut LastEntry| *old = LastEntry { older: old.older + 1, ..last };
+        let attempted = (entry.result != WorkResult::Cancelled).then_some((entry.number, entry.revision));
+        let last =
+            LastEntry { number: entry.number, older: 0, result: entry.result, revision: entry.revision, attempted };
+        let follow = |old: &mut LastEntry| {
+            *old = LastEntry { older: old.older + 1, attempted: attempted.or(old.attempted), ..last }
+        };
         self.of_items.entry(entry.item).and_modify(follow).or_insert(last);
         self.of_channels.entry(entry.key_values.clone()).and_modify(follow).or_insert(last);
     }
@@ -263,7 +269,10 @@ impl HistoryIndex {
 fn forget_if_last<K: Ord>(entries: &mut BTreeMap<K, LastEntry>, key: K, number: u64) {
     match entries.entry(key) {
         Entry::Occupied(last) if last.get().number == number => drop(last.remove()),
-        Entry::Occupied(mut last) => last.get_mut().older = last.get().older.saturating_sub(1),
+        Entry::Occupied(mut last) => {
+            last.get_mut().older = last.get().older.saturating_sub(1);
+            last.get_mut().attempted.take_if(|(of, _)| *of == number);
+        }
         Entry::Vacant(_) => {}
     }
 }

@@ -1,7 +1,7 @@
 //! Known failures of queues. The numbers are those in docs/internals/known-failures.md.
 
 use willow_core::{
-    Command, LogVersion, Outcome,
+    Command, LogVersion, Outcome, machine,
     queue::{
         self, Ack, DeleteChannel, DeleteQueue, Delivery, Dequeue, Enqueue, GetQueue, How, Nacked, NewItem, Order,
         PauseKind, Purge, QueueConfig, Redrive,
@@ -517,4 +517,25 @@ fn failure_75_light_items_do_not_starve_a_heavy_one() {
     };
     assert_eq!(overtaken(Bench::new(config())), 0);
     assert_eq!(overtaken(Bench::with_version(LogVersion::FIRST, config())), 38, "an older log keeps its behaviour");
+}
+
+#[test]
+fn failure_165_a_dead_letter_of_log_version_22_does_not_follow_a_newer_version() {
+    let mut bench = Bench::with_version(LogVersion(22), config());
+    for version in ["dead", "done", "cancelled"] {
+        bench.enqueue(with(updatable("a=1", version), |options| options.max_attempts = Some(Some(1))));
+        let job = bench.take_one("");
+        match version {
+            "dead" => _ = bench.nack(&job),
+            "done" => bench.ack(&job),
+            _ => {
+                bench.release(&job);
+                bench.cancel();
+            }
+        }
+    }
+    assert_eq!(bench.dead().len(), 1);
+    bench.logged.apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST }).expect("there are no older nodes");
+    bench.apply(Redrive::new(q(), None, 10)).expect("valid");
+    assert_eq!(bench.take(dequeue("", 1, 0)).len(), 0);
 }

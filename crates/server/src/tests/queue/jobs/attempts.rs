@@ -142,3 +142,14 @@ async fn a_rerun_replaces_no_newer_version() {
     jobs.settle(&jobs.next("q").await, json!({"action": "ack"})).await;
     assert_eq!(rerun().await, 412);
 }
+
+#[tokio::test]
+async fn a_retry_withdraws_a_handler_that_has_failed_itself() {
+    let jobs = Jobs::start(&[]).await;
+    let id = jobs.add("a", json!({"on_failure": {"task": "h"}})).await;
+    for _job_and_handler in 0..2 {
+        jobs.settle(&jobs.next("q").await, json!({"action": "nack", "give_up": true})).await;
+    }
+    jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+    assert_eq!(Vec::from_iter(jobs.take("q").await.iter().map(|it| it["item"].clone())), [json!(id)]);
+}
