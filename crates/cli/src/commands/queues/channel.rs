@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 use clap::Subcommand;
 use willow_api::{
     ErrorCode, Id, Revision,
-    channel::{PatchMetadataRequest, PrepareChannelRequest, Taint},
-    item::TaintEffect,
+    channel::{PatchMetadataRequest, PrepareChannelRequest},
 };
 use willow_client::{Channels, Client};
 use willow_model::fields;
@@ -149,15 +148,4 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
             Ok(())
         }
     }
-}
-
-pub(super) fn taint(text: &str) -> Result<Taint, Failure> {
-    let text = text.strip_suffix(":NoSchedule").unwrap_or(text);
-    if let Some(effect) = [":NoExecute", ":PreferNoSchedule"].iter().find(|effect| text.ends_with(**effect)) {
-        let detail =
-            format!("--with {text}: Willow has no {}; its taints keep workers from getting new items", &effect[1..]);
-        return Err(Failure::usage(detail));
-    }
-    let (key, value) = text.split_once('=').unwrap_or((text, ""));
-    Ok(Taint { key: key.to_owned(), value: value.to_owned(), effect: TaintEffect::NoSchedule })
 }

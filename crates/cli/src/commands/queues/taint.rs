@@ -2,10 +2,10 @@
 
 use willow_api::{
     channel::{Taint, TaintChannelsRequest},
+    item::TaintEffect,
     queue::QueueActionRequest,
 };
 
-use super::channel::taint;
 use crate::output::failure::Failure;
 
 #[derive(clap::Args)]
@@ -38,4 +38,15 @@ impl TaintChange {
         let taints = self.with.iter().chain(&self.add).map(|text| taint(text)).collect::<Result<_, _>>()?;
         Ok((taints, !self.add.is_empty(), self.remove))
     }
+}
+
+fn taint(text: &str) -> Result<Taint, Failure> {
+    let text = text.strip_suffix(":NoSchedule").unwrap_or(text);
+    if let Some(effect) = [":NoExecute", ":PreferNoSchedule"].iter().find(|effect| text.ends_with(**effect)) {
+        let detail =
+            format!("--with {text}: Willow has no {}; its taints keep workers from getting new items", &effect[1..]);
+        return Err(Failure::usage(detail));
+    }
+    let (key, value) = text.split_once('=').unwrap_or((text, ""));
+    Ok(Taint { key: key.to_owned(), value: value.to_owned(), effect: TaintEffect::NoSchedule })
 }
