@@ -74,7 +74,10 @@ impl Apps {
         queues.into_iter().filter(|queue| world.queues.is_isolated(queue)).cloned().collect()
     }
 
-    pub(super) fn prepare(&self, app: App, upkeep: Upkeep, version: &str, world: World<'_>) -> Prepared {
+    pub(super) fn prepare(&self, app: App, mut upkeep: Upkeep, version: &str, world: World<'_>) -> Prepared {
+        if world.version.has(Feature::WorkerPools) {
+            upkeep.restrict_repairs(Some(app.number));
+        }
         Prepared::of(self.plan_with(&app, &upkeep, world), app, upkeep, version, world)
     }
 
@@ -145,7 +148,7 @@ impl Submission<'_> {
         if !is_known && !self.rights.is_waived() {
             let app = own.added_to(before, Sender::Manager, world);
             apps.check_total(&app, usize::MAX)?;
-            let (plan, upkeep) = own.plan(apps, &app, false, world);
+            let (plan, upkeep) = own.plan(apps, &app, true, world);
             Prepared::of(plan, app, upkeep, label, world).check_needs_nothing()?;
         }
         // It must not rename the app either.
@@ -173,10 +176,15 @@ impl Submission<'_> {
         app
     }
 
-    fn plan(self, apps: &Apps, app: &App, checks_schedules: bool, world: World<'_>) -> (Plan, Upkeep) {
+    fn plan(self, apps: &Apps, app: &App, is_authorized: bool, world: World<'_>) -> (Plan, Upkeep) {
         let mut upkeep = Upkeep { only_queue: self.only_queue.map(Into::into), ..apps.upkeep() };
-        let schedules = self.declaration.schedules.iter().filter(|_| checks_schedules);
+        let schedules = self.declaration.schedules.iter().filter(|_| is_authorized);
         upkeep.unchecked_queues.extend(schedules.map(|schedule| schedule.queue.clone()));
+        if *self.rights == Rights::All {
+            upkeep.repairs_only = None;
+        } else {
+            upkeep.restrict_repairs(is_authorized.then_some(app.number));
+        }
         let mut plan = apps.plan_with(app, &upkeep, world);
         if *self.rights != Rights::All {
             plan.keep_changes_of(app);

@@ -8,8 +8,7 @@ use willow_model::{
 
 use super::{
     declaration::{AppDeclaration, DeclaredLimit, DeclaredQueue, DeclaredTask, TaskName},
-    lineage::{self, Lineage},
-    renamed_limits::LimitName,
+    lineage::{self, LimitName, Lineage},
     shape::{Shape, Subjects, subject_of_keys, subject_of_task},
     state::{App, Version},
 };
@@ -66,7 +65,7 @@ pub(super) fn problem(apps: &[&str], kind: Problem, detail: String) -> Declarati
 /// The tasks of an app that are in force, by the positions of their lineages.
 pub(super) fn tasks_in_force(app: &App) -> BTreeMap<usize, (&Version, &DeclaredTask)> {
     let (index, mut tasks) = (lineage::index(&app.lineages), BTreeMap::new());
-    for (version, declaration) in app.in_force() {
+    for (version, declaration) in app.by_precedence() {
         for task in &declaration.tasks {
             index.get(&task.name).into_iter().for_each(|at| _ = tasks.entry(*at).or_insert((version, task)));
         }
@@ -106,7 +105,7 @@ impl<'a> Desired<'a> {
     }
 
     fn add_app(&mut self, app: &'a App) {
-        let Some((newest, declaration)) = app.in_force().next() else { return };
+        let Some((newest, declaration)) = app.by_precedence().next() else { return };
         for name in app.in_force().flat_map(|(_, declaration)| declaration.queue_names()) {
             self.queues.entry(name).or_default().needed_by.get_or_insert((app, &declaration.new_queue));
         }
@@ -114,7 +113,7 @@ impl<'a> Desired<'a> {
         let is_current =
             |it: &Version| std::ptr::eq(it, newest) || has_pools && app.summary().current.iter().any(|key| it.is(key));
         let (mut queues, mut rules) = (BTreeSet::new(), BTreeSet::new());
-        for (version, declaration) in app.in_force().filter(|(version, _)| is_current(version)) {
+        for (version, declaration) in app.by_precedence().filter(|(version, _)| is_current(version)) {
             let has_settings = |it: &&DeclaredQueue| it.settings != Default::default() || it.key_values.is_some();
             for queue in declaration.queues.iter().filter(has_settings).filter(|it| queues.insert(&it.name)) {
                 self.add_settings(app, version, queue);
@@ -153,7 +152,7 @@ impl<'a> Desired<'a> {
                 .map(|own| (own, before_rename(&shared, version, own, &lineage.other_names_of(task, own))));
             self.add_task(app, task, limits.collect(), lineage, schemas.remove(at).unwrap_or_default());
         }
-        for (version, declaration) in app.in_force() {
+        for (version, declaration) in app.by_precedence() {
             let decides = |name: TaskName| {
                 index.get(&name).and_then(|at| tasks.get(at)).is_some_and(|(of, _)| std::ptr::eq(*of, version))
             };

@@ -4,11 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{
-    declaration::{DeclaredTask, TaskName},
-    renamed_limits::LimitName,
-};
-use crate::limits;
+use super::declaration::{DeclaredTask, TaskName};
+use crate::{limiter::Unit, limits};
 
 /// What all versions of one task have declared.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -22,6 +19,13 @@ pub(super) struct Lineage {
     /// For each limit that was renamed: whether it is a rate limit, and its names.
     #[serde(rename = "+23 limit_names")]
     pub(super) limit_names: Vec<(bool, Vec<LimitName>)>,
+}
+
+/// One name of a limit.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct LimitName {
+    pub(super) name: Option<Box<str>>,
+    pub(super) unit: Option<Unit>,
 }
 
 impl Lineage {

@@ -1,5 +1,6 @@
 //! The difference between what is desired and what exists: as commands, and for people.
 
+mod old_names;
 mod pairing;
 mod queues;
 mod rules;
@@ -77,6 +78,8 @@ pub(crate) struct Plan {
     pub(crate) problems: Vec<DeclarationProblem>,
     /// What it has cost to make, in rows.
     pub(crate) rows: usize,
+    /// Whether it leaves a queue or a rule deleted, because nobody who is authorized for its app has called.
+    pub(crate) omits_repairs: bool,
 }
 
 /// Makes a plan.
@@ -116,15 +119,17 @@ impl Planner<'_> {
 
 impl Plan {
     fn of(apps: &[&App], upkeep: &Upkeep, world: World<'_>) -> Self {
-        let Desired { queues, rules, shapes, problems, .. } = Desired::of(apps, world.version);
+        let Desired { mut queues, rules, shapes, problems, .. } = Desired::of(apps, world.version);
         let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
         let plan = Self { problems, rows, ..Self::default() };
         let mut planner = Planner { apps, upkeep, world, plan, successors: BTreeMap::new() };
+        planner.omit_deleted_queues(&mut queues);
         planner.create_queues(&queues);
         if world.version.has(Feature::LastingLimits) {
             let mut rules: Vec<_> = shapes.into_values().collect();
             rules.sort_by(|one, other| (&one.rule.name, &one.app.name).cmp(&(&other.rule.name, &other.app.name)));
             planner.plan_transition(&queues, &rules);
+            planner.check_old_names(&queues);
         } else {
             let kept = planner.set_rules(&rules);
             planner.declare_queues(&queues);

@@ -3,25 +3,16 @@
 
 use std::{collections::BTreeMap, sync::Arc};
 
-use serde::{Deserialize, Serialize};
-
 use super::{
     declaration::{AppDeclaration, DeclaredLimit, DeclaredTask},
-    lineage::{self, Lineage},
+    lineage::{self, LimitName, Lineage},
 };
-use crate::{limiter::Unit, limits};
+use crate::limits;
 
 /// The unit that the task layers give to a limit with costs, but without a name.
 const DEFAULT_UNIT: &str = "cost";
 /// If the value changes by more than this factor, too, the limit counts something else, such as tokens instead of requests.
 const MOST_CHANGE: u64 = 10;
-
-/// One name of a limit.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct LimitName {
-    pub(super) name: Option<Box<str>>,
-    pub(super) unit: Option<Unit>,
-}
 
 impl DeclaredLimit {
     pub(super) fn full_name(&self) -> LimitName {

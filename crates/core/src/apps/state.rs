@@ -2,6 +2,7 @@
 
 mod kinship;
 mod pools;
+mod rollback;
 mod summary;
 mod versions;
 
@@ -82,6 +83,12 @@ pub(super) struct Version {
     /// The versions of one pool have the same number.
     #[serde(rename = "+23 pool")]
     pub(super) pool: Option<u32>,
+    /// Whether it was not live when another version last was.
+    #[serde(rename = "+23 is_idle")]
+    pub(super) is_idle: bool,
+    /// Its declaration, if it is the one that its pool had in force before. See [`rollback`].
+    #[serde(rename = "+23 standby")]
+    pub(super) standby: Option<Arc<AppDeclaration>>,
 }
 
 /// A registered worker.
@@ -119,6 +126,9 @@ pub(super) struct Upkeep {
     /// The time and the problems of the last plan, unless a setting has changed since.
     #[serde(rename = "+23 last_plan")]
     pub(super) last_plan: Option<(u64, Arc<Vec<DeclarationProblem>>)>,
+    /// The apps whose deleted queues and rules the plan creates again, by their numbers. `None` means all.
+    #[serde(rename = "+23 repairs_only")]
+    pub(super) repairs_only: Option<BTreeSet<u64>>,
 }
 
 /// The changes of operators that an app drops. Without a rule and a queue, these are all.
@@ -151,6 +161,18 @@ impl Row for Upkeep {
 tagged!(Worker: Worker);
 
 impl Upkeep {
+    /// Before a plan is made for a caller who is authorized for this app at most. A plan that is due keeps its scope.
+    pub(super) fn restrict_repairs(&mut self, app: Option<u64>) {
+        if self.due_ms.is_none() && self.failures.is_empty() {
+            self.repairs_only = Some(BTreeSet::new());
+        }
+        self.repairs_only.iter_mut().for_each(|apps| apps.extend(app));
+    }
+
+    pub(super) fn repairs(&self, app: &App) -> bool {
+        self.repairs_only.as_ref().is_none_or(|apps| apps.contains(&app.number))
+    }
+
     pub(super) fn resets_rule(&self, app: &str, rule: &str) -> bool {
         self.resets
             .iter()
@@ -177,6 +199,8 @@ impl Version {
             declaration: None,
             guests: 0,
             pool: None,
+            is_idle: false,
+            standby: None,
         }
     }
 
@@ -194,6 +218,11 @@ impl App {
     pub(super) fn in_force(&self) -> impl Iterator<Item = (&Version, &AppDeclaration)> {
         let versions = self.versions.iter().rev().filter(|version| version.is_in_force);
         versions.filter_map(|version| Some((version, version.declaration.as_deref()?)))
+    }
+
+    /// The same, but a stopped pool never overrules live workers.
+    pub(super) fn by_precedence(&self) -> impl Iterator<Item = (&Version, &AppDeclaration)> {
+        [false, true].into_iter().flat_map(|is_idle| self.in_force().filter(move |(it, _)| it.is_idle == is_idle))
     }
 
     /// The queues that its versions name, and those in which its tasks were before.
@@ -340,9 +369,11 @@ impl Apps {
         self.upkeep.only()?.last_plan.as_ref().map(|(at_ms, problems)| (*at_ms, &problems[..]))
     }
 
-    pub(crate) fn remember_plan(&mut self, problems: Vec<DeclarationProblem>, cx: &Context) {
+    pub(crate) fn remember_plan(&mut self, problems: Vec<DeclarationProblem>, omits_repairs: bool, cx: &Context) {
         if cx.has(Feature::WorkerPools) {
-            self.change_upkeep(|it| it.last_plan = it.failures.is_empty().then(|| (cx.now_ms, problems.into())));
+            self.change_upkeep(|it| {
+                it.last_plan = (it.failures.is_empty() && !omits_repairs).then(|| (cx.now_ms, problems.into()))
+            });
         }
     }
 
@@ -482,7 +513,9 @@ impl Apps {
         version.guests -= u32::from(is_guest);
         if version.workers == 0 || !is_guest && version.workers == version.guests {
             if cx.has(Feature::WorkerPools) {
+                let own = (!is_guest && version.is_authorized).then_some(worker.app);
                 app.update_versions_and_pools();
+                self.change_upkeep(|upkeep| upkeep.restrict_repairs(own));
             } else {
                 app.update_versions();
             }

@@ -63,7 +63,7 @@ impl Space {
             if let Progress::Complete(failures) = &mut progress {
                 self.apps.complete_plan(std::mem::take(failures), &mut self.cx);
             }
-            self.apps.remember_plan(plan.problems, &self.cx);
+            self.apps.remember_plan(plan.problems, plan.omits_repairs, &self.cx);
         }
         self.cx.identity_name = caller;
         if !matches!(progress, Progress::Complete(_)) {

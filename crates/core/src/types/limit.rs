@@ -210,9 +210,9 @@ pub struct RuleOwner {
     /// Set when it is deleted: until when its usage is kept, by the clock of the space's home.
     #[serde(rename = "+23 retired_until_ms")]
     pub retired_until_ms: Option<u64>,
-    /// When it has got the whole usage of a shared limit that its task has left.
-    #[serde(rename = "+23 split_ms")]
-    pub split_ms: Option<u64>,
+    /// When its tasks have left a shared limit, and the other tasks whose usage it has got from that one.
+    #[serde(rename = "+23 split")]
+    pub split: Option<(u64, std::collections::BTreeSet<u64>)>,
 }
 
 /// The rules whose place a declared rule takes.

@@ -77,6 +77,8 @@ pub(super) struct Pairing<'a> {
     by_name: BTreeMap<Box<str>, Vec<Id>>,
     /// The positions of the wanted rules that do not exist yet, by their subjects.
     new: BTreeMap<u64, Vec<usize>>,
+    /// The live rules that nothing wants.
+    leaving: Vec<Id>,
 }
 
 impl<'a> Pairing<'a> {
@@ -112,6 +114,8 @@ impl<'a> Pairing<'a> {
         for (at, (wanted, _)) in pairing.wanted.iter().enumerate().filter(|(_, (_, stored))| stored.is_none()) {
             wanted.subjects.iter().for_each(|subject| pairing.new.entry(*subject).or_default().push(at));
         }
+        let leaving = pairing.stored.values().filter(|it| it.is_live() && it.wanted.is_none());
+        pairing.leaving = leaving.map(|it| it.rule.id).collect();
         pairing
     }
 
@@ -171,6 +175,11 @@ impl<'a> Pairing<'a> {
         all
     }
 
+    /// Whether a wanted rule takes the place of one that is still in force.
+    pub(super) fn replaces_any(&self, at: usize) -> bool {
+        self.relatives(at, &self.wanted[at].0.subjects).iter().any(|it| it.is_current() && it.wanted.is_none())
+    }
+
     /// Whether a rule will no longer count some of these subjects.
     fn loses(&self, stored: &Stored, subjects: &Subjects) -> bool {
         let keeps =
@@ -225,6 +234,15 @@ impl<'a> Pairing<'a> {
         all.retain(|it| {
             it.is_live() && it.belongs_to(wanted) && self.loses(it, &wanted.subjects) && self.has_buckets_of(it, at)
         });
+        // When limits are merged, what an operator has set for only some of them must not spread to the others.
+        let merged = || all.iter().filter(|it| it.is_current() && gap(it, at) < u64::MAX);
+        let changed: Subjects =
+            merged().filter(|it| it.has_operators_changes()).flat_map(|it| it.subjects.clone()).collect();
+        if !changed.is_empty()
+            && merged().any(|it| it.subjects.is_disjoint(&changed) && !it.subjects.is_disjoint(&wanted.subjects))
+        {
+            return None;
+        }
         // After two deployments in a row, the heir of the first has the newer copy.
         all.retain(|it| {
             it.wanted.is_some() || self.copy_of(it).is_none_or(|heir| self.stored[&heir.id].wanted.is_some())

@@ -28,6 +28,21 @@ impl Planner<'_> {
         self.plan.steps.push((app.into(), format!("the queue {queue}").into(), Step::Queue(command)));
     }
 
+    /// A call for one app does not undo what an operator has deleted of another.
+    pub(super) fn omit_deleted_queues(&mut self, queues: &mut WantedQueues<'_>) {
+        if self.upkeep.repairs_only.is_none() {
+            return;
+        }
+        let all = queues.len();
+        queues.retain(|name, _| {
+            !self.is_here(name)
+                || self.world.queues.declared_state(name).is_some()
+                || self.upkeep.unchecked_queues.contains(*name)
+                || self.apps.iter().any(|app| self.upkeep.repairs(app) && app.summary().queues.contains(*name))
+        });
+        self.plan.omits_repairs |= queues.len() < all;
+    }
+
     /// They get their settings later, because these may name each other.
     pub(super) fn create_queues(&mut self, queues: &WantedQueues<'_>) {
         for (name, wanted) in queues {

@@ -115,10 +115,15 @@ impl Planner<'_> {
         let has_substitute = stored.is_none() && per_queue.len() == 1 && wanted.queues.len() == 1;
         later.kept.extend(per_queue.iter().map(|(_, stored)| stored.id));
         later.updates.extend(per_queue.into_iter().map(|(rule, stored)| (app, rule, stored)));
+        let is_repaired = |app: &&str| self.app(app).is_some_and(|app| self.upkeep.repairs(app));
+        if stored.is_none() && !has_substitute && !wanted.apps.iter().any(is_repaired) && !pairing.replaces_any(at) {
+            self.plan.omits_repairs = true;
+            return;
+        }
         let Some(name) = (!has_substitute).then(|| self.free_name(at, pairing, later)) else { return };
         later.names.insert(name.clone());
         let mut owner = RuleOwner::of(app, terms_of_new(&wanted.rule));
-        owner.split_ms = stored.and_then(|id| pairing.stored[&id].rule.owner.as_ref()?.split_ms);
+        owner.split = stored.and_then(|id| pairing.stored[&id].split().cloned());
         let has_subjects = wanted.rule.spans_queues || wanted.subjects.len() > 1;
         if has_subjects {
             (owner.subjects, owner.queues) =
@@ -137,9 +142,8 @@ impl Planner<'_> {
         };
         let old = owner_of(stored, app);
         let new = if old.declared.is_some() { &wanted.subjects - &stored.subjects } else { wanted.subjects.clone() };
-        let heritage = (!new.is_empty())
-            .then(|| pairing.heritage(at, &new, self.world.key.is_none()))
-            .filter(|it| *it != Heritage::default());
+        let heritage =
+            (!new.is_empty()).then(|| pairing.heritage(at, &new, self.world)).filter(|it| *it != Heritage::default());
         if heritage.is_some() {
             let subjects = if has_subjects { &stored.subjects | &new } else { old.subjects.clone() };
             let declared = old.declared.or(Some((rule.limit, rule.mode)));
@@ -207,7 +211,7 @@ impl Planner<'_> {
     fn create_heir<'a>(&mut self, at: usize, mut rule: CreateRule, pairing: &Pairing<'a>, later: &mut Later<'a>) {
         let wanted = pairing.wanted[at].0;
         let (app, name, mut heritage) =
-            (&*wanted.app.name, rule.name.clone(), pairing.heritage(at, &wanted.subjects, self.world.key.is_none()));
+            (&*wanted.app.name, rule.name.clone(), pairing.heritage(at, &wanted.subjects, self.world));
         if bugs::is_on(Bug::UsageNotInherited) {
             heritage = Heritage::default();
         }
@@ -228,7 +232,7 @@ impl Planner<'_> {
         (rule.limit, rule.mode, rule.flow) = operators.map_or_else(|| terms_of_new(&rule), terms_of);
         if let Some(owner) = &mut rule.owner {
             owner.is_overridden = operators.is_some();
-            owner.split_ms = pairing.is_split(at, &heritage).then_some(self.world.now_ms);
+            owner.split = pairing.foreign_subjects(at, &heritage).map(|others| (self.world.now_ms, others));
             owner.heritage = (heritage != Heritage::default()).then(|| heritage.into());
         }
         let mut after = show(terms_of_new(&rule));

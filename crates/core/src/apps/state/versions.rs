@@ -18,7 +18,7 @@ pub(in crate::apps) enum Sender {
 }
 
 impl Version {
-    fn is_live(&self) -> bool {
+    pub(super) fn is_live(&self) -> bool {
         self.is_authorized && (self.workers > self.guests || self.is_applied)
     }
 }
@@ -89,7 +89,8 @@ impl App {
                 other.name == new.name && other.pool != new.pool && other.has_tasks() && new.has_tasks()
             };
             other.is_in_force &= stays || other.workers > 0;
-            other.is_applied = false;
+            other.is_applied &= stays && !by_worker;
+            other.standby.take_if(|_| !by_worker);
         }
     }
 
@@ -118,9 +119,18 @@ impl App {
         self.assign_pools();
         let mut kept: Vec<_> = (0..self.versions.len()).filter(|at| self.versions[*at].is_live()).collect();
         if let Some(newest) = kept.last().copied() {
+            self.follow_live_releases();
             self.add_pools(&mut kept);
-            for (at, version) in self.versions.iter_mut().enumerate() {
-                version.is_in_force = kept.contains(&at) || version.is_in_force && version.guests > 0 && at < newest;
+            for at in 0..self.versions.len() {
+                let has_own_rollback =
+                    kept.iter().any(|old| *old < at && self.versions[*old].pool == self.versions[at].pool);
+                let version = &mut self.versions[at];
+                version.is_idle = !version.is_live();
+                if kept.contains(&at) || version.is_in_force && version.guests > 0 && at < newest {
+                    (version.is_in_force, version.standby) = (true, None);
+                } else if std::mem::take(&mut version.is_in_force) && !has_own_rollback {
+                    self.put_on_standby(at);
+                }
             }
         }
         self.forget_versions();

@@ -10,7 +10,7 @@ use crate::{
         AnchorDate, CalendarPeriod, Error, FlowControl, Limiter, Unit,
         admission::{flow::check_flow, waiting_items::check_rule},
         rules::{
-            ids::{id_of, numbers},
+            ids::{id_of, numbers, usual_numbers},
             shapes::shape_of,
         },
         state::{
@@ -132,10 +132,11 @@ impl Limiter {
             self.check_rule_name(&name, None)?;
         }
         // A declared rule stands beside the one that it replaces, even if only their time zones differ.
-        if owner.is_none() || !cx.has(Feature::LastingLimits) {
+        let may_replace = owner.is_some() && cx.has(Feature::LastingLimits);
+        if !may_replace {
             self.check_new_kind((&key_values, spans_queues), unit.as_deref(), (limit, mode), beside, cx.version)?;
         }
-        let number = self.free_number(&key_values, spans_queues)?;
+        let number = self.free_number(&key_values, spans_queues, may_replace)?;
         let id = id_of(&key_values, number);
         self.check_rule_name(&name, None)?;
         if self.rule_set.rules.len() >= limits::RULES {
@@ -177,12 +178,13 @@ impl Limiter {
     }
 
     /// The number of a new rule among those with its key values. If all are taken, the retired rule that ends first makes way.
-    fn free_number(&self, key_values: &KeyValues, spans_queues: bool) -> Result<u8, Error> {
+    fn free_number(&self, key_values: &KeyValues, spans_queues: bool, may_replace: bool) -> Result<u8, Error> {
         let rule_with = |number| self.rule_set.rules.by_key(&id_of(key_values, number));
         let retired =
             |number| Some((rule_with(number).filter(|it| it.is_retired)?.owner.as_ref()?.retired_until_ms, number));
-        let free = numbers(spans_queues).find(|number| rule_with(*number).is_none());
-        free.or_else(|| Some(numbers(spans_queues).filter_map(retired).min()?.1)).ok_or(Error::TooMany)
+        let allowed = || numbers(spans_queues).filter(|it| may_replace || usual_numbers(spans_queues).contains(it));
+        let free = allowed().find(|number| rule_with(*number).is_none());
+        free.or_else(|| Some(allowed().filter_map(retired).min()?.1)).ok_or(Error::TooMany)
     }
 
     /// Refuses a new rule if one with its key values counts in the same way.

@@ -1,6 +1,7 @@
 //! Deletes a declared rate limit, but keeps its usage for a rule that takes its place within the window. Only plans send it.
 //!
-//! The row of a *retired* rule stays, so its usage moves and is erased like any other. No name, id, query or counter finds it.
+//! The row of a *retired* rule stays, so its usage moves and is erased like any other. No name, id or query finds it. It still counts
+//! what its successors admit, but refuses nothing.
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
@@ -44,6 +45,7 @@ impl Limiter {
         }
         let slot = self.rule_set.find_live_rule(&Selector::Id(command.rule))?;
         self.rule_set.rules.get_mut(slot).ok_or(Error::NoSuchRule)?.owner = command.owner;
+        self.rule_set.link_retired_pattern(slot);
         self.begin_rule_deletion(slot, cx);
         Ok(Outcome::Deleted.into())
     }

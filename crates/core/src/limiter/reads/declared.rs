@@ -1,5 +1,9 @@
 //! What the plans of [`crate::apps`] must know of rules.
 
+use std::collections::BTreeSet;
+
+use willow_model::reserved::QUEUE_NAME;
+
 use crate::{
     limiter::{
         CreateOverride, CreateRule, Limiter, RuleView, Selector, State,
@@ -7,6 +11,7 @@ use crate::{
     },
     limits,
     table::Slot,
+    types::task::TASK_KEY,
 };
 
 impl Limiter {
@@ -40,6 +45,13 @@ impl Limiter {
             guarantee: it.guarantee,
             anchor: it.anchor,
         })
+    }
+
+    /// Each with its queue, if the rule names one.
+    pub(crate) fn tasks_of_undeclared_rules(&self) -> BTreeSet<(Option<&str>, &str)> {
+        let rules = self.rule_set.rules.iter().take(2 * limits::DECLARED_IN_SPACE).filter(|(_, it)| !it.is_declared());
+        let names = rules.map(|(_, rule)| [QUEUE_NAME, TASK_KEY].map(|key| rule.key_values.get(key)?.as_str()));
+        names.filter_map(|[queue, task]| Some((queue, task?))).collect()
     }
 
     pub(crate) fn retired_rules(&self) -> impl Iterator<Item = RuleView> {

@@ -9,9 +9,16 @@ const WITH_SAME_KEYS: u8 = 8;
 /// The same for rules that span queues. Shared limits differ only in their units, so there are more of them.
 const SHARED_WITH_SAME_KEYS: u8 = 64;
 
-/// The numbers that a rule can have among those with the same key values.
-pub(in crate::limiter) const fn numbers(spans_queues: bool) -> Range<u8> {
-    if spans_queues { WITH_SAME_KEYS..WITH_SAME_KEYS + SHARED_WITH_SAME_KEYS } else { 0..WITH_SAME_KEYS }
+const USUAL: u8 = WITH_SAME_KEYS + SHARED_WITH_SAME_KEYS;
+
+/// The numbers that any rule can have among those with the same key values.
+pub(in crate::limiter) const fn usual_numbers(spans_queues: bool) -> Range<u8> {
+    if spans_queues { WITH_SAME_KEYS..USUAL } else { 0..WITH_SAME_KEYS }
+}
+
+/// Declared rules have twice as many, because each can stand beside its successor.
+pub(in crate::limiter) fn numbers(spans_queues: bool) -> impl Iterator<Item = u8> {
+    usual_numbers(spans_queues).chain(usual_numbers(spans_queues).map(|number| USUAL + number))
 }
 
 /// The id of the rule with this number among those with the same key values.
@@ -24,5 +31,5 @@ pub(in crate::limiter) fn id_of(key_values: &KeyValues, number: u8) -> Id {
 
 /// Its number among the rules with the same key values.
 pub(in crate::limiter) fn number_of(rule: Id, key_values: &KeyValues) -> u8 {
-    numbers(false).chain(numbers(true)).find(|number| id_of(key_values, *number) == rule).unwrap_or(0)
+    (0..2 * USUAL).find(|number| id_of(key_values, *number) == rule).unwrap_or(0)
 }

@@ -68,6 +68,8 @@ pub(in crate::limiter) struct RuleSet {
     pub(in crate::limiter) defined_at: Option<Revision>,
     /// These are in nothing else above.
     pub(in crate::limiter) retired: BTreeSet<Slot<Rule>>,
+    /// Also of those that are being retired.
+    retired_patterns: PatternTrie,
 }
 
 impl Default for RuleSet {
@@ -95,6 +97,7 @@ impl Default for RuleSet {
             shares_by_rule: BTreeMap::new(),
             declared: BTreeSet::new(),
             retired: BTreeSet::new(),
+            retired_patterns: PatternTrie::default(),
         }
     }
 }
@@ -409,6 +412,7 @@ impl RuleSet {
     }
 
     fn link_rule(&mut self, slot: Slot<Rule>) {
+        self.link_retired_pattern(slot);
         let rule = self.rules.get(slot).expect("the caller stored it");
         if rule.is_retired {
             self.retired.insert(slot);
@@ -432,7 +436,9 @@ impl RuleSet {
         if !self.retired.remove(&slot) {
             self.unlink_rule(slot);
         }
-        self.rules.remove(slot);
+        if let Some(rule) = self.rules.remove(slot) {
+            self.retired_patterns.remove(slot.doc(), &rule.key_values);
+        }
         if let Some(window) = self.windows.slot(&slot) {
             self.windows.remove(window);
         }

@@ -143,7 +143,7 @@ impl Limiter {
         if !self.rule_set.has_bucket_rows() {
             return Box::default();
         }
-        let keys = self.starts_keys_of(counter, cx.now_ms);
+        let keys = self.starts_keys_of(counter, demand, cx.now_ms);
         cx.work.spend(keys.len() * limits::STARTS_COST);
         for &(key, window, limit) in &keys {
             let amount = demand.of(self.rule_set.unit(limit));
@@ -166,7 +166,12 @@ impl Limiter {
     }
 
     /// The rows that count a counter, each once.
-    fn starts_keys_of(&self, counter: Slot<Counter>, now_ms: u64) -> Vec<(StartsKey, Option<Window>, LimitRef)> {
+    fn starts_keys_of(
+        &self,
+        counter: Slot<Counter>,
+        demand: &Demand,
+        now_ms: u64,
+    ) -> Vec<(StartsKey, Option<Window>, LimitRef)> {
         let keys = self.counters.buckets_of(counter).iter().filter_map(|bucket| {
             let of = self.buckets.get(*bucket);
             let with_window = self.starts_key(of.limit, &of.values, now_ms);
@@ -174,6 +179,12 @@ impl Limiter {
             Some((key, with_window.map(|(_, window)| window), of.limit))
         });
         let mut keys: Vec<_> = keys.collect();
+        let key_values = &self.counters.row(counter).key_values;
+        for rule in self.rule_set.retired_beside(keys.iter().map(|(key, ..)| key.rule), key_values, demand, now_ms) {
+            let (limit, mut values) = (LimitRef::Rule(rule), Vec::new());
+            values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
+            keys.extend(self.starts_key(limit, &values, now_ms).map(|(key, window)| (key, Some(window), limit)));
+        }
         keys.sort_unstable_by_key(|(key, ..)| *key);
         keys.dedup_by_key(|(key, ..)| *key);
         keys
@@ -189,7 +200,9 @@ impl Limiter {
         let used = |unit: Option<&str>| used.get(unit.unwrap_or(WEIGHT_UNIT));
         let slot = self.counters.rows.slot(&Counter::id_of(counter));
         // First, because a refund lets others start.
-        for (key, window, limit) in slot.map(|slot| self.starts_keys_of(slot, cx.now_ms)).unwrap_or_default() {
+        for (key, window, limit) in
+            slot.map(|slot| self.starts_keys_of(slot, &charge.demand, cx.now_ms)).unwrap_or_default()
+        {
             let (Some(window), unit) = (window, self.rule_set.unit(limit)) else { continue };
             let excess = used(unit).map_or(0, |used| used.saturating_sub(charge.demand.of(unit)));
             let is_in_window = charge.windows.contains(&key.id) && window.contains(charge.at_ms, cx.now_ms);
@@ -269,9 +282,9 @@ impl Limiter {
                 )
             });
             let key_values = Some(bucket_of(self.rule_set.pattern(limit), counted)).filter(|key_values| {
+                // An heir finds its bucket by them.
                 are_short(key_values)
- // An heir finds its bucket by them.
- || cx.has(Feature::LastingLimits) && self.rule_set.rule(rule).owner.is_some()
+                    || cx.has(Feature::LastingLimits) && self.rule_set.rule(rule).owner.is_some()
                     || (cx.has(Feature::LongBucketValues) && key_values.as_bytes().len() <= STORED_BYTES_MAX)
             });
             let (starts, awaited_by) = (Starts::default(), Vec::new());

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use willow_model::KeyValues;
+use willow_query::Filter;
 
 use crate::{
     Refusal,
@@ -61,6 +62,14 @@ impl Queues {
         let slot = self.active_queue(&Selector::Name(name.into())).ok()?;
         let row = self.queue_row(slot);
         Some((QueueSettings::of(&row.config, self.histories.max_bytes(slot)), row.declared.clone().unwrap_or_default()))
+    }
+
+    /// The conditions of the taints of a queue, and of its pauses without an end.
+    pub(crate) fn blocking_filters(&self, name: &str) -> impl Iterator<Item = &Filter> + use<'_> {
+        self.active_queue(&Selector::Name(name.into())).into_iter().flat_map(|slot| {
+            let pauses = self.queue_row(slot).pauses.iter().filter(|it| it.until_ms.is_none()).flat_map(|it| &it.query);
+            pauses.map(|it| &it.filter).chain(self.query_taints.of(slot).iter().map(|it| &it.filter))
+        })
     }
 
     pub(crate) fn name_of(&self, queue: &Selector) -> Option<&str> {

@@ -113,12 +113,15 @@ impl Run {
             let id = path.trim_start_matches("workers/");
             self.until("a crashed worker stays", "GET workers", Value::Null, |all| !all.to_string().contains(id)).await;
         }
+        let schedules = self.must("queues/qa/schedules/query", json!("task = \"tick\"")).await;
+        self.checks.ensure(lines::SCHEDULE, schedules["items"] != json!([]), &"a worker has taken it along");
     }
 
     /// Waits until the server has what is declared, whatever the history was.
     pub(super) async fn await_declarations(&mut self) {
         let is_settled = |view: &Value| {
-            let is_of_outsider = |problem: &Value| problem.to_string().contains("outsider");
+            let is_of_outsider =
+                |problem: &Value| problem["kind"] == "unauthorized" || problem.to_string().contains("outsider");
             view["pending"] == json!([]) && list(&view["problems"]).iter().all(is_of_outsider)
         };
         self.until("the state differs from the files", "GET apps", Value::Null, is_settled).await;

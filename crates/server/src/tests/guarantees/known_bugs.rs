@@ -27,7 +27,7 @@ fn catches(test: &str, bug: Bug, broken: &[&str]) {
 }
 
 macro_rules! known_bugs {
-    ($($test:ident: $bug:ident breaks $($line:ident)|+;)+) => {$(
+    ($(fn $test:ident: $bug:ident breaks $($line:ident)|+;)+) => {$(
         #[test]
         fn $test() {
             catches(stringify!($test), Bug::$bug, &[$(lines::$line),+]);
@@ -36,13 +36,13 @@ macro_rules! known_bugs {
 }
 
 known_bugs! {
-    failure_163_a_replaced_rule_ends_early: OldRuleEndsEarly breaks DECLARED;
-    failure_163_a_deployment_refills_a_budget: UsageNotInherited breaks RATE;
-    failure_163_a_stopped_pool_loses_its_limits: StoppedPoolDropped breaks DECLARED | RATE;
-    failure_164_a_declaration_exceeds_its_grant: DeclarationExceedsGrant breaks GRANTS;
-    failure_164_a_signal_exceeds_its_grant: SignalExceedsGrant breaks GRANTS;
-    failure_164_a_dependency_reveals_a_job: HiddenDependencyShown breaks GRANTS;
-    failure_165_a_redrive_runs_an_old_version: OutdatedLetterReturns breaks NEWEST;
-    failure_165_a_handler_runs_after_the_retry: HandlerNotWithdrawn breaks HANDLER;
-    failure_166_a_handler_is_in_the_wrong_partition: HandlerSkipsRouting breaks DELIVERED | HANDLER;
+    fn failure_163_a_replaced_rule_ends_early: OldRuleEndsEarly breaks DECLARED;
+    fn failure_163_a_deployment_refills_a_budget: UsageNotInherited breaks RATE;
+    fn failure_163_a_stopped_pool_loses_its_limits: StoppedPoolDropped breaks DECLARED | RATE | SCHEDULE;
+    fn failure_164_a_declaration_exceeds_its_grant: DeclarationExceedsGrant breaks GRANTS;
+    fn failure_164_a_signal_exceeds_its_grant: SignalExceedsGrant breaks GRANTS;
+    fn failure_164_a_dependency_reveals_a_job: HiddenDependencyShown breaks GRANTS;
+    fn failure_165_a_redrive_runs_an_old_version: OutdatedLetterReturns breaks NEWEST;
+    fn failure_165_a_handler_runs_after_the_retry: HandlerNotWithdrawn breaks HANDLER;
+    fn failure_166_a_handler_is_in_the_wrong_partition: HandlerSkipsRouting breaks DELIVERED | HANDLER;
 }

@@ -146,3 +146,28 @@ async fn a_hidden_dependency_looks_like_an_unknown_one() {
     }
     after(json!({"key_values": {"tenant": "b"}})).await.problem(ErrorCode::Forbidden);
 }
+
+#[tokio::test]
+async fn a_worker_restores_only_what_its_own_app_declares() {
+    let guarded = start().await;
+    let (server, path) = (&guarded.server, "/v1/workers/0190163d-8694-739b-aea5-966c26f8ad01");
+    let apps =
+        [("qa", json!({"app": "other", "tasks": [{"name": "t", "queue": "qa"}]}), 404), ("qb", billing("1", 2), 200)];
+    for (_, declaration, _) in &apps {
+        server.post(APPLY, &json!({"declaration": declaration})).await.ok(200);
+    }
+    let deleted = ["/v1/queues/qb", "/v1/limiter/rules/theirs"];
+    for path in deleted {
+        assert!(server.call(Method::DELETE, path, &Value::Null).await.status.is_success());
+    }
+    for (queue, declaration, status) in apps {
+        let token = guarded.add(queue, json!({"allow": ["items.take"], "queues": [queue]})).await;
+        let worker = json!({"name": "w", "slots": 1, "tasks": [], "declaration": declaration});
+        for (method, body) in [(Method::PUT, worker), (Method::DELETE, Value::Null)] {
+            assert!(server.call_as(&token, method, path, &body).await.status.is_success());
+        }
+        for path in deleted {
+            assert_eq!(server.call(Method::GET, path, &Value::Null).await.status, status, "{path}");
+        }
+    }
+}

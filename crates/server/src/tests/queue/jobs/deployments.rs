@@ -43,7 +43,8 @@ async fn a_renamed_limit_keeps_its_usage_and_the_costs_of_waiting_jobs() {
 
 #[tokio::test]
 async fn each_start_counts_once_when_limits_are_joined_split_and_rolled_back() {
-    let [shared, own] = [Some("x"), None].map(|name| rate(10, name));
+    let [shared, renamed, own] = [Some("x"), Some("y"), None].map(|name| rate(10, name));
+    let longer = json!({"limit": 10, "per_ms": 2 * HOUR_MS, "name": "x", "unit": "x"});
     let per_tenant = json!({"limit": 10, "per_ms": HOUR_MS, "per": ["tenant"]});
     // In the first two versions, each task starts two jobs.
     for (versions, left) in [
@@ -51,7 +52,10 @@ async fn each_start_counts_once_when_limits_are_joined_split_and_rolled_back() {
         ([[&shared, &shared], [&shared, &own], [&shared, &shared]], 2),
         ([[&shared, &shared], [&own, &own], [&shared, &shared]], 2),
         ([[&own, &own], [&own, &per_tenant], [&own, &own]], 6),
-        ([[&own, &own], [&shared, &shared], [&own, &own]], 4),
+        ([[&own, &own], [&shared, &shared], [&own, &own]], 6),
+        ([[&own, &per_tenant], [&own, &own], [&own, &per_tenant]], 6),
+        ([[&shared, &shared], [&renamed, &shared], [&renamed, &renamed]], 2),
+        ([[&shared, &shared], [&longer, &shared], [&longer, &longer]], 2),
     ] {
         let jobs = Jobs::start(&[]).await;
         for (at, [a, b]) in versions.into_iter().enumerate() {
@@ -146,4 +150,98 @@ async fn an_override_keeps_its_date_and_holds_back_no_new_rule() {
     assert_eq!(jobs.get("limiter/rules/r/overrides/vip").await["anchor_date"], "2026-01-15");
     jobs.deploy(app(json!({"tenant": any, "task": any}), "month", 2)).await;
     assert_eq!(jobs.starts("a", 9).await, 2);
+}
+
+#[tokio::test]
+async fn a_rollback_knows_what_has_left_a_shorter_window() {
+    let jobs = Jobs::start(&[]).await;
+    for (per_ms, started) in [(HOUR_MS, 4), (1000, 4), (HOUR_MS, 2)] {
+        jobs.deploy(app(None, &[("a", json!({"limit": 10, "per_ms": per_ms}))])).await;
+        assert_eq!(jobs.starts("a", 4).await, started);
+        jobs.server.clock.advance(5000);
+    }
+}
+
+#[tokio::test]
+async fn a_task_that_changes_its_shared_limit_brings_no_usage_of_others() {
+    let jobs = Jobs::start(&[]).await;
+    for (name, task) in [("x", "b"), ("y", "c")] {
+        jobs.deploy(app(None, &[("a", name), ("b", "x"), ("c", "y")].map(|(task, name)| (task, rate(10, Some(name))))))
+            .await;
+        assert_eq!(jobs.starts(task, 9).await, 9);
+    }
+}
+
+#[tokio::test]
+async fn a_merge_does_not_spread_what_an_operator_has_set_for_one_task() {
+    let jobs = Jobs::start(&[]).await;
+    let version = |name| app(None, &[("a", rate(3, name)), ("b", rate(3, name))]);
+    jobs.deploy(version(None)).await;
+    let keys = json!({"_willow_queue_name": "q", "task": "a", "tenant": "t"});
+    let path = format!("limiter/rules/q.a.rate-{HOUR_MS}ms/overrides");
+    jobs.post(&path, json!({"name": "vip", "key_values": keys, "limit": 7})).await;
+    jobs.deploy(version(Some("x"))).await;
+    jobs.deploy(version(None)).await;
+    assert_eq!([jobs.starts("a", 9).await, jobs.starts("b", 9).await], [7, 3]);
+}
+
+#[tokio::test]
+async fn a_rule_keeps_its_usage_when_its_name_and_its_keys_change_at_once() {
+    let (jobs, any) = (Jobs::start(&[]).await, json!({"any": true}));
+    let rule = |name, keys| json!({"app": "shop", "rules": [{"name": name, "key_values": keys, "limit": 3, "per_ms": HOUR_MS}]});
+    let of_task = app(None, &[("a", json!({"limit": 3, "per_ms": HOUR_MS, "per": ["tenant"]}))]);
+    for (version, started) in
+        [(rule("r", json!({"task": "a", "tenant": any})), 3), (of_task, 0), (rule("z", json!({"tenant": any})), 0)]
+    {
+        jobs.deploy(version).await;
+        assert_eq!(jobs.starts("a", 4).await, started);
+    }
+}
+
+#[tokio::test]
+async fn all_shared_limits_can_be_replaced_at_once() {
+    let (jobs, names) = (Jobs::start(&[]).await, Vec::from_iter((0..64).map(|n| format!("t{n}"))));
+    for hours in [3, 2, 1] {
+        let limit = |name| json!({"limit": hours, "per_ms": hours * HOUR_MS, "name": name});
+        jobs.deploy(app(None, &Vec::from_iter(names.iter().map(|name| (&**name, limit(name)))))).await;
+        let is_replaced = |page: &Value| {
+            jobs.server.clock.advance(50);
+            let rules = page["items"].as_array().unwrap();
+            rules.len() == names.len() && rules.iter().all(|it| it["limit"] == hours)
+        };
+        jobs.until("limiter/rules/query", json!({"limit": 200}), is_replaced).await;
+    }
+}
+
+#[tokio::test]
+async fn a_stopped_pool_does_not_overrule_live_workers() {
+    let jobs = Jobs::start(&[]).await;
+    for (worker, version, own, limit) in [(1, "1", "a", 1), (2, "1", "b", 1), (3, "2", "b", 9)] {
+        jobs.register(worker, &app(Some(version), &[(own, rate(9, None)), ("both", rate(limit, None))])).await;
+    }
+    jobs.unregister(2).await;
+    jobs.unregister(3).await;
+    assert_eq!(jobs.starts("both", 9).await, 1);
+}
+
+#[tokio::test]
+async fn a_rename_reports_what_an_operator_has_set_for_the_old_name() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.post("limiter/rules", json!({"name": "mine", "key_values": {"task": "a"}, "limit": 1})).await;
+    let declaration = json!({"declaration": {"tasks": [{"name": "b", "queue": "q", "aliases": ["a"]}]}});
+    for (task, problems) in [("a", 2), ("b", 1)] {
+        jobs.post("queues/q/pause", json!({"query": {"where": {"task": {"eq": task}}}})).await;
+        let reply = jobs.post("apps/apply", declaration.clone()).await;
+        assert_eq!(reply.to_string().matches("is now called b").count(), problems, "{reply}");
+    }
+}
+
+#[tokio::test]
+async fn a_task_that_leaves_and_joins_again_and_again_brings_each_start_once() {
+    let jobs = Jobs::start(&[]).await;
+    for name in [Some("x"), None, Some("x"), None, Some("x")] {
+        jobs.deploy(app(None, &[("a", rate(20, name)), ("b", rate(20, Some("x")))])).await;
+        assert_eq!(jobs.starts("a", 1).await + jobs.starts("b", 1).await, 2);
+    }
+    assert_eq!(jobs.starts("b", 20).await, 10);
 }

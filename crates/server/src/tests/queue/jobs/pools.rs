@@ -54,3 +54,31 @@ async fn a_worker_of_a_known_pool_sends_neither_its_declaration_nor_its_tasks() 
     send(3, &full).await;
     assert_eq!(jobs.schedule_count().await, 2);
 }
+
+#[tokio::test]
+async fn stopped_pools_follow_a_rollback_and_the_next_attempt() {
+    let jobs = Jobs::start(&[]).await;
+    let pools =
+        [("1", &["mail"][..]), ("1", &["invoice"]), ("2", &["mail"]), ("2", &["invoice", "remind"]), ("2", &["new"])];
+    for (worker, (version, tasks)) in (1..).zip(pools) {
+        jobs.register(worker, &pool(Some(version), tasks)).await;
+    }
+    for (worker, schedules) in [(2, 4), (4, 4), (5, 4), (3, 2)] {
+        jobs.unregister(worker).await;
+        assert_eq!(jobs.schedule_count().await, schedules);
+    }
+    jobs.register(6, &pool(Some("2"), &["mail"])).await;
+    assert_eq!(jobs.schedule_count().await, 4);
+}
+
+#[tokio::test]
+async fn pools_that_are_applied_in_turn_all_precede_older_workers() {
+    let (jobs, pools) = (Jobs::start(&[]).await, [["mail", "digest"], ["invoice", "remind"]]);
+    for (worker, tasks) in (1..).zip(pools) {
+        jobs.register(worker, &pool(Some("1"), &tasks[..1])).await;
+    }
+    for tasks in pools {
+        jobs.post("apps/apply", json!({"declaration": pool(Some("2"), &tasks)})).await;
+    }
+    assert_eq!(jobs.schedule_count().await, 4);
+}

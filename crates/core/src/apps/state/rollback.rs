@@ -1,0 +1,54 @@
+//! Lets a pool without workers follow the rollback of its release, and the next attempt to deploy it.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use super::{App, Version};
+use crate::apps::lineage;
+
+impl App {
+    fn has_live_release(&self, of: &Version) -> bool {
+        self.versions.iter().any(|it| it.is_live() && it.name == of.name)
+    }
+
+    fn newest_live_in_pool(&self, of: &Version) -> Option<usize> {
+        self.versions.iter().rposition(|it| it.is_live() && it.pool == of.pool)
+    }
+
+    /// Whether its release has no workers, and a pool that has had it runs an older one.
+    fn is_rolled_back(&self, version: &Version) -> bool {
+        let mut release = self.versions.iter().enumerate().filter(|(_, it)| it.name == version.name);
+        !self.has_live_release(version)
+            && release.any(|(at, it)| self.newest_live_in_pool(it).is_some_and(|live| live < at))
+    }
+
+    pub(super) fn follow_live_releases(&mut self) {
+        let stopped = self.versions.iter().filter(|it| self.newest_live_in_pool(it).is_none());
+        for pool in stopped.filter_map(|it| it.pool).collect::<BTreeSet<_>>() {
+            let of_pool = || (0..self.versions.len()).filter(|at| self.versions[*at].pool == Some(pool));
+            let current = of_pool().rfind(|at| self.versions[*at].is_in_force);
+            let is_rolled_back = current.is_some_and(|at| self.is_rolled_back(&self.versions[at]));
+            let next = of_pool().find(|at| self.versions[*at].standby.is_some());
+            let next =
+                next.filter(|at| self.has_live_release(&self.versions[*at]) && (is_rolled_back || Some(*at) > current));
+            let came_with_release = current == of_pool().next();
+            if let Some(version) = next.map(|at| &mut self.versions[at])
+                && let Some(declaration) = version.standby.take()
+            {
+                self.lineages = Arc::new(lineage::with_version(&self.lineages, &declaration.tasks, self.is_named));
+                (version.declaration, version.is_in_force) = (Some(declaration), true);
+            }
+            if let Some(at) = current.filter(|_| next.is_some() || is_rolled_back && came_with_release) {
+                self.put_on_standby(at);
+            }
+        }
+    }
+
+    /// Takes a version out of force. An app with one pool needs no standby, because the workers of a rollback bring their declaration.
+    pub(super) fn put_on_standby(&mut self, at: usize) {
+        let pool = self.versions[at].pool;
+        let has_pools = self.versions.iter().any(|it| it.pool.is_some() && it.pool != pool);
+        self.versions.iter_mut().filter(|it| it.pool == pool).for_each(|it| it.standby = None);
+        let version = &mut self.versions[at];
+        (version.is_in_force, version.standby) = (false, version.declaration.clone().filter(|_| has_pools));
+    }
+}
