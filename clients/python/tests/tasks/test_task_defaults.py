@@ -131,6 +131,15 @@ def test_a_default_of_one_process_is_not_part_of_a_schedule() -> None:
     assert declared(1) == declared(2)
 
 
+def test_each_job_gets_its_own_copy_of_a_mutable_default() -> None:
+    def send(to: list[str] = []) -> int:  # noqa: B006
+        return len(to)
+
+    job = App().task(send)._new_job([], {})
+    run_by(send, job)[0].append("ann")
+    assert run_by(send, job) == ([],)
+
+
 def test_the_vectors() -> None:
     for vector in json.loads((Path(__file__).parents[3] / "conformance/tasks/vectors.json").read_text())["defaults"]:
         passed, complete = vector["passed"], vector["complete"]

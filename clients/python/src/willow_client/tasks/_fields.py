@@ -60,7 +60,7 @@ def with_keywords(listed: list[str], keywords: Sequence[str]) -> list[str]:
 
 
 def keywords_of(listed: Sequence[str] | None) -> list[str]:
-    return [name for name, count in collections.Counter(listed).items() if count > 1]
+    return [name for name, count in collections.Counter(reversed(listed or ())).items() if count > 1][::-1]
 
 
 def paths(root: Shape) -> Iterator[str]:

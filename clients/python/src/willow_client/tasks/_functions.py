@@ -67,7 +67,7 @@ def as_passed(signature: inspect.Signature, values: Mapping[str, Any], keywords:
                 args.append(values[each.name])
             else:
                 kwargs[each.name] = values[each.name]
-    return args, kwargs
+    return args, {name: kwargs[name] for name in keywords if name in kwargs} | kwargs
 
 
 def is_stub(function: Callable[..., object]) -> bool:

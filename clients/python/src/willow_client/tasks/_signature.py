@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import inspect
 import types
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
 from typing import Annotated, Any, NamedTuple, NotRequired, Union, cast, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel, RootModel
@@ -179,6 +179,12 @@ class Signature:
                     defaults |= codec.encode({name: parameter.default})[0]
         return defaults
 
+    @functools.cached_property
+    def _mutable_defaults(self) -> dict[str, Any]:
+        """Each job gets its own copy of these, so that it never sees what another job has added."""
+        defaults = {name: self._signature.parameters[name].default for name in self._encoded_defaults}
+        return {name: default for name, default in defaults.items() if not isinstance(default, Hashable)}
+
     def receive(self, attempt: Attempt) -> Arguments:
         """Decodes the input of a job, which another version of the task may have enqueued."""
         if self.is_handler and attempt.failure:
@@ -294,6 +300,9 @@ class Signature:
         given: Any = {self.names[0]: value} if is_whole else value
         bound = Arguments(self._signature, given.copy())
         bound.given = given
+        for name, default in self._mutable_defaults.items():
+            if name not in given:
+                bound.arguments[name] = copy.deepcopy(default)
         bound.apply_defaults()
         return bound
 
