@@ -433,7 +433,7 @@ impl Command {
         check_size_limits("a queue", max_items.or_else(|| max_bytes.filter(|bytes| *bytes != NO_MAX_BYTES)), key)
     }
 
-    /// Refuses the failure handlers in it that would belong to another partition.
+    /// Refuses the failure handlers in it that would belong to another partition. That of a task is a problem of its app, and stops no producer.
     pub(crate) fn check_handlers(&self, key: &Key) -> Result<(), PartitionError> {
         let change = if let Self::ConfigureQueue(configure) = self { Some(&configure.change) } else { None };
         let (of_queue, items, merge) = match (self, change) {
@@ -452,7 +452,7 @@ impl Command {
         items
             .iter()
             .chain(merge)
-            .flat_map(|item| item.handlers())
+            .filter_map(|item| item.on_failure.as_deref())
             .chain(of_queue)
             .try_for_each(|it| it.check_partition(key))
     }

@@ -39,7 +39,7 @@ impl Router {
         let mut hashes = Vec::with_capacity(enqueue.items.len());
         for item in &enqueue.items {
             // Otherwise, a partition would refuse the batch after others have added their part.
-            item.handlers().try_for_each(|handler| handler.check_partition(&map.key))?;
+            item.on_failure.iter().try_for_each(|handler| handler.check_partition(&map.key))?;
             hashes.push(self.value_of_item(map, &enqueue.queue, item).await?);
         }
         let parts = split(&hashes, &enqueue.items, |items| Enqueue { queue: enqueue.queue.clone(), items }.into());

@@ -81,5 +81,6 @@ async fn partitions_by_task_refuse_a_handler_with_another_task() {
         ] {
             assert_eq!(jobs.server.post(path, &body).await.status.is_success(), is_accepted, "{body}");
         }
+        jobs.post("queues/q/items", json!({"key_values": {"task": "t"}, "declared": {"on_failure": handler}})).await;
     }
 }
