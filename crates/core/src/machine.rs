@@ -27,7 +27,7 @@ use willow_model::{
 };
 
 use crate::{
-    Batch, Effect, Envelope, LogVersion, Outcome, Refusal, Reply, Space, SpaceNumber,
+    Batch, Effect, Envelope, Feature, LogVersion, Outcome, Refusal, Reply, Space, SpaceNumber,
     access::AccessControl,
     catalogue::{self, Catalogue},
     context::{Shared, changes::Changes},
@@ -239,6 +239,21 @@ impl Machine {
         Some(done)
     }
 
+    fn raise_version(&mut self, to: LogVersion) {
+        let plans_differ = to.has(Feature::LastingLimits) && !self.shared.version.has(Feature::LastingLimits);
+        self.shared.version = self.shared.version.max(to);
+        if plans_differ {
+            let all = self
+                .others
+                .iter()
+                .map(|(number, other)| (*number, &other.space))
+                .chain([(SpaceNumber::DEFAULT, &self.default)]);
+            for number in Vec::from_iter(all.filter(|(_, space)| !space.apps.is_empty()).map(|(number, _)| number)) {
+                self.in_space(number, |space: &mut Space| space.apps.plan_after_upgrade(&space.queues, &mut space.cx));
+            }
+        }
+    }
+
     fn execute(&mut self, envelope: Envelope, time_ms: u64) -> Reply {
         let Envelope { space, request_id, entropy, command } = envelope;
         let identity = command.identity();
@@ -281,7 +296,7 @@ impl Machine {
                 if self.catalogue().nodes().any(|node| !node.can_follow(*to)) && !bugs::is_on(Bug::VersionRaisedEarly) {
                     return Err(Refusal::NodeTooOld { version: *to });
                 }
-                self.shared.version = self.shared.version.max(*to);
+                self.raise_version(*to);
                 Ok(Outcome::Done)
             }
             Command::AddSpace(add) => {

@@ -16,7 +16,7 @@ use crate::{
     Feature, LogVersion,
     limiter::{CreateRule, FlowControl, Limit, RuleMode, Unit},
     queue::{DerivedCost, QueueConfig, ScheduleInForce, TASK_KEY, TaskInForce, task_of},
-    types::{app::DeclarationProblem, costs::check_unit},
+    types::{app::DeclarationProblem, costs::check_unit, limit::hash_in_queue},
 };
 
 /// See the module.
@@ -53,6 +53,8 @@ pub(super) struct WantedRule<'a> {
     /// For a limit of a task with several names: that limit, and these names. Each may have had a rule of its own.
     pub(super) renamed: Option<(&'a DeclaredLimit, &'a [TaskName])>,
     pub(super) subjects: Subjects,
+    /// Each name of the tasks that declare it, as a hash.
+    pub(super) tasks: BTreeSet<u64>,
     /// All that declare it.
     pub(super) apps: BTreeSet<&'a str>,
 }
@@ -89,6 +91,21 @@ fn before_rename<'a>(
     others.find(|(other, old)| own.name.is_some() && is_older(other) && is_same(old)).map_or(own, |(_, old)| old)
 }
 
+/// Without labels, an edit that replaces a task looks like another pool.
+fn doubtful_pool(app: &App) -> Option<DeclarationProblem> {
+    let mut stopped = app.in_force().filter(|(it, _)| it.is_idle && it.workers == 0 && it.is_unlabelled()).peekable();
+    stopped.peek()?;
+    let live: BTreeSet<_> = app.live().flat_map(|it| &it.tasks).map(|task| &task.name).collect();
+    let (_, old) = stopped.find(|(_, it)| it.tasks.iter().any(|task| live.contains(&task.name)))?;
+    let detail = format!(
+        "the app {} keeps the task {} with its limits and schedules, because it may be that of a stopped pool; if it was removed, apply \
+         the app; otherwise, give the pools a version",
+        app.name,
+        old.tasks.iter().find(|task| !live.contains(&task.name))?.name.task
+    );
+    Some(problem(&[&app.name], Problem::Undeclared, detail))
+}
+
 impl<'a> Desired<'a> {
     pub(super) fn of(apps: &[&'a App], version: LogVersion) -> Self {
         let mut apps = apps.to_vec();
@@ -99,7 +116,8 @@ impl<'a> Desired<'a> {
             apps.sort_by_key(|app| app.in_force().all(|(it, _)| it.workers == it.guests).then_some(&app.name));
         }
         let mut desired = Self { version, ..Self::default() };
-        apps.into_iter().for_each(|app| desired.add_app(app));
+        apps.iter().for_each(|app| desired.add_app(app));
+        desired.problems.extend(apps.iter().filter_map(|app| doubtful_pool(app)));
         desired.check_shared_limits();
         desired
     }
@@ -127,6 +145,7 @@ impl<'a> Desired<'a> {
                     subjects,
                     apps,
                     queues: BTreeSet::new(),
+                    tasks: BTreeSet::new(),
                     shared: None,
                     renamed: None,
                 });
@@ -241,6 +260,7 @@ impl<'a> Desired<'a> {
                 app,
                 rule,
                 subjects,
+                tasks: lineage.names.iter().map(|it| hash_in_queue(&it.queue, &it.task)).collect(),
                 apps: [&*app.name].into(),
                 queues,
                 shared: limit.name.is_some().then_some(limit),
@@ -301,6 +321,7 @@ impl<'a> Desired<'a> {
         };
         old.queues.extend(&new.queues);
         old.subjects.extend(&new.subjects);
+        old.tasks.extend(&new.tasks);
         old.apps.extend(&new.apps);
         if by_shape && (old.rule.limit, old.rule.flow) == (new.rule.limit, new.rule.flow) {
             if new.app.name < old.app.name {

@@ -166,6 +166,15 @@ impl Apps {
         Plan::of(&self.all().collect::<Vec<_>>(), &self.upkeep(), world)
     }
 
+    /// Creates the limits that an earlier release has dropped in a conflict. An app without its queues has been given up.
+    pub(crate) fn plan_after_upgrade(&mut self, queues: &Queues, cx: &mut Context) {
+        let exists = |name: &str| queues.name_of(&limiter::Selector::Name(name.into())).is_some();
+        let in_use = self.all().filter(|app| app.in_force().flat_map(|(_, it)| it.queue_names()).all(|it| exists(it)));
+        let repairs_only = self.due_ms().is_none().then(|| in_use.map(|app| app.number).collect());
+        self.change_upkeep(|upkeep| upkeep.repairs_only = repairs_only);
+        self.plan_at(cx.after(1), cx);
+    }
+
     /// The plan if this app and this upkeep were stored.
     pub(super) fn plan_with(&self, app: &App, upkeep: &Upkeep, world: World<'_>) -> Plan {
         let others = self.all().filter(|other| other.number != app.number);

@@ -139,6 +139,7 @@ impl Limiter {
                 awaited_by: Vec::new(),
                 throttle: None,
                 heirs: None,
+                attribution: row.attribution.clone(),
                 ..*row
             };
             Some(Parcel::of(&(empty, self.rule_set.rule(row.rule).id, starts.current(window, now_ms))))
@@ -215,15 +216,18 @@ impl Limiter {
         if window.is_none() && throttle.is_none() {
             return;
         }
+        let attribution = row.attribution.clone();
         let slot = self.starts.slot(&row.id).unwrap_or_else(|| {
             cx.timers.set(row.due_ms, Timer::Starts(self.starts.vacant().tag()));
             let (starts, awaited_by) = (Starts::default(), Vec::new());
             self.starts.insert(BucketStarts { rule, starts, awaited_by, throttle: None, ..row })
         });
-        self.starts.change_row(slot, |own| {
-            window.iter().for_each(|(_, window)| own.starts.add_all(&starts, shift.legacy_ms, *window, cx.now_ms));
-            own.throttle = own.throttle.take().or(throttle);
-        });
+        if let Some((_, window)) = window {
+            for slot in self.part_for_import(slot, attribution.as_deref(), cx).into_iter().chain([slot]) {
+                self.starts.change(slot, |own| own.add_all(&starts, shift.legacy_ms, window, cx.now_ms));
+            }
+        }
+        self.starts.change_row(slot, |own| own.throttle = own.throttle.take().or(throttle));
     }
 
     /// Counts an item that arrives in flight, whatever the limits say.

@@ -210,9 +210,6 @@ pub struct RuleOwner {
     /// Set when it is deleted: until when its usage is kept, by the clock of the space's home.
     #[serde(rename = "+23 retired_until_ms")]
     pub retired_until_ms: Option<u64>,
-    /// When its tasks have left a shared limit, and the other tasks whose usage it has got from that one.
-    #[serde(rename = "+23 split")]
-    pub split: Option<(u64, std::collections::BTreeSet<u64>)>,
 }
 
 /// The rules whose place a declared rule takes.
@@ -226,6 +223,20 @@ pub struct Heritage {
     pub at_least: Vec<Id>,
     /// Of these in the sum, it lacks only what has started since this time.
     pub since_ms: Vec<(Id, u64)>,
+    /// Of a shared limit, it gets the usage of these tasks, as hashes.
+    pub tasks: std::collections::BTreeSet<u64>,
+    /// It continues these shared limits, so it gets the usage of their other tasks, too.
+    pub continued: Vec<Id>,
+    /// Whether the rule exists. Then a task that leaves again takes along what it has brought.
+    pub is_join: bool,
+    /// Whether tasks leave it: all that are not in `tasks`.
+    pub has_leavers: bool,
+}
+
+/// Identifies a task in the usage of a rule.
+pub(crate) fn hash_in_queue(queue: &str, name: &str) -> u64 {
+    let hash = blake3::Hasher::new().update(queue.as_bytes()).update(&[0xff]).update(name.as_bytes()).finalize();
+    u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
 
 impl RuleOwner {

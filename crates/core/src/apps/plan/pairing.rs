@@ -16,11 +16,13 @@ use crate::{
         desired::WantedRule,
         shape::{Shape, Subjects, as_declared, bucket_keys, subject_of_keys, subject_of_task},
     },
-    limiter::{Limit, RuleMode, RuleView, Unit},
+    limiter::{Limit, Limiter, RuleMode, RuleView, Unit},
 };
 
 /// The most rules that are compared for one subject.
 const RELATIVES: usize = 64;
+/// The most overrides that one plan compares. Rules with further ones count as different.
+const COMPARED_OVERRIDES: usize = 5000;
 
 /// A rule that exists, or is retired.
 pub(super) struct Stored {
@@ -28,6 +30,8 @@ pub(super) struct Stored {
     pub(super) subjects: Subjects,
     /// The position of the wanted rule that it is.
     pub(super) wanted: Option<usize>,
+    /// A hash of its overrides that a copy has, too. `None` if no plan needs it, or they are too many.
+    overrides: Option<u64>,
 }
 
 impl Stored {
@@ -50,6 +54,12 @@ impl Stored {
 
     pub(super) fn has_operators_changes(&self) -> bool {
         self.rule.overrides > 0 || is_overridden(&self.rule)
+    }
+
+    /// Whether operators have set the same in both.
+    fn has_changes_of(&self, other: &Self) -> bool {
+        let changes = |it: &Self| (it.overrides, is_overridden(&it.rule).then(|| terms_of(&it.rule)));
+        self.rule.id == other.rule.id || self.overrides.is_some() && changes(self) == changes(other)
     }
 
     /// Whether it is of the app that wants a rule, or of none.
@@ -79,6 +89,9 @@ pub(super) struct Pairing<'a> {
     new: BTreeMap<u64, Vec<usize>>,
     /// The live rules that nothing wants.
     leaving: Vec<Id>,
+    /// The positions of all wanted rules, by their subjects.
+    subjects: BTreeMap<u64, Vec<usize>>,
+    pub(super) compared_overrides: usize,
 }
 
 impl<'a> Pairing<'a> {
@@ -116,7 +129,25 @@ impl<'a> Pairing<'a> {
         }
         let leaving = pairing.stored.values().filter(|it| it.is_live() && it.wanted.is_none());
         pairing.leaving = leaving.map(|it| it.rule.id).collect();
+        for (at, wanted) in wanted.iter().enumerate() {
+            wanted.subjects.iter().for_each(|subject| pairing.subjects.entry(*subject).or_default().push(at));
+        }
+        pairing.hash_overrides(limiter);
         pairing
+    }
+
+    /// For the rules that leave with changes of an operator, and for their relatives.
+    fn hash_overrides(&mut self, limiter: &Limiter) {
+        let leaving = self.leaving.iter().map(|id| &self.stored[id]).filter(|it| it.has_operators_changes());
+        let subjects: Subjects = leaving.flat_map(|it| &it.subjects).copied().collect();
+        let is_related =
+            |it: &Stored| !it.wanted.map_or(&it.subjects, |at| &self.wanted[at].0.subjects).is_disjoint(&subjects);
+        for (id, stored) in self.stored.iter_mut().filter(|(_, it)| it.is_live() && is_related(it)) {
+            let compared = self.compared_overrides + stored.rule.overrides as usize;
+            if compared <= COMPARED_OVERRIDES {
+                (self.compared_overrides, stored.overrides) = (compared, Some(limiter.hash_of_overrides(*id)));
+            }
+        }
     }
 
     fn add(&mut self, rule: RuleView, of_units: &BTreeMap<Unit, Subjects>) -> Id {
@@ -129,7 +160,7 @@ impl<'a> Pairing<'a> {
             _ if !rule.spans_queues => [subject_of_keys(&rule.key_values, rule.unit.as_deref())].into(),
             _ => rule.unit.as_ref().and_then(|unit| of_units.get(unit)).cloned().unwrap_or_default(),
         };
-        let stored = Stored { rule, subjects, wanted: None };
+        let stored = Stored { rule, subjects, wanted: None, overrides: None };
         self.by_shape.entry(Shape::of(&stored.rule)).or_default().push(id);
         self.by_name.entry(stored.declared_name().into()).or_default().push(id);
         stored.subjects.iter().for_each(|subject| self.by_subject.entry(*subject).or_default().push(id));
@@ -198,11 +229,29 @@ impl<'a> Pairing<'a> {
         // Two old rules must not each rely on the other.
         let heirs =
             heirs.filter(|it| it.wanted.is_some() || it.heir().is_none() || it.rule.revision > old.rule.revision);
-        heirs.chain(self.wanted_ancestor(old)).filter(|it| it.is_live()).map(|it| &it.rule).find(|it| {
-            it.id != old.rule.id
-                && it.overrides >= old.rule.overrides
-                && (!is_overridden(&old.rule) || terms_of(it) == terms_of(&old.rule))
-        })
+        heirs
+            .chain(self.wanted_ancestor(old))
+            .chain(self.wanted_twin(old))
+            .filter(|it| it.is_live())
+            .map(|it| &it.rule)
+            .find(|it| {
+                it.id != old.rule.id
+                    && it.overrides >= old.rule.overrides
+                    && (!is_overridden(&old.rule) || terms_of(it) == terms_of(&old.rule))
+            })
+    }
+
+    /// The shared limit to which the task of a rule returns, if nobody has edited the changes that were copied from there.
+    fn wanted_twin(&self, old: &Stored) -> Option<&Stored> {
+        old.overrides.filter(|_| old.has_operators_changes())?;
+        let counts_it = |at: &usize| {
+            let wanted = self.wanted[*at].0;
+            old.subjects.is_subset(&wanted.subjects)
+                && self.has_buckets_of(old, *at)
+                && as_declared(&old.rule).0.has_window_of(wanted.rule.limit)
+        };
+        let wanted = self.subjects.get(old.subjects.first()?)?.iter().copied().take(RELATIVES).filter(counts_it);
+        wanted.filter_map(|at| self.stored.get(&self.wanted[at].1?)).find(|it| it.has_changes_of(old))
     }
 
     fn wanted_ancestor(&self, old: &Stored) -> Option<&Stored> {
@@ -234,15 +283,6 @@ impl<'a> Pairing<'a> {
         all.retain(|it| {
             it.is_live() && it.belongs_to(wanted) && self.loses(it, &wanted.subjects) && self.has_buckets_of(it, at)
         });
-        // When limits are merged, what an operator has set for only some of them must not spread to the others.
-        let merged = || all.iter().filter(|it| it.is_current() && gap(it, at) < u64::MAX);
-        let changed: Subjects =
-            merged().filter(|it| it.has_operators_changes()).flat_map(|it| it.subjects.clone()).collect();
-        if !changed.is_empty()
-            && merged().any(|it| it.subjects.is_disjoint(&changed) && !it.subjects.is_disjoint(&wanted.subjects))
-        {
-            return None;
-        }
         // After two deployments in a row, the heir of the first has the newer copy.
         all.retain(|it| {
             it.wanted.is_some() || self.copy_of(it).is_none_or(|heir| self.stored[&heir.id].wanted.is_some())
@@ -262,7 +302,15 @@ impl<'a> Pairing<'a> {
             };
             Some(gap(it, at)) == least && it.has_operators_changes() && !rivals.any(is_nearer)
         };
-        namesake.or_else(|| all.into_iter().find(is_nearest)).filter(|it| it.has_operators_changes())
+        let donor =
+            namesake.or_else(|| all.iter().copied().find(is_nearest)).filter(|it| it.has_operators_changes())?;
+        // When limits are merged, what an operator has set for one of them must not spread to the others.
+        let alike: Subjects =
+            all.iter().filter(|it| it.has_changes_of(donor)).flat_map(|it| &it.subjects).copied().collect();
+        let mut merged = all
+            .iter()
+            .filter(|it| it.is_current() && gap(it, at) < u64::MAX && !it.subjects.is_disjoint(&wanted.subjects));
+        merged.all(|it| !it.subjects.is_disjoint(&alike)).then_some(donor)
     }
 }
 

@@ -101,7 +101,9 @@ impl Planner<'_> {
 
     fn declare_queue(&mut self, name: &str, wanted: &WantedQueue<'_>, current: &QueueSettings, old: &QueueDeclaration) {
         let mut new = QueueDeclaration {
-            settings: self.change_settings(name, wanted, current, &old.settings),
+            has_current_settings: old.has_current_settings
+                || wanted.settings.is_some() && self.world.version.has(Feature::LastingLimits),
+            settings: self.change_settings(name, wanted, current, old),
             tasks: wanted.tasks.clone(),
             schedules: wanted.schedules.clone(),
         };
@@ -136,7 +138,7 @@ impl Planner<'_> {
         name: &str,
         wanted: &WantedQueue<'_>,
         current: &QueueSettings,
-        declared_before: &QueueSettings,
+        QueueDeclaration { settings: declared_before, has_current_settings, .. }: &QueueDeclaration,
     ) -> QueueSettings {
         let (reverts, nothing) = (self.world.version.has(Feature::LastingLimits), QueueSettings::default());
         let Some((app, new_queue)) = wanted.needed_by.filter(|_| reverts || wanted.settings.is_some()) else {
@@ -149,7 +151,15 @@ impl Planner<'_> {
             self.check_handler(&app.name, name, &format!("the queue {name}"), settings.on_failure.as_ref());
         }
         let (defaults, resets) = (&QueueSettings::of_new(new_queue), self.upkeep.resets_queue(&app.name, name));
-        let known = Known { current, declared_before, defaults, resets, takes_over, reverts };
+        let known = Known {
+            current,
+            declared_before,
+            defaults,
+            resets,
+            takes_over,
+            forgets: reverts,
+            reverts: *has_current_settings,
+        };
         let merged = merge(settings, &known);
         for (current, declared) in &merged.overridden {
             let (app, cure) = (&app.name, format!("willow app reset {} --queue {name}", app.name));

@@ -99,7 +99,9 @@ pub(super) struct Known<'a> {
     pub(super) resets: bool,
     /// Whether it wins if it was not declared before. A file may describe a queue that exists.
     pub(super) takes_over: bool,
-    /// Whether a setting that is no longer declared returns to its default, unless an operator has changed it.
+    /// Whether a setting that is no longer declared counts as never declared.
+    pub(super) forgets: bool,
+    /// Whether it returns to its default, unless an operator has changed it.
     pub(super) reverts: bool,
 }
 
@@ -122,7 +124,7 @@ pub(super) fn merge(wanted: &QueueSettings, known: &Known<'_>) -> Merged {
     macro_rules! settings {
         ($($name:literal: $($field:ident).+,)+) => {$(
             let (new, current, before) = (&wanted.$($field).+, &known.current.$($field).+, &known.declared_before.$($field).+);
-            merged.declared.$($field).+.clone_from(if new.is_some() || known.reverts { new } else { before });
+            merged.declared.$($field).+.clone_from(if new.is_some() || known.forgets { new } else { before });
             let new = if known.reverts && new.is_none() && current == before { &known.defaults.$($field).+ } else { new };
             if new.is_some() && new != current {
                 let is_untouched = if before.is_some() { current == before } else { known.takes_over || *current == known.defaults.$($field).+ };

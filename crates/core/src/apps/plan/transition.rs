@@ -60,7 +60,7 @@ impl Planner<'_> {
     pub(super) fn plan_transition<'a>(&mut self, queues: &WantedQueues<'_>, all: &'a [WantedRule<'a>]) {
         all.iter().for_each(|wanted| self.check_placement(wanted));
         let pairing = Pairing::of(all.iter().filter(|wanted| self.is_rule_here(wanted)).collect(), self);
-        self.plan.rows += 8 * pairing.stored.len();
+        self.plan.rows += 8 * pairing.stored.len() + pairing.compared_overrides;
         let mut later = Later { kept: pairing.wanted.iter().filter_map(|(_, id)| *id).collect(), ..Later::default() };
         self.add_costs(queues);
         (0..pairing.wanted.len()).for_each(|at| self.prepare_rule(at, &pairing, &mut later));
@@ -123,7 +123,6 @@ impl Planner<'_> {
         let Some(name) = (!has_substitute).then(|| self.free_name(at, pairing, later)) else { return };
         later.names.insert(name.clone());
         let mut owner = RuleOwner::of(app, terms_of_new(&wanted.rule));
-        owner.split = stored.and_then(|id| pairing.stored[&id].split().cloned());
         let has_subjects = wanted.rule.spans_queues || wanted.subjects.len() > 1;
         if has_subjects {
             (owner.subjects, owner.queues) =
@@ -136,7 +135,7 @@ impl Planner<'_> {
                 old one have ended and left the window";
             self.report_placement(wanted, why);
         }
-        let rule = CreateRule { name, owner: Some(Box::new(owner)), ..wanted.rule.clone() };
+        let mut rule = CreateRule { name, owner: Some(Box::new(owner)), ..wanted.rule.clone() };
         let Some(stored) = stored.map(|id| &pairing.stored[&id]) else {
             return self.create_heir(at, rule, pairing, later);
         };
@@ -153,6 +152,12 @@ impl Planner<'_> {
                 None,
                 RuleOwner { subjects, declared, heritage: heritage.map(Box::new), ..old },
             );
+        }
+        if let Some(owner) =
+            rule.owner.as_mut().filter(|_| stored.rule.spans_queues && !stored.subjects.is_subset(&wanted.subjects))
+        {
+            owner.heritage =
+                Some(Heritage { tasks: wanted.tasks.clone(), has_leavers: true, ..Heritage::default() }.into());
         }
         later.updates.push((app, rule, stored.rule.clone()));
     }
@@ -232,7 +237,6 @@ impl Planner<'_> {
         (rule.limit, rule.mode, rule.flow) = operators.map_or_else(|| terms_of_new(&rule), terms_of);
         if let Some(owner) = &mut rule.owner {
             owner.is_overridden = operators.is_some();
-            owner.split = pairing.foreign_subjects(at, &heritage).map(|others| (self.world.now_ms, others));
             owner.heritage = (heritage != Heritage::default()).then(|| heritage.into());
         }
         let mut after = show(terms_of_new(&rule));

@@ -8,11 +8,13 @@ use willow_model::{Id, KeyValues, Origin, Value, ValueRef, reserved::QUEUE_NAME}
 use crate::{
     Context,
     limiter::{
-        CreateOverride, Error, Limiter, RuleOwner, Selector,
+        CreateOverride, Error, Heritage, Limiter, RuleOwner, Selector,
         state::{
             bucket::{pairs, values_of},
-            rows::{BucketStarts, Inheritance, Rule},
+            parts::HEIRS,
+            rows::{Attribution, BucketStarts, Inheritance, Rule, Source},
             stage::CounterVersion,
+            starts::{Starts, Window},
             window::Charge,
         },
     },
@@ -23,8 +25,13 @@ use crate::{
 
 /// What it costs to add an override, in rows.
 const COST_OF_OVERRIDE: usize = 32;
-/// The most copies of a start that a refund reaches.
-const HEIRS: usize = 8;
+
+/// How a row gets the starts of another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Merge {
+    Sum,
+    Maximum,
+}
 
 impl Inheritance {
     pub(in crate::limiter) fn take_from(owner: &mut Option<Box<RuleOwner>>) -> Option<Box<Self>> {
@@ -51,8 +58,9 @@ impl Limiter {
     pub(in crate::limiter) fn continue_inheritance(&mut self, heir: Slot<Rule>, cx: &mut Context) -> bool {
         let Some(mut at) = self.rule_set.rule(heir).inheritance.clone() else { return true };
         let is_done = self.inherit_overrides(heir, &mut at, cx)
-            && self.inherit_usage(heir, (&mut at.from.sum_of, &mut at.next_row), Some(&at.from.since_ms), cx)
-            && self.inherit_usage(heir, (&mut at.from.at_least, &mut at.next_row), None, cx);
+            && self.inherit_usage(heir, &mut at, Merge::Sum, cx)
+            && self.inherit_usage(heir, &mut at, Merge::Maximum, cx)
+            && self.release_leavers(heir, &mut at, cx);
         self.rule_set.set_inheritance(heir, (!is_done).then_some(at));
         is_done
     }
@@ -78,41 +86,60 @@ impl Limiter {
         true
     }
 
-    /// Adds if `since_ms` is given, and otherwise takes the maximum.
-    fn inherit_usage(
+    /// Visits the totals of these rules from the row `next` on, as long as the entry has time.
+    fn visit_totals(
         &mut self,
-        heir: Slot<Rule>,
-        (from, next): (&mut Vec<Id>, &mut u64),
-        since_ms: Option<&[(Id, u64)]>,
+        rules: &[Id],
+        next: &mut u64,
         cx: &mut Context,
+        visit: impl Fn(&mut Self, Slot<BucketStarts>, &mut Context),
     ) -> bool {
-        if from.is_empty() {
+        if rules.is_empty() {
             return true;
         }
-        let sources = from.iter().filter_map(|id| self.rule_set.rules.slot(id));
-        let sources: BTreeSet<_> = sources.filter(|rule| *rule != heir && self.starts.has_rows_of(*rule)).collect();
-        while let Some(row) = self.starts.next_used(*next).filter(|_| !sources.is_empty()) {
+        let rules = rules.iter().filter_map(|id| self.rule_set.rules.slot(id));
+        let rules: BTreeSet<_> = rules.filter(|rule| self.starts.has_rows_of(*rule)).collect();
+        while let Some(row) = self.starts.next_used(*next).filter(|_| !rules.is_empty()) {
             if cx.work.is_spent() {
                 return false;
             }
             cx.work.spend(1);
             *next = row + 1;
-            if sources.contains(&self.starts.at(row).rule) {
-                let mut row = self.starts.at(row).clone();
-                let since = since_ms.into_iter().flatten().find(|(id, _)| *id == self.rule_set.rule(row.rule).id);
-                since.into_iter().for_each(|(_, at_ms)| row.starts.forget_before(*at_ms));
-                let heirs = self.inherit_row(&row, heir, since_ms.is_some(), cx);
-                if let Some(slot) = self.starts.slot(&row.id).filter(|_| since.is_none() && !heirs.is_empty()) {
-                    self.starts.change_row(slot, |row| {
-                        let all = &mut row.heirs.get_or_insert_default().0;
-                        all.splice(..0, heirs.into_iter().map(|id| (id, cx.revision())));
-                        all.truncate(HEIRS);
-                    });
-                }
+            if rules.contains(&self.starts.at(row).rule) && self.starts.at(row).total().is_none() {
+                visit(self, Slot::at(row as usize), cx);
             }
         }
-        (*from, *next) = Default::default();
+        *next = 0;
         true
+    }
+
+    fn inherit_usage(&mut self, heir: Slot<Rule>, at: &mut Inheritance, merge: Merge, cx: &mut Context) -> bool {
+        let mut sources = if merge == Merge::Sum { &at.from.sum_of } else { &at.from.at_least }.clone();
+        sources.retain(|id| *id != self.rule_set.rule(heir).id);
+        let from = &at.from;
+        let is_done = self.visit_totals(&sources, &mut at.next_row, cx, |limiter, old, cx| {
+            for (new, window) in limiter.rows_of_heir(&limiter.starts[old].clone(), heir, merge, cx) {
+                limiter.inherit_starts([old, new], window, from, merge, cx);
+            }
+        });
+        if is_done {
+            if merge == Merge::Sum { &mut at.from.sum_of } else { &mut at.from.at_least }.clear();
+        }
+        is_done
+    }
+
+    fn release_leavers(&mut self, rule: Slot<Rule>, at: &mut Inheritance, cx: &mut Context) -> bool {
+        let (own, tasks) = (at.from.has_leavers.then(|| self.rule_set.rule(rule).id), &at.from.tasks);
+        self.visit_totals(own.as_slice(), &mut at.next_row, cx, |limiter, total, cx| {
+            let Some(window) = limiter.window_of(&limiter.starts[total], cx.now_ms) else { return };
+            let mut parts = limiter.parts_of(total);
+            cx.work.spend(parts.len());
+            parts.retain(|(source, part)| *part != total && matches!(source, Source::Task(it) if !tasks.contains(it)));
+            parts.iter().for_each(|(_, part)| limiter.remove_brought([total, *part], window, cx));
+            if !parts.is_empty() {
+                limiter.starts_due(total, cx);
+            }
+        })
     }
 
     /// The other rows that have a copy of a charge, and were not reset since.
@@ -128,27 +155,109 @@ impl Limiter {
             }
             next += 1;
         }
+        let totals: BTreeSet<_> = all
+            .iter()
+            .filter_map(|id| self.starts.by_key(id))
+            .filter_map(|part| {
+                self.starts.by_key(&part.total()?).filter(|total| total.reset <= part.reset).map(|total| total.id)
+            })
+            .filter(|id| !charge.windows.contains(id) && !all.contains(id))
+            .collect();
+        all.extend(totals);
         all
     }
 
-    /// Returns the rows that certainly have each of its starts now. A maximum may be that of other work.
-    fn inherit_row(&mut self, row: &BucketStarts, heir: Slot<Rule>, adds: bool, cx: &mut Context) -> Vec<Id> {
-        let mut copies = Vec::new();
+    /// Each task of the old bucket counts once in the new one, however many rules have counted it.
+    fn inherit_starts(
+        &mut self,
+        [old, new]: [Slot<BucketStarts>; 2],
+        window: Window,
+        from: &Heritage,
+        merge: Merge,
+        cx: &mut Context,
+    ) {
+        let Some(old_window) = self.window_of(&self.starts[old], cx.now_ms) else { return };
+        let [donor, heir] = [old, new].map(|row| self.rule_set.rule(self.starts[row].rule));
+        let since_ms = from.since_ms.iter().find(|(id, _)| merge == Merge::Sum && *id == donor.id).map(|(_, ms)| *ms);
+        let (gets_all, own) =
+            (!donor.spans_queues || from.continued.contains(&donor.id), self.implied_source(&self.starts[new]));
+        let is_plain = !donor.spans_queues && !heir.spans_queues;
+        let keeps_parts = !is_plain || self.implied_source(&self.starts[old]) == own;
+        let is_join = from.is_join && heir.spans_queues;
+        for (source, part) in if keeps_parts { self.parts_of(old) } else { vec![(own, old)] } {
+            let is_wanted = match source {
+                Source::Task(task) => source == own || from.tasks.contains(&task),
+                Source::Unknown(_) => !is_join,
+            };
+            cx.work.spend(1);
+            if !gets_all && !is_wanted {
+                continue;
+            }
+            let mut starts = self.starts[part].starts.for_other_window(old_window, cx.now_ms);
+            cx.work.spend(limits::STARTS_COST + starts.len() / 8);
+            since_ms.into_iter().for_each(|at_ms| starts.forget_before(at_ms));
+            let is_alone = !is_join && self.keeps_one_source(new, source, cx);
+            let target = if is_alone { new } else { self.part(new, source, cx) };
+            let BucketStarts { id, starts: known, .. } = &self.starts[target];
+            // A larger maximum may be that of other work.
+            let has_each = merge == Merge::Sum
+                || known.len() == 0
+                || *known == starts
+                || !is_plain && known.begun(window, cx.now_ms) <= starts.begun(window, cx.now_ms);
+            if let Some(id) = (has_each && since_ms.is_none()).then_some(*id) {
+                self.starts.change_row(part, |row| row.link_heir(id, cx));
+            }
+            self.merge_starts([new, target], (&starts, window), merge, is_join, cx.now_ms);
+        }
+    }
+
+    fn merge_starts(
+        &mut self,
+        [total, part]: [Slot<BucketStarts>; 2],
+        (starts, window): (&Starts, Window),
+        merge: Merge,
+        is_brought: bool,
+        now_ms: u64,
+    ) {
+        if merge == Merge::Maximum && part == total {
+            return self.starts.change(total, |own| own.raise_to(starts, window, now_ms));
+        }
+        let added =
+            if merge == Merge::Sum { starts } else { &starts.beyond(&self.starts[part].starts, window, now_ms) };
+        for slot in BTreeSet::from([total, part]) {
+            self.starts.change_row(slot, |row| {
+                row.starts.add_all(added, 0, window, now_ms);
+                if is_brought && let Some(Attribution::Part { brought, .. }) = row.attribution.as_deref_mut() {
+                    brought.add_all(added, 0, window, now_ms);
+                }
+            });
+        }
+    }
+
+    /// Creates the rows that count the work of an old bucket, and gives them its throttle. Returns those with a window.
+    fn rows_of_heir(
+        &mut self,
+        row: &BucketStarts,
+        heir: Slot<Rule>,
+        merge: Merge,
+        cx: &mut Context,
+    ) -> Vec<(Slot<BucketStarts>, Window)> {
+        let mut rows = Vec::new();
         let ([old, new], now_ms) = ([row.rule, heir].map(|rule| self.rule_set.rule(rule)), cx.now_ms);
-        let starts = self.window_of(row, now_ms).map(|window| row.starts.for_other_window(window, now_ms));
         let is_alike = old.flow.is_adaptive == new.flow.is_adaptive && old.limit.has_window_of(new.limit);
         let mut throttle = row.throttle.clone().filter(|it| is_alike && it.generation == old.generation);
         throttle.iter_mut().for_each(|throttle| throttle.generation = new.generation);
         let Some(key_values) = row.key_values.as_ref().and_then(|bucket| counted_by(bucket, new)) else {
-            return copies;
+            return rows;
         };
         let (all, mut done) = (self.rule_set.limits_of(&key_values, CounterVersion::NEW), BTreeSet::new());
-        cx.work.spend((1 + all.len()) * limits::STARTS_COST + row.starts.len() / 8);
+        cx.work.spend(all.len() * limits::STARTS_COST);
         // A share counts a part of what its rule does.
         let is_part = self.rule_set.has_shares(row.rule)
             && row.key_values.as_ref().is_some_and(|it| it.iter().count() > old.key_values.iter().count());
         for (limit, _) in all {
-            if self.rule_set.rule_of(limit) != heir || is_part && adds && !self.rule_set.is_share(limit) {
+            if self.rule_set.rule_of(limit) != heir || is_part && merge == Merge::Sum && !self.rule_set.is_share(limit)
+            {
                 continue;
             }
             let mut values = Vec::new();
@@ -156,18 +265,10 @@ impl Limiter {
             let Some(key) = self.row_key(limit, &values).filter(|key| done.insert(key.id)) else { continue };
             let window = self.rule_set.window(heir, key.anchor, now_ms).map(|(_, window)| window);
             let slot = self.starts_row(key, window, (limit, &key_values), cx);
-            self.starts.change_row(slot, |own| {
-                copies
-                    .extend((adds || own.starts.len() == 0 || Some(&own.starts) == starts.as_ref()).then_some(own.id));
-                match starts.as_ref().zip(window) {
-                    Some((starts, window)) if adds => own.starts.add_all(starts, 0, window, now_ms),
-                    Some((starts, window)) => own.starts.raise_to(starts, window, now_ms),
-                    None => {}
-                }
-                own.throttle = own.throttle.take().or_else(|| throttle.clone());
-            });
+            self.starts.change_row(slot, |own| own.throttle = own.throttle.take().or_else(|| throttle.clone()));
+            rows.extend(window.map(|window| (slot, window)));
         }
-        copies
+        rows
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use willow_model::reserved::QUEUE_NAME;
+use willow_encoding::Layout;
+use willow_model::{Id, reserved::QUEUE_NAME};
 
 use crate::{
     limiter::{
@@ -44,6 +45,23 @@ impl Limiter {
             limit: it.limit,
             guarantee: it.guarantee,
             anchor: it.anchor,
+        })
+    }
+
+    /// It leaves out the values that the rule itself has, so it is the same for copies under another rule.
+    pub(crate) fn hash_of_overrides(&self, rule: Id) -> u64 {
+        let all = self.rule_set.rules.slot(&rule).and_then(|slot| self.rule_set.overrides_of(slot));
+        all.into_iter().flatten().map(|doc| self.rule_set.override_(Slot::of_doc(doc))).fold(0, |sum, it| {
+            let own = it
+                .key_values
+                .iter()
+                .filter(|(key, value)| self.rule_set.rule(it.rule).key_values.get(key) != Some(*value));
+            let own: Vec<_> = own.map(|(key, value)| (key, value.to_value())).collect();
+            let hash = blake3::hash(&willow_encoding::to_vec(
+                Layout::Growing,
+                &(&it.name, own, it.limit.most(), it.guarantee, it.anchor),
+            ));
+            sum ^ u64::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
         })
     }
 

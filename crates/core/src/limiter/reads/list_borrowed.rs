@@ -94,7 +94,7 @@ impl Limiter {
 
     /// What has started in the window in this row, if its limit is global.
     fn global_starts(&self, row: usize, now_ms: u64) -> Option<(Id, u64)> {
-        let row = self.starts.get(Slot::at(row))?;
+        let row = self.starts.get(Slot::at(row)).filter(|row| row.total().is_none())?;
         let window = self.window_of(row, now_ms)?;
         self.may_be_global(row).then(|| (row.id, clamp(row.starts.begun(window, now_ms))))
     }

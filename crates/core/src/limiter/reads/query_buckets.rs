@@ -321,7 +321,9 @@ impl Limiter {
         queues: &'a dyn BlockedItems,
         now_ms: u64,
     ) -> Vec<BucketRow<'a>> {
-        let Some(row) = self.starts.get(slot).filter(|row| !self.rule_set.retired.contains(&row.rule)) else {
+        let Some(row) =
+            self.starts.get(slot).filter(|row| row.total().is_none() && !self.rule_set.retired.contains(&row.rule))
+        else {
             return Vec::new();
         };
         let used = self.window_of(row, now_ms).map_or(0, |window| clamp(row.starts.begun(window, now_ms)));

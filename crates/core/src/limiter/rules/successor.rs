@@ -35,7 +35,7 @@ impl Limiter {
             }
             cx.work.spend(1);
             succession.next = row + 1;
-            if self.starts.at(row).rule == rule {
+            if self.starts.at(row).rule == rule && self.starts.at(row).total().is_none() {
                 self.copy_starts(&self.starts.at(row).clone(), successor, cx);
             }
         }

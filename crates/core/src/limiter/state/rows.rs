@@ -150,6 +150,37 @@ pub(crate) struct BucketStarts {
     /// The rows of other rules that have got its starts, each with the revision of the copy. A refund follows them.
     #[serde(rename = "+23 heirs")]
     pub(in crate::limiter) heirs: Option<Box<Heirs>>,
+    /// See [`super::parts`]. Without it, only its key values can tell whose starts it has.
+    #[serde(rename = "+23 attribution")]
+    pub(in crate::limiter) attribution: Option<Box<Attribution>>,
+}
+
+/// Whose starts a row has.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(in crate::limiter) enum Attribution {
+    Only(Source),
+    /// Each of these has a part.
+    Divided(Vec<Source>),
+    /// It is a part. Its task has `brought` some of its starts when it joined the limit.
+    Part {
+        total: Id,
+        brought: Starts,
+    },
+}
+
+/// What has caused starts, as a hash.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(in crate::limiter) enum Source {
+    Task(u64),
+    /// Direct calls, an operator, or an earlier release.
+    Unknown(u64),
+}
+
+impl BucketStarts {
+    /// The row of which it is a part.
+    pub(in crate::limiter) fn total(&self) -> Option<Id> {
+        if let Attribution::Part { total, .. } = self.attribution.as_deref()? { Some(*total) } else { None }
+    }
 }
 
 /// See [`BucketStarts::heirs`]. Few rows have any.

@@ -2,7 +2,7 @@
 
 use super::{
     calendar::Zone,
-    rows::{BucketStarts, Counter, Hold, HoldCharge, Override, Rule, RuleWindow, Waiter, WaiterKind},
+    rows::{Attribution, BucketStarts, Counter, Hold, HoldCharge, Override, Rule, RuleWindow, Waiter, WaiterKind},
 };
 use crate::{
     limiter::{FlowControl, RuleMode},
@@ -19,7 +19,7 @@ shift_fields! {
     }
     RuleWindow { rule, since, from_ms: log_time, zone }
     Override { id, rule, name, key_values, limit, revision, stage: not_moved, caller, guarantee: count, anchor }
-    BucketStarts { id, rule, since, key_values, starts, awaited_by: not_moved, due_ms: log_time, reset, anchor, throttle, heirs: not_moved }
+    BucketStarts { id, rule, since, key_values, starts, awaited_by: not_moved, due_ms: log_time, reset, anchor, throttle, heirs: not_moved, attribution }
     Counter { id, key_values, free: count, held: count, revision, free_costs, held_costs }
     Hold {
         id, counter, amount: count, ttl_ms: duration, expires_ms: log_time, give_back_ms: log_time, owner, since_ms: log_time,
@@ -36,6 +36,14 @@ impl Shift for WaiterKind {
                 *deadline_ms = by.time(*deadline_ms);
             }
             Self::Claim => {}
+        }
+    }
+}
+
+impl Shift for Attribution {
+    fn shift(&mut self, by: TimeShift) {
+        if let Self::Part { brought, .. } = self {
+            brought.shift(by);
         }
     }
 }

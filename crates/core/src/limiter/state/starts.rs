@@ -151,6 +151,30 @@ impl Starts {
         self.add_all(&most, 0, window, now_ms);
     }
 
+    /// Its latest starts, as far as it counts more than `other`.
+    pub(in crate::limiter) fn beyond(&self, other: &Self, window: Window, now_ms: u64) -> Self {
+        let mut skipped = other.begun(window, now_ms);
+        let rest = self.within(window, now_ms).map(|start| {
+            let known = start.amount.min(u64::try_from(skipped).unwrap_or(u64::MAX));
+            skipped -= u128::from(known);
+            Start { amount: start.amount - known, ..*start }
+        });
+        Self(rest.filter(|start| start.amount > 0).collect())
+    }
+
+    /// Takes back these starts, and returns those that it had.
+    pub(in crate::limiter) fn subtract(&mut self, other: &Self, window: Window, now_ms: u64) -> Self {
+        let mut taken = other.current(window, now_ms);
+        for start in &mut taken.0 {
+            let (before, mut left) = (self.begun(window, now_ms), start.amount);
+            while left > 0 {
+                left = self.take_back(start.at_ms, left, window, now_ms);
+            }
+            start.amount = u64::try_from(before - self.begun(window, now_ms)).unwrap_or(u64::MAX);
+        }
+        taken
+    }
+
     pub(in crate::limiter) fn forget_before(&mut self, at_ms: u64) {
         self.0.retain(|start| start.at_ms >= at_ms);
     }

@@ -145,11 +145,12 @@ impl Limiter {
         }
         let keys = self.starts_keys_of(counter, demand, cx.now_ms);
         cx.work.spend(keys.len() * limits::STARTS_COST);
+        let mut parts = Vec::new();
         for &(key, window, limit) in &keys {
             let amount = demand.of(self.rule_set.unit(limit));
             if let Some(window) = window.filter(|_| amount > 0) {
                 let counted = self.counters.row(counter).key_values.clone();
-                self.add_start(key, window, (limit, &counted), amount, cx);
+                parts.extend(self.add_start(key, window, (limit, &counted), amount, cx));
             }
             if let Some(terms) = self.rule_set.flow_terms(limit).filter(|_| self.needed(limit, demand) > 0)
                 && let Some(row) = self.starts.slot(&key.id)
@@ -162,7 +163,7 @@ impl Limiter {
                 });
             }
         }
-        keys.iter().map(|(key, ..)| key.id).collect()
+        keys.iter().map(|(key, ..)| key.id).chain(parts).collect()
     }
 
     /// The rows that count a counter, each once.
@@ -211,7 +212,9 @@ impl Limiter {
                 cx.work.spend(limits::STARTS_COST);
                 let slot = self.starts_row(key, Some(window), (limit, counter), cx);
                 let at_ms = if is_in_window { charge.at_ms } else { cx.after(0) };
-                self.starts.change(slot, |starts| starts.add_earlier(at_ms, excess, window, cx.now_ms));
+                for slot in self.part_for_work(slot, counter, cx).into_iter().chain([slot]) {
+                    self.starts.change(slot, |starts| starts.add_earlier(at_ms, excess, window, cx.now_ms));
+                }
                 if let Some(terms) = self.rule_set.flow_terms(limit) {
                     self.starts.change_row(slot, |row| row.throttle_mut(terms).charge(terms, excess, cx.now_ms));
                 }
@@ -248,7 +251,7 @@ impl Limiter {
         }
     }
 
-    /// Adds to what has started in the bucket of a limit where these key values count.
+    /// Adds to what has started in the bucket of a limit where these key values count. Returns the part that has it, too.
     fn add_start(
         &mut self,
         key: StartsKey,
@@ -256,9 +259,13 @@ impl Limiter {
         bucket: (LimitRef, &KeyValues),
         amount: u64,
         cx: &mut Context,
-    ) {
+    ) -> Option<Id> {
         let slot = self.starts_row(key, Some(window), bucket, cx);
-        self.starts.change(slot, |starts| starts.add(cx.after(0), amount, window, cx.now_ms));
+        let part = self.part_for_work(slot, bucket.1, cx);
+        for slot in part.into_iter().chain([slot]) {
+            self.starts.change(slot, |starts| starts.add(cx.after(0), amount, window, cx.now_ms));
+        }
+        part.map(|slot| self.starts[slot].id)
     }
 
     /// The row of such a bucket, created if it has none.
@@ -301,6 +308,7 @@ impl Limiter {
                 anchor,
                 throttle: None,
                 heirs: None,
+                attribution: None,
             });
             cx.timers.set(due_ms, Timer::Starts(slot.tag()));
             slot
@@ -332,7 +340,7 @@ impl Limiter {
             let before = self.starts.slot(&key.id);
             if let Some(slot) = before {
                 self.starts.change_row(slot, |row| {
-                    row.starts = Starts::default();
+                    (row.starts, row.attribution) = Default::default();
                     if cx.has(Feature::UnstartedWork) {
                         row.reset = cx.revision();
                     }

@@ -2,13 +2,13 @@
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    ops::Deref,
+    ops::{Deref, Index},
 };
 
 use willow_model::Revision;
 
 use super::{
-    rows::{BucketStarts, Rule},
+    rows::{Attribution, BucketStarts, Rule},
     starts::Starts,
 };
 use crate::table::{Slot, Table};
@@ -18,6 +18,7 @@ use crate::table::{Slot, Table};
 const ROW_BYTES: u64 = 200;
 const START_BYTES: u64 = 24;
 const THROTTLE_BYTES: u64 = 48;
+const ATTRIBUTION_BYTES: u64 = 48;
 
 #[derive(Debug, Default)]
 pub(in crate::limiter) struct WindowTable {
@@ -26,12 +27,18 @@ pub(in crate::limiter) struct WindowTable {
     bytes: u64,
     /// Derived: the rows with an adaptation.
     adapted: BTreeSet<Slot<BucketStarts>>,
-    /// Derived: the number of rows with each `rule` and `since`.
-    counts: BTreeMap<(Slot<Rule>, Revision), u32>,
+    /// Derived: the number of rows with each `rule` and `since`, and whether they are parts.
+    counts: BTreeMap<(Slot<Rule>, Revision, bool), u32>,
 }
 
 fn bytes_of(row: &BucketStarts) -> u64 {
+    let entries = |it: &Attribution| match it {
+        Attribution::Only(_) => 0,
+        Attribution::Divided(all) => all.len(),
+        Attribution::Part { brought, .. } => brought.len(),
+    };
     ROW_BYTES
+        + row.attribution.as_deref().map_or(0, |it| ATTRIBUTION_BYTES + START_BYTES * entries(it) as u64)
         + START_BYTES * row.starts.len() as u64
         + THROTTLE_BYTES * u64::from(row.throttle.is_some())
         + row.key_values.as_ref().map_or(0, |values| values.as_bytes().len() as u64)
@@ -49,6 +56,14 @@ impl Deref for WindowTable {
     }
 }
 
+impl Index<Slot<BucketStarts>> for WindowTable {
+    type Output = BucketStarts;
+
+    fn index(&self, slot: Slot<BucketStarts>) -> &BucketStarts {
+        self.rows.get(slot).expect("its slot was just found")
+    }
+}
+
 impl WindowTable {
     pub(in crate::limiter) const fn bytes(&self) -> u64 {
         self.bytes
@@ -60,17 +75,17 @@ impl WindowTable {
 
     /// The number of rows of a rule and its overrides, in the window that it has had `since` this revision.
     pub(in crate::limiter) fn count_of(&self, rule: Slot<Rule>, since: Revision) -> u32 {
-        self.counts.get(&(rule, since)).copied().unwrap_or(0)
+        self.counts.get(&(rule, since, false)).copied().unwrap_or(0)
     }
 
     pub(in crate::limiter) fn has_rows_of(&self, rule: Slot<Rule>) -> bool {
-        self.counts.range((rule, Revision(0))..=(rule, Revision(u64::MAX))).next().is_some()
+        self.counts.range((rule, Revision(0), false)..=(rule, Revision(u64::MAX), true)).next().is_some()
     }
 
     pub(in crate::limiter) fn insert(&mut self, row: BucketStarts) -> Slot<BucketStarts> {
         self.bytes += bytes_of(&row);
         self.adapted.extend(has_adaptation(&row).then(|| self.rows.vacant()));
-        *self.counts.entry((row.rule, row.since)).or_default() += 1;
+        *self.counts.entry((row.rule, row.since, row.total().is_some())).or_default() += 1;
         self.rows.insert(row)
     }
 
@@ -79,9 +94,9 @@ impl WindowTable {
         self.rows.shrink_around(slot);
         self.bytes -= bytes_of(&row);
         self.adapted.remove(&slot);
-        match self.counts.get_mut(&(row.rule, row.since)) {
+        match self.counts.get_mut(&(row.rule, row.since, row.total().is_some())) {
             Some(count) if *count > 1 => *count -= 1,
-            _ => drop(self.counts.remove(&(row.rule, row.since))),
+            _ => drop(self.counts.remove(&(row.rule, row.since, row.total().is_some()))),
         }
         Some(row)
     }
@@ -123,7 +138,7 @@ impl WindowTable {
         self.adapted = self.rows.iter().filter(|(_, row)| has_adaptation(row)).map(|(slot, _)| slot).collect();
         self.counts.clear();
         for (_, row) in self.rows.iter() {
-            *self.counts.entry((row.rule, row.since)).or_default() += 1;
+            *self.counts.entry((row.rule, row.since, row.total().is_some())).or_default() += 1;
         }
     }
 }

@@ -5,11 +5,12 @@ use std::{collections::BTreeMap, sync::Arc};
 use willow_core::{
     LogVersion,
     apps::{
-        AppDeclaration, ApplyDeclaration, DeclaredLimit, DeclaredTask, GetApps, IsReconciled, RegisterWorker, Rights,
-        TaskName, UnregisterWorker,
+        AppDeclaration, ApplyDeclaration, DeclaredLimit, DeclaredQueue, DeclaredTask, GetApps, IsReconciled,
+        RegisterWorker, Rights, TaskName, UnregisterWorker,
     },
     limiter::{CreateOverride, CreateRule, Limit, RuleMode, Selector},
-    queue::{Delivery, Dequeue},
+    machine,
+    queue::{Delivery, Dequeue, QueueSettings},
 };
 use willow_model::{Id, Key};
 
@@ -220,4 +221,35 @@ fn the_check_finds_the_faults_of_log_version_22() {
             "{kind}"
         );
     }
+}
+
+#[test]
+fn an_upgrade_adds_a_limit_that_a_conflict_has_dropped_and_reverts_no_setting() {
+    let mut run = Run {
+        bench: Bench::with_version(LogVersion(22), config()),
+        random: 0,
+        has_rules: true,
+        tenants: BTreeMap::new(),
+    };
+    for (digest, (app, keys, max_dead_letters)) in
+        (0..).zip([("a", "tenant=*", Some(7)), ("a", "tenant=*", None), ("b", "host=*", None)])
+    {
+        let mut file =
+            AppDeclaration { app: Some(app.into()), digest, tasks: Vec::new(), ..(*run.declaration(0)).clone() };
+        file.rules.iter_mut().for_each(|rule| rule.key_values = pattern(keys));
+        let settings = QueueSettings { max_dead_letters, ..Default::default() };
+        file.queues.push(DeclaredQueue { name: "q".into(), key_values: None, settings });
+        run.bench
+            .apply(ApplyDeclaration { declaration: file.into(), rights: Rights::All, only_queue: None })
+            .expect("valid");
+        run.bench.logged.pass(1000);
+    }
+    run.bench
+        .logged
+        .apply(machine::Command::RaiseVersion { to: LogVersion::NEWEST })
+        .expect("there are no older nodes");
+    run.bench.logged.pass(1000);
+    run.settle().expect("no job runs");
+    run.bench.try_enqueue(["tenant=t", "tenant=t", "host=h", "host=h"].map(|keys| item(keys, "")).into());
+    assert_eq!((run.take("").len(), run.bench.view().config.max_dead_letters), (2, 7));
 }

@@ -16,11 +16,6 @@ use crate::{
 };
 
 impl Stored {
-    /// See [`crate::limiter::RuleOwner::split`].
-    pub(in crate::apps::plan) fn split(&self) -> Option<&(u64, Subjects)> {
-        self.rule.owner.as_ref()?.split.as_ref()
-    }
-
     /// Whether both count all jobs that have one unit, whichever tasks declare them.
     fn shares_unit_with(&self, other: &Self) -> bool {
         self.rule.spans_queues && other.rule.spans_queues && self.rule.unit == other.rule.unit
@@ -34,6 +29,28 @@ impl Stored {
 impl Pairing<'_> {
     /// The rules whose usage a wanted one gets, because it begins to count these subjects.
     pub(in crate::apps::plan) fn heritage(&self, at: usize, subjects: &Subjects, world: World<'_>) -> Heritage {
+        let ((wanted, own), heritage) = (self.wanted[at], self.sources(at, subjects, world));
+        if heritage == Heritage::default() {
+            return heritage;
+        }
+        let continues = |old: &Stored| {
+            let ends = old.wanted.is_none()
+                && old.subjects.difference(&wanted.subjects).all(|it| !self.subjects.contains_key(it));
+            // The apps that share a limit rename it in turn.
+            let is_renamed = own.is_none() && wanted.shared.is_some() && old.rule.limit == wanted.rule.limit;
+            wanted.rule.spans_queues && (old.rule.unit == wanted.rule.unit || old.is_live() && (ends || is_renamed))
+        };
+        let continued = heritage
+            .sum_of
+            .iter()
+            .chain(&heritage.at_least)
+            .filter(|id| continues(&self.stored[id]))
+            .copied()
+            .collect();
+        Heritage { tasks: wanted.tasks.clone(), continued, is_join: own.is_some(), ..heritage }
+    }
+
+    fn sources(&self, at: usize, subjects: &Subjects, world: World<'_>) -> Heritage {
         let (WantedRule { rule, subjects: all, .. }, own) = self.wanted[at];
         let mut sources = self.relatives(at, subjects);
         sources.retain(|it| {
@@ -53,10 +70,9 @@ impl Pairing<'_> {
         if let Some(heritage) = own.is_none().then(|| self.after_rollback(at, &sources, world)).flatten() {
             return heritage;
         }
-        // Rules that have each got the whole usage of one shared limit must not add it up.
-        let shared: Vec<_> = sources.iter().copied().filter(|it| it.subjects.len() > 1).take(RELATIVES).collect();
-        // A shared limit does not know the part of each task, and a quota not the times. So these count only for want of a better rule.
-        let is_exact = |it: &Stored| it.subjects.is_subset(all) && it.rule.limit.has_window_of(rule.limit);
+        self.drop_superseded(at, &mut sources, world);
+        // A quota does not know the times of its starts. So another window counts only for want of a better rule.
+        let is_exact = |it: &Stored| it.rule.limit.has_window_of(rule.limit);
         let exact = sources.iter().filter(|it| is_exact(it) && it.is_current());
         let known: Subjects = exact.flat_map(|it| it.subjects.iter().copied()).collect();
         sources.retain(|it| {
@@ -64,24 +80,42 @@ impl Pairing<'_> {
                 || it.subjects.is_disjoint(subjects)
                 || it.subjects.intersection(subjects).any(|it| !known.contains(it))
         });
-        if let Some(own) = own {
-            return after_join(&self.stored[&own], all, &sources);
-        }
-        let (mut summed, mut sum_of) = (Subjects::new(), Vec::new());
-        for source in &sources {
-            if source.subjects.is_disjoint(&summed)
-                && (summed.is_empty() || !source.subjects.is_disjoint(subjects) && !summed.is_disjoint(subjects))
-            {
-                let origins = shared.iter().filter(|it| !it.subjects.is_disjoint(&source.subjects));
-                summed.extend(origins.flat_map(|it| &it.subjects).chain(&source.subjects));
-                sum_of.push(*source);
-            }
-        }
-        // Unlike a sum, a maximum does not count twice what starts during the copy.
-        let is_one_to_one = matches!(&sum_of[..], [only] if self.has_buckets_of(only, at));
-        let sum_of: BTreeSet<_> = sum_of.iter().map(|it| it.rule.id).filter(|_| !is_one_to_one).collect();
+        // Smaller buckets add up. Otherwise, the maximum for each task is its usage, whichever rules have copied it from each other.
+        let own = own.map(|id| &self.stored[&id]);
+        let is_unseen = |it: &Stored| own.is_none_or(|own| it.is_live() && !it.shares_unit_with(own));
+        let finer = sources.iter().copied().filter(|it| !self.has_buckets_of(it, at) && is_unseen(it));
+        let mut summed = disjoint(own.map(|it| it.subjects.clone()).unwrap_or_default(), finer.collect());
+        summed.truncate(if rule.spans_queues { usize::MAX } else { 1 });
+        let sum_of: BTreeSet<_> = summed.iter().map(|it| it.rule.id).collect();
         let at_least = sources.iter().map(|it| it.rule.id).filter(|id| !sum_of.contains(id)).collect();
         Heritage { sum_of: sum_of.into_iter().collect(), at_least, ..Heritage::default() }
+    }
+
+    /// A retired rule misses refunds and resets, so it counts only if no current one has all that it has.
+    fn drop_superseded(&self, at: usize, sources: &mut Vec<&Stored>, world: World<'_>) {
+        let WantedRule { rule, subjects: all, .. } = self.wanted[at].0;
+        let is_global = |keys: &KeyValues| world.key.is_some_and(|key| keys.get(key.as_str()).is_none());
+        let current = sources.iter().copied().filter(|it| it.is_current() && self.has_buckets_of(it, at));
+        let current: Vec<_> = current.take(RELATIVES).collect();
+        sources.retain(|old| {
+            let is_long = |it: &&&Stored| {
+                let needed_ms = old.rule.limit.per_ms().min(rule.limit.per_ms());
+                it.rule.limit.has_window_of(old.rule.limit)
+                    || it.rule.limit.calendar().is_none() && it.rule.limit.per_ms() >= needed_ms
+                    // The copy in a global limit stays in its partition while the original moves, so both would add up.
+                    || is_global(&it.rule.key_values) && !is_global(&old.rule.key_values)
+            };
+            let is_known = |subject| current.iter().filter(is_long).any(|it| it.subjects.contains(subject));
+            let is_continued = rule.spans_queues && old.rule.unit == rule.unit && !old.subjects.is_subset(all);
+            let is_local = world.key.is_some()
+                && !is_global(&rule.key_values)
+                && current.iter().any(|it| is_global(&it.rule.key_values));
+            old.is_live()
+                || is_continued
+                || is_local
+                || old.subjects.is_disjoint(all)
+                || !old.subjects.intersection(all).all(is_known)
+        });
     }
 
     /// A rule that returns has what it had, and what its tasks have started under other rules since. `None` if that is no better than a copy.
@@ -96,28 +130,17 @@ impl Pairing<'_> {
         let mut later: Vec<_> =
             sources.iter().copied().filter(|it| it.retired_ms().is_none_or(|at_ms| at_ms > since_ms)).collect();
         later.sort_by_key(|it| (!it.is_current(), it.rule.limit.per_ms() < wanted.rule.limit.per_ms()));
-        let is_copy = |it: &&Stored| {
-            earlier.subjects.is_subset(&it.subjects)
-                && it.subjects.is_subset(&wanted.subjects)
-                && self.has_buckets_of(it, at)
-                && it.rule.limit.per_ms() >= wanted.rule.limit.per_ms()
-        };
-        if later.iter().all(is_copy) {
-            return None;
-        }
         // It has kept counting while it was retired, but only the jobs that had its unit.
         let has_seen_all = !earlier.rule.spans_queues && (earlier.rule.unit.is_none() || wanted.subjects.len() == 1);
-        later.retain(|it| !has_seen_all && !it.shares_unit_with(earlier));
+        let is_copy = |it: &Stored| self.has_buckets_of(it, at) && it.rule.limit.per_ms() >= wanted.rule.limit.per_ms();
+        later.retain(|it| !has_seen_all && !it.shares_unit_with(earlier) && !is_copy(it));
         // A quota does not know the times of its starts.
-        if later.iter().any(|it| it.rule.limit.calendar().is_some()) {
+        if !has_seen_all && later.is_empty() || later.iter().any(|it| it.rule.limit.calendar().is_some()) {
             return None;
         }
         let later = disjoint(Subjects::new(), later);
-        // Each partition has its own clock, so `since_ms` is not exact there.
-        let is_bound =
-            |it: &&&Stored| world.key.is_some() && !later.is_empty() || it.subjects.is_subset(&wanted.subjects);
+        let is_bound = |it: &&&Stored| !has_seen_all || it.subjects.is_subset(&wanted.subjects);
         Some(Heritage {
-            overrides_of: None,
             sum_of: later.iter().chain(later.first().map(|_| &earlier)).map(|it| it.rule.id).collect(),
             at_least: sources.iter().filter(is_bound).map(|it| it.rule.id).collect(),
             since_ms: later
@@ -125,6 +148,7 @@ impl Pairing<'_> {
                 .filter(|it| !it.subjects.is_disjoint(&earlier.subjects))
                 .map(|it| (it.rule.id, since_ms))
                 .collect(),
+            ..Heritage::default()
         })
     }
 
@@ -149,18 +173,6 @@ impl Pairing<'_> {
         let sum_of = parts.iter().filter(|_| parts.len() > 1).map(|it| it.rule.id).collect();
         Heritage { sum_of, at_least: old.iter().map(|it| it.rule.id).collect(), ..Heritage::default() }
     }
-
-    /// The other tasks whose usage a new rule inherits. `None` if its tasks leave no shared limit.
-    pub(in crate::apps::plan) fn foreign_subjects(&self, at: usize, heritage: &Heritage) -> Option<Subjects> {
-        let all = heritage.sum_of.iter().chain(&heritage.at_least).flat_map(|id| &self.stored[id].subjects);
-        let others = all.filter(|it| !self.wanted[at].0.subjects.contains(it)).take(RELATIVES);
-        let own = &self.wanted[at].0.subjects;
-        let is_left = |it: &&Stored| {
-            it.is_live() && !it.subjects.is_subset(own) && self.loses(it, own) && it.rule.limit.per_ms().is_some()
-        };
-        Some(others.copied().collect::<Subjects>())
-            .filter(|others| !others.is_empty() || self.relatives(at, own).iter().any(is_left))
-    }
 }
 
 /// Whether one pattern selects all that another does. A task is in one queue, whether or not a rule names that.
@@ -175,24 +187,6 @@ fn covers(wide: &KeyValues, narrow: &KeyValues) -> bool {
 fn excludes(one: &KeyValues, other: &KeyValues) -> bool {
     let mut fixed = one.iter().filter(|(_, value)| *value != ValueRef::Any);
     fixed.any(|(key, value)| other.get(key).is_some_and(|it| it != ValueRef::Any && it != value))
-}
-
-/// Tasks join a rule that exists, and bring the usage that it lacks. A shared limit that others still declare keeps its usage to itself.
-fn after_join(own: &Stored, all: &Subjects, sources: &[&Stored]) -> Heritage {
-    let is_whole = |it: &&Stored| it.subjects.is_subset(all);
-    let unseen = sources.iter().copied().filter(is_whole).filter(|it| !it.shares_unit_with(own));
-    let seen = sources.iter().filter(|it| it.is_live() && it.shares_unit_with(own)).flat_map(|it| &it.subjects);
-    let added = disjoint(seen.chain(&own.subjects).copied().collect(), unseen.collect());
-    let since_ms = |it: &Stored| {
-        let copied = own.split().filter(|(_, others)| !others.is_disjoint(&it.subjects));
-        copied.into_iter().chain(it.split()).map(|(at_ms, _)| *at_ms).max()
-    };
-    Heritage {
-        overrides_of: None,
-        sum_of: added.iter().map(|it| it.rule.id).collect(),
-        at_least: sources.iter().filter(|it| is_whole(it) || it.wanted.is_none()).map(|it| it.rule.id).collect(),
-        since_ms: added.iter().filter_map(|it| Some((it.rule.id, since_ms(it)?))).collect(),
-    }
 }
 
 /// The first rule for each subject that is not `counted` yet.

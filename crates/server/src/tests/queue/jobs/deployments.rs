@@ -1,8 +1,11 @@
 //! What limits and schedules keep when their declarations change.
 
+use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use super::{HOUR_MS, Jobs};
+
+const TASKS: [&str; 3] = ["a", "b", "c"];
 
 /// As a task layer declares it.
 fn rate(limit: u64, name: Option<&str>) -> Value {
@@ -237,11 +240,66 @@ async fn a_rename_reports_what_an_operator_has_set_for_the_old_name() {
 }
 
 #[tokio::test]
-async fn a_task_that_leaves_and_joins_again_and_again_brings_each_start_once() {
-    let jobs = Jobs::start(&[]).await;
-    for name in [Some("x"), None, Some("x"), None, Some("x")] {
-        jobs.deploy(app(None, &[("a", rate(20, name)), ("b", rate(20, Some("x")))])).await;
-        assert_eq!(jobs.starts("a", 1).await + jobs.starts("b", 1).await, 2);
+async fn tasks_that_move_between_limits_at_random_count_each_start_once() {
+    for seed in 0..12 {
+        let (jobs, mut rng, mut started) = (Jobs::start(&[]).await, StdRng::seed_from_u64(seed), [0; 3]);
+        let version = |names: [Option<&str>; 3]| app(None, &[0, 1, 2].map(|at| (TASKS[at], rate(40, names[at]))));
+        for _ in 0..6 {
+            jobs.deploy(version([(); 3].map(|()| *[None, Some("x"), Some("y")].choose(&mut rng).unwrap()))).await;
+            let at = rng.random_range(0..3);
+            started[at] += jobs.starts(TASKS[at], 3).await;
+        }
+        let (name, used) = if seed % 2 == 0 { (Some("x"), 18) } else { (None, started[0]) };
+        jobs.deploy(version([name; 3])).await;
+        assert_eq!(jobs.starts("a", 40).await, 40 - used, "seed {seed}");
     }
-    assert_eq!(jobs.starts("b", 20).await, 10);
+}
+
+#[tokio::test]
+async fn a_rollback_takes_out_what_a_task_has_brought_into_a_shared_limit() {
+    let jobs = Jobs::start(&[]).await;
+    for (name, task, count, started) in
+        [(None, "a", 7, 7), (Some("x"), "a", 1, 1), (None, "b", 20, 9), (None, "a", 20, 2)]
+    {
+        jobs.deploy(app(None, &[("a", rate(10, name)), ("b", rate(10, Some("x")))])).await;
+        assert_eq!(jobs.starts(task, count).await, started);
+    }
+}
+
+#[tokio::test]
+async fn a_refund_reaches_the_part_of_its_task() {
+    let (jobs, item) = (Jobs::start(&[]).await, json!({"key_values": {"task": "a"}, "costs": {"tokens": 7}}));
+    let tokens = |name: Option<&str>| json!({"limit": 10, "per_ms": HOUR_MS, "name": name, "unit": "tokens"});
+    let version = |name| app(None, &[("a", tokens(name)), ("b", tokens(name))]);
+    jobs.deploy(version(Some("x"))).await;
+    jobs.post("queues/q/items", item).await;
+    let job = jobs.next("q").await;
+    jobs.post("queues/q/items", json!({"key_values": {"task": "b"}, "costs": {"tokens": 3}})).await;
+    jobs.next("q").await;
+    jobs.deploy(version(Some("y"))).await;
+    jobs.settle(&job, json!({"action": "ack", "used": {"tokens": 2}})).await;
+    for (name, expected) in [(Some("y"), &[5][..]), (None, &[2, 3])] {
+        jobs.deploy(version(name)).await;
+        let page = jobs.post("limiter/buckets/query", json!({})).await;
+        let mut used = Vec::from_iter(page["items"].as_array().unwrap().iter().filter_map(|it| it["used"].as_u64()));
+        used.sort_unstable();
+        assert_eq!(used, expected, "{page}");
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_removes_the_copies_of_overrides() {
+    for other in [Some("x"), None] {
+        let jobs = Jobs::start(&[]).await;
+        let version = |a, b| app(None, &[("a", rate(3, a)), ("b", rate(3, b))]);
+        jobs.deploy(version(Some("x"), Some("x"))).await;
+        let keys = json!({"_willow_queue_name": {"any": true}, "tenant": "t"});
+        let path = format!("limiter/rules/x.rate-{HOUR_MS}ms/overrides");
+        jobs.post(&path, json!({"name": "block", "key_values": keys, "limit": 0})).await;
+        jobs.deploy(version(None, other)).await;
+        assert_eq!(jobs.starts("a", 1).await, 0);
+        jobs.deploy(version(Some("x"), Some("x"))).await;
+        let rules = jobs.post("limiter/rules/query", json!({})).await;
+        assert!(rules["items"][0]["overrides"] == 1 && rules["items"][1].is_null(), "{rules}");
+    }
 }

@@ -82,3 +82,12 @@ async fn pools_that_are_applied_in_turn_all_precede_older_workers() {
     }
     assert_eq!(jobs.schedule_count().await, 4);
 }
+
+#[tokio::test]
+async fn a_task_that_may_have_been_removed_is_reported() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.register(1, &pool(None, &["mail", "digest"])).await;
+    jobs.register(2, &pool(None, &["mail", "weekly"])).await;
+    jobs.unregister(1).await;
+    assert!(jobs.get("apps").await["problems"].to_string().contains("keeps the task digest"));
+}
