@@ -373,6 +373,7 @@ test("a worker warns once of jobs that escape a limit", async () => {
   await app.task({ name: "free", limits: [{ concurrency: 1, cost: () => 0 }], run() {} }).enqueue();
   for (const task of ["keyed", "keyed", "shared"]) await queue.enqueue({ key_values: { task }, data: page });
   await drain(app);
+  assert.match(warnings.shift()!, /do not count 2 of the waiting jobs/);
   assert.deepEqual(warnings.map((line) => /has no (.*?),/.exec(line)?.[1]).sort(), ["cost in db", "key tenant"]);
 });
 
