@@ -50,6 +50,23 @@ impl Run {
         }
     }
 
+    /// A handler that is accepted reaches a worker that asks only for its task.
+    pub(super) async fn probe_handler(&mut self) {
+        if self.moves == 0 {
+            self.change_placement().await;
+        }
+        let (keys, handler) = (self.keys("failing"), json!({"task": format!("alert-{}", self.next_number())}));
+        if let Err(problem) = self.call("queues/qa/items", json!({"key_values": keys, "on_failure": handler})).await {
+            return assert!(self.placement == Placement::PartitionedBy("task"), "{problem}");
+        }
+        for (keys, ending) in [(keys, json!({"action": "nack", "give_up": true})), (handler, json!({"action": "ack"}))]
+        {
+            let reply = self.must("queues/qa/dequeue", json!({"query": query_of(&keys)})).await;
+            self.checks.ensure(lines::HANDLER, list(&reply["items"]).len() == 1, &keys);
+            self.must("queues/qa/settle", json!({"items": [with(lease_of(&reply["items"][0]), ending)]})).await;
+        }
+    }
+
     pub(super) async fn probe_suspects(&mut self) {
         let keys = self.keys("suspect");
         let (item, query) = (json!({"key_values": keys}), query_of(&keys));
