@@ -55,9 +55,14 @@ pub(super) struct WantedRule<'a> {
     pub(super) subjects: Subjects,
     /// Each name of the tasks that declare it, as a hash.
     pub(super) tasks: BTreeSet<u64>,
+    /// The number of these tasks, and 1 for a rule of a file.
+    pub(super) members: usize,
     /// All that declare it.
     pub(super) apps: BTreeSet<&'a str>,
 }
+
+/// In the name of a rule that spans queues for only one task.
+pub(super) const ALL_NAMES: &str = ".all-names";
 
 pub(super) fn problem(apps: &[&str], kind: Problem, detail: String) -> DeclarationProblem {
     let apps: BTreeSet<Box<str>> = apps.iter().map(|app| (*app).into()).collect();
@@ -146,6 +151,7 @@ impl<'a> Desired<'a> {
                     apps,
                     queues: BTreeSet::new(),
                     tasks: BTreeSet::new(),
+                    members: 1,
                     shared: None,
                     renamed: None,
                 });
@@ -261,6 +267,7 @@ impl<'a> Desired<'a> {
                 rule,
                 subjects,
                 tasks: lineage.names.iter().map(|it| hash_in_queue(&it.queue, &it.task)).collect(),
+                members: 1,
                 apps: [&*app.name].into(),
                 queues,
                 shared: limit.name.is_some().then_some(limit),
@@ -321,6 +328,7 @@ impl<'a> Desired<'a> {
         };
         old.queues.extend(&new.queues);
         old.subjects.extend(&new.subjects);
+        old.members += usize::from(!new.tasks.is_subset(&old.tasks));
         old.tasks.extend(&new.tasks);
         old.apps.extend(&new.apps);
         if by_shape && (old.rule.limit, old.rule.flow) == (new.rule.limit, new.rule.flow) {
@@ -406,7 +414,7 @@ fn rule_of(task: &DeclaredTask, lineage: &Lineage, limit: &DeclaredLimit) -> Opt
         }
         (None, [first, _, ..]) => {
             let unit = format!("{}.{}/{}", first.queue, first.task, stated.unwrap_or("jobs"));
-            (format!("{queue}.{name}.all-names"), Some(unit))
+            (format!("{queue}.{name}{ALL_NAMES}"), Some(unit))
         }
         (None, _) => (format!("{queue}.{name}"), None),
     };

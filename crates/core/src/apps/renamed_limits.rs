@@ -13,6 +13,8 @@ use crate::limits;
 const DEFAULT_UNIT: &str = "cost";
 /// If the value changes by more than this factor, too, the limit counts something else, such as tokens instead of requests.
 const MOST_CHANGE: u64 = 10;
+/// Any number of limits can count jobs in this way.
+const UNNAMED: LimitName = LimitName { name: None, unit: None };
 
 impl DeclaredLimit {
     pub(super) fn full_name(&self) -> LimitName {
@@ -37,6 +39,12 @@ fn only_in<'a>(task: &'a DeclaredTask, other: &DeclaredTask) -> Vec<&'a Declared
     task.limits.iter().filter(|own| other.limits.iter().all(|it| key(it) != key(own))).collect()
 }
 
+/// The limit that has got a name, while another one of the task still has none.
+fn unnamed_before<'a>(new: &DeclaredLimit, old: &'a DeclaredTask, task: &DeclaredTask) -> Option<&'a DeclaredLimit> {
+    let is_it = |it: &&DeclaredLimit| it.full_name() == UNNAMED && (it.per_ms, &it.per) == (new.per_ms, &new.per);
+    old.limits.iter().find(is_it).filter(|it| it.may_become(new) && !task.limits.iter().any(|it| is_it(&it)))
+}
+
 /// Notes which limits of these tasks had another name `before`. Their lineages come first, in the same order.
 pub(super) fn note(lineages: &mut [Lineage], before: &[Arc<AppDeclaration>], tasks: &[DeclaredTask]) {
     let index = lineage::index(lineages);
@@ -49,6 +57,9 @@ pub(super) fn note(lineages: &mut [Lineage], before: &[Arc<AppDeclaration>], tas
                 (gone[*at].limit.abs_diff(new.limit), gone[*at].per != new.per, gone[*at].per_ms != new.per_ms)
             };
             let Some(nearest) = (0..gone.len()).filter(|at| gone[*at].may_become(new)).min_by_key(distance) else {
+                unnamed_before(new, old, &tasks[at])
+                    .into_iter()
+                    .for_each(|it| lineages[at].add_rename(new.per_ms.is_some(), [it.full_name(), new.full_name()]));
                 continue;
             };
             lineages[at].add_rename(new.per_ms.is_some(), [gone.remove(nearest).full_name(), new.full_name()]);
@@ -69,8 +80,9 @@ impl Lineage {
     /// The other names of a limit, unless another limit of its kind has them now.
     pub(super) fn other_names_of(&self, task: &DeclaredTask, limit: &DeclaredLimit) -> Vec<&LimitName> {
         let is_rate = limit.per_ms.is_some();
-        let is_free =
-            |name: &&LimitName| task.limits.iter().all(|it| it.per_ms.is_some() != is_rate || it.full_name() != **name);
+        let is_free = |name: &&LimitName| {
+            **name == UNNAMED || task.limits.iter().all(|it| it.per_ms.is_some() != is_rate || it.full_name() != **name)
+        };
         let own = self.limit_names.iter().filter(|(kind, all)| *kind == is_rate && all.contains(&limit.full_name()));
         own.flat_map(|(_, all)| all).filter(is_free).collect()
     }

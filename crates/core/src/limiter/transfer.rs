@@ -104,6 +104,18 @@ impl Limiter {
         self.starts.by_key(&id).is_some_and(|row| matches!(owner_of_window(row, key), RowOwner::Partition))
     }
 
+    /// Gives `work` the charge with the windows that have inherited it, because the links to these do not survive a transfer.
+    pub(crate) fn with_heirs<T>(&self, charge: Charge<'_>, work: impl FnOnce(Charge<'_>) -> T) -> T {
+        let heirs = self.heirs_of(&charge);
+        if heirs.is_empty() {
+            return work(charge);
+        }
+        let counts = |id: &Id| self.starts.by_key(id).is_none_or(|row| self.amount_in(row, &charge).is_some());
+        let windows: Vec<_> = charge.windows.iter().copied().filter(counts).chain(heirs).collect();
+        // None of them has been reset since.
+        work(Charge { windows: &windows, at_ms: charge.at_ms, at: Revision(u64::MAX), demand: charge.demand })
+    }
+
     /// What a charge has added to a window. `None` if the window has been reset since.
     fn amount_in(&self, row: &BucketStarts, charge: &Charge<'_>) -> Option<u64> {
         let amount = charge.demand.of(self.rule_set.rules.get(row.rule)?.unit.as_deref());

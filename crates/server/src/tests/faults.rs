@@ -193,4 +193,17 @@ async fn without_memory_the_server_frees_resources_but_stores_nothing_more() {
         server.post("/v1/sessions/end", &json!({"session": held["session"]})).await.ok(200);
     }
     server.post("/v1/locks/query", &json!({})).await.ok(200);
+    // Workers free memory, so they can still register, but only within a reserve.
+    for number in 0.. {
+        let tasks = Vec::from_iter(
+            (0..2000).map(|task| json!({"queue": "q", "task": format!("{number}-{task:0200}"), "running": 0})),
+        );
+        let worker = json!({"name": "w", "slots": 1, "tasks": tasks, "lease_ms": 600_000, "declaration": {"app": "a"}});
+        let reply = server.put(&format!("/v1/workers/0190163d-8694-739b-aea5-{number:012}"), &worker).await;
+        if reply.status != 200 {
+            reply.problem(ErrorCode::MemoryFull);
+            return assert!(number > 0);
+        }
+        assert!(number < 20, "the reserve has no end");
+    }
 }

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     apps::{
         declaration::TaskName,
-        desired::WantedRule,
+        desired::{ALL_NAMES, WantedRule},
         shape::{Shape, Subjects, as_declared, bucket_keys, subject_of_keys, subject_of_task},
     },
     limiter::{Limit, Limiter, RuleMode, RuleView, Unit},
@@ -54,6 +54,10 @@ impl Stored {
 
     pub(super) fn has_operators_changes(&self) -> bool {
         self.rule.overrides > 0 || is_overridden(&self.rule)
+    }
+
+    fn is_shared(&self) -> bool {
+        self.rule.spans_queues && !self.rule.name.contains(ALL_NAMES)
     }
 
     /// Whether operators have set the same in both.
@@ -310,7 +314,9 @@ impl<'a> Pairing<'a> {
         let mut merged = all
             .iter()
             .filter(|it| it.is_current() && gap(it, at) < u64::MAX && !it.subjects.is_disjoint(&wanted.subjects));
-        merged.all(|it| !it.subjects.is_disjoint(&alike)).then_some(donor)
+        let is_for_all =
+            donor.is_shared() || all.iter().filter(|it| it.has_changes_of(donor)).count() >= wanted.members;
+        (is_for_all && merged.all(|it| !it.subjects.is_disjoint(&alike))).then_some(donor)
     }
 }
 

@@ -67,16 +67,21 @@ impl App {
         known().for_each(|(it, tasks)| {
             tasks.keys().for_each(|task| _ = pools_of.entry(*task).or_default().insert(it.pool))
         });
+        // Another pool has had this release, and has gone on to the next.
+        let is_late = self.versions.iter().any(|it| it.name == new.name && it.pool.is_some())
+            && known().all(|(it, _)| it.name != new.name);
         let is_related = |(old, tasks): &(&Version, &Tasks<'_>)| {
             let typical = || tasks.keys().filter(|task| pools_of[task].len() == 1);
-            known().all(|(it, _)| it.pool == old.pool)
+            known().all(|(it, _)| it.pool == old.pool) && !is_late
                 || typical().any(|task| own.contains_key(task))
                 || tasks.keys().eq(own.keys())
                 || typical().next().is_none() && overlap(own, tasks)[0] > 0
         };
         let similarity = |(_, tasks): &(&Version, &Tasks<'_>)| {
             let [shared, added, removed] = overlap(own, tasks);
-            (shared << 16) / (shared + added + removed).max(1)
+            // A pool that keeps all its tasks stays itself, however many it takes over from another.
+            let is_kept = removed == 0 && tasks.keys().any(|task| pools_of[task].len() == 1);
+            (is_kept, (shared << 16) / (shared + added + removed).max(1))
         };
         known().filter(|(it, _)| !siblings.contains(&it.pool)).filter(is_related).max_by_key(similarity)?.0.pool
     }

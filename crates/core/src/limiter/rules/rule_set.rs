@@ -197,7 +197,7 @@ impl RuleSet {
 
     /// The unit that a limit counts. `None` is the weight.
     pub(in crate::limiter) fn shared_unit(&self, limit: LimitRef) -> Option<&Unit> {
-        if self.with_unit == 0 { None } else { self.rule(self.rule_of(limit)).unit.as_ref() }
+        if self.with_unit == 0 && self.retired.is_empty() { None } else { self.rule(self.rule_of(limit)).unit.as_ref() }
     }
 
     pub(in crate::limiter) fn unit(&self, limit: LimitRef) -> Option<&str> {

@@ -143,7 +143,7 @@ impl Limiter {
         if !self.rule_set.has_bucket_rows() {
             return Box::default();
         }
-        let keys = self.starts_keys_of(counter, demand, cx.now_ms);
+        let keys = self.starts_keys_of(counter, demand, &[], cx.now_ms);
         cx.work.spend(keys.len() * limits::STARTS_COST);
         let mut parts = Vec::new();
         for &(key, window, limit) in &keys {
@@ -166,11 +166,12 @@ impl Limiter {
         keys.iter().map(|(key, ..)| key.id).chain(parts).collect()
     }
 
-    /// The rows that count a counter, each once.
+    /// The rows that count a counter, each once, with those of retired rules that were `charged` for its work.
     fn starts_keys_of(
         &self,
         counter: Slot<Counter>,
         demand: &Demand,
+        charged: &[Id],
         now_ms: u64,
     ) -> Vec<(StartsKey, Option<Window>, LimitRef)> {
         let keys = self.counters.buckets_of(counter).iter().filter_map(|bucket| {
@@ -181,10 +182,16 @@ impl Limiter {
         });
         let mut keys: Vec<_> = keys.collect();
         let key_values = &self.counters.row(counter).key_values;
-        for rule in self.rule_set.retired_beside(keys.iter().map(|(key, ..)| key.rule), key_values, demand, now_ms) {
+        let mut retired =
+            self.rule_set.retired_beside(keys.iter().map(|(key, ..)| key.rule), key_values, demand, now_ms);
+        let counting = retired.len();
+        retired.extend(charged.first().into_iter().flat_map(|_| self.rule_set.retired_matching(key_values)));
+        for (at, rule) in retired.into_iter().enumerate() {
             let (limit, mut values) = (LimitRef::Rule(rule), Vec::new());
             values_of(self.rule_set.pattern(limit), &pairs(key_values), &mut values);
-            keys.extend(self.starts_key(limit, &values, now_ms).map(|(key, window)| (key, Some(window), limit)));
+            let key =
+                self.starts_key(limit, &values, now_ms).filter(|(key, _)| at < counting || charged.contains(&key.id));
+            keys.extend(key.map(|(key, window)| (key, Some(window), limit)));
         }
         keys.sort_unstable_by_key(|(key, ..)| *key);
         keys.dedup_by_key(|(key, ..)| *key);
@@ -202,7 +209,7 @@ impl Limiter {
         let slot = self.counters.rows.slot(&Counter::id_of(counter));
         // First, because a refund lets others start.
         for (key, window, limit) in
-            slot.map(|slot| self.starts_keys_of(slot, &charge.demand, cx.now_ms)).unwrap_or_default()
+            slot.map(|slot| self.starts_keys_of(slot, &charge.demand, charge.windows, cx.now_ms)).unwrap_or_default()
         {
             let (Some(window), unit) = (window, self.rule_set.unit(limit)) else { continue };
             let excess = used(unit).map_or(0, |used| used.saturating_sub(charge.demand.of(unit)));

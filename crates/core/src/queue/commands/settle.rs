@@ -284,7 +284,7 @@ fn settle_one(
         queues.item_mut(slot).notes_mut().past.checkpoint = Some(cx.store_blob(checkpoint));
     }
     if !matches!(how, How::Extend { .. } | How::ReleaseUnstarted | How::Decline { .. }) && !used.is_empty() {
-        queues.correct_usage(slot, &queues.with_derived_usage(slot, &used), limiter, cx);
+        queues.correct_usage(slot, &queues.with_derived_usage(slot, &used, cx), limiter, cx);
     }
     let rest_ms = adapt_limits(queues, slot, &how, feedback.as_deref(), limiter, cx);
     Ok(match how {

@@ -10,7 +10,7 @@ use super::{
     rows::{Channel, Item, QueueRow, State},
 };
 use crate::{
-    Context,
+    Context, Feature,
     limiter::{Costs, Limiter},
     limits,
     queue::{Queues, ROW_CHANGED},
@@ -179,10 +179,14 @@ impl Queues {
     }
 
     /// Adds the usage in the units that the server has derived from those that the worker has reported.
-    pub(in crate::queue) fn with_derived_usage(&self, slot: Slot<Item>, used: &Costs) -> Costs {
+    pub(in crate::queue) fn with_derived_usage(&self, slot: Slot<Item>, used: &Costs, cx: &Context) -> Costs {
         let costs = self.task_of_item(self.item_row(slot)).into_iter().flat_map(|task| &task.costs);
         let missing = costs.filter(|cost| used.get(&cost.unit).is_none());
-        used.iter().chain(missing.filter_map(|it| Some((&*it.unit, it.amount_in(used)?)))).collect()
+        let all: Costs = used.iter().chain(missing.filter_map(|it| Some((&*it.unit, it.amount_in(used)?)))).collect();
+        // The task may have left a limit under which the job has started. Its unit ends with the stated one.
+        let earlier = self.item_row(slot).options.job.iter().flat_map(|job| &job.derived_units);
+        let earlier = earlier.filter(|unit| all.get(unit).is_none() && cx.has(Feature::LastingLimits));
+        all.iter().chain(earlier.filter_map(|unit| Some((&**unit, used.get(unit.rsplit_once('/')?.1)?)))).collect()
     }
 
     /// Whether the input that a worker with this schema rejects may be valid for another version of its task. The prefix of a

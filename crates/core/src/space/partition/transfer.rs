@@ -92,8 +92,9 @@ impl Space {
         payloads: &mut Vec<PayloadRef>,
     ) -> Option<Parcel> {
         let windows = self
-            .charge_in(RowPosition { kind, row })
-            .map(|charge| self.limiter.moving_windows(&charge, key, transfer.moves_charges, self.cx.now_ms))
+            .with_charge(RowPosition { kind, row }, |charge| {
+                self.limiter.moving_windows(&charge, key, transfer.moves_charges, self.cx.now_ms)
+            })
             .unwrap_or_default();
         match kind {
             RowKind::Lock(kind) => self.locker.export_row(kind, row, key),
@@ -119,26 +120,34 @@ impl Space {
     }
 
     /// What rate limits have counted for the hold or the item in a row.
-    fn charge_in(&self, RowPosition { kind, row }: RowPosition) -> Option<Charge<'_>> {
-        match kind {
+    fn with_charge<T>(&self, RowPosition { kind, row }: RowPosition, work: impl FnOnce(Charge<'_>) -> T) -> Option<T> {
+        let charge = match kind {
             RowKind::Limit(LimitRows::Holds) => self.limiter.charge_of_hold(row),
             RowKind::Queue(QueueRows::Items) => self.queues.charge_of_item(row),
             _ => None,
-        }
+        };
+        Some(self.limiter.with_heirs(charge?, work))
     }
 
     /// The parts of global windows that move with a row. The last transfer of a partition moves these windows whole.
     pub(crate) fn export_charge(&self, at: RowPosition, key: &Key, transfer: &Transfer) -> Vec<(RowKind, Parcel)> {
-        let charge = self
-            .charge_in(at)
-            .filter(|_| transfer.moves_charges && !transfer.is_last && !bugs::is_on(Bug::MovedChargeDropped));
-        let parcels = charge.map(|charge| self.limiter.export_charge(&charge, key, self.cx.now_ms));
+        if !transfer.moves_charges || transfer.is_last || bugs::is_on(Bug::MovedChargeDropped) {
+            return Vec::new();
+        }
+        let parcels = self.with_charge(at, |charge| self.limiter.export_charge(&charge, key, self.cx.now_ms));
         parcels.into_iter().flatten().map(|parcel| (RowKind::Limit(LimitRows::Windows), parcel)).collect()
     }
 
     fn give_up_charge(&mut self, position: RowPosition, key: &Key) {
-        let Some(Charge { windows, at_ms, at, demand }) = self.charge_in(position) else { return };
-        let windows: Vec<_> = windows.iter().copied().filter(|id| self.limiter.is_global_window(*id, key)).collect();
+        let global = self.with_charge(position, |Charge { windows, at_ms, at, demand }| {
+            (
+                Vec::from_iter(windows.iter().copied().filter(|id| self.limiter.is_global_window(*id, key))),
+                at_ms,
+                at,
+                demand,
+            )
+        });
+        let Some((windows, at_ms, at, demand)) = global else { return };
         self.limiter.refund_start(&Charge { windows: &windows, at_ms, at, demand }, &mut self.cx);
     }
 

@@ -530,7 +530,7 @@ fn failure_165_a_dead_letter_of_log_version_22_does_not_follow_a_newer_version()
             "done" => bench.ack(&job),
             _ => {
                 bench.release(&job);
-                bench.cancel();
+                bench.apply(queue::CancelItem { queue: q(), item: job.item }).expect("it waits");
             }
         }
     }

@@ -60,7 +60,13 @@ impl Pairing<'_> {
             };
             // The usage of a longer quota would count as started now.
             let fits_window = it.rule.limit.calendar().is_none() || it.rule.limit.per_ms() <= rule.limit.per_ms();
+            // Two shared limits that both exist, with different values, are the budgets of different services.
+            let is_other_service = own.is_some_and(|own| self.stored[&own].is_shared())
+                && it.is_shared()
+                && it.rule.unit != rule.unit
+                && it.rule.limit.most() != rule.limit.most();
             is_comparable
+                && !is_other_service
                 && bucket_keys(&rule.key_values, rule.spans_queues).all(|key| it.rule.key_values.get(key).is_some())
                 && (self.loses(it, subjects) || it.subjects.is_subset(all) && fits_window)
         });
@@ -133,6 +139,11 @@ impl Pairing<'_> {
         // It has kept counting while it was retired, but only the jobs that had its unit.
         let has_seen_all = !earlier.rule.spans_queues && (earlier.rule.unit.is_none() || wanted.subjects.len() == 1);
         let is_copy = |it: &Stored| self.has_buckets_of(it, at) && it.rule.limit.per_ms() >= wanted.rule.limit.per_ms();
+        let seen: Vec<_> = later.iter().copied().filter(|it| it.shares_unit_with(earlier)).collect();
+        let unseen_ms = |of: &Stored| {
+            let own = seen.iter().filter(|it| !it.subjects.is_disjoint(&of.subjects));
+            own.map(|it| it.retired_ms().unwrap_or(world.now_ms)).fold(since_ms, u64::max)
+        };
         later.retain(|it| !has_seen_all && !it.shares_unit_with(earlier) && !is_copy(it));
         // A quota does not know the times of its starts.
         if !has_seen_all && later.is_empty() || later.iter().any(|it| it.rule.limit.calendar().is_some()) {
@@ -146,7 +157,7 @@ impl Pairing<'_> {
             since_ms: later
                 .iter()
                 .filter(|it| !it.subjects.is_disjoint(&earlier.subjects))
-                .map(|it| (it.rule.id, since_ms))
+                .map(|it| (it.rule.id, unseen_ms(it)))
                 .collect(),
             ..Heritage::default()
         })

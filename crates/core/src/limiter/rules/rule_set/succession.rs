@@ -29,6 +29,15 @@ impl RuleSet {
         }
     }
 
+    /// In no particular order.
+    pub(in crate::limiter) fn retired_matching(&self, key_values: &KeyValues) -> Vec<Slot<Rule>> {
+        let mut docs = Vec::new();
+        if !self.retired_patterns.is_empty() {
+            self.retired_patterns.matches(key_values, &mut docs);
+        }
+        docs.into_iter().map(Slot::of_doc).collect()
+    }
+
     /// The retired rules that count a start beside these live ones. A successor with fewer keys or a shorter window could not tell
     /// them after a rollback what they have missed.
     pub(in crate::limiter) fn retired_beside(
@@ -44,9 +53,7 @@ impl RuleSet {
         let successors =
             live.map(|slot| self.rule(slot)).filter(|it| it.owner.is_some() && it.limit.per_ms().is_some());
         let successors = successors.filter(|it| !it.spans_queues || demand.of(it.unit.as_deref()) > 0);
-        let (units, mut docs) = (Vec::from_iter(successors.map(|it| &it.unit)), Vec::new());
-        self.retired_patterns.matches(key_values, &mut docs);
-        let mut found: Vec<_> = docs.into_iter().map(Slot::of_doc).collect();
+        let (units, mut found) = (Vec::from_iter(successors.map(|it| &it.unit)), self.retired_matching(key_values));
         found.retain(|slot| {
             let rule = self.rule(*slot);
             rule.retired_until_ms() > Some(now_ms) && units.iter().any(|unit| !rule.spans_queues || **unit == rule.unit)

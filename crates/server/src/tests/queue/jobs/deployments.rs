@@ -303,3 +303,54 @@ async fn a_rollback_removes_the_copies_of_overrides() {
         assert!(rules["items"][0]["overrides"] == 1 && rules["items"][1].is_null(), "{rules}");
     }
 }
+
+#[tokio::test]
+async fn a_report_reaches_a_limit_that_was_left_or_replaced_meanwhile() {
+    let tokens = |hours, name: Option<&str>| json!({"limit": 10, "per_ms": hours * HOUR_MS, "per": ["tenant"], "name": name, "unit": "tokens"});
+    let (own, shared, none) = (tokens(1, None), tokens(1, Some("x")), json!({"limit": 99}));
+    for (versions, moves) in [
+        ([&own, &none, &own], false),
+        ([&shared, &own, &shared], false),
+        ([&own, &tokens(2, None), &tokens(2, None)], true),
+    ] {
+        for cost in [1, 9] {
+            let mut jobs = Jobs::start(&[]).await;
+            jobs.server.enter_shop().await;
+            let [first, second, last] = versions.map(|limit| {
+                app(None, &[("a", limit.clone()), ("b", if *limit == none { &none } else { &shared }.clone())])
+            });
+            jobs.deploy(first).await;
+            jobs.post("queues/q/items", json!({"key_values": {"task": "a", "tenant": "t"}, "costs": {"tokens": cost}}))
+                .await;
+            let job = jobs.next("q").await;
+            jobs.deploy(second).await;
+            if moves {
+                jobs.server.partition("tenant", 2).await;
+            }
+            jobs.settle(&job, json!({"action": "ack", "used": {"tokens": 6}})).await;
+            jobs.deploy(last).await;
+            let page = jobs.post("limiter/buckets/query", json!({})).await;
+            assert_eq!(page["items"][0]["used"], 6, "{versions:?}: {page}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_budget_that_gets_a_name_beside_a_new_limit_keeps_its_usage() {
+    let jobs = Jobs::start(&[]).await;
+    for (limits, started) in
+        [(json!([rate(10, None)]), 6), (json!([{"limit": 20, "per_ms": 1000}, rate(10, Some("x"))]), 4)]
+    {
+        jobs.deploy(json!({"tasks": [{"name": "a", "queue": "q", "limits": limits}]})).await;
+        assert_eq!(jobs.starts("a", 6).await, started);
+    }
+}
+
+#[tokio::test]
+async fn a_task_brings_no_usage_of_another_service() {
+    let jobs = Jobs::start(&[]).await;
+    for (limit, task) in [(rate(50, Some("local")), "a"), (rate(10, Some("x")), "b")] {
+        jobs.deploy(app(None, &[("a", limit), ("b", rate(10, Some("x")))])).await;
+        assert_eq!(jobs.starts(task, 9).await, 9);
+    }
+}

@@ -91,3 +91,18 @@ async fn a_task_that_may_have_been_removed_is_reported() {
     jobs.unregister(1).await;
     assert!(jobs.get("apps").await["problems"].to_string().contains("keeps the task digest"));
 }
+
+#[tokio::test]
+async fn a_pool_that_starts_late_or_loses_most_tasks_stays() {
+    let late = [("1", &["a"][..]), ("2", &["a", "b", "c"]), ("1", &["d"])];
+    for pools in [late, [("1", &["a"]), ("1", &["b", "c", "d"]), ("2", &["a", "b", "c"])]] {
+        let jobs = Jobs::start(&[]).await;
+        for (worker, (version, tasks)) in (1..).zip(pools) {
+            jobs.register(worker, &pool(Some(version), tasks)).await;
+            if version == "1" {
+                jobs.unregister(worker).await;
+            }
+        }
+        assert_eq!(jobs.schedule_count().await, 4);
+    }
+}
