@@ -77,7 +77,7 @@ class Call:
             id, passed = str(job.keys.get(RESULT_KEY, job.id)), parameters.decode(data, job._attempt.fields)
             self.args, self.kwargs = parameters.for_function(data, job._attempt.fields)
         self._result = new_result(variant(source, job.queue, job._attempt.priority), id, *passed)
-        now = timezone.now()
+        now = known_times(id)[job.attempt] = timezone.now()
         update(
             self._result,
             status=Status.RUNNING,
@@ -104,9 +104,11 @@ class Call:
             self._finish(status=Status.FAILED, errors=errors)
 
     def _finish(self, **fields: object) -> None:
-        update(self._result, finished_at=timezone.now(), **fields)
+        result = self._result
+        update(result, **fields)
+        update(result, finished_at=stable(result.id, (result.status, result.last_attempted_at), timezone.now()))
         # Django logs the error of a receiver. Raising it would run a finished task again.
-        signals.task_finished.send_robust(self._sender, task_result=self._result)
+        signals.task_finished.send_robust(self._sender, task_result=result)
 
 
 def as_json(value: object) -> Any:

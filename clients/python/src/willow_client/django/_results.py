@@ -22,6 +22,9 @@ STATUSES = {"waiting": Status.READY, "delayed": Status.READY, "in_flight": Statu
 
 REMEMBERED_RESULTS = 4096
 
+CLOCK_DRIFT = timedelta(seconds=1)
+"""How far two estimates of one time may be apart, besides the time that a read takes."""
+
 
 @functools.lru_cache(REMEMBERED_RESULTS)
 def known_times(id: str) -> dict[Hashable, datetime]:
@@ -31,6 +34,14 @@ def known_times(id: str) -> dict[Hashable, datetime]:
 def stable(id: str, event: Hashable, estimate: datetime) -> datetime:
     """Returns the first estimate of the time of an event. The server reports ages, so each read gives another one."""
     return known_times(id).setdefault(event, estimate)
+
+
+def start_of_attempt(id: str, number: int, earliest: datetime, estimate: datetime) -> datetime:
+    """Like `stable`. After a snooze or a redrive a number comes again, but with a start that is certainly later."""
+    times = known_times(id)
+    if times.setdefault(number, estimate) < earliest - CLOCK_DRIFT:
+        times[number] = estimate
+    return times[number]
 
 
 def new_result(task: Any, id: str, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
@@ -65,8 +76,8 @@ def variant(source: Any, queue: str, priority: int) -> Any:
     return source if is_same else source.using(queue_name=queue, priority=priority)
 
 
-def describe(result: Any, job: JobInfo, attempts: list[AttemptLog]) -> None:
-    """Fills in the result. `attempts` are the last that have ended."""
+def describe(result: Any, job: JobInfo, attempts: list[AttemptLog], asked_at: datetime) -> None:
+    """Fills in the result. `attempts` are the last that have ended. Both were read after `asked_at`."""
     now = timezone.now()
 
     def ago(ms: int) -> datetime:
@@ -75,9 +86,11 @@ def describe(result: Any, job: JobInfo, attempts: list[AttemptLog]) -> None:
     status = STATUSES.get(job["state"], Status.FAILED)
     starts = [ago(attempt["ended_ago_ms"] + attempt["worked_ms"]) for attempt in attempts]
     workers = [attempt.get("consumer", "") for attempt in attempts]
+    number = attempts[-1]["attempt"] if attempts else 0
     if status == Status.RUNNING or (status == Status.SUCCESSFUL and not attempts):
         starts.append(ago(job.get("ended_ago_ms", 0) + job.get("worked_ms", 0)))
         workers.append(job.get("consumer", ""))
+        number = job["attempts"]
     errors = [error_of(attempt) for attempt in attempts if attempt["result"] in ("failed", "dead")]
     if status == Status.FAILED and (job["state"] != "dead" or not attempts or attempts[-1]["result"] != "dead"):
         reason = job.get("reason") if job["state"] == "dead" else None
@@ -86,15 +99,15 @@ def describe(result: Any, job: JobInfo, attempts: list[AttemptLog]) -> None:
     if "output_error" in job:
         status = Status.FAILED
         errors.append(TaskError(exception_class_path=path_of(OutputError), traceback=job["output_error"]))
-    # A redrive restarts the count of attempts, and a snooze does not raise it. The time spent waiting tells them apart.
-    last = job["attempts"], len(starts), None if status == Status.READY else job.get("waited_ms")
     enqueued_at = latest = stable(result.id, "enqueued", ago(job["age_ms"]))
     started_at = last_attempted_at = finished_at = None
     if starts:
-        started_at = stable(result.id, "started", max(starts[0], enqueued_at))
-        last_attempted_at = latest = stable(result.id, last, max(starts[-1], started_at))
+        estimate = max(starts[-1], known_times(result.id).get("started", enqueued_at))
+        last_attempted_at = latest = start_of_attempt(result.id, number, starts[-1] - (now - asked_at), estimate)
+        first = latest if len(starts) == 1 else min(max(starts[0], enqueued_at), latest)
+        started_at = stable(result.id, "started", first)
     if "ended_ago_ms" in job:
-        finished_at = stable(result.id, (job["state"], last), max(ago(job["ended_ago_ms"]), latest))
+        finished_at = stable(result.id, (status, last_attempted_at), max(ago(job["ended_ago_ms"]), latest))
     update(
         result,
         status=status,

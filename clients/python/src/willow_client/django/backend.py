@@ -144,6 +144,7 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
         # The table comes first, because the relay deletes a row only after its job exists.
         if self._mode == "outbox" and _DEFERRED_ID.fullmatch(id) and (result := self._result_in_outbox(id)):
             return result
+        asked_at = timezone.now()
         for queue, job in self._jobs(id):
             entry = self._entry_of(str(job["key_values"].get("task")))
             # The job of a failure handler has the keys of the failed one.
@@ -153,7 +154,8 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
                 raise TaskResultDoesNotExist(f"the result {id} is no longer kept: {job['data_error']}")
             result = _result_of(entry, id, queue, job["priority"], job.get("data"), job.get("fields"))
             is_simple = job["state"] in ("in_flight", "done") and job["attempts"] == 1
-            describe(result, job, [] if is_simple else self.app.client.queue(queue).jobs.logs(job["id"])["attempts"])
+            attempts = [] if is_simple else self.app.client.queue(queue).jobs.logs(job["id"])["attempts"]
+            describe(result, job, attempts, asked_at)
             return result
         raise TaskResultDoesNotExist(f"the task backend {self.alias!r} has no result {id!r}")
 

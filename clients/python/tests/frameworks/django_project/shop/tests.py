@@ -16,6 +16,7 @@ from django.utils import timezone
 from willow_client import Client, NotDoneError
 from willow_client.django import configure
 from willow_client.django._framework import InvalidTask, TaskResultDoesNotExist, signals, task_backends
+from willow_client.django._results import known_times
 from willow_client.tasks import testing
 from willow_client.testing import wait_until
 
@@ -39,6 +40,10 @@ def notes():
 def refreshed(result):
     result.refresh()
     return result
+
+
+def times(result):
+    return result.enqueued_at, result.started_at, result.last_attempted_at, result.finished_at
 
 
 @contextlib.contextmanager
@@ -100,6 +105,43 @@ class Results(WillowTestCase):
             self.assertEqual(result.enqueued_at, refreshed(result).enqueued_at)
             for name in ("started_at", "last_attempted_at", "finished_at"):
                 self.assertEqual(getattr(result, name), getattr(refreshed(result), name))
+
+    def test_the_worker_and_a_read_agree_on_the_timestamps(self) -> None:
+        seen = {}
+
+        def note_times(task_result, **others):
+            seen[task_result.id] = times(task_result)
+
+        signals.task_finished.connect(note_times)
+        self.addCleanup(signals.task_finished.disconnect, note_times)
+        results = tasks.note.enqueue("text"), tasks.introspect.enqueue(), tasks.fail.enqueue("tea")
+        drain(allow_dead=True)
+        for result in results:
+            self.assertEqual(times(refreshed(result)), seen[result.id])
+
+    def test_the_only_attempt_is_the_first_and_the_last(self) -> None:
+        result = tasks.note.enqueue("text")
+        drain()
+        self.assertEqual(refreshed(result).started_at, result.last_attempted_at)
+        # As in another process.
+        known_times.cache_clear()
+        self.assertEqual(refreshed(result).started_at, result.last_attempted_at)
+
+    def test_an_attempt_keeps_its_time_when_it_ends(self) -> None:
+        result, queue = tasks.note.enqueue("text"), self.willow.queue("default")
+        [item] = queue.dequeue(lease_ms=600_000)["items"]
+        running = times(refreshed(result))
+        queue.nack(item["item"], lease_token=item["lease_token"], delay_ms=600_000)
+        self.assertEqual((times(refreshed(result)), result.status), (running, "READY"))
+        queue.cancel_item(item["item"])
+        self.assertEqual((times(refreshed(result))[:3], result.status), (running[:3], "FAILED"))
+
+    def test_a_later_attempt_of_the_same_number_has_its_own_time(self) -> None:
+        result = tasks.note.enqueue("text")
+        drain()
+        # As if this process had seen the job an hour ago, before a snooze.
+        earlier = known_times(result.id)[1] = timezone.now() - timedelta(hours=1)
+        self.assertGreater(refreshed(result).last_attempted_at, earlier)
 
     def test_an_exit_finishes_the_task(self) -> None:
         finished, result = self.record(signals.task_finished), tasks.leave.enqueue()
