@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import contextlib
 import inspect
 from collections.abc import Callable, Iterator, Mapping, Sequence
@@ -9,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from .._workers.batches import one_for_each
 from .._workers.outcomes import GiveUp, Release, unwrapped
+from .._workers.returns import is_async
 from . import _tracing
 from ._codec import InvalidInputError, InvalidResultError
 from ._job import CURRENT, Decline, Job
@@ -112,8 +114,13 @@ async def call(
             else:
                 stack.enter_context(wrapper.open(job))
         with contextlib.nullcontext() if task._batch else job._keeping_outcome():
-            result = task._call(first, args, kwargs)
-            job.result = await result if task._is_async else result
+            result = task._job_function(*[first] * task._signature.takes_job, *args, **kwargs)
+            if task._is_async and inspect.isawaitable(result):
+                result = await result
+            elif inspect.iscoroutine(result) and is_async(task._function):
+                # The wrapper has code that starts an event loop, but has not used it for this coroutine.
+                result = asyncio.run(result)
+            job.result = result
 
 
 def decode(task: Task[..., Any], job: Job) -> Arguments:
