@@ -156,6 +156,8 @@ type AppVersion struct {
 	Version string `json:"version"`
 	// The number of its live workers.
 	Workers uint32 `json:"workers"`
+	// The name of its pool, if its declaration has one.
+	Pool string `json:"pool,omitzero"`
 }
 
 // ApplyReply says what a request has changed, or would change.
@@ -1053,6 +1055,9 @@ type Declaration struct {
 	Tasks []DeclaredTask `json:"tasks,omitzero"`
 	// The name of the version, at most 128 bytes. The default is a hash of the declaration.
 	Version string `json:"version,omitzero"`
+	// The name of the pool of workers that runs these tasks. The pools of an app add up, and a declaration replaces only
+	// that of its own pool. One that declares nothing removes the pool.
+	Pool string `json:"pool,omitzero"`
 }
 
 // DeclarationAction says what a declaration does to a resource.
@@ -3669,7 +3674,7 @@ type RegisterWorkerRequest struct {
 	// A hash of the declaration and the names of the tasks, which equal workers share. With it and without declaration,
 	// list only the tasks that have running jobs. If the response has "registered": false, send it again with the
 	// declaration and all tasks.
-	Pool string `json:"pool,omitzero"`
+	Profile string `json:"profile,omitzero"`
 }
 
 // RegisteredWorker is a live worker.
@@ -4908,8 +4913,8 @@ type WorkerRegistration struct {
 	Tasks []TaskAdvice `json:"tasks"`
 	// The name of its version. Send it with each dequeue.
 	Version string `json:"version"`
-	// Whether the server knows its pool. If not, renew the lease without it, and with all tasks.
-	Pooled bool `json:"pooled,omitzero"`
+	// Whether the server knows its profile. If not, renew the lease without it, and with all tasks.
+	HasProfile bool `json:"has_profile,omitzero"`
 }
 
 // WorkerTask is a task that a worker runs.

@@ -47,6 +47,9 @@ type Config struct {
 	Name string
 	// A label for this version of the code. The default is the variable WILLOW_APP_VERSION, or else a hash of the declaration.
 	Version string
+	// The pool of workers that runs these tasks, if the app has several. The pools of an app add up, and a declaration replaces
+	// only that of its own pool. The default is the variable WILLOW_APP_POOL.
+	Pool string
 }
 
 // An App has tasks, middleware and a client. It is safe for concurrent use.
@@ -66,6 +69,7 @@ func New(config *Config) *App {
 	app.config.Queue = cmp.Or(app.config.Queue, "tasks")
 	app.config.Name = cmp.Or(app.config.Name, os.Getenv("WILLOW_APP_NAME"))
 	app.config.Version = cmp.Or(app.config.Version, os.Getenv("WILLOW_APP_VERSION"))
+	app.config.Pool = cmp.Or(app.config.Pool, os.Getenv("WILLOW_APP_POOL"))
 	if app.config.Connect == nil {
 		app.config.Connect = func() (*willow.Client, error) { return willow.FromEnvironment(willow.WithLogger(app.Logger())) }
 	}
@@ -84,6 +88,9 @@ func (a *App) Name() string { return a.config.Name }
 
 // Version returns the label of the app's version, if it has one.
 func (a *App) Version() string { return a.config.Version }
+
+// Pool returns the name of the app's pool of workers, if it has one.
+func (a *App) Pool() string { return a.config.Pool }
 
 // Logger returns the logger of the app.
 func (a *App) Logger() *slog.Logger { return cmp.Or(a.config.Logger, slog.Default()) }

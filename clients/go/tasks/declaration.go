@@ -15,7 +15,7 @@ var errNoTasks = errors.New("the app has no task with a function; call Define or
 
 // Declaration returns what the app tells the server about its tasks that have a function, with their limits and schedules.
 func (a *App) Declaration() willow.Declaration {
-	declaration := willow.Declaration{App: a.config.Name, Version: a.config.Version}
+	declaration := willow.Declaration{App: a.config.Name, Version: a.config.Version, Pool: a.config.Pool}
 	tasks, queues := a.handled(), []string(nil)
 	// The default version is a hash, which must not depend on the order of initialization.
 	slices.SortFunc(tasks, func(a, b *definition) int { return cmp.Compare(a.name, b.name) })

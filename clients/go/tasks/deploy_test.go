@@ -3,7 +3,9 @@ package tasks_test
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -92,6 +94,42 @@ func TestApplyNeedsNoWorkerAndKeepsAnOperatorsChange(t *testing.T) {
 	equal(t, only(t, must(client.Apps().List(ctx)).Apps).Name, "shop")
 	must(client.Apps().Delete(ctx, "shop"))
 	equal(t, len(rules()), 0)
+}
+
+func TestAPoolLeavesTheSchedulesOfAnother(t *testing.T) {
+	t.Setenv("WILLOW_APP_POOL", "mail")
+	unused, _ := newApp(tasks.Config{})
+	server := taskstest.Start(t, unused)
+	ctx, client := t.Context(), server.Client(t)
+	scheduling := func(task, version, pool string) (*tasks.App, *logs) {
+		app, log := newApp(tasks.Config{Name: "shop", Version: version, Pool: pool})
+		app.SetClient(server.Client(t))
+		tasks.Define(app, task, shout, &options{Schedule: &tasks.Schedule[Page]{Cron: "0 3 29 2 *", Input: Page{"a", "x"}}})
+		return app, log
+	}
+	scheduled := func() (names []string) {
+		for _, schedule := range must(client.Queue("tasks").Schedules().Query(ctx, &willow.Search{})).Items {
+			names = append(names, fmt.Sprint(schedule.KeyValues["task"]))
+		}
+		slices.Sort(names)
+		return names
+	}
+	mail, mailLog := scheduling("send", "1", "")
+	reports, reportsLog := scheduling("report", "2", "reports")
+	stopMail, stopReports := serve(t, mail, mailLog), serve(t, reports, reportsLog)
+	equal(t, scheduled(), []string{"report", "send"})
+	pools := map[string]string{}
+	for _, version := range only(t, must(client.Apps().List(ctx)).Apps).Versions {
+		pools[version.Version] = version.Pool
+	}
+	equal(t, pools, map[string]string{"1": "mail", "2": "reports"})
+	stopReports()
+	equal(t, scheduled(), []string{"report", "send"})
+
+	stopMail()
+	mail, _ = scheduling("digest", "3", "")
+	equal(t, mail.Apply(ctx), nil)
+	equal(t, scheduled(), []string{"digest", "report"})
 }
 
 func TestAWorkerStaysRegisteredUntilItStops(t *testing.T) {

@@ -23,8 +23,8 @@ const (
 
 func newWorkerID() *willow.ID { return new(willow.ID(transport.NewUUID())) }
 
-// hashPool returns what workers with the same declaration and tasks share.
-func (w *worker) hashPool() string {
+// hashProfile returns what workers with the same declaration and tasks share.
+func (w *worker) hashProfile() string {
 	var names []string
 	for _, task := range w.tasks {
 		names = append(names, task.name)
@@ -60,8 +60,8 @@ func (w *worker) replaceRegistration(ctx context.Context) error {
 func (w *worker) registerAs(ctx context.Context, id willow.ID, declaration *willow.Declaration) (*willow.WorkerRegistration, error) {
 	request := w.registrationRequest(declaration)
 	reply, err := w.client.Workers().Register(ctx, id, request)
-	if refusal, isRefused := errors.AsType[*willow.Error](err); isRefused && refusal.Code == willow.ErrInvalidField && refusal.Field == "pool" {
-		w.omitsPoolHash.Store(true)
+	if refusal, isRefused := errors.AsType[*willow.Error](err); isRefused && refusal.Code == willow.ErrInvalidField && refusal.Field == "profile" {
+		w.omitsProfileHash.Store(true)
 		if w.version == "" {
 			declaration = w.declaration
 		}
@@ -70,8 +70,8 @@ func (w *worker) registerAs(ctx context.Context, id willow.ID, declaration *will
 	if err != nil {
 		return nil, fmt.Errorf("registering the worker: %w", explainOldServer(err))
 	}
-	if reply.Registered && !reply.Pooled {
-		w.omitsPoolHash.Store(true)
+	if reply.Registered && !reply.HasProfile {
+		w.omitsProfileHash.Store(true)
 	}
 	w.app.logOutcome(reply.Changes, reply.Problems, &w.problems)
 	return reply, nil
@@ -82,11 +82,11 @@ func (w *worker) registrationRequest(declaration *willow.Declaration) willow.Reg
 	if w.options.NoApply {
 		request.Apply = new(false)
 	}
-	if !w.omitsPoolHash.Load() {
-		request.Pool = w.poolHash()
+	if !w.omitsProfileHash.Load() {
+		request.Profile = w.profileHash()
 	}
 	for _, task := range w.tasks {
-		if running := uint32(task.running.Load()); running > 0 || declaration != nil || request.Pool == "" {
+		if running := uint32(task.running.Load()); running > 0 || declaration != nil || request.Profile == "" {
 			request.Tasks = append(request.Tasks, willow.WorkerTask{Queue: task.queue, Task: task.name, Running: new(running)})
 		}
 	}

@@ -15,12 +15,12 @@ import (
 	"github.com/willow-project/willow/clients/go/willowtest"
 )
 
-// A registrationRelay notes registrations, and passes them on with a long lease. It can act as a server without pools.
+// A registrationRelay notes registrations, and passes them on with a long lease. It can act as a server without profiles.
 type registrationRelay struct {
 	client *willow.Client
 	// "known", "ignored" or "refused".
-	pools string
-	sent  []string
+	profiles string
+	sent     []string
 }
 
 func (r *registrationRelay) ServeHTTP(response http.ResponseWriter, request *http.Request) {
@@ -30,8 +30,8 @@ func (r *registrationRelay) ServeHTTP(response http.ResponseWriter, request *htt
 		return
 	}
 	var parts []string
-	if body.Pool != "" {
-		parts = append(parts, "pool")
+	if body.Profile != "" {
+		parts = append(parts, "profile")
 	}
 	if body.Declaration != nil {
 		parts = append(parts, "declaration")
@@ -40,13 +40,13 @@ func (r *registrationRelay) ServeHTTP(response http.ResponseWriter, request *htt
 		parts = append(parts, task.Task)
 	}
 	r.sent = append(r.sent, strings.Join(parts, " "))
-	if r.pools == "refused" && body.Pool != "" {
+	if r.profiles == "refused" && body.Profile != "" {
 		response.WriteHeader(http.StatusBadRequest)
-		fmt.Fprint(response, `{"code": "INVALID_FIELD", "field": "pool", "status": 400, "detail": "", "retryable": false}`)
+		fmt.Fprint(response, `{"code": "INVALID_FIELD", "field": "profile", "status": 400, "detail": "", "retryable": false}`)
 		return
 	}
-	if r.pools == "ignored" {
-		body.Pool = ""
+	if r.profiles == "ignored" {
+		body.Profile = ""
 	}
 	body.Lease = new(willow.Millis(600_000))
 	reply, err := r.client.Workers().Register(request.Context(), willow.ID(path.Base(request.URL.Path)), body)
@@ -74,9 +74,9 @@ func TestAWorkerSendsOnlyWhatTheServerLacks(t *testing.T) {
 		}
 		return w
 	}
-	expect := func(w *worker, pools string, want ...string) {
+	expect := func(w *worker, profiles string, want ...string) {
 		t.Helper()
-		relay.pools, relay.sent = pools, nil
+		relay.profiles, relay.sent = profiles, nil
 		reply, err := w.register(t.Context())
 		if err != nil || !reply.Registered || !slices.Equal(relay.sent, want) {
 			t.Fatalf("sent %q, want %q; got %+v, %v", relay.sent, want, reply, err)
@@ -84,16 +84,16 @@ func TestAWorkerSendsOnlyWhatTheServerLacks(t *testing.T) {
 		w.version = reply.Version
 	}
 	first, second, refused, ignored := newWorker("1"), newWorker("1"), newWorker("1"), newWorker("1")
-	expect(first, "known", "pool", "pool declaration a b")
-	expect(second, "known", "pool")
+	expect(first, "known", "profile", "profile declaration a b")
+	expect(second, "known", "profile")
 	second.tasks[1].running.Add(1)
-	expect(second, "known", "pool b")
-	expect(newWorker("1", "a"), "known", "pool", "pool declaration a")
-	expect(newWorker("2"), "known", "pool", "pool declaration a b")
+	expect(second, "known", "profile b")
+	expect(newWorker("1", "a"), "known", "profile", "profile declaration a")
+	expect(newWorker("2"), "known", "profile", "profile declaration a b")
 
-	expect(first, "refused", "pool", "a b")
-	expect(refused, "refused", "pool", "declaration a b")
-	expect(ignored, "ignored", "pool", "pool declaration a b")
+	expect(first, "refused", "profile", "a b")
+	expect(refused, "refused", "profile", "declaration a b")
+	expect(ignored, "ignored", "profile", "profile declaration a b")
 	for _, w := range []*worker{first, refused, ignored} {
 		expect(w, "known", "a b")
 	}

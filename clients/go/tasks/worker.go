@@ -98,9 +98,9 @@ type worker struct {
 	tasks       []*servedTask
 	declaration *willow.Declaration
 	// Stands for the declaration and the tasks in requests. It is lazy, because RunUntilEmpty may change the declaration.
-	poolHash func() string
+	profileHash func() string
 	// Set once a server has not accepted the hash.
-	omitsPoolHash atomic.Bool
+	omitsProfileHash atomic.Bool
 	// That of the registration.
 	version  string
 	problems textSet
@@ -129,7 +129,7 @@ func (a *App) newWorker(options WorkerOptions) (*worker, error) {
 	options.Name = cmp.Or(options.Name, calls.ProcessName())
 	w := &worker{app: a, client: client, options: options, declaration: new(a.Declaration())}
 	w.id.Store(newWorkerID())
-	w.poolHash = sync.OnceValue(w.hashPool)
+	w.profileHash = sync.OnceValue(w.hashProfile)
 	// Tasks without a fair key share the slots of the first one in their queue that has one.
 	firstFair := map[string]string{}
 	for _, task := range selected {

@@ -186,6 +186,9 @@ class AppVersion(TypedDict):
     introduced_ago_ms: int
     """The time since it was introduced, in ms."""
 
+    pool: NotRequired[str]
+    """The name of its pool, if its declaration has one."""
+
     version: str
     """Its name."""
 
@@ -1314,6 +1317,11 @@ class Declaration(TypedDict):
     app: NotRequired[str]
     """The name of the app. By default, the declaration belongs to the app with which it shares a task. A new app is
     named after its first task, or else `config`.
+    """
+
+    pool: NotRequired[str]
+    """The name of the pool of workers that runs these tasks. The pools of an app add up, and a declaration replaces only
+    that of its own pool. One that declares nothing removes the pool.
     """
 
     queues: NotRequired[list[CreateQueueRequest]]
@@ -5203,7 +5211,7 @@ class RegisterWorkerRequest(TypedDict):
     name: str
     """Its name: the `consumer` of its dequeues."""
 
-    pool: NotRequired[str]
+    profile: NotRequired[str]
     """A hash of the declaration and the names of the tasks, which equal workers share. With it and without
     `declaration`, list only the tasks that have running jobs. If the response has `"registered": false`, send it
     again with the declaration and all tasks.
@@ -6917,8 +6925,8 @@ class WorkerRegistration(TypedDict):
     expires_in_ms: int
     """The time left until its lease expires, in ms."""
 
-    pooled: NotRequired[bool]
-    """Whether the server knows its `pool`. If not, renew the lease without it, and with all tasks."""
+    has_profile: NotRequired[bool]
+    """Whether the server knows its `profile`. If not, renew the lease without it, and with all tasks."""
 
     problems: list[DeclarationProblem]
     """What is not as it declares."""

@@ -95,6 +95,26 @@ def test_an_app_is_applied_without_a_worker(willow: Client) -> None:
     assert not list(willow.rules.find()) and not list(willow.queue("tasks").schedules.find())
 
 
+def test_a_pool_leaves_the_schedules_of_another(willow: Client, monkeypatch: pytest.MonkeyPatch) -> None:
+    def scheduling(task: str, **options: Any) -> App:
+        return App(name="shop", **options).task(name=task, schedule=YEARLY)(lambda: None).app
+
+    def scheduled() -> set[object]:
+        return {schedule["key_values"]["task"] for schedule in willow.queue("tasks").schedules.find()}
+
+    monkeypatch.setenv("WILLOW_APP_POOL", "")
+    assert "pool" not in App().declaration()
+    monkeypatch.setenv("WILLOW_APP_POOL", "mail")
+    with working(scheduling("send", version="1"), "mail"):
+        with working(scheduling("report", version="2", pool="reports"), "reports"):
+            assert scheduled() == {"send", "report"}
+            [app] = willow.apps.list()["apps"]
+            assert {it["version"]: it["pool"] for it in app["versions"]} == {"1": "mail", "2": "reports"}
+        assert scheduled() == {"send", "report"}
+    scheduling("digest", version="3").apply()
+    assert scheduled() == {"digest", "report"}
+
+
 def test_a_worker_is_registered_while_it_runs(willow: Client, caplog: pytest.LogCaptureFixture) -> None:
     app, go_on = App(version="7"), threading.Event()
     wait = app.task(name="wait", limits=[Concurrency(2)])(lambda: go_on.wait(120))

@@ -1,4 +1,4 @@
-"""What a worker sends to register and to renew its lease, with servers that know pools and servers that do not."""
+"""What a worker sends to register and to renew its lease, with servers that know profiles and those that do not."""
 
 import json
 from collections.abc import Iterator
@@ -12,7 +12,7 @@ from willow_client import testing
 from willow_client._transport.runtime import run
 from willow_client.tasks import App, Task, _registration
 
-# Whether a request has the pool and the declaration, and its tasks.
+# Whether a request has the profile and the declaration, and its tasks.
 SHORT, FULL = (True, False, ""), (True, True, "ab")
 PLAIN, PLAIN_FULL = (False, False, "ab"), (False, True, "ab")
 
@@ -30,7 +30,7 @@ class Worker:
         self.relay.seen.clear()
         run(getattr(self.registration, method)(self.core))
         bodies = filter(None, self.relay.bodies(self.registration._id))
-        return [("pool" in it, "declaration" in it, "".join(task["task"] for task in it["tasks"])) for it in bodies]
+        return [("profile" in it, "declaration" in it, "".join(task["task"] for task in it["tasks"])) for it in bodies]
 
 
 @pytest.fixture(autouse=True)
@@ -55,12 +55,12 @@ def relay(monkeypatch: pytest.MonkeyPatch) -> Iterator[Relay]:
         proxy.shutdown()
 
 
-def refuse_pool(seen: Seen, forward: Forward) -> httpx.Response:
-    problem = {"code": "INVALID_FIELD", "field": "pool", "status": 400, "detail": "", "retryable": False}
-    return httpx.Response(400, json=problem) if "pool" in seen.body else forward()
+def refuse_profile(seen: Seen, forward: Forward) -> httpx.Response:
+    problem = {"code": "INVALID_FIELD", "field": "profile", "status": 400, "detail": "", "retryable": False}
+    return httpx.Response(400, json=problem) if "profile" in seen.body else forward()
 
 
-def test_only_the_first_worker_of_a_pool_declares(relay: Relay, caplog: pytest.LogCaptureFixture) -> None:
+def test_only_the_first_worker_of_a_profile_declares(relay: Relay, caplog: pytest.LogCaptureFixture) -> None:
     first, second = Worker(relay), Worker(relay)
     assert first.sent_by("start") == [SHORT, FULL]
     assert second.sent_by("start") == [SHORT] and second.registration.version == "1"
@@ -79,17 +79,18 @@ def test_a_late_renewal_leaves_no_registration(relay: Relay) -> None:
     assert len(relay.http.get("/v1/workers").json()["workers"]) == 1
 
 
-def test_a_refused_pool_is_not_sent_again(relay: Relay) -> None:
+def test_a_refused_profile_is_not_sent_again(relay: Relay) -> None:
     running, starting = Worker(relay), Worker(relay)
     running.sent_by("start")
-    relay.rules[running.registration._id] = relay.rules[starting.registration._id] = refuse_pool
+    relay.rules[running.registration._id] = relay.rules[starting.registration._id] = refuse_profile
     assert running.sent_by("renew") == [SHORT, PLAIN]
     assert starting.sent_by("start") == [SHORT, PLAIN_FULL]
     assert running.sent_by("renew") == starting.sent_by("renew") == [PLAIN]
 
 
-def test_an_ignored_pool_is_not_sent_again(relay: Relay) -> None:
+def test_an_ignored_profile_is_not_sent_again(relay: Relay) -> None:
     worker = Worker(relay)
-    relay.rules[worker.registration._id] = lambda _, send: httpx.Response(200, json=send().json() | {"pooled": False})
+    ignored = {"has_profile": False}
+    relay.rules[worker.registration._id] = lambda _, send: httpx.Response(200, json=send().json() | ignored)
     assert worker.sent_by("start") == [SHORT, FULL]
     assert worker.sent_by("renew") == [PLAIN]

@@ -142,6 +142,8 @@ export interface AppVersion {
   in_force: boolean;
   /** The time since it was introduced, in ms. */
   introduced_ago_ms: number;
+  /** The name of its pool, if its declaration has one. */
+  pool?: string;
   /** Its name. */
   version: string;
   /** The number of its live workers. */
@@ -1070,6 +1072,11 @@ export interface Declaration {
    * named after its first task, or else `config`.
    */
   app?: string;
+  /**
+   * The name of the pool of workers that runs these tasks. The pools of an app add up, and a declaration replaces
+   * only that of its own pool. One that declares nothing removes the pool.
+   */
+  pool?: string;
   /** Queues with their settings. Those that tasks and schedules name are created, too. A queue is never deleted. */
   queues?: CreateQueueRequest[];
   /** Its rules, besides the limits of its tasks. Together, these are at most 1000. */
@@ -4188,7 +4195,7 @@ export interface RegisterWorkerRequest {
    * `declaration`, list only the tasks that have running jobs. If the response has `"registered": false`, send it
    * again with the declaration and all tasks.
    */
-  pool?: string;
+  profile?: string;
   /** How many jobs it can run at once. */
   slots: number;
   /** The tasks that it runs. */
@@ -5573,8 +5580,8 @@ export interface WorkerRegistration {
   changes: DeclarationChange[];
   /** The time left until its lease expires, in ms. */
   expires_in_ms: number;
-  /** Whether the server knows its `pool`. If not, renew the lease without it, and with all tasks. */
-  pooled?: boolean;
+  /** Whether the server knows its `profile`. If not, renew the lease without it, and with all tasks. */
+  has_profile?: boolean;
   /** What is not as it declares. */
   problems: DeclarationProblem[];
   /** If not, its lease has expired. Send the request again with the declaration. */

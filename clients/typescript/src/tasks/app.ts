@@ -39,9 +39,9 @@ export class App {
   private readonly registry: Registry;
 
   constructor(options: AppOptions = {}) {
-    const { name, version, queue, client, logger, types, onShutdown, ...unknown } = options;
+    const { name, version, pool, queue, client, logger, types, onShutdown, ...unknown } = options;
     refuseUnknown("an app", unknown);
-    this.registry = new Registry({ name, version, queue, client, logger, types, onShutdown });
+    this.registry = new Registry({ name, version, pool, queue, client, logger, types, onShutdown });
     Object.defineProperty(this, runnerKey, { value: new Runner(this.registry) });
   }
 
@@ -53,6 +53,11 @@ export class App {
   /** The label of this release, if the options or the environment give one. */
   get version(): string | undefined {
     return this.registry.version;
+  }
+
+  /** The name of its pool of workers, if the options or the environment give one. */
+  get pool(): string | undefined {
+    return this.registry.pool;
   }
 
   /** The client, for locks and the rest of the API. Assign one to change the server. */

@@ -17,6 +17,7 @@ export async function declarationOf(registry: Registry, hasSchedules = true): Pr
   return {
     app: registry.name,
     version: registry.version,
+    ...(registry.pool && { pool: registry.pool }),
     tasks: tasks.map((task) => task.declaration()),
     schedules: schedules.filter((schedule) => !!schedule),
   };

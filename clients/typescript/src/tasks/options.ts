@@ -43,6 +43,11 @@ export interface AppOptions {
   name?: string;
   /** A label for this release. The default is `WILLOW_APP_VERSION`, or else a hash of the declaration. */
   version?: string;
+  /**
+   * The pool of workers that runs these tasks, if the app has several. The pools of an app add up, and a declaration replaces only
+   * that of its own pool. The default is `WILLOW_APP_POOL`.
+   */
+  pool?: string;
   /** The queue of the tasks that name no other. The default is `tasks`. */
   queue?: string;
   /** A client, or the addresses of servers. The default is `Willow.fromEnvironment()`, on first use. */

@@ -30,7 +30,7 @@ export class Registration {
   version = "";
   private id = crypto.randomUUID();
   /** Stands for the declaration and the tasks in requests. Undefined once a server has not accepted it. */
-  private pool: string | undefined;
+  private profile: string | undefined;
   private readonly closing = new AbortController();
   private heartbeats?: Promise<void>;
   /** The time between two heartbeats, in ms. */
@@ -44,7 +44,7 @@ export class Registration {
   /** With `retries`, this waits for a server until the signal is aborted, because a worker may start before it. */
   async open(retries: boolean, signal: AbortSignal): Promise<void> {
     const { declaration, status } = this.options;
-    this.pool = await poolHash(declaration, status().tasks);
+    this.profile = await profileHash(declaration, status().tasks);
     while (!signal.aborted) {
       try {
         const reply = await this.send(signal);
@@ -111,11 +111,11 @@ export class Registration {
     try {
       reply = await client.registeredWorkers.register(id, request, { signal });
     } catch (error) {
-      if (!(request.pool && hasCode(error, "INVALID_FIELD") && error.problem.field === "pool")) throw error;
-      this.pool = undefined;
+      if (!(request.profile && hasCode(error, "INVALID_FIELD") && error.problem.field === "profile")) throw error;
+      this.profile = undefined;
       return this.send(signal, this.version ? declaration : this.options.declaration, id);
     }
-    if (reply.registered && !reply.pooled) this.pool = undefined;
+    if (reply.registered && !reply.has_profile) this.profile = undefined;
     if (reply.registered) this.interval = reply.expires_in_ms / 4;
     for (const change of reply.changes ?? []) this.registry.logger.info(describeChange(change));
     for (const { detail } of reply.problems ?? []) this.registry.warnOnce(detail);
@@ -126,14 +126,14 @@ export class Registration {
   private request(declaration?: Declaration): RegisterWorkerRequest {
     const { status, apply } = this.options;
     const request = { ...status(), ...(declaration && { declaration, apply }) };
-    if (!this.pool) return request;
+    if (!this.profile) return request;
     const tasks = declaration ? request.tasks : request.tasks.filter(({ running }) => running);
-    // The server keeps separate pools for workers that apply their declaration and those that do not.
-    return { ...request, tasks, pool: this.pool, apply };
+    // The server keeps separate profiles for workers that apply their declaration and those that do not.
+    return { ...request, tasks, profile: this.profile, apply };
   }
 }
 
-async function poolHash(declaration: Declaration, tasks: RegisterWorkerRequest["tasks"]): Promise<string> {
+async function profileHash(declaration: Declaration, tasks: RegisterWorkerRequest["tasks"]): Promise<string> {
   const text = stringify([declaration, tasks.map(({ task }) => task).sort()]);
   const hash = new Uint8Array(await crypto.subtle.digest("SHA-256", new TextEncoder().encode(text)));
   return Array.from(hash, (byte) => byte.toString(16).padStart(2, "0")).join("");

@@ -44,6 +44,10 @@ export class Registry {
     return this.options.version ?? (globalThis.process?.env?.WILLOW_APP_VERSION || undefined);
   }
 
+  get pool(): string | undefined {
+    return this.options.pool || globalThis.process?.env?.WILLOW_APP_POOL || undefined;
+  }
+
   get client(): Willow {
     if (typeof this.target === "object") return this.target;
     const { servers, space, options } = readEnvironment();

@@ -334,3 +334,35 @@ test("an older server is named as the cause", async () => {
   for (const call of [() => app.apply(), () => app.work(), () => task.map([]).enqueue({ id: "a" })])
     await assert.rejects(call, /upgrade the server first/);
 });
+
+test("a pool leaves the schedules of another", async (t) => {
+  const { name, queue, app: plain } = newApp();
+  const scheduling = (task: string, version: string, pool?: string) => {
+    const { app } = newApp({ queue: name, version, pool });
+    app.task({ name: task, schedule: { cron: "0 3 1 1 *" }, run() {} });
+    return app;
+  };
+  const scheduled = async () => (await queue.schedules.find().all()).map(({ key_values }) => key_values.task).sort();
+  const start = async (app: App) => {
+    const stop = run(t, app);
+    const isIts = (worker: { app: string; version: string }) => worker.app === name && worker.version === app.version;
+    await waitUntil(async () => (await plain.client.registeredWorkers.list()).workers.some(isIts), "the registration");
+    return stop;
+  };
+  t.after(() => delete process.env.WILLOW_APP_POOL);
+  process.env.WILLOW_APP_POOL = "";
+  assert.ok(!("pool" in (await scheduling("send", "1").declaration())));
+  process.env.WILLOW_APP_POOL = "mail";
+
+  const stopMail = await start(scheduling("send", "1"));
+  const stopReports = await start(scheduling("report", "2", "reports"));
+  assert.deepEqual(await scheduled(), ["report", "send"]);
+  const { versions } = (await plain.client.apps.list()).apps.find((app) => app.name === name)!;
+  assert.deepEqual(versions.map(({ version, pool }) => `${version} ${pool}`).sort(), ["1 mail", "2 reports"]);
+  await stopReports();
+  assert.deepEqual(await scheduled(), ["report", "send"]);
+
+  await stopMail();
+  await scheduling("digest", "3").apply();
+  assert.deepEqual(await scheduled(), ["digest", "report"]);
+});

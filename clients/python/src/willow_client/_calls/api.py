@@ -1418,7 +1418,7 @@ class RegisteredWorkers(SubClient[R]):
             apply (bool): With `false`, the declaration is in force only if it was applied before.
             declaration (Declaration): What its app declares.
             lease_ms (int): How long it counts as alive without another request, in ms: 1000 to 600000.
-            pool (str): A hash of the declaration and the names of the tasks, which equal workers share.
+            profile (str): A hash of the declaration and the names of the tasks, which equal workers share.
         """
         return await self._core.repeatable("PUT /v1/workers/{worker}", worker, body=request)
 

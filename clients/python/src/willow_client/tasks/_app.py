@@ -71,6 +71,9 @@ class App:
 
     `name` identifies the app across deployments, besides naming its client, and `version` labels this deployment. Their
     defaults are `WILLOW_APP_NAME` and `WILLOW_APP_VERSION`. Without these, the server chooses.
+
+    `pool` names the pool of workers that runs these tasks, by default `WILLOW_APP_POOL`. The pools of an app add up,
+    and a declaration replaces only that of its own pool.
     """
 
     def __init__(
@@ -78,6 +81,7 @@ class App:
         servers: str | None = None,
         *,
         version: str | None = None,
+        pool: str | None = None,
         queue: str = "tasks",
         space: str | None = None,
         keep_results: Duration | None = None,
@@ -86,6 +90,7 @@ class App:
         check_names(options, AllOptions)
         self.name = options.get("name") or os.environ.get("WILLOW_APP_NAME") or None
         self.version = version or os.environ.get("WILLOW_APP_VERSION") or None
+        self.pool = pool or os.environ.get("WILLOW_APP_POOL") or None
         self.queue = queue
         self._connection = Connection(servers, space, options)
         self._keep_results_ms = None if keep_results is None else to_ms(keep_results, "keep_results")

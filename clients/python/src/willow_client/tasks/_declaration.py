@@ -24,6 +24,8 @@ def declaration_of(app: App) -> Declaration:
         declaration["app"] = app.name
     if app.version:
         declaration["version"] = app.version
+    if app.pool:
+        declaration["pool"] = app.pool
     if (keep_ms := app._keep_results_ms) is not None:
         queues = sorted({task.queue for task in tasks})
         declaration["queues"] = [{"name": queue, "keep_results_ms": keep_ms} for queue in queues]

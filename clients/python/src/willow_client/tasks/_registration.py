@@ -32,7 +32,7 @@ class Registration:
     def __init__(self, app: App, tasks: list[Task[..., Any]], name: str, declaration: Declaration) -> None:
         self._app, self._tasks = app, {task.name: task for task in tasks}
         self._id, self._name, self._declaration = str(uuid.uuid4()), name, declaration
-        self._pool: str | None = hashlib.sha256(json.dumps([declaration, sorted(self._tasks)]).encode()).hexdigest()
+        self._profile: str | None = hashlib.sha256(json.dumps([declaration, sorted(self._tasks)]).encode()).hexdigest()
         """Stands for the declaration and the tasks in requests. `None` once a server has not accepted it."""
         self.slots = 0
         self.version = ""
@@ -85,7 +85,7 @@ class Registration:
         core = core.untraced().changed(attempt_timeout=self._lease / 4)
         reply = await self._send(core.changed(timeout=self._lease), with_declaration=with_declaration)
         if reply["registered"] and self._is_unregistered:
-            # A renewal with a known pool registers the worker again if it arrives after the end.
+            # A renewal with a known profile registers the worker again if it arrives after the end.
             await self.end(core)
         if reply["registered"] or self._ended.is_set():
             return reply
@@ -115,26 +115,26 @@ class Registration:
                 is_failing = True
 
     async def _send(self, core: Core, *, with_declaration: bool) -> WorkerRegistration:
-        pool = self._pool
+        profile = self._profile
         tasks = [
             {"queue": task.queue, "task": name, "running": self._running[name]}
             for name, task in self._tasks.items()
-            if with_declaration or not pool or self._running[name]
+            if with_declaration or not profile or self._running[name]
         ]
         body = {"name": self._name, "slots": self.slots, "tasks": tasks}
         if with_declaration:
             body["declaration"] = self._declaration
-        if pool:
-            body["pool"] = pool
+        if profile:
+            body["profile"] = profile
         try:
             reply: WorkerRegistration = await core.repeatable("PUT /v1/workers/{worker}", self._id, body=body)
         except RefusedError as error:
-            if not (pool and error.code == "INVALID_FIELD" and error.problem.get("field") == "pool"):
+            if not (profile and error.code == "INVALID_FIELD" and error.problem.get("field") == "profile"):
                 raise
-            self._pool = None
+            self._profile = None
             return await self._send(core, with_declaration=with_declaration or not self.version)
-        if reply["registered"] and not reply.get("pooled"):
-            self._pool = None
+        if reply["registered"] and not reply.get("has_profile"):
+            self._profile = None
         if reply["registered"] or with_declaration:
             with self._lock:
                 self._note(reply)
