@@ -31,6 +31,10 @@ pub struct Declaration {
     /// The name of the version, at most 128 bytes. The default is a hash of the declaration.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub version: Option<String>,
+    /// The name of the pool of workers that runs these tasks. The pools of an app add up, and a declaration replaces only that of
+    /// its own pool. One that declares nothing removes the pool.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pool: Option<String>,
     /// Queues with their settings. Those that tasks and schedules name are created, too. A queue is never deleted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub queues: Vec<CreateQueueRequest>,
@@ -264,6 +268,10 @@ pub struct App {
 pub struct AppVersion {
     /// Its name.
     pub version: String,
+    /// The name of its pool, if its declaration has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub pool: Option<String>,
     /// The number of its live workers.
     pub workers: u32,
     /// Whether its declaration is in force.

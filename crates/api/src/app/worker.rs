@@ -33,7 +33,7 @@ pub struct RegisterWorkerRequest {
     /// A hash of the declaration and the names of the tasks, which equal workers share. With it and without `declaration`, list only
     /// the tasks that have running jobs. If the response has `"registered": false`, send it again with the declaration and all tasks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub pool: Option<String>,
+    pub profile: Option<String>,
 }
 
 /// A task that a worker runs.
@@ -72,9 +72,9 @@ pub struct WorkerRegistration {
     pub changes: Vec<DeclarationChange>,
     /// What is not as it declares.
     pub problems: Vec<DeclarationProblem>,
-    /// Whether the server knows its `pool`. If not, renew the lease without it, and with all tasks.
+    /// Whether the server knows its `profile`. If not, renew the lease without it, and with all tasks.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    pub pooled: bool,
+    pub has_profile: bool,
 }
 
 /// What other versions have declared of a task.

@@ -10,7 +10,10 @@ use clap::Subcommand;
 use serde_json::json;
 use willow_api::{
     ErrorCode, Problem,
-    app::{App, AppList, AppVersion, ApplyReply, DeclarationProblem, DeclarationProblemKind, ResetRequest},
+    app::{
+        App, AppList, AppVersion, ApplyReply, ApplyRequest, Declaration, DeclarationProblem, DeclarationProblemKind,
+        ResetRequest,
+    },
 };
 use willow_client::{Client, Error};
 
@@ -44,6 +47,9 @@ pub(crate) enum Verb {
     Delete {
         /// App name
         app: String,
+        /// Only this pool; what its live workers declare stays until they stop
+        #[arg(long)]
+        pool: Option<String>,
     },
 }
 
@@ -53,7 +59,12 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::List => return list(&apps.list().await.map_err(needs_newer_server)?, output),
         Verb::Get { app } => return get(&apps.list().await.map_err(needs_newer_server)?, &app, output),
         Verb::Reset { app, rule, queue } => apps.reset(&app, &ResetRequest { rule, queue, request_id: None }).await,
-        Verb::Delete { app } => apps.delete(&app).await,
+        Verb::Delete { app, pool: None } => apps.delete(&app).await,
+        Verb::Delete { app, pool: Some(pool) } => {
+            check_pool(find(&apps.list().await.map_err(needs_newer_server)?, &app)?, &pool)?;
+            let declaration = Declaration { app: Some(app), pool: Some(pool), ..Declaration::default() };
+            apps.apply(&ApplyRequest { declaration, ..ApplyRequest::default() }).await
+        }
     };
     show_changes(&reply.map_err(needs_newer_server)?, false, output)
 }
@@ -75,7 +86,10 @@ fn list(list: &AppList, output: &Output) -> Result<(), Failure> {
     let row = |app: &App| {
         let versions = |in_force: bool| {
             let versions = app.versions.iter().filter(|version| version.in_force == in_force);
-            let names: Vec<&str> = versions.map(|AppVersion { version, .. }| version.as_str()).collect();
+            let name = |AppVersion { version, pool, .. }: &AppVersion| {
+                pool.as_ref().map_or_else(|| version.clone(), |pool| format!("{version} ({pool})"))
+            };
+            let names: Vec<_> = versions.map(name).collect();
             (!names.is_empty()).then(|| names.join(", "))
         };
         let workers: u64 = app.versions.iter().map(|version| u64::from(version.workers)).sum();
@@ -93,11 +107,24 @@ fn list(list: &AppList, output: &Output) -> Result<(), Failure> {
     Ok(())
 }
 
+fn not_found(detail: String) -> Failure {
+    Error::Refused(Box::new(Problem::new(ErrorCode::AppNotFound, detail))).into()
+}
+
+fn find<'a>(list: &'a AppList, name: &str) -> Result<&'a App, Failure> {
+    let app = list.apps.iter().find(|app| app.name == name);
+    app.ok_or_else(|| not_found(format!("there is no app {name:?}; `willow app list` shows all")))
+}
+
+fn check_pool(app: &App, pool: &str) -> Result<(), Failure> {
+    if app.versions.iter().any(|version| version.pool.as_deref() == Some(pool)) {
+        return Ok(());
+    }
+    Err(not_found(format!("the app {:?} has no pool {pool:?}; `willow app get` shows its pools", app.name)))
+}
+
 fn get(list: &AppList, name: &str, output: &Output) -> Result<(), Failure> {
-    let Some(app) = list.apps.iter().find(|app| app.name == name) else {
-        let detail = format!("there is no app {name:?}; `willow app list` shows all");
-        return Err(Error::Refused(Box::new(Problem::new(ErrorCode::AppNotFound, detail))).into());
-    };
+    let app = find(list, name)?;
     if output.format() != Format::Table {
         return output.one(app);
     }

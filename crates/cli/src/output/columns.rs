@@ -253,7 +253,7 @@ pub(crate) const ATTEMPT_LOGS: Columns = &[
 ];
 
 pub(crate) const APPS: Columns = &["name", "in_force", "other_versions", "workers", "tasks"];
-pub(crate) const APP_VERSIONS: Columns = &["version", "in_force", "workers", "introduced_ago_ms"];
+pub(crate) const APP_VERSIONS: Columns = &["version", "?pool", "in_force", "workers", "introduced_ago_ms"];
 pub(crate) const APP_TASKS: Columns = &["queue", "task", "version"];
 pub(crate) const DECLARATION_CHANGES: Columns = &["action", "kind", "name", "before", "after"];
 pub(crate) const WORKERS: Columns =

@@ -47,6 +47,22 @@ END
 }
 
 #[test]
+fn a_pool_is_applied_and_deleted_by_itself() {
+    let script = r#"
+        for pool in mail 2; do
+            echo "{app: shop, pool: $pool, rules: [{name: r$pool, key_values: {k: $pool}, limit: 1}]}" | willow apply - --format yaml
+        done
+        willow app list | grep '(2), .* (mail)'
+        willow export --app shop | grep 'name: r2'
+        fails willow app delete shop --pool video
+        willow app delete shop --pool 2
+        willow rule get rmail
+        fails willow rule get r2
+    "#;
+    check(script, &["only the pool 2, and not mail", "the app \"shop\" has no pool \"video\""]);
+}
+
+#[test]
 fn an_export_is_applied_without_a_change() {
     let script = r#"
         willow queue create plain

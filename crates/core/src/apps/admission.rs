@@ -84,7 +84,11 @@ impl Apps {
     /// Planning takes time by the size of all declarations.
     pub(super) fn check_total(&self, app: &App, most_versions: usize) -> Result<(), Error> {
         let apps = self.all().filter(|other| other.number != app.number).chain([app]);
-        let total: usize = apps.filter_map(|app| app.in_force().next()).map(|(_, it)| it.size()).sum();
+        let size = |app: &App| {
+            let mut pools = BTreeSet::new();
+            app.in_force().filter(|(it, _)| pools.insert(&it.pool_name)).map(|(_, it)| it.size()).sum::<usize>()
+        };
+        let total: usize = apps.map(size).sum();
         let most = limits::DECLARED_IN_SPACE;
         if total > most {
             let why = format!(
@@ -93,7 +97,9 @@ impl Apps {
             return Err(Error::invalid("declaration", why));
         }
         if app.stored_versions() > most_versions {
-            let why = format!("the app has {most_versions} versions with workers; stop those of an old one");
+            let why = format!(
+                "the app has {most_versions} pools and versions with workers; stop those of an old version, or remove a pool"
+            );
             return Err(Error::invalid("version", why));
         }
         Ok(())

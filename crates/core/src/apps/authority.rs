@@ -75,6 +75,7 @@ impl Authority {
             queues: _,
             app: _,
             version: _,
+            pool: _,
             digest: _,
             source: _,
             new_queue: _,

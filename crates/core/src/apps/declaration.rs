@@ -34,6 +34,9 @@ pub struct AppDeclaration {
     pub rules: Vec<CreateRule>,
     /// Its schedules.
     pub schedules: Vec<DeclaredSchedule>,
+    /// The name of its pool. It is part of the digest. Without one, its tasks must tell which pool it is.
+    #[serde(rename = "+23 pool")]
+    pub pool: Option<Box<str>>,
 }
 
 /// A queue with settings.
@@ -167,6 +170,7 @@ impl AppDeclaration {
     pub(super) fn check(&self, key: Option<&Key>) -> Result<(), Error> {
         self.check_sizes().map_err(|why| Error::invalid("declaration", why))?;
         self.app.iter().try_for_each(|app| check_name(app)).map_err(|why| Error::invalid("app", why))?;
+        self.pool.iter().try_for_each(|pool| check_name(pool)).map_err(|why| Error::invalid("pool", why))?;
         let mut queues = BTreeSet::new();
         each("queues", &self.queues, |queue| {
             once(queues.insert(&queue.name), "queue")?;

@@ -96,21 +96,6 @@ fn before_rename<'a>(
     others.find(|(other, old)| own.name.is_some() && is_older(other) && is_same(old)).map_or(own, |(_, old)| old)
 }
 
-/// Without labels, an edit that replaces a task looks like another pool.
-fn doubtful_pool(app: &App) -> Option<DeclarationProblem> {
-    let mut stopped = app.in_force().filter(|(it, _)| it.is_idle && it.workers == 0 && it.is_unlabelled()).peekable();
-    stopped.peek()?;
-    let live: BTreeSet<_> = app.live().flat_map(|it| &it.tasks).map(|task| &task.name).collect();
-    let (_, old) = stopped.find(|(_, it)| it.tasks.iter().any(|task| live.contains(&task.name)))?;
-    let detail = format!(
-        "the app {} keeps the task {} with its limits and schedules, because it may be that of a stopped pool; if it was removed, apply \
-         the app; otherwise, give the pools a version",
-        app.name,
-        old.tasks.iter().find(|task| !live.contains(&task.name))?.name.task
-    );
-    Some(problem(&[&app.name], Problem::Undeclared, detail))
-}
-
 impl<'a> Desired<'a> {
     pub(super) fn of(apps: &[&'a App], version: LogVersion) -> Self {
         let mut apps = apps.to_vec();
@@ -122,8 +107,8 @@ impl<'a> Desired<'a> {
         }
         let mut desired = Self { version, ..Self::default() };
         apps.iter().for_each(|app| desired.add_app(app));
-        desired.problems.extend(apps.iter().filter_map(|app| doubtful_pool(app)));
         desired.check_shared_limits();
+        desired.keep_left_limits_of_others();
         desired
     }
 
@@ -141,7 +126,8 @@ impl<'a> Desired<'a> {
             for queue in declaration.queues.iter().filter(has_settings).filter(|it| queues.insert(&it.name)) {
                 self.add_settings(app, version, queue);
             }
-            for rule in declaration.rules.iter().filter(|rule| rules.insert(&rule.name)).cloned() {
+            for rule in declaration.rules.iter().filter(|rule| rules.insert((&version.pool_name, &rule.name))).cloned()
+            {
                 let (subjects, apps) =
                     ([subject_of_keys(&rule.key_values, rule.unit.as_deref())].into(), [&*app.name].into());
                 self.add_rule(WantedRule {
@@ -287,6 +273,7 @@ impl<'a> Desired<'a> {
             costs,
             common_fields,
             live_schemas,
+            left_limits: lineage.left_limits(task),
         };
         for name in &lineage.names {
             match self.queues.entry(&name.queue).or_default().tasks.entry(name.task.clone()) {
@@ -351,6 +338,15 @@ impl<'a> Desired<'a> {
         self.problems.push(problem(&[first, second], Problem::Conflict, detail));
         if most(&new.rule) < most(&old.rule) {
             (old.app, old.rule) = (new.app, new.rule);
+        }
+    }
+
+    /// Once no task declares a shared limit, its unit may be that of an operator's rule.
+    fn keep_left_limits_of_others(&mut self) {
+        let units: BTreeSet<_> =
+            self.shapes.values().filter(|it| it.shared.is_some()).flat_map(|it| &it.rule.unit).collect();
+        for task in self.queues.values_mut().flat_map(|queue| queue.tasks.values_mut()) {
+            task.left_limits.retain(|unit| units.contains(unit));
         }
     }
 

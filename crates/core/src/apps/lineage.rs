@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::declaration::{DeclaredTask, TaskName};
+use super::declaration::{DeclaredLimit, DeclaredTask, TaskName};
 use crate::{limiter::Unit, limits};
 
 /// What all versions of one task have declared.
@@ -19,6 +19,9 @@ pub(super) struct Lineage {
     /// For each limit that was renamed: whether it is a rate limit, and its names.
     #[serde(rename = "+23 limit_names")]
     pub(super) limit_names: Vec<(bool, Vec<LimitName>)>,
+    /// The limits of its last versions, the newest first.
+    #[serde(rename = "+23 limits")]
+    pub(super) limits: Vec<DeclaredLimit>,
 }
 
 /// One name of a limit.
@@ -34,7 +37,7 @@ impl Lineage {
         let mut names: Vec<_> = task.names().collect();
         // Aliases are earlier names.
         names.reverse();
-        Self { names, fields: common_fields.clone().unwrap_or_default(), common_fields, limit_names: Vec::new() }
+        Self { names, fields: common_fields.clone().unwrap_or_default(), common_fields, ..Self::default() }
     }
 
     fn add(&mut self, newer: Self) {
@@ -51,6 +54,7 @@ impl Lineage {
         let new: Vec<_> = newer.fields.difference(&self.fields).take(capacity).cloned().collect();
         self.fields.extend(new);
         self.limit_names.extend(newer.limit_names);
+        self.limits.extend(newer.limits);
         self.common_fields = match (self.common_fields.take(), newer.common_fields) {
             (Some(old), Some(new)) => Some(&old & &new),
             (old, new) => old.or(new),

@@ -2,12 +2,13 @@
 
 mod old_names;
 mod pairing;
+mod pools;
 mod queues;
 mod rules;
 mod settings;
 mod transition;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{
     Id, Key,
@@ -90,6 +91,8 @@ struct Planner<'a> {
     plan: Plan,
     /// The names of the rules that take the place of rate limits of renamed tasks, by the ids of the latter.
     successors: BTreeMap<Id, Box<str>>,
+    /// The units of shared limits that are no longer declared, and stay for what an operator has set. Their tasks still count under them.
+    kept_units: BTreeSet<limiter::Unit>,
 }
 
 impl Planner<'_> {
@@ -122,7 +125,8 @@ impl Plan {
         let Desired { mut queues, rules, shapes, problems, .. } = Desired::of(apps, world.version);
         let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
         let plan = Self { problems, rows, ..Self::default() };
-        let mut planner = Planner { apps, upkeep, world, plan, successors: BTreeMap::new() };
+        let mut planner =
+            Planner { apps, upkeep, world, plan, successors: BTreeMap::new(), kept_units: BTreeSet::new() };
         planner.omit_deleted_queues(&mut queues);
         planner.create_queues(&queues);
         if world.version.has(Feature::LastingLimits) {
@@ -130,6 +134,7 @@ impl Plan {
             rules.sort_by(|one, other| (&one.rule.name, &one.app.name).cmp(&(&other.rule.name, &other.app.name)));
             planner.plan_transition(&queues, &rules);
             planner.check_old_names(&queues);
+            planner.plan.problems.extend(apps.iter().flat_map(|app| pools::problems(app)));
         } else {
             let kept = planner.set_rules(&rules);
             planner.declare_queues(&queues);

@@ -112,6 +112,9 @@ pub struct VersionView {
     pub is_in_force: bool,
     /// The time since its introduction, in ms.
     pub age_ms: u64,
+    /// The name of its pool.
+    #[serde(rename = "+23 pool")]
+    pub pool: Option<Box<str>>,
 }
 
 fn decides(app: &App, version: &(Box<str>, u128)) -> bool {
@@ -121,6 +124,7 @@ fn decides(app: &App, version: &(Box<str>, u128)) -> bool {
 fn app_view(app: &App, world: World<'_>, now_ms: u64) -> AppView {
     let versions = app.versions.iter().rev().map(|it| VersionView {
         name: it.name.clone(),
+        pool: it.pool_name.clone(),
         workers: it.workers,
         is_in_force: decides(app, &(it.name.clone(), it.digest)),
         age_ms: now_ms.saturating_sub(it.introduced_ms),

@@ -1,7 +1,7 @@
 //! The stored apps and workers, and which versions are in force.
 
 mod kinship;
-mod pools;
+mod profiles;
 mod rollback;
 mod summary;
 mod versions;
@@ -31,7 +31,7 @@ use crate::{
     types::app::{DeclarationProblem, Error, VersionKey},
 };
 
-pub(super) use pools::Profile;
+pub(super) use profiles::Profile;
 pub use summary::TaskAdvice;
 pub(super) use versions::Sender;
 
@@ -41,7 +41,7 @@ const WITHOUT_TASKS: &str = "config";
 const APPS: u8 = 100;
 const WORKERS: u8 = 101;
 const UPKEEP: u8 = 102;
-const POOLS: u8 = 103;
+const PROFILES: u8 = 103;
 
 /// An app.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -89,6 +89,9 @@ pub(super) struct Version {
     /// Its declaration, if it is the one that its pool had in force before. See [`rollback`].
     #[serde(rename = "+23 standby")]
     pub(super) standby: Option<Arc<AppDeclaration>>,
+    /// See [`AppDeclaration::pool`].
+    #[serde(rename = "+23 pool_name")]
+    pub(super) pool_name: Option<Box<str>>,
 }
 
 /// A registered worker.
@@ -106,9 +109,9 @@ pub(crate) struct Worker {
     pub(super) seen_ms: u64,
     pub(super) expires_ms: u64,
     pub(super) identity: Option<IdentityNumber>,
-    /// With a pool, `tasks` has only those with running jobs.
-    #[serde(rename = "+23 pool")]
-    pub(super) pool: Option<Id>,
+    /// With a profile, `tasks` has only those with running jobs.
+    #[serde(rename = "+23 profile")]
+    pub(super) profile: Option<Id>,
 }
 
 /// What the next plan must know besides the apps.
@@ -201,6 +204,7 @@ impl Version {
             pool: None,
             is_idle: false,
             standby: None,
+            pool_name: None,
         }
     }
 
@@ -314,13 +318,18 @@ pub struct Apps {
     pub(super) apps: Table<App>,
     pub(super) workers: Table<Worker>,
     upkeep: Table<Upkeep>,
-    pub(super) pools: Table<pools::Pool>,
+    pub(super) profiles: Table<profiles::StoredProfile>,
 }
 
 impl Apps {
     /// Tables with their snapshot tags.
     pub(crate) fn tables(&mut self) -> [(u8, &mut dyn Snapshot); 4] {
-        [(APPS, &mut self.apps), (WORKERS, &mut self.workers), (UPKEEP, &mut self.upkeep), (POOLS, &mut self.pools)]
+        [
+            (APPS, &mut self.apps),
+            (WORKERS, &mut self.workers),
+            (UPKEEP, &mut self.upkeep),
+            (PROFILES, &mut self.profiles),
+        ]
     }
 
     pub(crate) fn rebuild(&self, cx: &mut Context) {
@@ -334,7 +343,7 @@ impl Apps {
             APPS => self.apps.add_copy(row, Some).map(drop),
             WORKERS => self.workers.add_copy(row, Some).map(drop),
             UPKEEP => self.upkeep.add_copy(row, Some).map(drop),
-            POOLS => self.pools.add_copy(row, Some).map(drop),
+            PROFILES => self.profiles.add_copy(row, Some).map(drop),
             _ => Ok(()),
         }
     }
@@ -361,7 +370,7 @@ impl Apps {
             cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), None);
         }
         self.workers.retain(|worker| of_app(worker.app));
-        self.pools.retain(|pool| of_app(pool.profile.app));
+        self.profiles.retain(|it| of_app(it.profile.app));
     }
 
     /// See [`Upkeep::last_plan`].
@@ -505,8 +514,8 @@ impl Apps {
     /// Removes a worker. Its timer has fired, or was cleared.
     pub(crate) fn remove_worker(&mut self, slot: Slot<Worker>, cx: &mut Context) {
         let Some(worker) = self.workers.remove(slot) else { return };
-        let is_guest = self.profile(worker.pool).is_some_and(|it| it.is_guest);
-        self.leave_pool(worker.pool);
+        let is_guest = self.profile(worker.profile).is_some_and(|it| it.is_guest);
+        self.release_profile(worker.profile);
         let Some(app) = self.apps.slot(&worker.app).and_then(|slot| self.apps.get_mut(slot)) else { return };
         let Some(version) = app.versions.iter_mut().find(|version| version.is(&worker.version)) else { return };
         version.workers -= 1;

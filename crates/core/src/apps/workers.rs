@@ -1,6 +1,6 @@
 //! Registers workers, renews their leases, and ends them.
 
-mod pooled;
+mod by_profile;
 
 use serde::{Deserialize, Serialize};
 use willow_model::Id;
@@ -42,8 +42,8 @@ pub struct RegisterWorker {
     #[serde(rename = "+22 order")]
     pub order: Vec<VersionKey>,
     /// Stands for its declaration, its tasks and its grants. Without the declaration, `tasks` has only those with running jobs.
-    #[serde(rename = "+23 pool")]
-    pub pool: Option<Id>,
+    #[serde(rename = "+23 profile")]
+    pub profile: Option<Id>,
     /// Whether it may store more than [`limits::REGISTRATION_RESERVE_BYTES`]. Then a full node refuses it.
     #[serde(rename = "+23 may_grow")]
     pub may_grow: bool,
@@ -140,9 +140,9 @@ impl RegisterWorker {
 
     pub(super) fn apply(mut self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         self.check()?;
-        let (id, pool, order) = (self.worker, self.pool, std::mem::take(&mut self.order));
+        let (id, profile, order) = (self.worker, self.profile, std::mem::take(&mut self.order));
         let mut outcome = if cx.has(Feature::WorkerPools) {
-            self.register_in_pool(apps, world, cx)
+            self.register_by_profile(apps, world, cx)
         } else {
             self.register(apps, world, cx)
         }?;
@@ -150,7 +150,8 @@ impl RegisterWorker {
             && let Some(slot) = apps.workers.by_key(&id).and_then(|worker| apps.apps.slot(&worker.app))
             && let Some(app) = apps.apps.get_mut(slot)
         {
-            declared.is_pooled = pool.is_some() && apps.workers.by_key(&id).is_some_and(|it| it.pool == pool);
+            declared.has_profile =
+                profile.is_some() && apps.workers.by_key(&id).is_some_and(|it| it.profile == profile);
             if !declared.isolated.is_empty() && cx.has(Feature::AppUpkeep) {
                 declared.order = app.in_force().map(|(version, _)| (version.name.clone(), version.digest)).collect();
                 declared.order.reverse();
@@ -194,7 +195,7 @@ impl RegisterWorker {
             seen_ms,
             expires_ms,
             identity,
-            pool: None,
+            profile: None,
         };
         let slot = apps.workers.insert(worker);
         cx.timers.set(expires_ms, Timer::Worker(slot.tag()));

@@ -20,6 +20,7 @@ pub(super) mod pick_channel;
 pub(super) mod picker;
 pub(super) mod pool;
 pub(super) mod pool_search;
+pub(super) mod recount;
 pub(super) mod search_job;
 pub(super) mod serve;
 pub(super) mod take_items;

@@ -12,6 +12,7 @@ use super::{
         blocked_sets::empty_sets,
         fair_keys::{continue_sorting, is_sorting},
         oversized_items::continue_oversized_recheck,
+        recount::continue_recount,
         search_job::continue_serving,
         serve::continue_opening,
     },
@@ -33,7 +34,7 @@ pub(super) fn continue_job(queues: &mut Queues, slot: Slot<QueueRow>, limiter: &
     }
     continue_purges(queues, slot, limiter, cx);
     continue_oversized_recheck(queues, slot, limiter, cx);
-    queues.recount_running_jobs(slot, limiter, cx);
+    continue_recount(queues, slot, limiter, cx);
     queues.hold_back_behind_released(limiter);
     continue_sorting(queues, slot, cx);
     continue_serving(queues, slot, limiter, cx);

@@ -144,6 +144,7 @@ fn app() -> ApplyDeclaration {
         version: "1".into(),
         digest: 1,
         source: b"{}"[..].into(),
+        pool: None,
         new_queue: queue_config(),
         queues: vec![],
         tasks: vec![],

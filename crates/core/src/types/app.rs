@@ -31,9 +31,9 @@ pub struct Declared {
     /// Whether an earlier change is not in force yet.
     #[serde(rename = "+23 is_pending")]
     pub is_pending: bool,
-    /// Whether the worker is in the pool that it has named.
-    #[serde(rename = "+23 is_pooled")]
-    pub is_pooled: bool,
+    /// Whether the worker has the profile that it has named.
+    #[serde(rename = "+23 has_profile")]
+    pub has_profile: bool,
 }
 
 /// The name and the digest of a version.

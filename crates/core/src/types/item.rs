@@ -214,6 +214,9 @@ pub struct JobOptions {
     /// See [`JobDeclaration`].
     #[serde(rename = "+23 defaults")]
     pub defaults: Option<Box<str>>,
+    /// The costs that its producer has stated for limits which its task has left. They count again after a rollback.
+    #[serde(rename = "+23 uncounted_costs")]
+    pub uncounted_costs: Costs,
 }
 
 /// What the producer of a job declares of its task.

@@ -74,6 +74,9 @@ pub struct TaskInForce {
     pub common_fields: Option<BTreeSet<Box<str>>>,
     /// The input schemas of its versions that have workers.
     pub live_schemas: BTreeSet<Box<str>>,
+    /// The units of shared limits that it has left. Its older jobs still state such costs, which must not count.
+    #[serde(rename = "+23 left_limits")]
+    pub left_limits: Vec<Unit>,
 }
 
 /// A cost that the server adds to the jobs that lack it.
@@ -131,8 +134,13 @@ pub fn schedule_in_keys(key_values: &KeyValues) -> Option<&str> {
 }
 
 impl TaskInForce {
+    /// Whether a cost that a producer has stated counts under the rules with its unit.
+    pub(crate) fn counts(&self, unit: &str) -> bool {
+        self.left_limits.iter().all(|it| **it != *unit) || self.costs.iter().any(|it| *it.unit == *unit)
+    }
+
     /// Adds the costs in units that it does not have yet.
-    pub(crate) fn add_costs(&mut self, costs: &[DerivedCost]) {
+    pub(crate) fn add_costs<'a>(&mut self, costs: impl IntoIterator<Item = &'a DerivedCost>) {
         for cost in costs {
             if let Err(at) = self.costs.binary_search_by(|own| own.unit.cmp(&cost.unit)) {
                 self.costs.insert(at, cost.clone());

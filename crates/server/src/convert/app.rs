@@ -34,6 +34,7 @@ pub(crate) fn declaration(mut declaration: Declaration, now_ms: u64) -> Result<c
         version: version.map_or_else(|| hash.to_hex()[..12].into(), Into::into),
         digest: u128::from_le_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes")),
         source,
+        pool: declaration.pool.map(Into::into),
         new_queue: queue::config(None, None, None, queue::Keeping::default(), None)?,
         queues: each("queues", declaration.queues, declared_queue)?,
         tasks: each("tasks", declaration.tasks, declared_task)?,
@@ -159,6 +160,7 @@ pub(crate) fn problem(problem: core::DeclarationProblem) -> DeclarationProblem {
 pub(crate) fn app(view: core::AppView) -> App {
     let version = |it: core::VersionView| AppVersion {
         version: it.name.into(),
+        pool: owned(it.pool),
         workers: it.workers,
         in_force: it.is_in_force,
         introduced_ago_ms: it.age_ms,

@@ -65,7 +65,7 @@ pub(super) async fn in_isolated<F: Future<Output = Result<Option<Declared>, Fail
                     .extend(part.changes.into_iter().filter(|it| !declared.changes.contains(it)).collect::<Vec<_>>());
                 declared.problems.extend(part.problems);
                 declared.is_pending |= part.is_pending;
-                declared.is_pooled &= part.is_pooled;
+                declared.has_profile &= part.has_profile;
                 continue;
             }
             Ok(Ok(None)) => {

@@ -31,9 +31,9 @@ pub(crate) async fn register_worker(
     Args(worker): Args<Id>,
     body: Body<RegisterWorkerRequest>,
 ) -> HandlerResult {
-    let RegisterWorkerRequest { name, slots, tasks, declaration: sent, apply, lease_ms, pool } = body.value;
+    let RegisterWorkerRequest { name, slots, tasks, declaration: sent, apply, lease_ms, profile } = body.value;
     let rights = rights(&app, apply == Some(false));
-    let pool = pool.map(|name| pool_id(&app, &name, &rights));
+    let profile = profile.map(|name| profile_id(&app, &name, &rights));
     let declaration = sent.map(|sent| declaration(&app, sent)).transpose()?;
     let register = RegisterWorker {
         worker,
@@ -44,7 +44,7 @@ pub(crate) async fn register_worker(
         declaration: declaration.map(|it| (it, rights)),
         only_queue: None,
         order: Vec::new(),
-        pool,
+        profile,
         may_grow: false,
     };
     let propose = |only_queue, order| {
@@ -68,7 +68,7 @@ pub(crate) async fn register_worker(
         tasks.push(task_advice(&app, advice).await);
     }
     tasks.retain(|advice| !advice.other_fields.is_empty() || !advice.also_run.is_empty());
-    let pooled = declared.is_pooled;
+    let has_profile = declared.has_profile;
     let willow_api::app::ApplyReply { app, version, changes, problems } = to::applied(declared);
     Ok(reply::json(&WorkerRegistration {
         registered,
@@ -78,12 +78,12 @@ pub(crate) async fn register_worker(
         tasks,
         changes,
         problems,
-        pooled,
+        has_profile,
     }))
 }
 
-/// A worker shares a pool only with those that have its identity and its grants.
-fn pool_id(app: &InSpace, name: &str, rights: &Rights) -> Id {
+/// A worker shares a profile only with those that have its identity and its grants.
+fn profile_id(app: &InSpace, name: &str, rights: &Rights) -> Id {
     let hash = blake3::hash(format!("{:?} {rights:?} {name}", app.right()).as_bytes());
     Id::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
 }
@@ -96,9 +96,9 @@ async fn propose_registration(
     let reply = app.propose(register.clone(), caller.on_the_side()).await;
     let again = match reply.as_ref().map_err(|failure| failure.0.code) {
         Err(ErrorCode::MemoryFull) => RegisterWorker { may_grow: true, ..register },
-        // The log has no pools yet.
-        Err(ErrorCode::ChangePending) if register.pool.is_some() => match register.declaration {
-            Some(_) => RegisterWorker { pool: None, ..register },
+        // The log has no profiles yet.
+        Err(ErrorCode::ChangePending) if register.profile.is_some() => match register.declaration {
+            Some(_) => RegisterWorker { profile: None, ..register },
             None => return Ok(None),
         },
         _ => return reply,

@@ -54,11 +54,24 @@ pub(crate) async fn run(client: &Client, Arguments { app, format }: Arguments, o
     let (declaration, defaults): (_, Node) = match app {
         Some(app) => {
             let declaration = client.apps().declaration(&app).await.map_err(needs_newer_server)?;
+            note_other_pools(client, &app, &declaration).await?;
             (Declaration { app: Some(app), ..declaration }, Value::Null.into())
         }
         None => (current(client).await?, Syntax::Json.read(DEFAULTS).map_err(anyhow::Error::msg)?),
     };
     Output::new(Format::Table).line(&file::write(declaration, &defaults, syntax)?)
+}
+
+async fn note_other_pools(client: &Client, app: &str, declaration: &Declaration) -> Result<(), Failure> {
+    let Some(own) = &declaration.pool else { return Ok(()) };
+    let versions = client.apps().list().await?.apps.into_iter().filter(|it| it.name == app).flat_map(|it| it.versions);
+    let others: BTreeSet<_> =
+        versions.filter(|it| it.in_force).filter_map(|it| it.pool).filter(|it| it != own).collect();
+    if !others.is_empty() {
+        let note = format!("this has only the pool {own}, and not {}", Vec::from_iter(others).join(", "));
+        eprintln!("note: {}", printable(&note));
+    }
+    Ok(())
 }
 
 /// An export while it is collected.

@@ -26,7 +26,7 @@ const OPAQUE: [&str; 4] = ["data", "key_values", "costs", "group"];
 /// In YAML, these are null when their last element is removed.
 const LISTS: [&str; 4] = ["queues", "tasks", "rules", "schedules"];
 /// Fields that are text, even if they look like a number.
-const NAMES: [&str; 5] = ["app", "version", "name", "queue", "task"];
+const NAMES: [&str; 6] = ["app", "version", "pool", "name", "queue", "task"];
 
 const TIME_UNITS: [(u64, &str); 5] = [(86_400_000, "d"), (3_600_000, "h"), (60_000, "m"), (1000, "s"), (1, "ms")];
 const SIZE_UNITS: [(u64, &str); 3] = [(1 << 30, "GiB"), (1 << 20, "MiB"), (1 << 10, "KiB")];

@@ -107,6 +107,9 @@ impl Planner<'_> {
             tasks: wanted.tasks.clone(),
             schedules: wanted.schedules.clone(),
         };
+        for (task, old) in new.tasks.iter_mut().filter_map(|(name, task)| Some((task, old.tasks.get(name)?))) {
+            task.add_costs(old.costs.iter().filter(|cost| self.kept_units.contains(&cost.unit)));
+        }
         for (name, task) in old.tasks.iter().filter(|(_, task)| self.app(&task.app).is_none()) {
             new.tasks.entry(name.clone()).or_insert_with(|| task.clone());
         }

@@ -281,11 +281,9 @@ impl Planner<'_> {
             return self.note(app, Kind::Rule, name, Action::Delete, [Some(before), None]);
         }
         let why = if is_overridden { format!("an operator has set it to {before}") } else { "it has overrides".into() };
-        let is_idle = stored.spans_queues && self.world.version.has(Feature::LastingLimits);
-        let effect = if is_idle { ", but does not limit the tasks that have left it" } else { "" };
         let cure = reset_command(app, name);
         let detail = format!(
-            "the app {app} no longer declares the rule {name}, which stays because {why}{effect}; to delete it, run `{cure}`"
+            "the app {app} no longer declares the rule {name}, which stays because {why}; to delete it, run `{cure}`"
         );
         self.plan.problems.push(problem(&[app], Problem::Undeclared, detail));
         let terms = if is_overridden {

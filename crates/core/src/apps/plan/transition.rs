@@ -42,6 +42,22 @@ struct Later<'a> {
     needs_another_plan: bool,
 }
 
+/// What becomes of a rule that is no longer wanted.
+struct Ending<'a> {
+    stored: &'a Stored,
+    app: Box<str>,
+    /// The rule that has a copy of what operators have changed.
+    heir: Option<Box<str>>,
+    /// Whether these changes are to be dropped.
+    resets: bool,
+}
+
+impl Ending<'_> {
+    fn stays(&self) -> bool {
+        self.stored.has_operators_changes() && !self.resets && self.heir.is_none()
+    }
+}
+
 impl Later<'_> {
     /// Only the name of an heir shows that the overrides of an old rule have a copy. So names and links stay until that rule is gone.
     fn keep_links(&mut self, pairing: &Pairing<'_>) {
@@ -69,10 +85,15 @@ impl Planner<'_> {
         later.keep_links(&pairing);
         later.updates.sort_by_key(|(_, new, old)| allows_more(new, old));
         later.updates.iter().for_each(|(app, new, old)| self.update_rule(app, new, old));
+        let endings = self.endings(&pairing, &later, queues);
+        let wanted_units: BTreeSet<_> = all.iter().flat_map(|it| &it.rule.unit).collect();
+        let staying = endings.iter().filter(|it| it.stays() && it.stored.rule.spans_queues);
+        self.kept_units =
+            staying.flat_map(|it| &it.stored.rule.unit).filter(|it| !wanted_units.contains(it)).cloned().collect();
         let first = self.plan.steps.len();
         self.declare_queues(queues);
         let of_queues = self.plan.steps.split_off(first);
-        self.remove_old_rules(&pairing, &later, queues);
+        endings.into_iter().for_each(|ending| self.end_rule(ending, &later));
         self.plan.steps.extend(of_queues);
         self.forget_retired_rules(&pairing);
         if later.needs_another_plan && self.plan.steps.iter().any(|(.., step)| matches!(step, Step::Limit(_))) {
@@ -259,32 +280,36 @@ impl Planner<'_> {
         self.rule_step(app, &name, Command::CreateRule(rule));
     }
 
-    fn remove_old_rules(&mut self, pairing: &Pairing<'_>, later: &Later<'_>, queues: &WantedQueues<'_>) {
-        for stored in pairing.old_rules(&later.kept) {
-            let replaced = || Some(((*later.replaced.get(&stored.rule.id)?).into(), false));
-            let Some((app, is_deleted)) = self.app_of_rule(&stored.rule, queues).or_else(replaced) else { continue };
-            let mut rule = stored.rule.clone();
-            rule.owner.iter_mut().for_each(|owner| owner.subjects = owner_of(stored, &app).subjects);
+    fn endings<'a>(&self, pairing: &'a Pairing<'_>, later: &Later<'_>, queues: &WantedQueues<'_>) -> Vec<Ending<'a>> {
+        let ending = |stored: &'a Stored| {
+            let rule = &stored.rule;
+            let replaced = || Some(((*later.replaced.get(&rule.id)?).into(), false));
+            let (app, is_deleted) = self.app_of_rule(rule, queues).or_else(replaced)?;
             let heir = later.heirs.get(&rule.id).cloned().or_else(|| Some(pairing.copy_of(stored)?.name.clone()));
             let resets = is_deleted
                 || [stored.declared_name(), &rule.name].iter().any(|name| self.upkeep.resets_rule(&app, name));
-            // Its copy is in force in the isolated queue.
-            let has_left =
-                rule.key_values.get(QUEUE_NAME).and_then(|it| it.as_str()).is_some_and(|it| !self.is_here(it));
-            if has_left && stored.has_operators_changes() && !resets && heir.is_none() {
-                continue;
-            }
-            let is_updated =
-                later.names.contains(&rule.name) && (resets || heir.is_some() || !stored.has_operators_changes());
-            if !is_updated && heir.is_none() {
-                self.remove_rule(&app, &rule, resets);
-                continue;
-            }
-            self.rule_step(&app, &rule.name, self.delete(&rule));
-            if let Some(heir) = heir.filter(|_| !is_updated) {
-                let before = format!("{}; an operator's changes move to {heir}", show(terms_of(&rule)));
-                self.note(&app, Kind::Rule, &rule.name, Action::Delete, [Some(before), None]);
-            }
+            Some(Ending { stored, app, heir, resets })
+        };
+        pairing.old_rules(&later.kept).into_iter().filter_map(ending).collect()
+    }
+
+    fn end_rule(&mut self, ending: Ending<'_>, later: &Later<'_>) {
+        let (stays, Ending { stored, app, heir, resets }) = (ending.stays(), ending);
+        let mut rule = stored.rule.clone();
+        rule.owner.iter_mut().for_each(|owner| owner.subjects = owner_of(stored, &app).subjects);
+        // Its copy is in force in the isolated queue.
+        let has_left = rule.key_values.get(QUEUE_NAME).and_then(|it| it.as_str()).is_some_and(|it| !self.is_here(it));
+        if has_left && stays {
+            return;
+        }
+        let is_updated = later.names.contains(&rule.name) && !stays;
+        if !is_updated && heir.is_none() {
+            return self.remove_rule(&app, &rule, resets);
+        }
+        self.rule_step(&app, &rule.name, self.delete(&rule));
+        if let Some(heir) = heir.filter(|_| !is_updated) {
+            let before = format!("{}; an operator's changes move to {heir}", show(terms_of(&rule)));
+            self.note(&app, Kind::Rule, &rule.name, Action::Delete, [Some(before), None]);
         }
     }
 

@@ -1,4 +1,4 @@
-//! Decides whether a new declaration is the next state of a pool, or another pool. Workers do not say, so their tasks must tell.
+//! Decides whether a new declaration is the next state of a pool, or another pool. If it does not name its pool, its tasks must tell.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,6 +25,14 @@ fn overlap(one: &Tasks<'_>, other: &Tasks<'_>) -> [usize; 3] {
     [shared, one.len() - shared, other.len() - shared]
 }
 
+/// Whether both declarations use this task as a failure handler. Every pool imports those that it needs.
+fn is_handler(at: usize, both: [&Tasks<'_>; 2]) -> bool {
+    both.into_iter().all(|tasks| {
+        let mut handlers = tasks.values().filter_map(|it| it.settings.on_failure.as_ref()?.task.as_ref());
+        tasks.get(&at).is_some_and(|task| handlers.any(|name| *name == task.name.task))
+    })
+}
+
 /// Whether two declarations are pools of one release. These have different tasks, and agree on those that they share.
 fn are_siblings((new, own): (&Version, &Tasks<'_>), (old, other): (&Version, &Tasks<'_>)) -> bool {
     let [shared, added, removed] = overlap(own, other);
@@ -44,6 +52,13 @@ impl App {
         tasks.map(|tasks| tasks.filter_map(|task| Some((*index.get(&task.name)?, task))).collect()).collect()
     }
 
+    /// Whether a version is known to be one of several pools, because its pool has shared a label with another one.
+    pub(in crate::apps) fn is_proven_pool(&self, version: &Version) -> bool {
+        let (own, others): (Vec<_>, Vec<_>) =
+            self.versions.iter().filter(|it| it.pool.is_some()).partition(|it| it.pool == version.pool);
+        own.iter().any(|own| others.iter().any(|other| other.name == own.name))
+    }
+
     pub(super) fn assign_pools(&mut self) {
         while let Some(at) =
             self.versions.iter().position(|it| it.pool.is_none() && it.is_authorized && it.declaration.is_some())
@@ -53,14 +68,19 @@ impl App {
         }
     }
 
-    /// The most similar pool. A task that several pools have, such as a failure handler, is no sign of one of them.
+    /// The pool with its name, or else the most similar one without a name. A task that several pools have is no sign of one of them.
     fn continued_pool(&self, at: usize) -> Option<u32> {
-        let tasks = self.tasks_of_versions();
-        let (new, own) = (&self.versions[at], &tasks[at]);
+        let new = &self.versions[at];
+        if new.pool_name.is_some() {
+            return self.versions.iter().filter(|it| it.pool_name == new.pool_name).find_map(|it| it.pool);
+        }
         if let Some(pool) = self.versions.iter().filter(|it| it.digest == new.digest).find_map(|it| it.pool) {
             return Some(pool);
         }
-        let known = || self.versions.iter().zip(&tasks).filter(|(it, _)| it.pool.is_some() && it.declaration.is_some());
+        let tasks = self.tasks_of_versions();
+        let own = &tasks[at];
+        let is_known = |it: &Version| it.pool.is_some() && it.pool_name.is_none() && it.declaration.is_some();
+        let known = || self.versions.iter().zip(&tasks).filter(|(it, _)| is_known(it));
         let siblings: BTreeSet<_> =
             known().filter(|old| are_siblings((new, own), *old)).map(|(it, _)| it.pool).collect();
         let mut pools_of = BTreeMap::<usize, BTreeSet<_>>::new();
@@ -72,8 +92,9 @@ impl App {
             && known().all(|(it, _)| it.name != new.name);
         let is_related = |(old, tasks): &(&Version, &Tasks<'_>)| {
             let typical = || tasks.keys().filter(|task| pools_of[task].len() == 1);
-            known().all(|(it, _)| it.pool == old.pool) && !is_late
-                || typical().any(|task| own.contains_key(task))
+            let may_be_edit = new.is_applied || own.is_empty() || tasks.is_empty();
+            known().all(|(it, _)| it.pool == old.pool) && !is_late && may_be_edit
+                || typical().any(|task| own.contains_key(task) && !is_handler(*task, [own, tasks]))
                 || tasks.keys().eq(own.keys())
                 || typical().next().is_none() && overlap(own, tasks)[0] > 0
         };

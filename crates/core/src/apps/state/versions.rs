@@ -1,13 +1,20 @@
 //! Which versions of an app are in force, since [`crate::Feature::WorkerPools`].
 //!
 //! Workers that import different modules send different declarations. These *pools* add up, and one stays in force without workers.
+//! A pool with a name is replaced only by a declaration with that name. For the others, see [`super::kinship`].
 
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 use willow_model::bugs::{self, Bug};
 
 use super::{App, Version};
-use crate::apps::{declaration::AppDeclaration, lineage, renamed_limits};
+use crate::{
+    apps::{
+        declaration::{AppDeclaration, DeclaredSchedule},
+        lineage, renamed_limits,
+    },
+    queue::task_of,
+};
 
 /// See [`crate::apps::admission`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,6 +27,25 @@ pub(in crate::apps) enum Sender {
 impl Version {
     pub(super) fn is_live(&self) -> bool {
         self.is_authorized && (self.workers > self.guests || self.is_applied)
+    }
+
+    /// Whether the `others` also declare its rules, its schedules and its queues with settings.
+    fn is_part_of(&self, others: &[&Self]) -> bool {
+        let Some(own) = &self.declaration else { return true };
+        let others = || others.iter().flat_map(|it| &it.declaration);
+        let rules: BTreeSet<_> = others().flat_map(|it| &it.rules).map(|it| &it.name).collect();
+        let queues: BTreeSet<_> = others().flat_map(|it| it.queue_names()).collect();
+        let schedules: BTreeSet<_> =
+            others().flat_map(|it| &it.schedules).map(|it| (&it.queue, it.item.key_values.as_bytes())).collect();
+        // Whoever has taken over a task decides on its schedules.
+        let tasks: BTreeSet<_> = own.tasks.iter().map(|it| &*it.name.task).collect();
+        let has_schedule = |it: &DeclaredSchedule| {
+            let keys = &it.item.key_values;
+            task_of(keys).is_some_and(|task| tasks.contains(task)) || schedules.contains(&(&it.queue, keys.as_bytes()))
+        };
+        own.rules.iter().all(|it| rules.contains(&it.name))
+            && (self.has_tasks() || own.queues.iter().all(|it| queues.contains(&it.name)))
+            && own.schedules.iter().all(has_schedule)
     }
 }
 
@@ -45,6 +71,7 @@ impl App {
         let key = (declaration.version.clone(), declaration.digest);
         let known = self.versions.iter().position(|version| version.is(&key));
         let mut version = known.map_or_else(|| Version::new(&key, now_ms), |at| self.versions.remove(at));
+        version.pool_name.clone_from(&declaration.pool);
         let twin = self.versions.iter().rposition(|it| it.is_authorized && it.digest == key.1);
         let keeps_place = by_worker && version.is_authorized && !bugs::is_on(Bug::LastStartDecides);
         let is_introduced = sender == Sender::Manager && !keeps_place;
@@ -73,7 +100,7 @@ impl App {
         self.update_versions_and_pools();
     }
 
-    /// Applying replaces all versions without workers, except for other pools with the same label.
+    /// Applying replaces the versions without workers that have the same pool name, or likewise none. Other pools with its label stay.
     fn introduce_last(&mut self, declaration: &Arc<AppDeclaration>, by_worker: bool, now_ms: u64) {
         self.assign_pools();
         let Some((new, others)) = self.versions.split_last_mut() else { return };
@@ -82,6 +109,11 @@ impl App {
             if other.digest == new.digest && !other.is_authorized {
                 // Workers that could not declare it themselves run it under another label.
                 (other.is_authorized, other.declaration) = (true, Some(Arc::clone(declaration)));
+            }
+            if other.pool_name != new.pool_name {
+                // The pools may be about to get names. The old declaration then stays only until they have taken over all of it.
+                other.is_applied &= other.pool_name.is_some();
+                continue;
             }
             let stays = if by_worker {
                 other.name == new.name || !other.is_applied || other.pool != new.pool && !other.is_unlabelled()
@@ -94,13 +126,16 @@ impl App {
         }
     }
 
-    /// Adds the newest version in force of each other pool to the `chosen` ones, unless another release has taken over all its tasks.
+    /// Adds the newest version in force of each other pool to the `chosen` ones, unless it has no name and they have taken it over.
     fn add_pools(&self, chosen: &mut Vec<usize>) {
         let tasks = self.tasks_of_versions();
         for (at, version) in self.versions.iter().enumerate().rev().filter(|(_, it)| it.is_in_force) {
             let others = || chosen.iter().map(|at| &self.versions[*at]);
             let is_covered = |task| chosen.iter().any(|at| tasks[*at].contains_key(task));
-            let is_merged = others().all(|it| it.name != version.name) && tasks[at].keys().all(is_covered);
+            let is_merged = version.pool_name.is_none()
+                && tasks[at].keys().all(is_covered)
+                && others().all(|it| it.name != version.name || it.pool_name.is_some())
+                && (others().any(|it| it.pool_name.is_none()) || version.is_part_of(&Vec::from_iter(others())));
             if others().all(|it| it.pool != version.pool) && !is_merged && !bugs::is_on(Bug::StoppedPoolDropped) {
                 chosen.push(at);
             }
@@ -114,9 +149,23 @@ impl App {
         current
     }
 
+    /// An empty declaration only removes its pool, so it leaves with the last other version of that pool.
+    fn end_empty_pools(&mut self) {
+        let is_empty = |it: &Version| it.is_applied && it.declaration.as_ref().is_some_and(|it| it.size() == 0);
+        while let Some(name) =
+            self.versions.iter().filter(|it| is_empty(it)).map(|it| it.pool_name.clone()).find(|name| {
+                self.versions.iter().all(|it| it.pool_name != *name || it.workers == 0)
+                    && self.versions.iter().any(|it| it.pool_name != *name && (it.is_in_force || it.is_live()))
+            })
+        {
+            self.versions.retain(|it| it.pool_name != name);
+        }
+    }
+
     /// Without a live version, those in force stay. So limits and schedules outlast an outage of all workers.
     pub(in crate::apps) fn update_versions_and_pools(&mut self) {
         self.assign_pools();
+        self.end_empty_pools();
         let mut kept: Vec<_> = (0..self.versions.len()).filter(|at| self.versions[*at].is_live()).collect();
         if let Some(newest) = kept.last().copied() {
             self.follow_live_releases();

@@ -143,6 +143,7 @@ fn register(limit: u64, lease_ms: u64) -> Command {
         version: limit.to_string().into(),
         digest: limit.into(),
         source: b"{}"[..].into(),
+        pool: None,
         new_queue: queue_config(),
         queues: Vec::new(),
         tasks: vec![task],
@@ -158,7 +159,7 @@ fn register(limit: u64, lease_ms: u64) -> Command {
         declaration: Some((declaration.into(), Rights::All)),
         only_queue: None,
         order: Vec::new(),
-        pool: None,
+        profile: None,
         may_grow: false,
     };
     Command::from(register).on_behalf_of(Right { identity: LOUD, epoch: 0 })

@@ -16,6 +16,7 @@ use crate::{
     limiter::Limiter,
     queue::{
         Command, Queues, RescheduleTo,
+        dispatch::recount::continue_recount,
         state::{
             queues::add_job,
             rows::{PurgePosition, PurgedList},
@@ -82,9 +83,16 @@ impl DeclareQueue {
         let has_new_costs = self.declaration.tasks.iter().any(|(name, task)| {
             task.costs.iter().any(|cost| old.tasks.get(name).is_none_or(|old| !old.costs.contains(cost)))
         });
-        if has_new_costs && queues.state(queue).counts.in_flight > 0 && cx.has(Feature::CarriedLimits) {
+        let has_lost_costs = self.declaration.tasks.iter().any(|(name, task)| {
+            let (costs, left) = old.tasks.get(name).map_or((&[][..], &[][..]), |old| (&old.costs, &old.left_limits));
+            costs.iter().any(|cost| !task.costs.contains(cost))
+                || task.left_limits.iter().any(|unit| !left.contains(unit))
+        });
+        if has_new_costs && queues.state(queue).counts.in_flight > 0 && cx.has(Feature::CarriedLimits)
+            || has_lost_costs && cx.has(Feature::LastingLimits)
+        {
             queues.queue_mut(queue).recount_from = Some(0);
-            queues.recount_running_jobs(queue, limiter, cx);
+            continue_recount(queues, queue, limiter, cx);
             add_job(&mut queues.queues, queue, cx);
         }
         let has_new_version =

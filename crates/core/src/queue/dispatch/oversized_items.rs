@@ -137,14 +137,19 @@ pub(in crate::queue) fn continue_oversized_recheck(
 }
 
 /// An unfinished purge would miss an item that moves ahead.
-fn may_restore(row: &QueueRow) -> bool {
+pub(super) fn may_restore(row: &QueueRow) -> bool {
     row.purges.is_empty() && !row.deleting
 }
 
 fn restore_if_it_fits(queues: &mut Queues, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) -> bool {
-    if exceeded_limit(queues, slot, limiter, cx).is_some() {
-        return false;
+    let fits = exceeded_limit(queues, slot, limiter, cx).is_none();
+    if fits {
+        restore(queues, slot, limiter, cx);
     }
+    fits
+}
+
+pub(super) fn restore(queues: &mut Queues, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
     let channel = queues.item_row(slot).channel;
     set_oversized(queues, slot, false, cx);
     queues.update_channel(channel, limiter, cx);
@@ -152,7 +157,6 @@ fn restore_if_it_fits(queues: &mut Queues, slot: Slot<Item>, limiter: &mut Limit
         // If the channel was alone in an open set, that has closed now, and a running dequeue would miss it.
         queues.unblock_channel(channel, limiter);
     }
-    true
 }
 
 fn exceeded_limit(queues: &Queues, slot: Slot<Item>, limiter: &Limiter, cx: &mut Context) -> Option<Costs> {

@@ -88,7 +88,7 @@ pub(crate) struct QueueRow {
     /// What apps declare of it.
     #[serde(rename = "+21 declared")]
     pub(in crate::queue) declared: Option<Arc<QueueDeclaration>>,
-    /// Set while its running jobs get the costs of new limits: the next item to look at.
+    /// Set while its jobs follow a change of the limits of their tasks: the next item to look at.
     #[serde(rename = "+22 recount_from")]
     pub(in crate::queue) recount_from: Option<u64>,
 }

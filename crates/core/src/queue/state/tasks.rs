@@ -7,7 +7,7 @@ use willow_model::KeyValues;
 
 use super::{
     items::due,
-    rows::{Channel, Item, QueueRow, State},
+    rows::{Channel, Item, QueueRow},
 };
 use crate::{
     Context, Feature,
@@ -29,6 +29,12 @@ impl QueueRow {
     /// The declared task of the jobs with these key values.
     pub(in crate::queue) fn task(&self, key_values: &KeyValues) -> Option<&TaskInForce> {
         self.declared.as_ref()?.tasks.get(task_of(key_values)?)
+    }
+}
+
+impl JobOptions {
+    const fn has_changed_costs(&self) -> bool {
+        !self.derived_units.is_empty() || !self.uncounted_costs.is_empty()
     }
 }
 
@@ -54,26 +60,38 @@ impl ItemOptions {
     /// Its costs, as its producer has stated them.
     #[must_use]
     pub fn stated_costs(&self) -> Costs {
-        match self.job.as_ref().filter(|job| !job.derived_units.is_empty()) {
-            Some(job) => {
-                self.costs.iter().filter(|(unit, _)| !job.derived_units.iter().any(|it| **it == **unit)).collect()
-            }
-            None => self.costs.clone(),
-        }
+        let Some(job) = self.job.as_ref().filter(|job| job.has_changed_costs()) else { return self.costs.clone() };
+        let own = self.costs.iter().filter(|(unit, _)| !job.derived_units.iter().any(|it| **it == **unit));
+        own.chain(job.uncounted_costs.iter()).collect()
     }
 
     fn derive_costs(&mut self, task: &TaskInForce) {
-        if task.costs.is_empty() && self.job.as_ref().is_none_or(|job| job.derived_units.is_empty()) {
+        if task.costs.is_empty() && task.left_limits.is_empty() && !self.job.iter().any(|job| job.has_changed_costs()) {
             return;
         }
         let stated = self.stated_costs();
         let missing = || task.costs.iter().filter(|cost| stated.get(&cost.unit).is_none());
         let derived = missing().map(|it| (&*it.unit, it.amount_in(&stated).unwrap_or(1)));
-        self.costs = stated.iter().chain(derived).collect();
+        self.costs = stated.iter().filter(|(unit, _)| task.counts(unit)).chain(derived).collect();
         let derived_units: Vec<_> = missing().map(|cost| Arc::clone(&cost.unit)).collect();
-        if self.job.as_ref().map_or(&[][..], |job| &job.derived_units) != derived_units {
+        let uncounted_costs: Costs = stated.iter().filter(|(unit, _)| !task.counts(unit)).collect();
+        let before =
+            self.job.as_ref().map_or((&[][..], &Costs::NONE), |job| (&job.derived_units, &job.uncounted_costs));
+        if before != (&derived_units[..], &uncounted_costs) {
             let job = self.job.as_deref().cloned().unwrap_or_default();
-            self.job = Some(Arc::new(JobOptions { derived_units, ..job }));
+            self.job = Some(Arc::new(JobOptions { derived_units, uncounted_costs, ..job }));
+        }
+    }
+
+    /// For a running job. It keeps the costs with which it has started, so that its report corrects them.
+    fn add_missing_costs(&mut self, task: &TaskInForce) {
+        let stated = self.stated_costs();
+        for cost in &task.costs {
+            if self.costs.get(&cost.unit).is_none() {
+                let amount = stated.get(&cost.unit).or_else(|| cost.amount_in(&stated)).unwrap_or(1);
+                self.costs = self.costs.iter().chain([(&*cost.unit, amount)]).collect();
+                Arc::make_mut(self.job.get_or_insert_default()).derived_units.push(Arc::clone(&cost.unit));
+            }
         }
     }
 
@@ -85,6 +103,7 @@ impl ItemOptions {
             schema: declared.and_then(|it| it.schema.clone()),
             defaults: declared.and_then(|it| it.defaults.clone()),
             derived_units: Vec::new(),
+            uncounted_costs: Costs::NONE,
             on_failure: new.on_failure.as_deref().cloned(),
             declared_handler: declared.and_then(|it| it.settings.on_failure.clone()),
         };
@@ -141,7 +160,14 @@ impl Queues {
         };
         cx.work.spend(ROW_CHANGED);
         let has_other_costs = options.costs != self.item_row(slot).options.costs;
-        self.item_mut(slot).options = Arc::new(options);
+        if self.item_row(slot).is_oversized {
+            // Its position depends on its costs.
+            self.unlink_item(slot, cx);
+            self.item_mut(slot).options = Arc::new(options);
+            self.link_item(slot, cx);
+        } else {
+            self.item_mut(slot).options = Arc::new(options);
+        }
         if has_other_costs {
             // Its claim in the wait queues of the limits is for the old costs.
             self.waiting_claims.cancel(&mut self.channels, channel);
@@ -150,31 +176,23 @@ impl Queues {
         has_other_costs
     }
 
-    /// Gives running jobs the costs that new limits of their tasks count, as far as the entry has time.
-    pub(in crate::queue) fn recount_running_jobs(
-        &mut self,
-        queue: Slot<QueueRow>,
-        limiter: &mut Limiter,
-        cx: &mut Context,
-    ) {
-        while let Some(from) = self.queue_row(queue).recount_from.filter(|_| !cx.work.is_spent()) {
-            let next = self.items.next_used(from);
-            self.queue_mut(queue).recount_from = next.map(|row| row + 1);
-            let Some(slot) = next.map(|row| Slot::at(row as usize)) else { return };
-            cx.work.spend(1);
-            let item = self.item_row(slot);
-            let is_running = matches!(item.state, State::InFlight(_)) && self.channel_row(item.channel).queue == queue;
-            let Some(task) = is_running.then(|| self.task_of_item(item)).flatten() else { continue };
-            let (mut options, before) = (ItemOptions::clone(&item.options), item.demand());
+    /// Gives a running job the costs that new limits of its task count.
+    pub(in crate::queue) fn recount_running_job(&mut self, slot: Slot<Item>, limiter: &mut Limiter, cx: &mut Context) {
+        let item = self.item_row(slot);
+        let Some(task) = self.task_of_item(item) else { return };
+        let (mut options, before) = (ItemOptions::clone(&item.options), item.demand());
+        if cx.has(Feature::LastingLimits) {
+            options.add_missing_costs(task);
+        } else {
             options.derive_costs(task);
-            if options.costs != before.costs {
-                cx.work.spend(2 * ROW_CHANGED);
-                let counter = self.counter_of(item.channel);
-                self.item_mut(slot).options = Arc::new(options);
-                // In this order, its capacity is never free for others.
-                limiter.import_claim(&counter, self.item_row(slot).demand(), cx);
-                limiter.release_claim(&counter, &before, cx);
-            }
+        }
+        if options.costs != before.costs {
+            cx.work.spend(2 * ROW_CHANGED);
+            let counter = self.counter_of(item.channel);
+            self.item_mut(slot).options = Arc::new(options);
+            // In this order, its capacity is never free for others.
+            limiter.import_claim(&counter, self.item_row(slot).demand(), cx);
+            limiter.release_claim(&counter, &before, cx);
         }
     }
 

@@ -79,6 +79,7 @@ impl Run {
             version: number.to_string().into(),
             digest: number.into(),
             source: Default::default(),
+            pool: None,
             new_queue: config(),
             queues: Vec::new(),
             tasks: vec![DeclaredTask { name, aliases, fields, schema, settings, limits }],
@@ -94,7 +95,7 @@ impl Run {
             self.bench.apply(ApplyDeclaration { declaration, rights: Rights::All, only_queue: None }).expect("valid");
             return;
         }
-        let (name, slots, tasks, only_queue, order, pool, may_grow) = Default::default();
+        let (name, slots, tasks, only_queue, order, profile, may_grow) = Default::default();
         let declaration = Some((declaration, Rights::All));
         let register = RegisterWorker {
             worker,
@@ -105,7 +106,7 @@ impl Run {
             declaration,
             only_queue,
             order,
-            pool,
+            profile,
             may_grow,
         };
         self.bench.apply(register).expect("valid");

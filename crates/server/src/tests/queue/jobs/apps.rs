@@ -28,7 +28,7 @@ fn actions(reply: &Value) -> Vec<String> {
 }
 
 impl Jobs {
-    async fn apply(&self, declaration: &Value) -> Value {
+    pub(super) async fn apply(&self, declaration: &Value) -> Value {
         self.post("apps/apply", json!({"declaration": declaration})).await
     }
 
@@ -359,7 +359,7 @@ async fn an_isolated_queue_orders_versions_like_its_space() {
         declaration: Some((declaration.into(), Rights::All)),
         only_queue: None,
         order: Vec::new(),
-        pool: None,
+        profile: None,
         may_grow: false,
     };
     jobs.server.faults.node.propose(first.into(), None).await.unwrap();

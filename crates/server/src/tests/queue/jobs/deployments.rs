@@ -354,3 +354,69 @@ async fn a_task_brings_no_usage_of_another_service() {
         assert_eq!(jobs.starts(task, 9).await, 9);
     }
 }
+
+#[tokio::test]
+async fn a_removed_limit_that_returns_with_a_name_has_its_usage() {
+    for between in [&[("a", json!({"limit": 99}))][..], &[("b", json!({"limit": 99}))]] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.deploy(app(None, &[("a", rate(5, None))])).await;
+        assert_eq!(jobs.starts("a", 3).await, 3);
+        jobs.deploy(app(None, between)).await;
+        jobs.deploy(app(None, &[("a", rate(5, Some("x")))])).await;
+        assert_eq!(jobs.starts("a", 9).await, 2, "{between:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_renamed_unit_keeps_its_usage_and_the_costs_of_waiting_jobs() {
+    for name in [None, Some("x")] {
+        let jobs = Jobs::start(&[]).await;
+        let version = |unit| app(None, &[("a", json!({"limit": 350, "per_ms": HOUR_MS, "name": name, "unit": unit}))]);
+        let items = json!({"items": vec![json!({"key_values": {"task": "a"}, "costs": {"tok": 100}}); 2]});
+        jobs.deploy(version("tok")).await;
+        jobs.post("queues/q/items/batch", items.clone()).await;
+        assert_eq!(jobs.take("q").await.len(), 2);
+        jobs.post("queues/q/items/batch", items).await;
+        jobs.deploy(version("tokens")).await;
+        assert_eq!(jobs.take("q").await.len(), 1, "{name:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_backlog_leaves_a_shared_limit_with_its_task_and_returns_with_it() {
+    // The jobs wait for the limit, or cost more than it allows at all.
+    for (unit, cost, at_first) in [("x", 2, 1), ("tokens", 2, 1), ("x", 4, 0), ("tokens", 4, 0)] {
+        let jobs = Jobs::start(&[]).await;
+        let shared = json!({"limit": 3, "per_ms": HOUR_MS, "name": "x", "unit": unit});
+        let version = |limit: &Value| app(None, &[("a", limit.clone()), ("b", shared.clone())]);
+        jobs.deploy(version(&shared)).await;
+        let items = vec![json!({"key_values": {"task": "a"}, "costs": {unit: cost}}); 5];
+        jobs.post("queues/q/items/batch", json!({"items": items})).await;
+        assert_eq!(jobs.take("q").await.len(), at_first);
+        let worker = jobs.post("queues/q/dequeue", json!({"max_items": 2, "wait_ms": HOUR_MS}));
+        let deployment = async {
+            jobs.until("queues/q/consumers/query", json!({}), |page| page["items"][0].is_object()).await;
+            jobs.deploy(version(&json!({"limit": 99}))).await;
+        };
+        let (reply, ()) = tokio::join!(worker, deployment);
+        assert_eq!(reply["items"][0]["costs"], json!({unit: cost}));
+        jobs.deploy(version(&shared)).await;
+        assert_eq!(jobs.take("q").await.len(), 0, "{unit} {cost}");
+    }
+}
+
+#[tokio::test]
+async fn an_override_still_limits_the_tasks_of_a_removed_shared_limit() {
+    let jobs = Jobs::start(&[]).await;
+    let version = |limit: Value| app(None, &[("a", limit.clone()), ("b", limit)]);
+    jobs.deploy(version(rate(9, Some("x")))).await;
+    let (rule, keys) = (format!("x.rate-{HOUR_MS}ms"), json!({"_willow_queue_name": {"any": true}, "tenant": "t"}));
+    jobs.post(&format!("limiter/rules/{rule}/overrides"), json!({"name": "slow", "key_values": keys, "limit": 2}))
+        .await;
+    for limit in [98, 99] {
+        jobs.deploy(version(json!({"limit": limit}))).await;
+    }
+    assert_eq!(jobs.starts("a", 3).await + jobs.starts("b", 3).await, 2);
+    jobs.post("apps/shop/reset", json!({"rule": rule})).await;
+    assert_eq!(jobs.take("q").await.len(), 4);
+}

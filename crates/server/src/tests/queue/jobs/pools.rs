@@ -1,5 +1,8 @@
 //! Workers of one app that declare different tasks, and many workers that declare the same.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use rand::{RngExt, SeedableRng, rngs::StdRng};
 use serde_json::{Value, json};
 
 use super::{Jobs, assert_has, worker_path};
@@ -11,7 +14,19 @@ fn pool(version: Option<&str>, tasks: &[&str]) -> Value {
     json!({"app": "shop", "version": version, "tasks": tasks, "schedules": schedules})
 }
 
+fn named(name: &str, version: Option<&str>, tasks: &[&str]) -> Value {
+    let mut declaration = pool(version, tasks);
+    declaration["pool"] = json!(name);
+    declaration
+}
+
 impl Jobs {
+    async fn scheduled_tasks(&self) -> BTreeSet<String> {
+        let page = self.post("queues/q/schedules/query", json!({})).await;
+        let all = page["items"].as_array().unwrap().iter();
+        all.map(|it| it["item"]["key_values"]["task"].as_str().unwrap().to_owned()).collect()
+    }
+
     async fn schedule_count(&self) -> usize {
         self.post("queues/q/schedules/query", json!({})).await["items"].as_array().unwrap().len()
     }
@@ -34,17 +49,17 @@ async fn a_pool_that_stops_deletes_nothing() {
 }
 
 #[tokio::test]
-async fn a_worker_of_a_known_pool_sends_neither_its_declaration_nor_its_tasks() {
+async fn a_worker_of_a_known_profile_sends_neither_its_declaration_nor_its_tasks() {
     let jobs = Jobs::start(&[]).await;
     let task = |name, running| json!({"queue": "q", "task": name, "running": running});
-    let short = json!({"name": "w", "slots": 4, "pool": "p", "tasks": [task("digest", 2)]});
+    let short = json!({"name": "w", "slots": 4, "profile": "p", "tasks": [task("digest", 2)]});
     let mut full = short.clone();
     (full["tasks"], full["declaration"]) =
         (json!([task("mail", 0), task("digest", 2)]), pool(Some("1"), &["mail", "digest"]));
     let send = async |worker, request| jobs.server.put(&worker_path(worker), request).await.ok(200);
     assert_eq!(send(1, &short).await["registered"], false);
     for (worker, request) in [(1, &full), (2, &short), (2, &short), (1, &short)] {
-        assert_has(&send(worker, request).await, &json!({"registered": true, "pooled": true, "version": "1"}));
+        assert_has(&send(worker, request).await, &json!({"registered": true, "has_profile": true, "version": "1"}));
     }
     jobs.unregister(1).await;
     assert_has(&jobs.get("workers").await["workers"][0], &json!({"busy": 2, "tasks": full["tasks"]}));
@@ -104,5 +119,80 @@ async fn a_pool_that_starts_late_or_loses_most_tasks_stays() {
             }
         }
         assert_eq!(jobs.schedule_count().await, 4);
+    }
+}
+
+#[tokio::test]
+async fn a_pool_that_starts_first_under_a_new_version_replaces_no_other() {
+    let jobs = Jobs::start(&[]).await;
+    let with_handler = |version, task| {
+        let mut declaration = pool(Some(version), &[task, "alert"]);
+        declaration["tasks"][0]["on_failure"] = json!({"task": "alert"});
+        declaration
+    };
+    jobs.register(1, &with_handler("1", "mail")).await;
+    jobs.unregister(1).await;
+    let reply = jobs.register(2, &with_handler("2", "invoice")).await;
+    assert!(reply["problems"].to_string().contains("keeps the task mail"), "{reply}");
+    assert_eq!(jobs.schedule_count().await, 3);
+    jobs.register(3, &with_handler("2", "mail")).await;
+    jobs.unregister(3).await;
+    assert_eq!((jobs.schedule_count().await, jobs.get("apps").await["problems"].take()), (3, json!([])));
+}
+
+/// The model of each pool knows nothing of the others, although they have tasks in common.
+#[tokio::test]
+async fn named_pools_never_replace_each_other() {
+    for seed in 0..8 {
+        let (jobs, mut rng) = (Jobs::start(&[]).await, StdRng::seed_from_u64(seed));
+        // The tasks of each pool, and whether its worker runs.
+        let mut pools = BTreeMap::<u8, (Vec<&str>, bool)>::new();
+        for step in 0..25 {
+            let (number, label) = (rng.random_range(0..3), step.to_string());
+            let (tasks, is_running) = pools.entry(number).or_default();
+            if std::mem::take(is_running) {
+                jobs.unregister(number).await;
+            } else {
+                *tasks = ["a", "b", "c", "d", "e", "f"].into_iter().filter(|_| rng.random_bool(0.3)).collect();
+                let declaration = named(&format!("p{number}"), Some(&label), tasks);
+                *is_running = !tasks.is_empty() && rng.random_bool(0.5);
+                if *is_running {
+                    jobs.register(number, &declaration).await
+                } else {
+                    jobs.apply(&declaration).await
+                };
+            }
+            let expected = pools.values().flat_map(|(tasks, _)| tasks).map(|task| (*task).to_owned()).collect();
+            assert_eq!(jobs.scheduled_tasks().await, expected, "seed {seed}, step {step}: {pools:?}");
+        }
+        assert_eq!(jobs.get("apps").await["problems"], json!([]));
+    }
+}
+
+#[tokio::test]
+async fn an_app_loses_nothing_while_its_pools_get_names() {
+    for last in [&["invoice", "old"][..], &["invoice"]] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.apply(&pool(Some("1"), &["mail", "invoice", "old"])).await;
+        jobs.apply(&named("mail", Some("2"), &["mail"])).await;
+        assert_eq!(jobs.schedule_count().await, 3);
+        let reply = jobs.apply(&named("billing", Some("2"), last)).await;
+        assert_eq!(reply["problems"].to_string().contains("keeps the task old"), last.len() == 1, "{reply}");
+        jobs.apply(&json!({"app": "shop"})).await;
+        assert_eq!(jobs.schedule_count().await, 1 + last.len());
+        let reply = jobs.apply(&json!({"app": "shop", "pool": "billing"})).await;
+        assert_eq!((jobs.schedule_count().await, &reply["problems"]), (1, &json!([])));
+        assert_has(&jobs.get("apps").await["apps"][0]["versions"][0], &json!({"pool": "mail", "in_force": true}));
+    }
+}
+
+#[tokio::test]
+async fn pools_of_one_release_that_disagree_are_reported() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.apply(&named("one", Some("1"), &["mail"])).await;
+    for (version, problems) in [("2", 0), ("1", 1)] {
+        let mut declaration = named("other", Some(version), &["mail"]);
+        declaration["tasks"][0]["max_attempts"] = json!(9);
+        assert_eq!(jobs.apply(&declaration).await["problems"].as_array().unwrap().len(), problems);
     }
 }

@@ -181,7 +181,7 @@ impl Deployment {
             declaration: declares.then(|| (Arc::new(declaration), Rights::All)),
             only_queue: None,
             order: Vec::new(),
-            pool: None,
+            profile: None,
             may_grow: false,
         };
         let Some(declared) = self.client.run(command.clone()).await? else { return Ok(false) };

@@ -110,6 +110,7 @@ pub(super) fn declaration(version: usize, reports: &str) -> AppDeclaration {
         version: LABELS[version].into(),
         digest: version as u128,
         source: Data::default(),
+        pool: None,
         new_queue: client::create_queue().config,
         queues: Vec::new(),
         tasks,

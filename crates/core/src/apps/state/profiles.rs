@@ -10,9 +10,9 @@ use crate::{access::identity::IdentityNumber, apps::declaration::TaskName, table
 /// The memory of a task's name besides its text.
 const NAME_BYTES: usize = 64;
 
-/// Workers with one [`Profile`].
+/// A [`Profile`] that has workers.
 #[derive(Debug, Serialize, Deserialize)]
-pub(in crate::apps) struct Pool {
+pub(in crate::apps) struct StoredProfile {
     /// What its workers call it, or else a hash of the profile.
     id: Id,
     pub(in crate::apps) profile: Profile,
@@ -30,7 +30,7 @@ pub(in crate::apps) struct Profile {
     pub(in crate::apps) tasks: Vec<TaskName>,
 }
 
-impl Row for Pool {
+impl Row for StoredProfile {
     type Key = Id;
     fn key(&self) -> Id {
         self.id
@@ -44,44 +44,44 @@ impl Profile {
 }
 
 impl Apps {
-    pub(in crate::apps) fn profile(&self, pool: Option<Id>) -> Option<&Profile> {
-        Some(&self.pools.by_key(&pool?)?.profile)
+    pub(in crate::apps) fn profile(&self, id: Option<Id>) -> Option<&Profile> {
+        Some(&self.profiles.by_key(&id?)?.profile)
     }
 
     /// The tasks that a worker runs.
     pub(in crate::apps) fn tasks_of<'a>(&'a self, worker: &'a Worker) -> impl Iterator<Item = &'a TaskName> {
-        let own = worker.tasks.iter().map(|(name, _)| name).filter(|_| worker.pool.is_none());
-        self.profile(worker.pool).into_iter().flat_map(|it| &it.tasks).chain(own)
+        let own = worker.tasks.iter().map(|(name, _)| name).filter(|_| worker.profile.is_none());
+        self.profile(worker.profile).into_iter().flat_map(|it| &it.tasks).chain(own)
     }
 
     /// The `wanted` id, unless other workers use it for another profile.
-    pub(in crate::apps) fn pool_for(&self, profile: &Profile, wanted: Option<Id>) -> Id {
+    pub(in crate::apps) fn id_for(&self, profile: &Profile, wanted: Option<Id>) -> Id {
         wanted.filter(|_| self.profile(wanted).is_none_or(|other| other == profile)).unwrap_or_else(|| {
             let hash = blake3::hash(&willow_encoding::to_vec(Layout::Growing, profile));
             Id::from_bytes(*hash.as_bytes().first_chunk().expect("a hash has 32 bytes"))
         })
     }
 
-    /// A new pool needs its profile.
-    pub(in crate::apps) fn join_pool(&mut self, id: Id, profile: Option<Profile>) {
-        if let Some(pool) = self.pools.slot(&id).and_then(|slot| self.pools.get_mut(slot)) {
-            pool.workers += 1;
+    /// The first worker brings the profile.
+    pub(in crate::apps) fn use_profile(&mut self, id: Id, profile: Option<Profile>) {
+        if let Some(stored) = self.profiles.slot(&id).and_then(|slot| self.profiles.get_mut(slot)) {
+            stored.workers += 1;
         } else if let Some(profile) = profile {
-            self.pools.insert(Pool { id, bytes: profile.bytes(), profile, workers: 1 });
+            self.profiles.insert(StoredProfile { id, bytes: profile.bytes(), profile, workers: 1 });
         }
     }
 
-    pub(in crate::apps) fn leave_pool(&mut self, id: Option<Id>) {
-        let Some(slot) = id.and_then(|id| self.pools.slot(&id)) else { return };
-        match self.pools.get_mut(slot) {
-            Some(pool) if pool.workers > 1 => pool.workers -= 1,
-            _ => drop(self.pools.remove(slot)),
+    pub(in crate::apps) fn release_profile(&mut self, id: Option<Id>) {
+        let Some(slot) = id.and_then(|id| self.profiles.slot(&id)) else { return };
+        match self.profiles.get_mut(slot) {
+            Some(stored) if stored.workers > 1 => stored.workers -= 1,
+            _ => drop(self.profiles.remove(slot)),
         }
     }
 
     /// The size of all declarations and profiles.
     pub(in crate::apps) fn registered_bytes(&self) -> u64 {
         let declarations = self.all().flat_map(|app| &app.versions).flat_map(|version| &version.declaration);
-        declarations.map(|it| it.source.len() as u64).chain(self.pools.iter().map(|(_, pool)| pool.bytes)).sum()
+        declarations.map(|it| it.source.len() as u64).chain(self.profiles.iter().map(|(_, stored)| stored.bytes)).sum()
     }
 }

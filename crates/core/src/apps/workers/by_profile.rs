@@ -21,17 +21,17 @@ use crate::{
 const SCHEDULES_TRUSTED_MS: u64 = 10_000;
 
 impl RegisterWorker {
-    pub(super) fn register_in_pool(self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
+    pub(super) fn register_by_profile(self, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         if let Some(slot) = apps.own_worker(self.worker, cx)? {
             return self.renew(slot, apps, world, cx);
         }
         let Some((declaration, rights)) = &self.declaration else {
-            let profile = apps.profile(self.pool).filter(|it| it.identity == cx.identity);
+            let profile = apps.profile(self.profile).filter(|it| it.identity == cx.identity);
             let known = profile.and_then(|it| reply_without_plan(apps, apps.apps.by_key(&it.app)?, it, world));
-            let Some((pool, declared)) = self.pool.zip(known) else { return NO_WORKER };
+            let Some((id, declared)) = self.profile.zip(known) else { return NO_WORKER };
             apps.check_worker_count()?;
-            apps.join_pool(pool, None);
-            return self.add_to_version(pool, declared, apps, cx);
+            apps.use_profile(id, None);
+            return self.add_to_version(id, declared, apps, cx);
         };
         apps.check_worker_count()?;
         let submission = Submission { declaration, rights, only_queue: self.only_queue.as_deref(), by_worker: true };
@@ -42,14 +42,14 @@ impl RegisterWorker {
         let stored = apps.apps.by_key(&app.number).filter(|it| (&it.name, it.is_named) == (&app.name, app.is_named));
         let stored = stored.filter(|app| is_running && submission.is_trusted(app));
         if let Some(declared) = stored.and_then(|app| reply_without_plan(apps, app, &profile, world)) {
-            let pool = self.join(profile, 0, apps, cx)?;
-            return self.add_to_version(pool, declared, apps, cx);
+            let id = self.join(profile, 0, apps, cx)?;
+            return self.add_to_version(id, declared, apps, cx);
         }
         declaration.check(world.key)?;
         let mut prepared = submission.admit(apps, &app, world)?;
         let new_bytes = if version.is_some() { 0 } else { declaration.source.len() as u64 };
-        let pool = self.join(Profile { is_guest: prepared.is_guest, ..profile }, new_bytes, apps, cx)?;
-        self.insert(pool, apps, cx);
+        let id = self.join(Profile { is_guest: prepared.is_guest, ..profile }, new_bytes, apps, cx)?;
+        self.insert(id, apps, cx);
         prepared.declared.is_pending = apps.due_ms().is_some();
         prepared.store(apps, cx)
     }
@@ -69,20 +69,20 @@ impl RegisterWorker {
     }
 
     fn join(&self, profile: Profile, new_bytes: u64, apps: &mut Apps, cx: &mut Context) -> Result<Id, Error> {
-        let pool = apps.pool_for(&profile, self.pool);
-        let new_bytes = new_bytes + if apps.profile(Some(pool)).is_some() { 0 } else { profile.bytes() };
+        let id = apps.id_for(&profile, self.profile);
+        let new_bytes = new_bytes + if apps.profile(Some(id)).is_some() { 0 } else { profile.bytes() };
         if new_bytes > 0 && !self.may_grow {
-            cx.work.spend(apps.pools.len());
+            cx.work.spend(apps.profiles.len());
             if apps.registered_bytes() + new_bytes > limits::REGISTRATION_RESERVE_BYTES {
                 return Err(Error::ReserveUsed);
             }
         }
-        apps.join_pool(pool, Some(profile));
-        Ok(pool)
+        apps.use_profile(id, Some(profile));
+        Ok(id)
     }
 
-    fn insert(&self, pool: Id, apps: &mut Apps, cx: &mut Context) -> Slot<Worker> {
-        let profile = apps.profile(Some(pool)).expect("it has joined the pool");
+    fn insert(&self, id: Id, apps: &mut Apps, cx: &mut Context) -> Slot<Worker> {
+        let profile = apps.profile(Some(id)).expect("it uses the profile");
         let worker = Worker {
             id: self.worker,
             name: self.name.clone(),
@@ -94,17 +94,17 @@ impl RegisterWorker {
             seen_ms: cx.now_ms,
             expires_ms: cx.after(self.lease_ms),
             identity: cx.identity,
-            pool: Some(pool),
+            profile: Some(id),
         };
         cx.timers.set(worker.expires_ms, Timer::Worker(apps.workers.vacant().tag()));
         apps.workers.insert(worker)
     }
 
     /// Its version has a worker like it already, so nothing else changes.
-    fn add_to_version(&self, pool: Id, declared: Declared, apps: &mut Apps, cx: &mut Context) -> Reply {
-        let slot = self.insert(pool, apps, cx);
+    fn add_to_version(&self, id: Id, declared: Declared, apps: &mut Apps, cx: &mut Context) -> Reply {
+        let slot = self.insert(id, apps, cx);
         let (app, key) = (apps.worker(slot).app, apps.worker(slot).version.clone());
-        let is_guest = apps.profile(Some(pool)).is_some_and(|it| it.is_guest);
+        let is_guest = apps.profile(Some(id)).is_some_and(|it| it.is_guest);
         let app = apps.apps.slot(&app).and_then(|slot| apps.apps.get_mut(slot));
         if let Some(version) = app.and_then(|app| app.versions.iter_mut().find(|it| it.is(&key))) {
             version.workers += 1;
@@ -115,20 +115,20 @@ impl RegisterWorker {
 
     fn renew(self, slot: Slot<Worker>, apps: &mut Apps, world: World<'_>, cx: &mut Context) -> Reply {
         let worker = apps.worker(slot);
-        let (mut pool, is_short) = (worker.pool, self.pool.is_some() && self.declaration.is_none());
-        if is_short && pool != self.pool {
+        let (mut id, is_short) = (worker.profile, self.profile.is_some() && self.declaration.is_none());
+        if is_short && id != self.profile {
             return NO_WORKER;
         }
         let has_same_tasks = || apps.tasks_of(worker).eq(self.tasks.iter().map(|(name, _)| name));
-        if !is_short && (self.pool.is_some() || pool.is_none() || !has_same_tasks()) {
-            let is_guest = apps.profile(pool).is_some_and(|it| it.is_guest);
+        if !is_short && (self.profile.is_some() || id.is_none() || !has_same_tasks()) {
+            let is_guest = apps.profile(id).is_some_and(|it| it.is_guest);
             let new = self.join(self.profile(worker.app, worker.version.clone(), is_guest, cx), 0, apps, cx)?;
-            apps.leave_pool(pool.replace(new));
+            apps.release_profile(id.replace(new));
         }
         let worker = apps.workers.get_mut(slot).expect("its slot was just found");
         let expires_ms = cx.after(self.lease_ms);
         cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), Some(expires_ms));
-        (worker.tasks, worker.pool, worker.seen_ms, worker.expires_ms) = (self.running(), pool, cx.now_ms, expires_ms);
+        (worker.tasks, worker.profile, worker.seen_ms, worker.expires_ms) = (self.running(), id, cx.now_ms, expires_ms);
         (worker.name, worker.slots) = (self.name, self.slots);
         apps.reply_for(apps.worker(slot), world, cx)
     }
