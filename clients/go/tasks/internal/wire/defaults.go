@@ -37,14 +37,42 @@ func WithDefaults(data []byte, text string, of reflect.Type) []byte {
 	probe := reflect.New(of)
 	// The caller reports an invalid input.
 	_ = json.Unmarshal(data, probe.Interface())
-	return root.apply(data, probe, func(members object, name string, value []byte, decoded reflect.Value) {
-		own := memberOf(decoded, name)
-		// A strict type would refuse the field of a newer version.
-		isWanted := root.InData || !lacksField(decoded, name)
-		if members[name] == nil && isWanted && (!own.IsValid() || own.IsZero()) {
-			members[name] = value
-		}
-	})
+	fill := func(isStrict bool) []byte {
+		return root.apply(data, probe, func(members object, name string, value []byte, decoded reflect.Value) {
+			own := memberOf(decoded, name)
+			isWanted := root.InData && !isStrict || !lacksField(decoded, name)
+			if members[name] != nil || !isWanted || own.IsValid() && !own.IsZero() {
+				return
+			}
+			if members[name] = value; isStrict && own.IsValid() {
+				members[name] = knownPart(own.Type(), value)
+			}
+		})
+	}
+	// An UnmarshalJSON method may read a field that its struct lacks, or refuse it as that of a newer version.
+	full, known := fill(false), fill(true)
+	if !bytes.Equal(full, known) && !fits(of, full) && fits(of, known) {
+		return known
+	}
+	return full
+}
+
+func fits(of reflect.Type, data []byte) bool {
+	return Unmarshal(data, reflect.New(of).Interface()) == nil
+}
+
+// knownPart returns JSON without the fields that make the structs of a type refuse it.
+func knownPart(of reflect.Type, data []byte) []byte {
+	if fits(of, data) {
+		return data
+	}
+	data = editMembers(of, data, knownPart)
+	var members object
+	if of.Kind() != reflect.Struct || json.Unmarshal(data, &members) != nil || members == nil {
+		return data
+	}
+	maps.DeleteFunc(members, func(name string, _ json.RawMessage) bool { return lacksField(reflect.Zero(of), name) })
+	return textOf(members)
 }
 
 // apply edits valid JSON, so nothing in it fails. change gets each default with its object, and what that was decoded to, if anything.
@@ -79,7 +107,11 @@ func (d defaults) apply(data []byte, decoded reflect.Value, change func(object, 
 	for name, value := range d.Values {
 		change(members, name, value, decoded)
 	}
-	// Package json would reformat what a json.RawMessage gets.
+	return textOf(members)
+}
+
+// textOf keeps the text of the members. Package json would reformat what a json.RawMessage gets.
+func textOf(members object) []byte {
 	var pairs [][]byte
 	for _, name := range slices.Sorted(maps.Keys(members)) {
 		quoted, _ := json.Marshal(name)

@@ -52,3 +52,34 @@ func TestATypeKeepsItsOwnDefaults(t *testing.T) {
 		}
 	}
 }
+
+// A renamed reads a field that its struct does not have.
+type renamed struct{ Days int }
+
+func (r *renamed) UnmarshalJSON(data []byte) error {
+	var given struct{ Weeks int }
+	err := json.Unmarshal(data, &given)
+	r.Days = 7 * given.Weeks
+	return err
+}
+
+func TestAStrictTypeDropsUnknownFieldsInsideADefault(t *testing.T) {
+	type input struct {
+		One   retention
+		Many  map[string][]*retention
+		Other renamed
+	}
+	const values = `{"one": {"days": 1, "newer": 1}, "many": {"a": [{"days": 2, "newer": 1}]}, "other": {"weeks": 2}}`
+	expected := input{retention{Days: 1}, map[string][]*retention{"a": {{Days: 2}}}, renamed{14}}
+	for data, text := range map[string]string{`{}`: `{"values": ` + values + `}`, values: `{"in_data": true, "values": ` + values + `}`} {
+		var got input
+		if err := Unmarshal(WithDefaults([]byte(data), text, reflect.TypeOf(got)), &got); err != nil || !reflect.DeepEqual(got, expected) {
+			t.Errorf("%s: got %+v, %v", text, got, err)
+		}
+	}
+	var got retention
+	data := WithDefaults([]byte(`{"newer": 1}`), `{"in_data": true, "values": {"newer": 1}}`, reflect.TypeOf(got))
+	if err := Unmarshal(data, &got); err != nil {
+		t.Error(err)
+	}
+}
