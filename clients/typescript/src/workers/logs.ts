@@ -120,18 +120,27 @@ function outputOf(print: () => void): string {
   return text;
 }
 
-function wrap(method: keyof typeof levels, util: typeof import("node:util")): () => void {
+/**
+ * Whether a method is that of a runtime whose console does not print through `process.stdout`. In Node.js, the output alone
+ * tells what is logged, because the methods of any `new Console(stream)` look like the built-in ones.
+ */
+function bypassesStreams(method: keyof typeof levels, util: typeof import("node:util")): boolean {
+  const { navigator } = globalThis as { navigator?: { userAgent?: string } };
+  if (!/^(Bun|Deno|Cloudflare-Workers)\b/.test(navigator?.userAgent ?? "")) return false;
   const print = console[method];
   // A bound function and a proxy also look native, but the one has another name, and the other can be recognized.
-  const isBuiltIn =
-    print.name === method && !util.types.isProxy(print) && /\[native code]/.test(Function.prototype.toString.call(print));
+  return print.name === method && !util.types.isProxy(print) && /\[native code]/.test(Function.prototype.toString.call(print));
+}
+
+function wrap(method: keyof typeof levels, util: typeof import("node:util")): () => void {
+  const [print, isBypassing] = [console[method], bypassesStreams(method, util)];
   const printAndCopy = (...values: unknown[]) => {
     const logs = isSuspended ? undefined : currentContext().logs;
     if (!logs) return print.apply(console, values);
     // Another library may have wrapped an earlier wrapper, which must not copy the line again.
     uncaptured(() => {
-      if (!isBuiltIn) {
-        // The application's replacement may redact or drop the line.
+      if (!isBypassing) {
+        // A replacement of the application may redact or drop the line.
         const text = util.stripVTControlCharacters(outputOf(() => print.apply(console, values)));
         return void (text && logs.write(lineOf(levels[method], text.replace(/\n$/, ""))));
       }

@@ -1,6 +1,8 @@
 // The logs of attempts, and the records of jobs.
 
 import assert from "node:assert/strict";
+import { Console } from "node:console";
+import { Writable } from "node:stream";
 import { afterEach, beforeEach, mock, test } from "node:test";
 import { stripVTControlCharacters } from "node:util";
 
@@ -53,6 +55,22 @@ test("a console that redacts or drops lines does so in the logs, too", async (t)
   const work = () => ["card 4111", "password hunter2"].forEach((text) => console.log(text));
   await willow.worker(name, work, { keepLogs: "all" }).runUntilEmpty();
   assert.deepEqual([await logsOf(id), printed], ["INFO password ***\n", ["password ***\n"]]);
+});
+
+test("a console with a stream that redacts does so in the logs, too", async (t) => {
+  const write = (chunk: Buffer, _: unknown, done: () => void) => (process.stdout.write(`${chunk}`.replace("hunter2", "***")), done());
+  const [original, { log }] = [console, console];
+  t.after(() => void (globalThis.console = Object.assign(original, { log })));
+  const replacements = [
+    () => (globalThis.console = new Console(new Writable({ write }))),
+    () => (globalThis.console = Object.assign(original, { log: new Console(new Writable({ write })).log })),
+  ];
+  for (const replace of replacements) {
+    const id = await add("bad");
+    replace();
+    await willow.worker(name, () => console.log("password hunter2"), { keepLogs: "all" }).runUntilEmpty();
+    assert.equal(await logsOf(id), "INFO password ***\n");
+  }
 });
 
 test("an unknown keepLogs is refused", () => {
