@@ -13,6 +13,7 @@ interface Defaults {
   parts?: Defaults[];
   at?: string[];
   in_data?: boolean;
+  whole?: unknown;
 }
 
 /** A field that the caller has left out, with the producer's default. */
@@ -75,7 +76,7 @@ function difference(passed: any, complete: any): Defaults | undefined {
 }
 
 /** Returns the data as the caller has passed it, and its gaps. Defaults in another format are ignored. */
-export function separate(data: unknown, text: string | undefined): { passed: unknown; gaps: Gap[] } {
+export function separate(data: unknown, text: string | undefined): { passed: unknown; gaps: Gap[]; isOmitted?: true } {
   if (!text) return { passed: data, gaps: [] };
   try {
     // Outside of `data`, the parser would take `values` for key values.
@@ -93,16 +94,20 @@ export function separate(data: unknown, text: string | undefined): { passed: unk
           visit(part, valueAt(given, [key]), [...path, key], isList ? outer : join(outer, key));
     };
     visit(root, passed, [], "");
-    return { passed, gaps };
+    return "whole" in root && areEqual(root.whole, data) ? { passed, gaps, isOmitted: true } : { passed, gaps };
   } catch {
     return { passed: data, gaps: [] };
   }
 }
 
 /** Returns the data with the producer's default for each field that the task's schema has none for. */
-export async function withDefaults({ input: codec, fields }: Task, data: unknown, text?: string): Promise<unknown> {
-  const { passed, gaps: all } = separate(data, text);
-  const gaps = all.filter(({ field }) => fields.reads(field));
+export async function withDefaults({ input: codec, fields }: Task, data: unknown, isListed: boolean, text?: string): Promise<unknown> {
+  const separated = separate(data, text);
+  if (separated.isOmitted && (await codec.decode(null).catch(() => null)) != null) return null;
+  const passed = fields.pruned(separated.isOmitted ? readPart(fields, separated.passed, "") : separated.passed, isListed);
+  const gaps = separated.gaps
+    .filter(({ field }) => fields.reads(field))
+    .map((gap) => ({ ...gap, value: readPart(fields, gap.value, gap.field) }));
   if (!gaps.length || !codec.schema) return filled(passed, gaps);
   const { issues = [] } = await codec.schema["~standard"].validate(structuredClone(passed));
   const missing = new Set(issues.map((issue) => stringify(pathOf(issue))));
@@ -119,6 +124,14 @@ export async function withDefaults({ input: codec, fields }: Task, data: unknown
   }
   const optional = others.filter(({ path }) => valueAt(input, path) === undefined);
   return filled(json, await accepted(optional, (some) => codec.decode(filled(json, some)).then(() => true)));
+}
+
+/** Returns a default without the fields that the task does not know. */
+function readPart(fields: Fields, value: unknown, path: string): unknown {
+  if (Array.isArray(value)) return value.map((part) => readPart(fields, part, path));
+  if (!isPlain(value)) return value;
+  const read = Object.entries(value).filter(([key]) => fields.reads(join(path, key)));
+  return Object.fromEntries(read.map(([key, part]) => [key, readPart(fields, part, join(path, key))]));
 }
 
 /** Returns all gaps if they pass a check together, and otherwise those of the fields that pass it alone. */

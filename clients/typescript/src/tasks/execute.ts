@@ -78,7 +78,7 @@ async function inputOf(
   const passed = [...(listed ?? []), ...otherFields.filter((path) => present?.has(path))];
   const undeclared = delivery.failure ? [] : fields.undeclared(passed);
   declineIf(undeclared.find((path) => !fields.isInOpenValue(path)));
-  const json = await withDefaults(task, fields.pruned(data, !!listed), delivery.failure ? undefined : delivery.defaults);
+  const json = await withDefaults(task, data, !!listed, delivery.failure ? undefined : delivery.defaults);
   if (!task.input.schema) return json ?? undefined;
   const input = await task.input.decode(json).catch((error: unknown) => {
     throw error instanceof InvalidDataError ? new Decline(error.message, fields.schema) : error;

@@ -34,6 +34,33 @@ test("a worker uses the producer's default only if it has none", async () => {
   }
 });
 
+/** Returns the input with which a worker runs the job of another language. */
+async function received(input: Schema, data: unknown, defaults: object): Promise<unknown> {
+  const { app, queue } = newApp();
+  const task = app.task({ name: "t", input, run: (given: any) => given });
+  // This creates the queue.
+  await drain(app);
+  const { item } = await queue.enqueue({ key_values: { task: "t" }, data, declared: { fields: [], defaults: JSON.stringify(defaults) } });
+  await drain(app);
+  return task.job(item).result({ timeout: "0s" });
+}
+
+test("a strict worker drops what it does not know inside a default", async () => {
+  const values = { opts: { level: 1, fresh: true, steps: [{ a: 1, b: 2 }], tags: { "x.y": { z: 1 } } } };
+  const opts = z.strictObject({ level: z.number(), steps: z.array(z.strictObject({ a: z.number() })), tags: z.record(z.string(), z.any()) });
+  const known = { level: 1, steps: [{ a: 1 }], tags: values.opts.tags };
+  const own = { ...known, level: 7 };
+  assert.deepEqual(await received(z.object({ opts }), {}, { values }), { opts: known });
+  assert.deepEqual(await received(z.object({ opts: opts.default(own) }), values, { values, in_data: true }), { opts: own });
+});
+
+test("the default of the whole input is that of the worker, or else that of the producer", async () => {
+  const [input, whole] = [z.strictObject({ days: z.number() }), { days: 30, newer: 1 }];
+  assert.deepEqual(await received(input.default({ days: 365 }), whole, { whole }), { days: 365 });
+  assert.deepEqual(await received(input.default({ days: 365 }), { days: 1 }, { whole }), { days: 1 });
+  for (const schema of [input, input.optional()]) assert.deepEqual(await received(schema, whole, { whole }), { days: 30 });
+});
+
 test("a producer sends no default that a transform has changed", async () => {
   const { app } = newApp();
   const seconds = z.number().default(1);
