@@ -14,10 +14,11 @@ type object = map[string]json.RawMessage
 
 // defaults are those that a producer sends beside the data. clients/conformance/tasks/README.md has their format.
 type defaults struct {
-	Values object     `json:"values"`
-	Parts  []defaults `json:"parts"`
-	At     []string   `json:"at"`
-	InData bool       `json:"in_data"`
+	Values object          `json:"values"`
+	Parts  []defaults      `json:"parts"`
+	At     []string        `json:"at"`
+	InData bool            `json:"in_data"`
+	Whole  json.RawMessage `json:"whole"`
 }
 
 // WithDefaults returns data with the producer's defaults, except for the fields to which the type gives a value itself, in an
@@ -27,12 +28,18 @@ func WithDefaults(data []byte, text string, of reflect.Type) []byte {
 	if text == "" || json.Unmarshal([]byte(text), &root) != nil || !json.Valid(data) {
 		return data
 	}
+	isOmitted := areEqual(root.Whole, data)
 	if root.InData {
 		data = root.apply(data, reflect.Value{}, func(members object, name string, value []byte, _ reflect.Value) {
 			if areEqual(members[name], value) {
 				delete(members, name)
 			}
 		})
+	}
+	if isOmitted {
+		if known := knownPart(of, data); fits(of, known) {
+			data = known
+		}
 	}
 	probe := reflect.New(of)
 	// The caller reports an invalid input.

@@ -40,11 +40,12 @@ func TestATypeKeepsItsOwnDefaults(t *testing.T) {
 	const beside = `{"parts": [{"values": {"dry": true, "days": 30, "newer": 1}}]}`
 	const within = `{"parts": [{"values": {"dry": true, "days": 30}}], "in_data": true}`
 	for given, expected := range map[[2]string]retention{
-		{`[{}]`, beside}:                         {true, 7},
-		{`[{"dry": false, "days": 30}]`, beside}: {false, 30},
-		{`[{"dry": true, "days": 30}]`, within}:  {true, 7},
-		{`[{"dry": false, "days": 0}]`, within}:  {false, 0},
-		{`[{}]`, `{"parts": 1}`}:                 {false, 7},
+		{`[{}]`, beside}:                                                      {true, 7},
+		{`[{"dry": false, "days": 30}]`, beside}:                              {false, 30},
+		{`[{"dry": true, "days": 30}]`, within}:                               {true, 7},
+		{`[{"dry": false, "days": 0}]`, within}:                               {false, 0},
+		{`[{"days": 1, "newer": 1}]`, `{"whole": [{"days": 1, "newer": 1}]}`}: {false, 1},
+		{`[{}]`, `{"parts": 1}`}:                                              {false, 7},
 	} {
 		var got []*retention
 		if err := Unmarshal(WithDefaults([]byte(given[0]), given[1], reflect.TypeOf(got)), &got); err != nil || *got[0] != expected {
