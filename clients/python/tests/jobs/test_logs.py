@@ -9,6 +9,7 @@ import subprocess
 import sys
 import threading
 from collections.abc import Sequence
+from queue import Queue
 from typing import Any
 
 import httpx
@@ -101,6 +102,38 @@ def test_handlers_and_levels_keep_working(direct: Client, server: testing.Server
     assert logs_of(direct, item) == "WARNING shop: last resort\nERROR root: a ***\n"
 
 
+def test_the_handler_of_the_command_adds_nothing(direct: Client, server: testing.Server) -> None:
+    program = f"""if True:
+        import copy, io, logging, sys, willow_client
+        from willow_client.tasks._command import set_up_logging
+        def logger(name, filter=lambda _: True, level=0, format=None):
+            handler = logging.StreamHandler(io.StringIO())
+            handler.addFilter(filter), handler.setLevel(level), handler.setFormatter(logging.Formatter(format))
+            logging.getLogger(name).addHandler(handler)
+            return logging.getLogger(name)
+        def redacted(record):
+            record = copy.copy(record) if sys.version_info >= (3, 12) else record
+            record.msg = "password ***"
+            return record
+        def work(item):
+            logger("drops", lambda _: False).info("secret")
+            logger("level", level="ERROR").info("secret")
+            logger("copies", copy.copy), logger("copies", redacted).info("password secret")
+            logger("formats", format="hidden %(name)s").info("secret")
+            logger("accepts").info("one")
+            logging.getLogger("bare").info("two")
+        set_up_logging(None)
+        logger("outside", lambda _: False).info("secret")
+        client = willow_client.Client({server.url!r}).space({direct._core.space!r})
+        client.worker("jobs", keep_logs="all")(work).run(until_empty=True)
+    """
+    item = add(direct)
+    printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stderr
+    lines = ["copies: password ***", "formats: hidden", "accepts: one", "bare: two"]
+    assert "secret" not in printed and all(printed.count(f"INFO {line}") == 1 for line in lines)
+    assert logs_of(direct, item) == "INFO copies: password ***\nhidden formats\nINFO accepts: one\nINFO bare: two\n"
+
+
 class Redacting(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         return super().format(record).replace("hunter2", "***")
@@ -134,6 +167,14 @@ def test_a_handler_drops_and_redacts_records(direct: Client) -> None:
     assert logs_through(direct, logging.NullHandler(), handler) == "password ***\nrefused\nValueError: ***\n"
     assert len(seen) == 3
     assert logs_through(direct, logging.handlers.MemoryHandler(9, logging.CRITICAL, handler)) == ""
+
+
+def test_the_level_of_a_handler_behind_a_queue_counts(direct: Client) -> None:
+    target = logging.StreamHandler(io.StringIO())
+    target.setLevel(logging.ERROR)
+    handler: Any = logging.handlers.QueueHandler(Queue())
+    handler.listener = logging.handlers.QueueListener(handler.queue, target, respect_handler_level=True)
+    assert logs_through(direct, handler) == "ERROR bank: refused\nValueError: hunter2\n"
 
 
 def test_one_redacting_handler_is_enough(direct: Client) -> None:

@@ -35,6 +35,10 @@ Handled: TypeAlias = tuple[logging.Handler, logging.LogRecord]
 ACCEPTED: ContextVar[list[Handled] | None] = ContextVar("willow_handlers", default=None)
 """The handlers whose filters have accepted the record that is being logged, each with its version of it."""
 
+CURRENT: ContextVar[logging.LogRecord | None] = ContextVar("willow_record", default=None)
+
+NO_CONTENT = dict.fromkeys(("args", "exc_info", "exc_text", "stack_info"))
+
 FORMATTER = logging.Formatter("%(asctime)s.%(msecs)03dZ %(levelname)s %(name)s: %(message)s", "%Y-%m-%dT%H:%M:%S")
 FORMATTER.converter = time.gmtime
 
@@ -82,69 +86,108 @@ def install() -> None:
         wrap_call_handlers()
 
 
+class Echo(logging.StreamHandler):  # type: ignore[type-arg]
+    """A root handler that is the worker's. If the application has its own for a record, it repeats what they write."""
+
+    def handle(self, record: logging.LogRecord) -> Any:
+        # `call_and_copy` comes back to this record when the other handlers have had it.
+        return record is CURRENT.get() or super().handle(record)
+
+
 @functools.cache
 def wrap_call_handlers() -> None:
     """A handler on the root logger would disable `basicConfig` and `lastResort`, be removed by `dictConfig`, and miss
     the loggers that do not propagate.
     """
     call_handlers, handle = logging.Logger.callHandlers, logging.Handler.handle
-    current: ContextVar[logging.LogRecord | None] = ContextVar("willow_record", default=None)
 
     @functools.wraps(handle)
     def handle_and_note(self: logging.Handler, record: logging.LogRecord) -> Any:
         # A filter may count its records, so it must not be asked a second time.
         verdict: object = handle(self, record)
-        if verdict and (accepted := ACCEPTED.get()) is not None and record is current.get():
-            # Since Python 3.12, a filter can return another record.
-            accepted.append((self, verdict if isinstance(verdict, logging.LogRecord) else record))
+        if verdict and (accepted := ACCEPTED.get()) is not None and record is CURRENT.get():
+            accepted.append((self, version_of(record, verdict)))
         return verdict
 
     @functools.wraps(call_handlers)
     def call_and_copy(self: logging.Logger, record: logging.LogRecord) -> None:
-        if not (sink := SINK.get()):
+        sink, handlers = SINK.get(), list(handlers_of(self))
+        echoes = [handler for handler in handlers if isinstance(handler, Echo)]
+        if not sink and not echoes:
             return call_handlers(self, record)
         accepted: list[Handled] = []
-        tokens = ACCEPTED.set(accepted), current.set(record)
+        tokens = ACCEPTED.set(accepted), CURRENT.set(record)
         try:
             call_handlers(self, record)
         finally:
             ACCEPTED.reset(tokens[0])
-            current.reset(tokens[1])
+            CURRENT.reset(tokens[1])
         # The handlers have reported a record that cannot be formatted.
         with contextlib.suppress(Exception):
-            written = [(writer, its) for handler, its in accepted for writer in writers_of(handler)]
-            if written or not has_handlers(self):
-                sink(f"{text_of(record, written)}\n".encode(errors="backslashreplace"))
+            written = [(writer, its) for handler, its in accepted for writer in writers_of(handler, its)]
+            if not written and len(handlers) > len(echoes):
+                return
+            shown, text = as_written(record, written)
+            if text is not None:
+                shown = with_fields(shown, NO_CONTENT | {"msg": text})
+            # The application may also have given an echo a level, a filter or a formatter.
+            verdicts = [(echo, handle(echo, shown)) for echo in echoes if record.levelno >= echo.level]
+            echoed: list[Handled] = [(echo, version_of(shown, verdict)) for echo, verdict in verdicts if verdict]
+            if sink and (written or echoed or not handlers):
+                shown, changed = as_written(shown, echoed)
+                line = changed if changed is not None else FORMATTER.format(shown) if text is None else shown.msg
+                sink(f"{line}\n".encode(errors="backslashreplace"))
 
     logging.Handler.handle = handle_and_note  # type: ignore[method-assign]
     logging.Logger.callHandlers = call_and_copy  # type: ignore[method-assign]
 
 
-def has_handlers(logger: logging.Logger) -> bool:
-    if any(not isinstance(handler, logging.NullHandler) for handler in logger.handlers):
-        return True
-    return logger.propagate and logger.parent is not None and has_handlers(logger.parent)
+def version_of(record: logging.LogRecord, verdict: object) -> logging.LogRecord:
+    """Since Python 3.12, a filter can return another record."""
+    return verdict if isinstance(verdict, logging.LogRecord) else record
 
 
-def writers_of(handler: logging.Handler) -> Iterator[logging.Handler]:
+def handlers_of(logger: logging.Logger) -> Iterator[logging.Handler]:
+    yield from (handler for handler in logger.handlers if not isinstance(handler, logging.NullHandler))
+    if logger.propagate and logger.parent is not None:
+        yield from handlers_of(logger.parent)
+
+
+def writers_of(handler: logging.Handler, record: logging.LogRecord) -> Iterator[logging.Handler]:
     """Follows a `QueueHandler` or `MemoryHandler`. A target with filters is left out, because they decide too late."""
-    targets = getattr(getattr(handler, "listener", None), "handlers", None) or [getattr(handler, "target", None)]
+    listener = getattr(handler, "listener", None)
+    targets = getattr(listener, "handlers", None) or [getattr(handler, "target", None)]
     targets = [target for target in targets if isinstance(target, logging.Handler)]
-    writers = [writer for target in targets if not target.filters for writer in writers_of(target)]
+    has_levels = getattr(listener, "respect_handler_level", False)
+    reached = [target for target in targets if not (target.filters or (has_levels and record.levelno < target.level))]
+    writers = [writer for target in reached for writer in writers_of(target, record)]
     if writers or not targets:
         yield from (*writers, handler)
 
 
-def text_of(record: logging.LogRecord, written: list[Handled]) -> str:
-    """Returns the standard line, unless a handler changes or omits some of its content. Then it is that handler's."""
-    record = next((its for _, its in written if its is not record), record)
-    plain = copy.copy(record)
-    line = FORMATTER.format(plain)
-    parts = [part for part in (plain.message, plain.exc_text, plain.stack_info) if part]
-    texts = [handler.format(copy.copy(record)) for handler, _ in written]
+def as_written(record: logging.LogRecord, written: list[Handled]) -> tuple[logging.LogRecord, str | None]:
+    """Returns a copy of the record as the filters have left it, and a handler's line if that changes its content."""
+    if versions := [its for _, its in written if its is not record]:
+        original = content_of(record)
+        record = min(versions, key=lambda its: shared_words(original, content_of(its)))
+    parts = content_of(record) if written else []
+    # A format can need the fields that a filter of its own handler has added.
+    texts = [handler.format(with_fields(record, vars(its) | vars(record))) for handler, its in written]
     changed = [text for text in texts if any(part not in text for part in parts)]
-    if not changed:
-        return line
     # One formatter may merely escape what another redacts.
-    words = set(re.findall(r"\w+", " ".join(parts)))
-    return min(changed, key=lambda text: sum(word in text for word in words))
+    return copy.copy(record), min(changed, key=lambda text: shared_words(parts, [text]), default=None)
+
+
+def with_fields(record: logging.LogRecord, fields: dict[str, Any]) -> logging.LogRecord:
+    vars(record := copy.copy(record)).update(fields)
+    return record
+
+
+def content_of(record: logging.LogRecord) -> list[str]:
+    FORMATTER.format(plain := copy.copy(record))
+    return [part for part in (plain.message, plain.exc_text, plain.stack_info) if part]
+
+
+def shared_words(original: list[str], version: list[str]) -> int:
+    text = " ".join(version)
+    return sum(word in text for word in set(re.findall(r"\w+", " ".join(original))))

@@ -17,7 +17,7 @@ from typing import Any, NoReturn, get_args
 from .._calls.core import log
 from .._client import GRACE
 from .._transport.event import Event
-from .._workers.logs import KeepLogs
+from .._workers.logs import Echo, KeepLogs, install
 from .._workers.worker import CLEANUP
 from ..errors import WillowError
 from ._app import APPS, App
@@ -256,7 +256,8 @@ def apps_in(target: str) -> list[App]:
 def set_up_logging(level: str | None) -> None:
     """Keeps the handlers of an application that has configured logging."""
     if not logging.root.handlers:
-        handler = logging.StreamHandler()
+        install()
+        handler = Echo()
         handler.addFilter(JobLogFilter())
         logging.basicConfig(level=(level or "info").upper(), format=LOG_FORMAT, handlers=[handler])
     if level:
