@@ -16,6 +16,8 @@ from ._wire import normalized, with_absent_as_none, with_base64, with_iso_durati
 RECOMPILED: dict[str, Any] = {"_use_prebuilt": False}
 """Pydantic would reuse the compiled schema of each class, and has no public way to prevent that."""
 
+Location = tuple[str | int, ...]
+
 
 class InvalidInputError(WillowError, ValueError):
     """The arguments of a job do not fit its task."""
@@ -103,14 +105,28 @@ class Codec:
         except ValueError as error:
             raise self._invalid(error) from error
 
-    def missing(self, data: object) -> list[tuple[str | int, ...]]:
-        """Returns the locations of the required fields that the data lacks."""
+    def missing(self, data: object) -> list[list[Location]]:
+        """Returns the locations of the required fields that the data lacks, under each name by which they are read."""
         try:
             self._load(data)
         except ValueError as error:
             faults = error.errors() if isinstance(error, ValidationError) else []
-            return [fault["loc"] for fault in faults if fault["type"] == "missing" and fault["loc"]]
+            return [self._synonyms(fault["loc"]) for fault in faults if fault["type"] == "missing" and fault["loc"]]
         return []
+
+    def _synonyms(self, location: Location) -> list[Location]:
+        """Pydantic reports a missing field by its first alias, and the fields around it as the data names them."""
+        found = [location]
+        for first, *others in self._aliases:
+            if location[-len(first) :] == first:
+                found += [location[: -len(first)] + other for other in others]
+        return found
+
+    @functools.cached_property
+    def _aliases(self) -> list[list[Location]]:
+        """For each field that has aliases: these, and then its name."""
+        fields = [pair for node in nodes(self._adapter.core_schema) for pair in record_fields(node).items()]
+        return [[*map(tuple, paths), (name,)] for name, field in fields if (paths := alias_paths(field))]
 
     @functools.cached_property
     def _lenient_decoder(self) -> SchemaValidator:

@@ -21,6 +21,20 @@ def describe(passed: object, complete: object, *, in_data: bool) -> str | None:
     return json.dumps(node | ({"in_data": True} if in_data else {}), separators=(",", ":")) if node else None
 
 
+def with_whole(text: str | None, data: object) -> str | None:
+    """Adds that the caller has left out the whole input, so that all the data is a default."""
+    longer = json.dumps(json.loads(text or "{}") | {"whole": data}, separators=(",", ":"))
+    return longer if len(longer) <= MAX_TEXT else text
+
+
+def is_whole_default(data: object, text: str | None) -> bool:
+    """A hook may have changed the data, which then counts as passed."""
+    try:
+        return text is not None and '"whole"' in text and bool(json.loads(text)["whole"] == data)
+    except (ValueError, TypeError, KeyError):
+        return False
+
+
 def describe_smallest(passed: object, complete: object) -> str | None:
     """For data that has all its defaults: describes as many as fit. The largest count as passed."""
     if not isinstance(passed, dict) or not isinstance(complete, dict):

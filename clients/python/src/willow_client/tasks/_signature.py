@@ -13,7 +13,18 @@ from pydantic import BaseModel, RootModel
 from typing_extensions import TypedDict, is_typeddict
 
 from ._codec import Codec, InvalidInputError, InvalidResultError
-from ._defaults import MAX_TEXT, Gaps, describe, describe_smallest, filled, parent_of, paths_for, separate
+from ._defaults import (
+    MAX_TEXT,
+    Gaps,
+    describe,
+    describe_smallest,
+    filled,
+    is_whole_default,
+    parent_of,
+    paths_for,
+    separate,
+    with_whole,
+)
 from ._failure import Failure
 from ._fields import Fields, has_path, keywords_of, with_keywords, without
 from ._functions import Passed, accepts, as_passed, is_stub, keywords_in, wrapper_signature
@@ -111,10 +122,13 @@ class Signature:
 
     def encode(self, args: Sequence[object], kwargs: Mapping[str, object], keys: Iterable[str] = ()) -> Encoded:
         bound = self._bound(args, kwargs)
-        if self._is_whole:
-            bound.apply_defaults()
+        if not self._is_whole:
+            return self._encode(self._input, bound.arguments, self._defaults(keys, bound), kwargs)
+        if bound.arguments:
             return self._encode(self._input, bound.arguments[self.names[0]], {}, kwargs)
-        return self._encode(self._input, bound.arguments, self._defaults(keys, bound), kwargs)
+        # Workers of earlier libraries need this default in the data.
+        encoded = self._encode(self._input, self._signature.parameters[self.names[0]].default, {}, kwargs)
+        return encoded._replace(fields=encoded.fields and [], defaults=with_whole(encoded.defaults, encoded.data))
 
     def encode_merge(self, args: Sequence[object], kwargs: Mapping[str, object]) -> Encoded:
         """Encodes the arguments of a merge that follow the results."""
@@ -200,6 +214,9 @@ class Signature:
                 raise UnknownFieldError(f"it does not know the field `{path}`")
         if is_merge:
             return self._receive_merge(attempt, None if listed is None else passed)
+        is_omitted = bool(prefix or self._is_whole) and is_whole_default(data, attempt.defaults)
+        if is_omitted and self.names[0] in self._encoded_defaults:
+            return self._bind({}, False)
         data, gaps = separate(data, attempt.defaults)
         if prefix:
             data, gaps = {self.names[0]: data}, {(self.names[0], *path): value for path, value in gaps.items()}
@@ -240,15 +257,15 @@ class Signature:
     def _complete(self, data: object, gaps: Gaps, listed: list[str] | None, unlisted: str | None = None) -> Arguments:
         """Decodes the data, with the producer's default for each gap that has none here."""
         used: Gaps = {}
-        for location in self._input.missing(data) if gaps else ():
-            if path := next((path for path in paths_for(data, location) if path in gaps), None):
+        for locations in self._input.missing(data) if gaps else ():
+            if path := next((path for each in locations for path in paths_for(data, each) if path in gaps), None):
                 used[path] = gaps[path]
         try:
             value = self._decode(filled(data, used), listed, unlisted)
         except InvalidInputError:
             if len(used) == len(gaps):
                 raise
-            # An alias or a validator can hide which field is missing.
+            # A validator can hide which field is missing.
             return self._bind(self._decode(filled(data, gaps), listed, unlisted), self._is_whole)
         in_dicts = {
             path: default
