@@ -1,6 +1,7 @@
 package wire
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"reflect"
@@ -14,7 +15,31 @@ func Unmarshal(data []byte, pointer any) (err error) {
 			return err
 		}
 	}
-	return json.Unmarshal(data, pointer)
+	return unmarshalOpaque(data, pointer)
+}
+
+// unmarshalOpaque also serves an UnmarshalJSON method that leaves its durations to package json, as one that sets defaults does.
+func unmarshalOpaque(data []byte, pointer any) error {
+	err := json.Unmarshal(data, pointer)
+	if of := reflect.TypeOf(pointer); err != nil && of != nil && json.Valid(data) {
+		if edited := inNanoseconds(of, data); !bytes.Equal(edited, data) {
+			return json.Unmarshal(edited, pointer)
+		}
+	}
+	return err
+}
+
+// inNanoseconds converts the durations in valid JSON, except in the values that their types read as they are.
+func inNanoseconds(of reflect.Type, data []byte) []byte {
+	if of == durationType {
+		if converted, err := read(of, data); err == nil {
+			return converted
+		}
+	}
+	if IsOpaque(of) && json.Unmarshal(data, reflect.New(of).Interface()) == nil {
+		return data
+	}
+	return editMembers(of, data, inNanoseconds)
 }
 
 var typesToRead cache[bool]

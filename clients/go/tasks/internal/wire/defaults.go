@@ -43,7 +43,7 @@ func WithDefaults(data []byte, text string, of reflect.Type) []byte {
 	}
 	probe := reflect.New(of)
 	// The caller reports an invalid input.
-	_ = json.Unmarshal(data, probe.Interface())
+	_ = unmarshalOpaque(data, probe.Interface())
 	fill := func(isStrict bool) []byte {
 		return root.apply(data, probe, func(members object, name string, value []byte, decoded reflect.Value) {
 			own := memberOf(decoded, name)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"reflect"
 	"testing"
+	"time"
 )
 
 func TestTheVectorsOfDefaults(t *testing.T) {
@@ -82,5 +83,45 @@ func TestAStrictTypeDropsUnknownFieldsInsideADefault(t *testing.T) {
 	data := WithDefaults([]byte(`{"newer": 1}`), `{"in_data": true, "values": {"newer": 1}}`, reflect.TypeOf(got))
 	if err := Unmarshal(data, &got); err != nil {
 		t.Error(err)
+	}
+}
+
+type paced struct {
+	Pause time.Duration
+	Level int
+	Own   spelled
+}
+
+func (p *paced) UnmarshalJSON(data []byte) error {
+	type plain paced
+	decoded := plain{Level: 7}
+	if err := json.Unmarshal(data, &decoded); err != nil {
+		return err
+	}
+	*p = paced(decoded)
+	return nil
+}
+
+// A spelled reads its duration itself.
+type spelled struct{ Wait time.Duration }
+
+func (s *spelled) UnmarshalJSON(data []byte) error {
+	var given struct{ Wait string }
+	err := json.Unmarshal(data, &given)
+	s.Wait = time.Duration(len(given.Wait))
+	return err
+}
+
+func TestATypeWithItsOwnDefaultsReadsDurations(t *testing.T) {
+	const text = `{"parts": [{"values": {"pause": "PT30S", "level": 1, "own": {"wait": "PT1S"}}}]}`
+	for data, pause := range map[string]time.Duration{`[{}]`: 30 * time.Second, `[{"pause": "PT1M"}]`: time.Minute, `[{"pause": 5}]`: 5} {
+		var got []paced
+		err := Unmarshal(WithDefaults([]byte(data), text, reflect.TypeOf(got)), &got)
+		if err != nil || got[0] != (paced{pause, 7, spelled{4}}) {
+			t.Errorf("%s: got %+v, %v", data, got, err)
+		}
+	}
+	if Unmarshal([]byte(`{"pause": "soon"}`), new(paced)) == nil {
+		t.Error("an invalid duration was accepted")
 	}
 }
