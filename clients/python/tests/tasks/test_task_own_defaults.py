@@ -1,5 +1,8 @@
-"""A worker finds its own default behind aliases, and for the whole input."""
+"""A worker finds its own default behind aliases, and for the whole input. No job changes it."""
 
+import functools
+import inspect
+from dataclasses import dataclass, field
 from typing import Any
 
 import pytest
@@ -7,7 +10,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 from test_task_defaults import run_by
 
-from willow_client.tasks import App
+from willow_client.tasks import App, testing
 
 
 class Sent(BaseModel):
@@ -70,3 +73,71 @@ def test_the_default_of_the_whole_input(remote: bool) -> None:
     job.item["data"]["keep_days"] = 1
     assert run_by(own, job) == (Days(keep_days=1),)
     assert run_by(own, App().task(required)._new_job([Days()], {})) == (Days(),)
+
+
+class Frozen(BaseModel, frozen=True):
+    cc: list[str] = []
+
+
+@dataclass(frozen=True)
+class FrozenRecord:
+    cc: list[str] = field(default_factory=list)
+
+
+@dataclass(eq=False)
+class Identified:
+    cc: list[str] = field(default_factory=list)
+
+
+@pytest.mark.parametrize("kind", [Frozen, FrozenRecord, Identified])
+def test_a_hashable_default_can_be_mutable(kind: Any) -> None:
+    default = (kind(),)
+
+    def send(options: tuple[kind] = default) -> int:
+        return len(options)
+
+    job = App().task(send)._new_job([], {})
+    run_by(send, job)[0][0].cc.append("ann")
+    assert run_by(send, job)[0][0].cc == []
+
+
+def test_an_immutable_default_keeps_its_identity() -> None:
+    class Marker(BaseModel, frozen=True):
+        names: tuple[str, ...] = ("a",)
+
+    marker = Marker()
+
+    def send(n: int, options: Marker = marker) -> int:
+        return n
+
+    assert run_by(send, App().task(send)._new_job([1], {}))[1] is marker
+
+
+def binding(function: Any) -> Any:
+    signature = inspect.signature(function)
+
+    def wrapper(*args: object, **kwargs: object) -> object:
+        bound = signature.bind(*args, **kwargs)
+        bound.apply_defaults()
+        return function(*bound.args, **bound.kwargs)
+
+    return functools.wraps(function)(wrapper)
+
+
+def with_partial(function: Any) -> Any:
+    partial = functools.partial(function)
+    return functools.wraps(function)(lambda *args, **kwargs: partial(*args, **kwargs))
+
+
+@pytest.mark.usefixtures("willow")
+@pytest.mark.parametrize("decorator", [binding, with_partial])
+def test_a_decorator_does_not_share_a_default(decorator: Any) -> None:
+    def send(to: str, cc: list[str] = []) -> list[str]:  # noqa: B006
+        cc.append(to)
+        return cc
+
+    task = (app := App()).task(decorator(send))
+    for name in ("ann", "bob"):
+        handle = task.enqueue(name)
+        testing.drain(app)
+        assert handle.result() == [name]

@@ -79,11 +79,19 @@ def with_own_defaults(function: Callable[..., Any], names: Collection[str]) -> C
         return copying_defaults(function, names)
     if not isinstance(function, FunctionType):
         return function
-    stand_in = CellType(StandIn(inner, with_own_defaults(inner, names)))
-    cells = tuple(stand_in if content(cell) is inner else cell for cell in function.__closure__ or ())
+    stand_in = StandIn(inner, with_own_defaults(inner, names))
+    cells = tuple(redirected(cell, inner, stand_in) for cell in function.__closure__ or ())
     wrapper = FunctionType(function.__code__, function.__globals__, function.__name__, function.__defaults__, cells)
     wrapper.__kwdefaults__ = function.__kwdefaults__
     return wrapper
+
+
+def redirected(cell: CellType, function: object, stand_in: "StandIn") -> CellType:
+    held = content(cell)
+    if held is not function and type(held) is functools.partial and held.func is function:
+        partial = functools.partial(parts_of(stand_in)[1], *held.args, **held.keywords)
+        return CellType(StandIn(held, partial))
+    return CellType(stand_in) if held is function else cell
 
 
 def copying_defaults(function: Callable[..., Any], names: Collection[str]) -> Callable[..., Any]:
@@ -96,8 +104,9 @@ def copying_defaults(function: Callable[..., Any], names: Collection[str]) -> Ca
 
     def call(*args: object, **kwargs: object) -> Any:
         bound = signature.bind(*args, **kwargs)
-        bound.arguments |= {name: copy.deepcopy(defaults[name]) for name in defaults.keys() - bound.arguments.keys()}
         bound.apply_defaults()
+        # A decorator may have read a default from the signature, and passed it on.
+        bound.arguments |= {name: copy.deepcopy(its) for name, its in defaults.items() if bound.arguments[name] is its}
         return function(*bound.args, **bound.kwargs)
 
     return call

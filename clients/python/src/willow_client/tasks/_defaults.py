@@ -1,9 +1,12 @@
 """The defaults that a producer sends beside the data. clients/conformance/tasks/README.md has their format."""
 
 import copy
+import dataclasses
 import json
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Hashable, Iterator, Mapping, Sequence
 from typing import Any
+
+from pydantic import BaseModel
 
 from ._wire import unwrapped
 
@@ -124,3 +127,23 @@ def members(data: object) -> Mapping[str, Any]:
     if isinstance(data, list):
         return {str(at): part for at, part in enumerate(data)}
     return data if isinstance(data, dict) else {}
+
+
+def is_mutable(value: Any) -> bool:
+    """Whether a job can change any part of a value. Other defaults keep their identity, because they may be markers."""
+    if isinstance(value, BaseModel):
+        parts = [part for _, part in BaseModel.__iter__(value)]
+        return not value.model_config.get("frozen") or any(map(is_mutable, parts))
+    if dataclasses.is_dataclass(type(value)):
+        parts = [getattr(value, field.name, None) for field in dataclasses.fields(value)]
+        return not value.__dataclass_params__.frozen or any(map(is_mutable, parts))
+    return any(map(is_mutable, value)) if isinstance(value, tuple | frozenset) else not isinstance(value, Hashable)
+
+
+def can_copy(value: object) -> bool:
+    """A private attribute can hold a lock or a connection."""
+    try:
+        copy.deepcopy(value)
+    except Exception:
+        return False
+    return True

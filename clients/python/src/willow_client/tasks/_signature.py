@@ -6,7 +6,7 @@ import dataclasses
 import functools
 import inspect
 import types
-from collections.abc import Callable, Hashable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Annotated, Any, NamedTuple, NotRequired, Union, cast, get_args, get_origin, get_type_hints
 
 from pydantic import BaseModel, RootModel
@@ -16,9 +16,11 @@ from ._codec import Codec, InvalidInputError, InvalidResultError
 from ._defaults import (
     MAX_TEXT,
     Gaps,
+    can_copy,
     describe,
     describe_smallest,
     filled,
+    is_mutable,
     is_whole_default,
     parent_of,
     paths_for,
@@ -197,7 +199,7 @@ class Signature:
     def _mutable_defaults(self) -> dict[str, Any]:
         """Each job gets its own copy of these, so that it never sees what another job has added."""
         defaults = {name: self._signature.parameters[name].default for name in self._encoded_defaults}
-        return {name: default for name, default in defaults.items() if not isinstance(default, Hashable)}
+        return {name: default for name, default in defaults.items() if is_mutable(default) and can_copy(default)}
 
     def receive(self, attempt: Attempt) -> Arguments:
         """Decodes the input of a job, which another version of the task may have enqueued."""
