@@ -7,7 +7,8 @@ import dataclasses
 import inspect
 import os
 import socket
-from collections.abc import Callable
+import traceback
+from collections.abc import Callable, Iterator
 from datetime import timedelta
 from typing import Annotated, Any
 
@@ -19,6 +20,7 @@ from .._leases.overload import Signal
 from .._workers.failures import traceback_of
 from .._workers.outcomes import GiveUp, Release, Snooze
 from ..errors import LeaseLostError
+from ..tasks._execution import UnfitCallError
 from ..tasks._failure import Failure
 from ..tasks._job import Job
 from ..tasks._signature import PackedCall
@@ -34,7 +36,7 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
         call = Call(source, parameters, job, data)
         call.start()
         try:
-            with job._keeping_outcome():
+            with job._keeping_outcome(), checking_call(source.func):
                 value = as_json(source.func(*call.args, **call.kwargs))
         except (Exception, SystemExit) as error:
             call.fail(error)
@@ -46,7 +48,7 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
         call = Call(source, parameters, job, data)
         await sync_to_async(call.start)()
         try:
-            with job._keeping_outcome():
+            with job._keeping_outcome(), checking_call(source.func):
                 value = as_json(await source.func(*call.args, **call.kwargs))
         except (Exception, SystemExit) as error:
             await sync_to_async(call.fail)(error)
@@ -62,6 +64,21 @@ def as_function(source: Any, parameters: Parameters, *, is_handler: bool) -> Cal
         with contextlib.suppress(TypeError):
             function.__defaults__ = (parameters.encode((), {}),)
     return function
+
+
+@contextlib.contextmanager
+def checking_call(decorated: Callable[..., Any]) -> Iterator[None]:
+    """A decorator may supply arguments, so only its call shows whether those of another version fit the function."""
+    try:
+        yield
+    except TypeError as error:
+        function = inspect.unwrap(decorated)
+        if function is decorated or not inspect.isfunction(function):
+            raise
+        has_started = any(frame.f_code is function.__code__ for frame, _ in traceback.walk_tb(error.__traceback__))
+        if has_started or not str(error).startswith(f"{function.__qualname__}() "):
+            raise
+        raise UnfitCallError(f"invalid arguments: TypeError: {error}") from error
 
 
 class Call:
@@ -98,7 +115,7 @@ class Call:
         return value
 
     def fail(self, error: BaseException) -> None:
-        is_failure = not isinstance(error, Signal | Snooze | Release | LeaseLostError)
+        is_failure = not isinstance(error, Signal | Snooze | Release | LeaseLostError | UnfitCallError)
         if is_failure and (self._job.is_last_attempt or isinstance(error, GiveUp)):
             errors = [TaskError(exception_class_path=path_of(type(error)), traceback=traceback_of(error))]
             self._finish(status=Status.FAILED, errors=errors)

@@ -20,6 +20,10 @@ if TYPE_CHECKING:
     from ._task import Task
 
 
+class UnfitCallError(Exception):
+    """A framework has found only in the call that the arguments do not fit. The function has not started."""
+
+
 class Wrapper:
     """A middleware, as a factory of context managers."""
 
@@ -59,8 +63,11 @@ async def execute(task: Task[..., Any], jobs: Sequence[Job]) -> Any:
     [job] = jobs
     with running(jobs):
         arguments = decode(task, job)
-        with job._keeping_outcome():
-            await call(task, job, job, *task._signature.call_of(arguments, job._attempt))
+        try:
+            with job._keeping_outcome():
+                await call(task, job, job, *task._signature.call_of(arguments, job._attempt))
+        except UnfitCallError as error:
+            raise Decline(str(error), task._signature.schema) from error.__cause__
         return encode(task, job.result)
 
 
