@@ -4,8 +4,9 @@ from __future__ import annotations
 
 import contextlib
 import shlex
+from collections.abc import Callable, Coroutine
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, Generic, TypeVar, cast
+from typing import TYPE_CHECKING, Any, Generic, Literal, TypeVar, cast
 
 from .._calls.core import GET_RESULT
 from .._client import AsyncClient
@@ -14,6 +15,7 @@ from ..errors import NotDoneError, OutputError, RefusedError, UnfinishedError, W
 from ..types import AttemptLog, ItemGroup, ItemState, KeyValues, Query, WorkResult
 from ._connection import either
 from ._durations import Duration, to_timeout
+from ._moves import MISSING, ignoring, other_queues
 from ._producer import RECORDERS
 
 if TYPE_CHECKING:
@@ -49,6 +51,7 @@ class Progress:
 class Reference:
     def __init__(self, task: Task[..., Any], id: str) -> None:
         self._task, self._is_captured = task, bool(RECORDERS)
+        self._queue = task.queue
         self.id = id
 
     def __repr__(self) -> str:
@@ -119,11 +122,11 @@ class Handle(Reference, Generic[R]):
 
     async def _progress(self, client: AsyncClient) -> Progress:
         await self._check(client)
-        return progress_of(await client._core.repeatable(GET_MAP, self._task.queue, self.id))
+        return progress_of(await client._core.repeatable(GET_MAP, self._queue, self.id))
 
     async def _merged_group(self, client: AsyncClient) -> ItemGroup | None:
         try:
-            group: ItemGroup = await client._core.repeatable(GET_MAP, self._task.queue, self.id)
+            group: ItemGroup = await client._core.repeatable(GET_MAP, self._queue, self.id)
         except RefusedError as error:
             if error.code not in ("ITEM_GROUP_NOT_FOUND", "ITEM_NOT_FOUND"):
                 raise
@@ -138,7 +141,7 @@ class Handle(Reference, Generic[R]):
             await either(client.item_group(group["key_values"]).retry())
             return
         query: Query = {"ids": [self.id]}
-        if not (await either(client.queue(self._task.queue).dead_letters.redrive(query=query)))["items"]:
+        if not (await either(client.queue(self._queue).dead_letters.redrive(query=query)))["items"]:
             state = (await self._status(client)).state
             raise WillowError(f"the job {self.id} is {state}, and only a dead letter can be retried; enqueue a new job")
 
@@ -153,15 +156,15 @@ class Handle(Reference, Generic[R]):
 
     async def _check(self, client: AsyncClient) -> None:
         if not self._is_checked:
-            await check_task(client._with(is_traced=False), self._task, self.id)
+            self._queue = await queue_of(client._with(is_traced=False), self._task, self.id)
             self._is_checked = True
 
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> R:
         await self._check(client)
         try:
-            output = await either(client.queue(self._task.queue).result(self.id, to_timeout(timeout)))
+            output = await either(client.queue(self._queue).result(self.id, to_timeout(timeout)))
         except UnfinishedError as error:
-            command = shlex.join(["willow", "why", self._task.queue, self.id])
+            command = shlex.join(["willow", "why", self._queue, self.id])
             raise UnfinishedError(f"{error}; to see why, run: {command}") from error.__cause__
         except NotDoneError as error:
             if error.result == "dead" and (cause := await self._first_failure(client)):
@@ -171,23 +174,25 @@ class Handle(Reference, Generic[R]):
 
     async def _status(self, client: AsyncClient) -> Status:
         await self._check(client)
-        known = await client._core.repeatable(GET_RESULT, self._task.queue, self.id, wait_ms=0)
+        known = await client._core.repeatable(GET_RESULT, self._queue, self.id, wait_ms=0)
         state = known.get("result", "done") if known["ended"] else known["state"]
         return Status(state, known.get("progress"), known.get("reason"))
 
     async def _logs(self, client: AsyncClient) -> list[AttemptLog]:
         await self._check(client)
-        return (await either(client.queue(self._task.queue).jobs.logs(self.id)))["attempts"]
+        return (await either(client.queue(self._queue).jobs.logs(self.id)))["attempts"]
 
     async def _cancel(self, client: AsyncClient) -> None:
         await self._check(client)
-        await either(client.queue(self._task.queue).cancel_item(self.id))
+        await either(client.queue(self._queue).cancel_item(self.id))
 
 
 class MapHandle(Reference, Generic[R]):
     """The enqueued jobs of a map."""
 
     _keys: KeyValues | None = None
+    _is_checked = True
+    """Whether it is known under which name of the task the map exists."""
 
     @property
     def key_values(self) -> KeyValues:
@@ -203,26 +208,39 @@ class MapHandle(Reference, Generic[R]):
 
     def cancel(self) -> None:
         """Cancels the unfinished jobs."""
-        run(either(self._client(blocking=True).item_group(self.key_values).cancel()))
+        run(self._call(self._client(blocking=True), lambda group: group.cancel()))
 
     async def acancel(self) -> None:
-        await self._client(blocking=False).item_group(self.key_values).cancel()
+        await self._call(self._client(blocking=False), lambda group: group.cancel())
 
     def progress(self) -> Progress:
-        return progress_of(run(either(self._client(blocking=True).item_group(self.key_values).get())))
+        return progress_of(run(self._call(self._client(blocking=True), lambda group: group.get())))
 
     async def aprogress(self) -> Progress:
-        return progress_of(await self._client(blocking=False).item_group(self.key_values).get())
+        return progress_of(await self._call(self._client(blocking=False), lambda group: group.get()))
 
     def retry(self) -> None:
         """Runs its failed and cancelled jobs again."""
-        run(either(self._client(blocking=True).item_group(self.key_values).retry()))
+        run(self._call(self._client(blocking=True), lambda group: group.retry()))
 
     async def aretry(self) -> None:
-        await self._client(blocking=False).item_group(self.key_values).retry()
+        await self._call(self._client(blocking=False), lambda group: group.retry())
+
+    async def _call(self, client: AsyncClient, call: Callable[[Any], Coroutine[Any, Any, ItemGroup]]) -> ItemGroup:
+        try:
+            return await either(call(client.item_group(self.key_values)))
+        except RefusedError as error:
+            if error.code != "ITEM_GROUP_NOT_FOUND" or self._is_checked:
+                raise
+            for alias in self._task._aliases:
+                with ignoring("ITEM_GROUP_NOT_FOUND", "FORBIDDEN"):
+                    group = await either(call(client.item_group({**self.key_values, "task": alias})))
+                    self._keys, self._is_checked = group["key_values"], True
+                    return group
+            raise
 
     async def _result(self, client: AsyncClient, timeout: Duration | None) -> list[R]:
-        group = await either(client.item_group(self.key_values).wait(to_timeout(timeout)))
+        group = await self._call(client, lambda group: group.wait(to_timeout(timeout)))
         return [self._task._signature.result.decode(output) for output in await outputs(client, group)]
 
 
@@ -230,18 +248,44 @@ def progress_of(group: ItemGroup) -> Progress:
     return Progress(group["total"], group["done"], group["failed"], group["cancelled"], group["pending"])
 
 
-async def check_task(client: AsyncClient, task: Task[..., Any], id: str) -> None:
-    """Refuses the job of another task."""
+async def queue_of(client: AsyncClient, task: Task[..., Any], id: str) -> str:
+    """Returns the queue of a job. It is not that of its task if this has moved since."""
+    refusal = None
+    try:
+        if await check_task(client, task, task.queue, id) != "missing":
+            return task.queue
+    except RefusedError as error:
+        if error.code not in MISSING:
+            raise
+        refusal = error
+    for queue in await other_queues(client, task):
+        with ignoring(*MISSING):
+            if await check_task(client, task, queue, id) == "found":
+                return queue
+    if refusal:
+        raise refusal
+    return task.queue
+
+
+async def check_task(
+    client: AsyncClient, task: Task[..., Any], queue: str, id: str
+) -> Literal["found", "missing", "forbidden"]:
+    """Refuses the job of another task. Without the permission to read results, it may be unable to tell."""
     names = ", ".join('"' + name.replace("\\", "\\\\").replace('"', '\\"') + '"' for name in task._names)
     try:
-        await client._core.repeatable(GET_RESULT, task.queue, id, query=f"task in [{names}]")
-        return
+        await client._core.repeatable(GET_RESULT, queue, id, query=f"task in [{names}]")
+        return "found"
     except RefusedError as error:
         # An identity that cancels jobs may be unable to read results.
         if error.code != "FORBIDDEN":
             raise
-    key_values = await key_values_of(client, task.queue, id)
-    if key_values is not None and key_values.get("task") not in task._names:
+    try:
+        key_values = (await either(client.queue(queue).jobs.get(id)))["key_values"]
+    except RefusedError as error:
+        if error.code not in ("ITEM_NOT_FOUND", "FORBIDDEN"):
+            raise
+        return "forbidden" if error.code == "FORBIDDEN" else "missing"
+    if key_values.get("task") not in task._names:
         raise RefusedError(
             {
                 "code": "ITEM_NOT_FOUND",
@@ -252,17 +296,7 @@ async def check_task(client: AsyncClient, task: Task[..., Any], id: str) -> None
                 "type": "/docs/errors/ITEM_NOT_FOUND",
             }
         )
-
-
-async def key_values_of(client: AsyncClient, queue: str, id: str) -> KeyValues | None:
-    """Returns `None` if the queue no longer keeps the item, or the caller may not read it."""
-    for get in (client.queue(queue).get_item, client.queue(queue).finished_items.get):
-        try:
-            return (await either(get(id)))["key_values"]
-        except RefusedError as error:
-            if error.code not in ("ITEM_NOT_FOUND", "FORBIDDEN"):
-                raise
-    return None
+    return "found"
 
 
 async def outputs(client: AsyncClient, group: ItemGroup) -> list[object]:

@@ -3,7 +3,10 @@
 from __future__ import annotations
 
 import functools
+import itertools
 import uuid
+from collections.abc import Iterator
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, TypeVar, cast, get_args
 
 from .._calls.item_group import chunks
@@ -15,7 +18,19 @@ from . import _tracing
 from ._codec import InvalidInputError
 from ._durations import Duration, to_ms
 from ._handles import Handle, MapHandle
-from ._producer import RECORDERS, NewJob, in_both_forms, in_other_form, in_queues, is_conflict, prepared, warn_of_cost
+from ._moves import ignoring
+from ._producer import (
+    RECORDERS,
+    NewJob,
+    in_both_forms,
+    in_other_form,
+    in_queues,
+    is_conflict,
+    prepared,
+    under_name,
+    warn_of_cost,
+)
+from ._repeats import Placed, first_name, like_first_run
 
 if TYPE_CHECKING:
     from ._task import Task
@@ -84,22 +99,33 @@ class Map(Generic[R]):
             raise ValueError(f"id={id!r} cannot identify a map; give a string that is not empty")
         if on_failure not in (None, *get_args(OnFailure)):
             raise ValueError(f'on_failure={on_failure!r} is not valid for a map; give "fail", "cancel" or "continue"')
-        key_values = {"task": self._task.name, "map": id or str(uuid.uuid4())}
         optional = {"on_failure": on_failure, "keep_ms": None if keep is None else to_ms(keep, "keep")}
         given = {name: value for name, value in optional.items() if value is not None}
-        return {"key_values": key_values, "total": len(self._jobs), **given}
+        return {"id": id, "total": len(self._jobs), **given}
 
     async def _send(self, client: AsyncClient, request: dict[str, Any], merge: NewJob | None) -> ItemGroup:
-        task = self._task
+        task, id = self._task, request.pop("id")
+        request["key_values"] = {"task": task.name, "map": id or str(uuid.uuid4())}
         with _tracing.sending(task.queue, task.name) as traceparent:
             jobs = [prepared(job, traceparent) for job in self._jobs]
             merge = prepared(merge, traceparent) if merge else None
             if RECORDERS:
                 RECORDERS[-1].extend([*jobs, merge] if merge else jobs)
-                return cast(ItemGroup, {"key_values": request["key_values"], "merge": {"item": str(uuid.uuid4())}})
-            if merge:
-                request["merge"] = {"queue": merge.task.queue, "item": merge.item}
-            return await send_chunks(client, [task, merge.task] if merge else [task], request, jobs)
+                merged = {"queue": merge.task.queue if merge else "", "item": str(uuid.uuid4())}
+                return cast(ItemGroup, {"key_values": request["key_values"], "merge": merged})
+            if id and (name := await first_name(client, task, id, [*jobs, merge] if merge else jobs)) != task.name:
+                request["key_values"]["task"] = name
+                jobs = [replace(job, item=under_name(job.item, name)) for job in jobs]
+            members = [(task.queue, job) for job in jobs]
+            try:
+                return await send_chunks(client, task, request, members, (merge.task.queue, merge) if merge else None)
+            except RefusedError as error:
+                if error.code != "ITEM_GROUP_CONFLICT" or not id:
+                    raise
+                for form in await like_first_run(client, request["key_values"], members, merge):
+                    with ignoring("ITEM_GROUP_CONFLICT"):
+                        return await send_chunks(client, task, request, *form)
+                raise
 
 
 class Merge(Generic[R]):
@@ -122,21 +148,33 @@ class Merge(Generic[R]):
 
     async def _send(self, client: AsyncClient, request: dict[str, Any]) -> Handle[R]:
         group = await self._map._send(client, request, self._job)
-        return Handle(self._job.task, group["merge"]["item"])
+        handle: Handle[R] = Handle(self._job.task, group["merge"]["item"])
+        handle._queue = group["merge"]["queue"]
+        return handle
+
+
+def chunks_by_queue(members: list[Placed]) -> Iterator[list[dict[str, Any]]]:
+    for _, run_of_members in itertools.groupby(members, lambda member: member[0]):
+        yield from chunks(dict(in_both_forms(job, is_member=True)) for _, job in run_of_members)
 
 
 async def send_chunks(
-    client: AsyncClient, tasks: list[Task[..., Any]], request: dict[str, Any], jobs: list[NewJob]
+    client: AsyncClient, task: Task[..., Any], request: dict[str, Any], members: list[Placed], merge: Placed | None
 ) -> ItemGroup:
+    jobs, tasks = [job for _, job in members], [task, merge[1].task] if merge else [task]
+    if merge:
+        request = request | {"merge": {"queue": merge[0], "item": merge[1].item}}
+
     async def send(items: list[dict[str, Any]], first_index: int) -> Any:
         body = request | {"items": items, "first_index": first_index}
-        call = functools.partial(client._core.change, "POST /v1/queues/{queue}/maps", tasks[0].queue, body=body)
+        queue = members[first_index][0] if members else task.queue
+        call = functools.partial(client._core.change, "POST /v1/queues/{queue}/maps", queue, body=body)
         return await in_queues(client, tasks, call)
 
     async def send_other_forms(reply: Any, first_index: int) -> Any:
         """Repeats a chunk. Only the members with a conflict change, which can make it too large for one request."""
-        members = zip(jobs[first_index:], reply["results"], strict=False)
-        others = (dict((is_conflict(result) and in_other_form(job)) or job.item) for job, result in members)
+        sent = zip(jobs[first_index:], reply["results"], strict=False)
+        others = (dict((is_conflict(result) and in_other_form(job)) or job.item) for job, result in sent)
         results: list[dict[str, Any]] = []
         for items in chunks(others):
             reply = await send(items, first_index + len(results))
@@ -147,7 +185,7 @@ async def send_chunks(
 
     start, reply = 0, {}
     try:
-        for items in chunks(dict(in_both_forms(job, is_member=True)) for job in jobs) if jobs else [[]]:
+        for items in chunks_by_queue(members) if jobs else [[]]:
             reply = await send(items, start)
             if any(map(is_conflict, reply["results"])):
                 reply = await send_other_forms(reply, start)

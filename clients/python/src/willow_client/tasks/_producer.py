@@ -19,6 +19,7 @@ from ..types import CreateQueueRequest, NewItem
 from . import _tracing
 from ._connection import either, needing_new_server
 from ._defaults import MAX_TEXT
+from ._moves import ignoring
 
 if TYPE_CHECKING:
     from ._signature import Encoded
@@ -81,6 +82,10 @@ def in_other_form(job: NewJob) -> NewItem | None:
     return {**job.item, "data": data}
 
 
+def under_name(item: NewItem, name: str) -> NewItem:
+    return {**item, "key_values": {**item["key_values"], "task": name}}
+
+
 @contextlib.contextmanager
 def unsent(task: Task[..., Any], args: Sequence[object], kwargs: Mapping[str, object]) -> Iterator[NewJob]:
     """Yields a job as the server must get it. The caller sends it, inside the span of the enqueue."""
@@ -103,9 +108,17 @@ async def send(client: AsyncClient, job: NewJob) -> str:
     try:
         reply = await in_queues(client, [job.task], lambda: add(body=in_both_forms(job)))
     except RefusedError as error:
-        if error.code != "IDEMPOTENCY_KEY_REUSED" or not (other := in_other_form(job)):
+        if error.code != "IDEMPOTENCY_KEY_REUSED":
             raise
-        reply = await add(body=other)
+        other = in_other_form(job)
+        forms = [in_both_forms(job), other] if other else [in_both_forms(job)]
+        # The first job may be from before a rename.
+        for item in [*forms[1:], *(under_name(form, alias) for alias in job.task._aliases for form in forms)]:
+            with ignoring("IDEMPOTENCY_KEY_REUSED", "FORBIDDEN"):
+                reply = await add(body=item)
+                break
+        else:
+            raise
     warn_of_cost(job, reply)
     return str(reply["item"])
 

@@ -22,6 +22,7 @@ from ._handles import Handle, MapHandle
 from ._job import Attempt, Job
 from ._limits import count, names
 from ._map import Map
+from ._moves import OtherQueues, TaskJobs
 from ._producer import NewJob, enqueue, enqueue_many, unsent
 from ._search import JobFilter, query_for
 from ._settings import DECLARED, JobOptions, TaskSettings, check_names, item_fields
@@ -58,6 +59,7 @@ class Task(Generic[P, R]):
         self._function, self._is_async = function, needs_loop(function)
         self._aliases = sorted(set(names(settings.get("aliases", ()))) - {self.name})
         self._names = [self.name, *self._aliases]
+        self._other_queues = OtherQueues()
         self._batch = batch
         """The fields of the dequeue request of a batch task."""
         self._settings, fields = settings, item_fields(settings)
@@ -167,16 +169,16 @@ class Task(Generic[P, R]):
     def map_handle(self, id: str, *, keys: KeyValues | None = None) -> MapHandle[R]:
         """Returns the handle of an earlier map of this task. In a partitioned space, `keys` has its partition key."""
         handle: MapHandle[R] = MapHandle(self, id)
-        handle._keys = keys
+        handle._keys, handle._is_checked = keys, not self._aliases
         return handle
 
     def find(self, **wanted: Unpack[JobFilter]) -> Results[Threads, JobInfo]:
         """Finds the unfinished and finished jobs of this task, newest first. A loop over them reads all pages."""
-        return self.app.client.queue(self.queue).jobs.find(query_for(self._names, wanted))
+        return TaskJobs(self.app._blocking, self, query_for(self._names, wanted))
 
     def afind(self, **wanted: Unpack[JobFilter]) -> Results[Asyncio, JobInfo]:
         """Like `find`, for `async for`."""
-        return self.app.async_client.queue(self.queue).jobs.find(query_for(self._names, wanted))
+        return TaskJobs(self.app.async_client, self, query_for(self._names, wanted))
 
     def _new_jobs(
         self, inputs: Iterable[object], args: Sequence[object], kwargs: Mapping[str, object], whole: str
