@@ -7,6 +7,7 @@ import { NotDoneError, RefusedError, UnfinishedError, WillowError } from "../com
 import type { AttemptLog, Id, ItemGroup, ItemResult, KeyValues } from "../common/types.js";
 import { untraced } from "../transport/observers.js";
 import type { Definition } from "./definition.js";
+import { ignoring, otherQueues } from "./moves.js";
 import { optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import { explainOldServer, type Registry } from "./registry.js";
 
@@ -40,9 +41,10 @@ export function handleOf<Result>(
   id: Id,
   merged?: KeyValues[],
 ): JobHandleWithLogs<Result> {
+  let { queue } = task;
   const connect = async (signal?: AbortSignal) => {
     const client = registry.clientForJobs;
-    merged ??= await untraced(() => check(client, task, id, signal));
+    if (!merged) [queue, merged] = await untraced(() => locate(registry, task, id, signal));
     return client;
   };
   return {
@@ -50,29 +52,29 @@ export function handleOf<Result>(
     async result(given = {}) {
       const options = waitOptions(given);
       const client = await connect(options.signal);
-      const output = await waitForResult(client["core"], task.queue, id, options, true).catch(async (error) => {
-        if (error instanceof UnfinishedError) error.message += `; to see why, run \`willow why ${task.queue} ${id}\``;
+      const output = await waitForResult(client["core"], queue, id, options, true).catch(async (error) => {
+        if (error instanceof UnfinishedError) error.message += `; to see why, run \`willow why ${queue} ${id}\``;
         if (!(error instanceof NotDoneError && error.result === "dead")) throw error;
         throw new NotDoneError(id, error.result, error.reason + (await causeIn(client, merged!, options.signal)));
       });
       return (await task.output.decode(output)) as Result;
     },
-    status: async () => (await connect())["core"].read(getResult, [task.queue, id], undefined, {}),
-    logs: async () => (await (await connect()).queue(task.queue).jobs.logs(id)).attempts,
-    cancel: async () => void (await (await connect()).queue(task.queue).cancelItem(id)),
-    progress: async () => (await connect()).queue(task.queue).maps.get(id).catch(explainOldServer),
+    status: async () => (await connect())["core"].read(getResult, [queue, id], undefined, {}),
+    logs: async () => (await (await connect()).queue(queue).jobs.logs(id)).attempts,
+    cancel: async () => void (await (await connect()).queue(queue).cancelItem(id)),
+    progress: async () => (await connect()).queue(queue).maps.get(id).catch(explainOldServer),
     async retry() {
       const client = await connect();
-      const map = await mergedBy(client, task.queue, id);
+      const map = await mergedBy(client, queue, id);
       if (map && map.state !== "done") return void (await client.itemGroup(map.key_values).retry());
-      const { jobs, deadLetters } = client.queue(task.queue);
-      const { state, data, data_base64, data_error } = await jobs.get(id);
+      const { jobs, deadLetters } = client.queue(queue);
+      const { state, data, data_base64, data_error, content_type } = await jobs.get(id);
       if (map && state === "cancelled") return void (await client.itemGroup(map.key_values).retry());
       if (state !== "dead")
         throw new WillowError(`the job ${id} is ${state}, and only a dead letter can be retried; enqueue a new job`);
       if (data_error) throw new WillowError(`cannot read the input of the job ${id}: ${data_error}`);
       // A redrive cannot select a job by its id.
-      await deadLetters.correct(id, { data, data_base64 });
+      await deadLetters.correct(id, data_base64 ? { data_base64, content_type } : { data });
     },
   };
 }
@@ -86,18 +88,46 @@ export function waitOptions(options: WaitOptions): { timeout?: number; signal?: 
   return { timeout: optionalMs("timeout", timeout), signal };
 }
 
-/** Refuses the job of another task, and returns the groups that the job merges. */
-async function check(client: Willow, task: Definition, id: Id, signal?: AbortSignal): Promise<KeyValues[]> {
-  const queue = client.queue(task.queue);
+/** Returns the queue of a job, which is not that of its task if this has moved since, and the groups that it merges. */
+async function locate(
+  registry: Registry,
+  task: Definition,
+  id: Id,
+  signal?: AbortSignal,
+): Promise<[string, KeyValues[]]> {
+  const isMissing = ignoring("ITEM_NOT_FOUND", "QUEUE_NOT_FOUND");
+  const own = check(registry.client, task, task.queue, id, signal);
+  const found = (await own.catch(isMissing)) ?? "missing";
+  for (const queue of found === "missing" ? await otherQueues(registry, task, signal) : []) {
+    const groups = await check(registry.client, task, queue, id, signal).catch(isMissing);
+    if (Array.isArray(groups)) return [queue, groups];
+  }
+  await own;
+  return [task.queue, Array.isArray(found) ? found : []];
+}
+
+/** Refuses the job of another task, and returns the groups that the job merges, or why it cannot tell. */
+async function check(
+  client: Willow,
+  task: Definition,
+  name: string,
+  id: Id,
+  signal?: AbortSignal,
+): Promise<KeyValues[] | "missing" | "forbidden"> {
+  const queue = client.queue(name);
   const item = await queue
     .getItem(id, { signal })
     .catch((error) =>
-      hasCode(error, "ITEM_NOT_FOUND") ? queue.finishedItems.get(id, { signal }) : Promise.reject(error),
+      hasCode(error, "ITEM_NOT_FOUND") ? queue.jobs.get(id, { signal }) : Promise.reject(error),
     )
     // A producer may read results, but not items. And the history of a queue can have the result of an item that is gone.
-    .catch((error) => (hasCode(error, "ITEM_NOT_FOUND", "FORBIDDEN") ? undefined : Promise.reject(error)));
-  if (!item) await checkByResult(client, task, id, signal);
-  if (!item || task.names.includes(item.key_values.task as string)) return item?.after_groups ?? [];
+    .catch((error) => {
+      if (hasCode(error, "FORBIDDEN")) return "forbidden" as const;
+      if (hasCode(error, "ITEM_NOT_FOUND", "ROUTE_NOT_FOUND")) return "missing" as const;
+      throw error;
+    });
+  if (typeof item === "string") return (await checkByResult(client, task, name, id, signal)) ? [] : item;
+  if (task.names.includes(item.key_values.task as string)) return item.after_groups ?? [];
   const [code, detail] = [
     "ITEM_NOT_FOUND",
     `the job ${id} belongs to another task than ${task.name}; ask that task for it`,
@@ -112,13 +142,20 @@ async function check(client: Willow, task: Definition, id: Id, signal?: AbortSig
   });
 }
 
-/** Lets the server compare the task, which needs no permission to read items. */
-async function checkByResult(client: Willow, task: Definition, id: Id, signal?: AbortSignal): Promise<void> {
+/** Lets the server compare the task, which needs no permission to read items. Returns whether it could. */
+async function checkByResult(
+  client: Willow,
+  task: Definition,
+  queue: string,
+  id: Id,
+  signal?: AbortSignal,
+): Promise<boolean> {
   const parameters = { query: `task in [${task.names.map((name) => `"${name.replace(/["\\]/g, "\\$&")}"`)}]` };
-  await client["core"]
-    .call({ operation: getResult, path: [task.queue, id], parameters, signal })
+  const reply = await client["core"]
+    .call({ operation: getResult, path: [queue, id], parameters, signal })
     // An older server has no `query`, and an identity that cancels jobs may be unable to read results.
-    .catch((error) => hasCode(error, "INVALID_PARAMETER", "FORBIDDEN") || Promise.reject(error));
+    .catch(ignoring("INVALID_PARAMETER", "FORBIDDEN"));
+  return reply !== undefined;
 }
 
 /** Returns the map that a job merges, if any. */

@@ -8,8 +8,10 @@ import type { EnqueueMapRequest, Id, ItemGroup, KeyValues, NewItem } from "../co
 import type { CallOptions } from "../transport/options.js";
 import type { Definition } from "./definition.js";
 import { handleOf, type JobHandle, type JobHandleWithLogs, waitOptions } from "./handle.js";
+import { ignoring } from "./moves.js";
 import { type Duration, type NewJob, optionalMs, refuseUnknown, type WaitOptions } from "./options.js";
 import type { Registry } from "./registry.js";
+import { type MapJobs, Repeat, underName } from "./repeats.js";
 import { isObject } from "./restore.js";
 import type { Task } from "./task.js";
 import { traceSend } from "./tracing.js";
@@ -93,7 +95,7 @@ export class Mapping<Result> {
         );
         // With an id, the merge may be that of an earlier call, so the handle checks its task.
         const handle = handleOf<Merged>(registry, merge, merged!, options.id === undefined ? [group] : undefined);
-        return withGroup(handle, registry, group);
+        return withGroup(handle, registry, () => group);
       },
     };
   }
@@ -122,26 +124,32 @@ export class Mapping<Result> {
       for (const job of jobs) registry.captured.push(job);
       return { group: key_values, merged: last && (await registry.send(last)) };
     }
-    const merge = last && { queue: last.queue, item: last.item };
-    const request = { key_values, total: jobs.length, merge, on_failure: onFailure, keep_ms: optionalMs("keep", keep) };
+    const settings = { key_values, total: jobs.length, on_failure: onFailure, keep_ms: optionalMs("keep", keep) };
     let group: ItemGroup | undefined;
-    try {
-      const chunks = jobs.length
-        ? chunksOf(
-            jobs.map(({ item }) => item),
-            undefined,
-            byteLength(stringify(request)),
-          )
-        : [[] as NewItem[]];
+    const sendAll = async ({ members, merge }: MapJobs) => {
+      const request = { ...settings, merge: merge && { queue: merge.queue, item: merge.item } };
       let first_index = 0;
-      for await (const items of chunks) {
-        const reply = await this.sendChunk({ ...request, items, first_index }, signal);
+      for await (const items of chunksByQueue(members, byteLength(stringify(request)))) {
+        const { queue } = members[first_index] ?? task;
+        const reply = await this.sendChunk(queue, { ...request, items, first_index }, signal);
         group = reply.group;
         for (const result of reply.results) if ("error" in result) throw refusal(result.error);
         first_index += items.length;
       }
       return { group: group!.key_values, merged: group!.merge?.item };
+    };
+    const form: MapJobs = { members: jobs, merge: last };
+    const repeat = id === undefined ? undefined : new Repeat(registry, task, id, signal);
+    if (repeat) key_values.task = await repeat.firstName(form);
+    if (key_values.task !== task.name) form.members = jobs.map((job) => underName(job, key_values.task));
+    try {
+      return await sendAll(form);
     } catch (error) {
+      if (repeat && hasCode(error, "ITEM_GROUP_CONFLICT"))
+        for (const other of await repeat.likeFirstRun(key_values.task, form)) {
+          const sent = await sendAll(other).catch(ignoring("ITEM_GROUP_CONFLICT"));
+          if (sent) return sent;
+        }
       // Without an id, the caller cannot complete the map.
       if (id === undefined)
         await registry.client
@@ -155,32 +163,58 @@ export class Mapping<Result> {
     }
   }
 
-  private sendChunk(request: EnqueueMapRequest, signal?: AbortSignal) {
-    const { registry, task } = this.core;
-    const send = () =>
-      registry.inQueue(task.queue, () => registry.client.queue(task.queue).maps.enqueue(request, { signal }));
-    return request.merge && request.merge.queue !== task.queue ? registry.inQueue(request.merge.queue, send) : send();
+  private sendChunk(queue: string, request: EnqueueMapRequest, signal?: AbortSignal) {
+    const { registry } = this.core;
+    const send = () => registry.inQueue(queue, () => registry.client.queue(queue).maps.enqueue(request, { signal }));
+    return request.merge && request.merge.queue !== queue ? registry.inQueue(request.merge.queue, send) : send();
   }
 }
 
+/** Yields at least one chunk. The members of a repeated map can be in several queues. */
+async function* chunksByQueue(members: NewJob[], otherBytes: number): AsyncGenerator<NewItem[]> {
+  if (!members.length) yield [];
+  let items: NewItem[] = [];
+  for (const [at, { queue, item }] of members.entries()) {
+    items.push(item);
+    if (members[at + 1]?.queue === queue) continue;
+    yield* chunksOf(items, undefined, otherBytes);
+    items = [];
+  }
+}
+
+/** If there is no such group, the handle looks for it under the `aliases` of the task. */
 export function mapHandleOf<Result>(
   registry: Registry,
   task: Definition,
   keyValues: KeyValues,
+  aliases: string[] = [],
 ): DeclaredMapHandle<Result> {
-  const group = () => registry.clientForJobs.itemGroup(keyValues);
+  const group = (keys = keyValues) => registry.clientForJobs.itemGroup(keys);
+  const call = async (method: (group: ItemGroupHandle) => Promise<ItemGroup>) => {
+    try {
+      return await method(group());
+    } catch (error) {
+      for (const task of hasCode(error, "ITEM_GROUP_NOT_FOUND") ? aliases : []) {
+        const found = await method(group({ ...keyValues, task })).catch(ignoring("ITEM_GROUP_NOT_FOUND", "FORBIDDEN"));
+        if (!found) continue;
+        keyValues = found.key_values;
+        return found;
+      }
+      throw error;
+    }
+  };
   const handle = {
     async result(options: WaitOptions = {}) {
       const { timeout, signal } = waitOptions(options);
-      await group().wait({ timeout, signal });
+      await call((group) => group.wait({ timeout, signal }));
       const outputs = await outputsOf(group(), signal);
       return (await Promise.all(outputs.map((output) => task.output.decode(output)))) as Result[];
     },
-    progress: async () => group().get(),
-    cancel: async () => void (await group().cancel()),
-    retry: async () => void (await group().retry()),
+    progress: () => call((group) => group.get()),
+    cancel: async () => void (await call((group) => group.cancel())),
+    retry: async () => void (await call((group) => group.retry())),
   };
-  return withGroup(handle, registry, keyValues);
+  return withGroup(handle, registry, () => keyValues);
 }
 
 /** Refuses inputs that would become other jobs than the caller means. */
@@ -197,9 +231,12 @@ export function claim<Inputs extends object>(inputs: Inputs, caller: string): In
 function withGroup<T extends object>(
   handle: T,
   registry: Registry,
-  keyValues: KeyValues,
+  keyValues: () => KeyValues,
 ): T & { group: ItemGroupHandle } {
-  return Object.defineProperty(handle, "group", { value: registry.client.itemGroup(keyValues) }) as T & {
+  const { client } = registry;
+  let group = client.itemGroup(keyValues());
+  const get = () => (group.keyValues.task === keyValues().task ? group : (group = client.itemGroup(keyValues())));
+  return Object.defineProperty(handle, "group", { get }) as T & {
     group: ItemGroupHandle;
   };
 }

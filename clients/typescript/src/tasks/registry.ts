@@ -3,7 +3,7 @@
 import { Willow } from "../client.js";
 import { hasCode } from "../common/codes.js";
 import { stringify } from "../common/json.js";
-import type { EnqueueReply, Id } from "../common/types.js";
+import type { EnqueueReply, Id, NewItem } from "../common/types.js";
 import { readEnvironment } from "../transport/node.js";
 import { traceHeaders } from "../transport/observers.js";
 import { stackOf } from "../workers/failures.js";
@@ -114,10 +114,29 @@ export class Registry {
 
   async send(job: NewJob, signal?: AbortSignal): Promise<Id> {
     if (this.captured?.push(job)) return crypto.randomUUID();
-    // `Queue.enqueue` would also make a handle, which a task does not use.
-    const enqueue = () =>
-      this.client["core"].change("POST /v1/queues/{queue}/items", [job.queue], job.item, { signal });
-    return this.idOf(job, await this.inQueue(job.queue, enqueue));
+    const reply = await this.inQueue(job.queue, () => this.enqueue(job.queue, job.item, signal)).catch(
+      async (error: unknown) =>
+        (hasCode(error, "IDEMPOTENCY_KEY_REUSED") && (await this.sendUnderAliases(job, signal))) ||
+        Promise.reject(error),
+    );
+    return this.idOf(job, reply);
+  }
+
+  /** Repeats a job whose idempotency key is taken, because the first job may be from before a rename. */
+  async sendUnderAliases({ task, queue, item }: NewJob, signal?: AbortSignal): Promise<EnqueueReply | undefined> {
+    for (const alias of this.tasks.get(task)?.names.slice(1) ?? []) {
+      try {
+        return await this.enqueue(queue, { ...item, key_values: { ...item.key_values, task: alias } }, signal);
+      } catch (error) {
+        if (!hasCode(error, "IDEMPOTENCY_KEY_REUSED", "FORBIDDEN")) throw error;
+      }
+    }
+    return undefined;
+  }
+
+  /** `Queue.enqueue` would also make a handle, which a task does not use. */
+  private enqueue(queue: string, item: NewItem, signal?: AbortSignal): Promise<EnqueueReply> {
+    return this.client["core"].change("POST /v1/queues/{queue}/items", [queue], item, { signal });
   }
 
   /** Returns the id of a job that the server has accepted. */

@@ -10,6 +10,7 @@ import { ofJobs } from "./find.js";
 import { handleOf, type JobHandle, type JobHandleWithLogs } from "./handle.js";
 import { localAttempt, TestJob } from "./job.js";
 import { claim, type DeclaredMapHandle, mapHandleOf, Mapping } from "./map.js";
+import { findJobs } from "./moves.js";
 import { type EnqueueOptions, type FindOptions, type NewJob, optionalMs, refuseUnknown } from "./options.js";
 import { type OutboxRow, rowOf, type Transaction, writerOf } from "./outbox.js";
 import type { Registry } from "./registry.js";
@@ -104,10 +105,9 @@ export function newTask<Input, Result>(registry: Registry, task: Definition): De
       traceSend(task, async () => rowOf(await prepare(input, options), task.input)),
     map: (inputs: Inputs) => new Mapping<Result>({ registry, task }, inputs),
     mapping: (id: string, keys?: KeyValues) =>
-      mapHandleOf<Result>(registry, task, { ...keys, task: task.name, map: id }),
+      mapHandleOf<Result>(registry, task, { ...keys, task: task.name, map: id }, task.names.slice(1)),
     job: (id: Id) => handleOf<Result>(registry, task, id),
-    find: (options: FindOptions = {}) =>
-      registry.clientForJobs.queue(task.queue).jobs.find(ofJobs(task.names, options), { signal: options.signal }),
+    find: (options: FindOptions = {}) => findJobs(registry, task, ofJobs(task.names, options), options.signal),
   });
 }
 
@@ -125,8 +125,14 @@ async function sendMany<Result>(
       const { results } = await registry.inQueue(task.queue, () =>
         registry.client.queue(task.queue).enqueueBatch({ items }, { signal }),
       );
-      for (const result of results)
-        handles.push("error" in result ? undefined : handle(registry.idOf(jobs[handles.length]!, result)));
+      for (const [at, result] of results.entries()) {
+        const job = jobs[handles.length]!;
+        // A hook can give each job a key.
+        if ("error" in result && result.error.code === "IDEMPOTENCY_KEY_REUSED")
+          results[at] = (await registry.sendUnderAliases(job, signal).catch(() => {})) ?? result;
+        const answer = results[at]!;
+        handles.push("error" in answer ? undefined : handle(registry.idOf(job, answer)));
+      }
       for (const result of results) if ("error" in result) throw refusal(result.error);
     }
     return handles as JobHandleWithLogs<Result>[];
