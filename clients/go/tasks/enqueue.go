@@ -115,7 +115,7 @@ func (t *Task[In, Out]) newJob(input In, options *EnqueueOptions) (*NewJob, erro
 
 // jobWith returns a job with this data and the settings of the task.
 func (d *definition) jobWith(data wire.Encoded) *NewJob {
-	job := &NewJob{Task: d.name, Queue: d.queue, Request: d.template}
+	job := &NewJob{Task: d.name, Queue: d.queue, Request: d.template, task: d}
 	job.Request.Data, job.Request.Declared = data.JSON, new(*d.template.Declared)
 	job.Request.Declared.Fields = data.Fields
 	if d.shape.IsFree {
@@ -151,7 +151,7 @@ func (a *App) send(ctx context.Context, client *willow.Client, jobs []*NewJob) e
 		reply, err := withQueue(ctx, a, queue, func() (*willow.EnqueueBatchReply, error) { return queue.EnqueueBatch(ctx, request) })
 		if err == nil {
 			for i, result := range reply.Results {
-				if job := jobs[first+i]; result.Error != nil && job.useEarlierForm(result.Error) && a.sendOne(ctx, client, job) == nil {
+				if job := jobs[first+i]; result.Error != nil && job.mayBeRepeat(result.Error) && a.sendOne(ctx, client, job) == nil {
 					reply.Results[i] = willow.EnqueueResult{Item: job.ID, Status: job.Status}
 				}
 			}
@@ -168,8 +168,13 @@ func (a *App) send(ctx context.Context, client *willow.Client, jobs []*NewJob) e
 func (a *App) sendOne(ctx context.Context, client *willow.Client, job *NewJob) error {
 	queue := client.Queue(job.Queue)
 	reply, err := withQueue(ctx, a, queue, func() (*willow.EnqueueReply, error) { return queue.Enqueue(ctx, job.Request) })
-	if job.useEarlierForm(err) {
-		reply, err = queue.Enqueue(ctx, job.Request)
+	if errors.Is(err, willow.ErrIdempotencyKeyReused) {
+		for _, request := range job.earlierRequests() {
+			if other, failure := queue.Enqueue(ctx, request); !errors.Is(failure, willow.ErrIdempotencyKeyReused) && !isForbidden(failure) {
+				reply, err = other, failure
+				break
+			}
+		}
 	}
 	if err == nil {
 		a.accept(job, reply.Item, reply.Status, reply.CostExceedsLimit)

@@ -1,6 +1,7 @@
 package tasks
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"iter"
@@ -20,6 +21,7 @@ type FindOptions struct {
 }
 
 // Find returns the unfinished and finished jobs of the task, newest first. It ends after an error. options can be nil.
+// If none in its queue match, it returns those in queues that the task has left.
 func (t *Task[In, Out]) Find(ctx context.Context, options *FindOptions) iter.Seq2[willow.JobInfo, error] {
 	return func(yield func(willow.JobInfo, error) bool) {
 		search, err := orZero(options).search(t.names())
@@ -31,7 +33,31 @@ func (t *Task[In, Out]) Find(ctx context.Context, options *FindOptions) iter.Seq
 			yield(willow.JobInfo{}, t.wrap(err))
 			return
 		}
-		client.Queue(t.queue).Jobs().All(ctx, search)(yield)
+		var missing error
+		hasFound := false
+		for job, err := range client.Queue(t.queue).Jobs().All(ctx, search) {
+			if !hasFound && isMissing(err) {
+				missing = err
+			} else if hasFound = true; !yield(job, err) {
+				return
+			}
+		}
+		if hasFound {
+			return
+		}
+		queues, err := t.otherQueues(ctx, client)
+		for _, queue := range queues {
+			for job, err := range client.Queue(queue).Jobs().All(ctx, search) {
+				if isMissing(err) || isForbidden(err) {
+					break
+				} else if missing = nil; !yield(job, err) || err != nil {
+					return
+				}
+			}
+		}
+		if err = cmp.Or(err, missing); err != nil {
+			yield(willow.JobInfo{}, err)
+		}
 	}
 }
 

@@ -34,6 +34,8 @@ type Group[Out any] struct {
 	Items *willow.ItemGroupHandle
 
 	task *definition
+	// Set if the id comes from the caller, so that the map may exist under an alias of the task.
+	client *willow.Client
 }
 
 // A Merge is the input of a merge with further arguments: see [MapThenWith].
@@ -85,7 +87,7 @@ func (t *Task[In, Out]) Group(id string, keys willow.KV) (*Group[Out], error) {
 	keyValues := willow.KV{}
 	maps.Copy(keyValues, keys)
 	keyValues[taskKey], keyValues[mapKey] = t.name, id
-	return &Group[Out]{ID: id, Items: client.ItemGroup(keyValues), task: t.definition}, nil
+	return &Group[Out]{ID: id, Items: client.ItemGroup(keyValues), task: t.definition, client: client}, nil
 }
 
 // MapThen is [Task.Map] followed by a job of merge, whose input is the outputs in the order of the inputs. The merge takes its
@@ -158,12 +160,15 @@ type fanOut struct {
 	keyValues willow.KV
 	// Nil if there is none.
 	merge *NewJob
+	// Whether the id comes from the caller, and whether a request has added a member.
+	mayRepeat, hasAdded bool
 }
 
 func (d *definition) newFanOut(options *MapOptions) *fanOut {
 	settings := orZero(options)
+	mayRepeat := settings.ID != ""
 	settings.ID = cmp.Or(settings.ID, rand.Text())
-	return &fanOut{MapOptions: settings, task: d, keyValues: willow.KV{taskKey: d.name, mapKey: settings.ID}}
+	return &fanOut{MapOptions: settings, task: d, keyValues: willow.KV{taskKey: d.name, mapKey: settings.ID}, mayRepeat: mayRepeat}
 }
 
 func (f *fanOut) submit(ctx context.Context, jobs []*NewJob) (*willow.Client, error) {
@@ -178,15 +183,23 @@ func (f *fanOut) submit(ctx context.Context, jobs []*NewJob) (*willow.Client, er
 		f.merge.Request.After = []willow.Earlier{{Group: f.keyValues}}
 		jobs = append(jobs, f.merge)
 	}
-	client, err := f.task.app.submit(ctx, jobs, f.send)
+	send := f.send
+	if f.mayRepeat {
+		send = f.sendRepeatable
+	}
+	client, err := f.task.app.submit(ctx, jobs, send)
 	if err != nil {
 		return nil, fmt.Errorf("the map with the ID %q: %w", f.ID, err)
 	}
 	return client, nil
 }
 
+func (f *fanOut) membersOf(jobs []*NewJob) []*NewJob {
+	return slices.DeleteFunc(slices.Clone(jobs), func(job *NewJob) bool { return job == f.merge })
+}
+
 func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob) error {
-	members := slices.DeleteFunc(slices.Clone(jobs), func(job *NewJob) bool { return job == f.merge })
+	members := f.membersOf(jobs)
 	for _, job := range members {
 		job.declareEarlierForm()
 	}
@@ -208,6 +221,9 @@ func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob
 			}
 		}
 		reply, err := f.sendChunk(ctx, client, members[first:], request)
+		f.hasAdded = f.hasAdded || slices.ContainsFunc(orZero(reply).Results, func(result willow.EnqueueResult) bool {
+			return result.Error == nil && result.Status != willow.EnqueueStatusDuplicate
+		})
 		if err == nil && useEarlierForms(members[first:], reply.Results) {
 			continue
 		}
@@ -220,7 +236,7 @@ func (f *fanOut) send(ctx context.Context, client *willow.Client, jobs []*NewJob
 			return err
 		}
 		if first += len(request.Items); first == len(members) {
-			return f.accept(reply.Group, members, request.Merge != nil)
+			return f.accept(reply.Group, request.Merge != nil)
 		}
 	}
 }
@@ -246,7 +262,7 @@ func (f *fanOut) sendChunk(
 }
 
 // accept records what the server has made of a complete map.
-func (f *fanOut) accept(group willow.ItemGroup, members []*NewJob, hasMerge bool) error {
+func (f *fanOut) accept(group willow.ItemGroup, hasMerge bool) error {
 	if f.keyValues = group.KeyValues; !hasMerge {
 		return nil
 	}
@@ -255,8 +271,7 @@ func (f *fanOut) accept(group willow.ItemGroup, members []*NewJob, hasMerge bool
 	}
 	f.merge.ID, f.merge.Status = group.Merge.Item, willow.EnqueueStatusCreated
 	// The merge is added with the last member.
-	isNew := func(job *NewJob) bool { return job.Status != willow.EnqueueStatusDuplicate }
-	if group.Age > 0 && !slices.ContainsFunc(members, isNew) {
+	if group.Age > 0 && !f.hasAdded {
 		f.merge.Status = willow.EnqueueStatusDuplicate
 	}
 	return nil
@@ -300,16 +315,29 @@ func (g *Group[Out]) call(
 		return nil, ErrNotSent
 	}
 	group, err := method(g.Items, ctx)
+	if g.client != nil && errors.Is(err, willow.ErrItemGroupNotFound) {
+		for _, alias := range g.task.aliases {
+			earlier, failure := method(g.client.ItemGroup(withKey(g.Items.KeyValues(), taskKey, alias)), ctx)
+			if !errors.Is(failure, willow.ErrItemGroupNotFound) && !isForbidden(failure) {
+				return earlier, g.task.wrap(failure)
+			}
+		}
+	}
 	return group, g.task.wrap(err)
 }
 
 // Results waits until all members have ended, and returns their outputs in the order of the inputs. If one has not succeeded,
 // the error is its [willow.NotDoneError].
 func (g *Group[Out]) Results(ctx context.Context) ([]Out, error) {
-	if _, err := g.call(ctx, (*willow.ItemGroupHandle).Wait); err != nil {
+	group, err := g.call(ctx, (*willow.ItemGroupHandle).Wait)
+	if err != nil {
 		return nil, err
 	}
-	encoded, err := outputsOf(ctx, g.Items)
+	items := g.Items
+	if g.client != nil {
+		items = g.client.ItemGroup(group.KeyValues)
+	}
+	encoded, err := outputsOf(ctx, items)
 	if err != nil {
 		return nil, g.task.wrap(err)
 	}

@@ -26,6 +26,7 @@ type NewJob struct {
 	Status willow.EnqueueStatus
 
 	source *source
+	task   *definition
 }
 
 // Use wraps every attempt of every task. The first middleware is the outermost. Use [willow.IsFailure] to tell a failure from

@@ -48,6 +48,32 @@ func (j *NewJob) declareEarlierForm() {
 	}
 }
 
+// earlierRequests returns the job as an earlier library has sent it, and as it was sent before its task was renamed.
+func (j *NewJob) earlierRequests() (requests []willow.EnqueueRequest) {
+	forms := []willow.EnqueueRequest{j.Request}
+	if earlier := j.earlierForm(); earlier != nil {
+		forms = append(forms, j.Request)
+		forms[1].Data = earlier
+	}
+	requests = append(requests, forms[1:]...)
+	// A middleware can add jobs of its own.
+	if j.task == nil {
+		return requests
+	}
+	for _, alias := range j.task.aliases {
+		for _, form := range forms {
+			form.KeyValues = withKey(form.KeyValues, taskKey, alias)
+			requests = append(requests, form)
+		}
+	}
+	return requests
+}
+
+// mayBeRepeat reports whether one of the [NewJob.earlierRequests] may succeed after this refusal in a batch.
+func (j *NewJob) mayBeRepeat(refusal error) bool {
+	return errors.Is(refusal, willow.ErrIdempotencyKeyReused) && j.earlierRequests() != nil
+}
+
 // useEarlierForm reports whether a refused job is worth sending again, and if so, gives it the data of an earlier library.
 // Members of an earlier map and large jobs need this.
 func (j *NewJob) useEarlierForm(refusal error) bool {

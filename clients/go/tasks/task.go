@@ -86,6 +86,8 @@ type definition struct {
 	hasEscaped atomic.Bool
 	// The reasons of declines that a worker has logged.
 	declined textSet
+	// See [definition.otherQueues].
+	lastSearch atomic.Pointer[queueSearch]
 }
 
 // names returns the name of the task and its aliases.
