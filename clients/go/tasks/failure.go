@@ -36,6 +36,6 @@ func failureOf(item *willow.Item) Failure {
 	return Failure{
 		ID: failed.Item, Task: failed.Task, Queue: failed.Queue, Keys: keys,
 		Reason: failed.Reason, Death: failed.Death, Attempts: int(failed.Attempts),
-		Input: wire.WithDefaults(item.Data, item.Defaults, reflect.TypeFor[json.RawMessage]()),
+		Input: wire.WithDefaults(jsonOf(item), item.Defaults, reflect.TypeFor[json.RawMessage]()),
 	}
 }

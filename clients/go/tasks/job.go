@@ -210,7 +210,7 @@ func (j *Job) input(ctx context.Context, of reflect.Type) ([]byte, error) {
 	if !j.task.hasArguments {
 		return json.Marshal(outputs)
 	}
-	arguments := j.Item.Data
+	arguments := jsonOf(j.Item)
 	if len(arguments) == 0 || string(arguments) == null {
 		arguments = json.RawMessage("{}")
 	}
@@ -280,4 +280,14 @@ func (j *Job) warnOfEscape() {
 	if missing := j.task.missingIn(j.Item); missing != "" && !j.task.hasEscaped.Swap(true) {
 		j.workerLogger().Warn("willow: a job escapes a limit; declare the same limits in its producer", "missing", missing)
 	}
+}
+
+// jsonOf returns the data of an item, if that is JSON. The server delivers JSON with more than 32 levels in base64.
+func jsonOf(item *willow.Item) json.RawMessage {
+	if item.Data == nil && item.ContentType == "application/json" {
+		if data, err := item.Bytes(); err == nil && json.Valid(data) {
+			return data
+		}
+	}
+	return item.Data
 }

@@ -126,7 +126,7 @@ func (t *servedTask) admit(job *Job) error {
 	if fields == nil {
 		// Its producer lists no fields, so any that another version declares may matter.
 		for _, path := range orZero(t.otherFields.Load()) {
-			if !t.shape.Knows(path) && wire.Has(job.Item.Data, path) {
+			if !t.shape.Knows(path) && wire.Has(jsonOf(job.Item), path) {
 				fields = append(fields, path)
 			}
 		}

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from pydantic import BaseModel
+from pydantic import BaseModel, JsonValue
 from test_task_fields import Page, sent
 
 from willow_client import Client, RefusedError
@@ -167,3 +167,19 @@ def test_a_repeat_may_have_the_other_form(willow: Client, is_first_remote: bool)
     with pytest.raises(RefusedError, match="ITEM_GROUP_CONFLICT"):
         enqueue(not is_first_remote, "-")
     assert len(list(willow.queue("tasks").find())) == 6
+
+
+@pytest.mark.parametrize("value", [True, 1.0])
+def test_a_default_that_is_changed_to_an_equal_value_of_another_type(value: JsonValue) -> None:
+    class Settings(BaseModel):
+        flags: dict[str, JsonValue] = {"v": 1}
+
+    def show(settings: Settings) -> str:
+        return repr(settings)
+
+    task, settings = App().task(show), Settings()
+    settings.flags["v"] = value
+    with capture() as jobs:
+        task.enqueue(Settings())
+        task.enqueue(settings)
+    assert json.dumps([job.item["data"] for job in jobs]) == json.dumps([{}, {"flags": {"v": value}}])

@@ -1,6 +1,7 @@
 // What a worker does with the items of one slot: it finds their inputs, has them run, and logs how they have ended.
 
 import { NotDoneError, OutputError } from "../common/errors.js";
+import { parse } from "../common/json.js";
 import { Decline, GiveUp, Retry, SignalSnooze, Snooze } from "../common/outcomes.js";
 import { untraced } from "../transport/observers.js";
 import type { Item } from "../workers/item.js";
@@ -116,16 +117,17 @@ function warnOfEscape(registry: Registry, task: Definition, queue: string, item:
 
 /** Returns the JSON that the task gets. */
 async function inputOf(registry: Registry, task: Definition, item: Item, options: AttemptOptions): Promise<unknown> {
+  const data = dataOf(item);
   if (item.failure) {
     const { item: id, task = "", queue, reason = "", death, attempts } = item.failure;
     const { task: _, ...others } = item.keyValues;
     const keys = task ? { task, ...others } : others;
-    const input = separate(item.data ?? null, item.delivery.defaults).passed;
+    const input = separate(data ?? null, item.delivery.defaults).passed;
     return { id, task, queue, keys, reason, death, attempts, input } satisfies Failure;
   }
-  if (item.delivery.data_base64) throw new GiveUp(task.input.invalid("it is not JSON").message);
-  if (!item.afterGroups.length) return item.data;
-  const input = task.mergeInput(await untraced(() => resultsFor(registry, item)), item.data);
+  if (item.delivery.data_base64 && !data) throw new GiveUp(task.input.invalid("it is not JSON").message);
+  if (!item.afterGroups.length) return data;
+  const input = task.mergeInput(await untraced(() => resultsFor(registry, item)), data);
   // The version that has run the members may have registered after this worker's last heartbeat.
   if (task.fields.declared && task.fields.undeclared([...pathsOfResults(input)]).length)
     await options.renew(item.signal).catch((error: Error) => {
@@ -148,4 +150,21 @@ async function resultsFor({ client }: Registry, item: Item): Promise<unknown[]> 
     const isFinal = error instanceof NotDoneError || error instanceof OutputError;
     throw isFinal ? new GiveUp(`cannot merge: ${error.message}`) : error;
   }
+}
+
+/** A request can have 64 levels of JSON, but the server puts data with more than 32 into a reply as base64. */
+function dataOf({ data, delivery: { data_base64, content_type } }: Item): unknown {
+  if (!data_base64 || content_type !== "application/json") return data;
+  try {
+    const bytes = Uint8Array.from(atob(data_base64), (char) => char.charCodeAt(0));
+    const value = parse(new TextDecoder("utf-8", { fatal: true }).decode(bytes));
+    return isDeeper(value, 32) && !isDeeper(value, 64) ? value : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+function isDeeper(value: unknown, levels: number): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return levels === 0 || Object.values(value).some((part) => isDeeper(part, levels - 1));
 }

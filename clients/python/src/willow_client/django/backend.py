@@ -21,6 +21,7 @@ from ..tasks._app import App
 from ..tasks._producer import NewJob, send, unsent
 from ..tasks._settings import JobOptions
 from ..tasks._task import Task
+from ..tasks._wire import data_of
 from ..types import JobInfo, Query
 from ._configure import check_settings
 from ._discovery import import_tasks
@@ -152,7 +153,7 @@ class WillowBackend(BaseTaskBackend):  # type: ignore[misc]
                 continue
             if "data_error" in job:
                 raise TaskResultDoesNotExist(f"the result {id} is no longer kept: {job['data_error']}")
-            result = _result_of(entry, id, queue, job["priority"], job.get("data"), job.get("fields"))
+            result = _result_of(entry, id, queue, job["priority"], data_of(job), job.get("fields"))
             is_simple = job["state"] in ("in_flight", "done") and job["attempts"] == 1
             attempts = [] if is_simple else self.app.client.queue(queue).jobs.logs(job["id"])["attempts"]
             describe(result, job, attempts, asked_at)

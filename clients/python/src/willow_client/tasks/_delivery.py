@@ -27,6 +27,7 @@ from ._defaults import separate
 from ._failure import Failure
 from ._handles import outputs
 from ._job import Attempt, Decline, Job, describe, log_fields
+from ._wire import data_of
 
 if TYPE_CHECKING:
     from ._pool import Pool
@@ -42,6 +43,7 @@ class ProcessFailure(Exception):
 
 
 async def attempt_of(client: AsyncClient, item: Item[Any], task: str, other_fields: Sequence[str]) -> Attempt:
+    data = data_of(item.delivery)
     attempt = Attempt(
         id=item.id,
         task=task,
@@ -53,7 +55,7 @@ async def attempt_of(client: AsyncClient, item: Item[Any], task: str, other_fiel
         priority=item.delivery["priority"],
         age_ms=item.delivery["age_ms"],
         is_last=item.is_last_attempt,
-        data=item.data,
+        data=data,
         fields=item.delivery.get("fields"),
         defaults=item.delivery.get("defaults"),
         other_fields=other_fields,
@@ -69,7 +71,7 @@ async def attempt_of(client: AsyncClient, item: Item[Any], task: str, other_fiel
             attempt.outcome = GiveUp(f"an input of the merge {task} is missing: {error}")
         except (GiveUp, Snooze) as outcome:
             attempt.outcome = outcome
-    elif item.content:
+    elif data is None and item.content:
         kind = item.delivery["content_type"]
         attempt.outcome = GiveUp(f"invalid input of the task {task}: it is {kind}; enqueue JSON")
     return attempt
@@ -77,6 +79,8 @@ async def attempt_of(client: AsyncClient, item: Item[Any], task: str, other_fiel
 
 def failure_of(item: Item[Any], failed: JobFailure) -> Failure:
     keys = {key: value for key, value in item.key_values.items() if key != "task"}
+    data = data_of(item.delivery)
+    raw = item.delivery.get("data_base64") if data is None else None
     return Failure(
         id=failed["item"],
         task=failed.get("task", ""),
@@ -85,7 +89,7 @@ def failure_of(item: Item[Any], failed: JobFailure) -> Failure:
         reason=failed.get("reason", ""),
         death=failed["death"],
         attempts=failed["attempts"],
-        input=item.delivery.get("data_base64") or separate(item.data, item.delivery.get("defaults"))[0],
+        input=raw or separate(data, item.delivery.get("defaults"))[0],
     )
 
 

@@ -2,6 +2,7 @@
 
 import base64
 import dataclasses
+import json
 import re
 from collections import deque
 from collections.abc import Callable, Mapping
@@ -15,6 +16,9 @@ from pydantic_core import core_schema
 from .._workers.outputs import in_order
 from ._fidelity import are_equal
 from ._shapes import NOT_SCHEMAS, Node, array_items, has, is_node
+
+DEPTHS_IN_BASE64 = range(33, 65)
+"""A request can have 64 levels of JSON, but the data in a reply only 32."""
 
 DURATION = re.compile(
     r"([-+]?)P(?!$)(?:N+Y)?(?:N+M)?(?:N+W)?(?:N+D)?(?:T(?!$)(?:N+H)?(?:N+M)?(?:N+S)?)?".replace(
@@ -147,9 +151,26 @@ def without_defaults(value: Any, data: Any, *, is_thorough: bool) -> Any:
         if isinstance(data[position], dict | list):
             copy[position] = without_defaults(part, data[position], is_thorough=is_thorough)
     for name, default in defaults(value, is_thorough).items():
-        if name in parts and are_equal(parts[name], default):
+        if name in parts and is_default(parts[name], default):
             del copy[name]
     return copy
+
+
+def is_default(value: object, default: object) -> bool:
+    return are_equal(value, default) and has_same_kinds(value, default, is_nested=False)
+
+
+def has_same_kinds(value: Any, default: Any, *, is_nested: bool = True) -> bool:
+    """Takes equal values. For Python, `True`, 1 and 1.0 are equal, but their JSON is not."""
+    if isinstance(value, BaseModel) or dataclasses.is_dataclass(value):
+        value, default = getattr(value, "__dict__", {}), getattr(default, "__dict__", {})
+    if isinstance(value, Mapping) and isinstance(default, Mapping):
+        return all(has_same_kinds(part, default[key]) for key, part in value.items() if key in default)
+    if isinstance(value, list | tuple | deque) and isinstance(default, list | tuple | deque):
+        return all(map(has_same_kinds, value, default))
+    # The default of a float is often written as an integer.
+    kinds = (bool, float) if is_nested else (bool,)
+    return all(isinstance(value, kind) == isinstance(default, kind) for kind in kinds)
 
 
 def defaults(value: object, is_thorough: bool) -> dict[str, object]:
@@ -191,3 +212,20 @@ def wire_name(model: BaseModel, name: str) -> str:
 
 def unwrapped(value: object) -> object:
     return unwrapped(value.root) if isinstance(value, RootModel) else value
+
+
+def data_of(job: Mapping[str, Any]) -> Any:
+    """Returns the JSON of a delivery or a job, or `None`. The server replies with deeply nested JSON in base64."""
+    if "data_base64" not in job or job["content_type"] != "application/json":
+        return job.get("data")
+    try:
+        data = json.loads(base64.b64decode(job["data_base64"]))
+        return data if depth_of(data) in DEPTHS_IN_BASE64 else None
+    except (ValueError, RecursionError):
+        return None
+
+
+def depth_of(data: object) -> int:
+    if not isinstance(data, dict | list):
+        return 0
+    return 1 + max(map(depth_of, data.values() if isinstance(data, dict) else data), default=0)
