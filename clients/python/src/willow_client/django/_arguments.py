@@ -10,6 +10,7 @@ from typing import Annotated, Any, NotRequired, cast
 from pydantic import AfterValidator, JsonValue
 from typing_extensions import TypedDict
 
+from .._calls.core import log
 from ..tasks._fields import keywords_of
 from ..tasks._functions import Passed, accepts, as_passed, keywords_in, signature_of, wrapper_signature
 from ..tasks._signature import PackedCall
@@ -35,6 +36,7 @@ class Parameters:
             each.name: each.default for each in parameters if each.name in keys and each.default is not each.empty
         }
         """A key needs a value, also if the caller has left its argument out."""
+        self._keys, self._has_warned = keys, False
 
     def _input_type(self, fields: dict[str, Any]) -> Any:
         exact = cast(Any, TypedDict)("Arguments", fields)
@@ -60,6 +62,8 @@ class Parameters:
             # Only `*args` is a tuple, because Django has normalized the values.
             passed = {name: list(value) if isinstance(value, tuple) else value for name, value in bound.items()}
             defaults = self._key_defaults
+            if self._wrapper and args and not self._has_warned:
+                self._warn_of_guessed_keys(self._wrapper, args, kwargs, bound)
         except TypeError as error:
             if not self._fits_wrapper(args, kwargs):
                 raise TypeError(f"invalid arguments of the task {self._name}: {error}") from None
@@ -74,6 +78,24 @@ class Parameters:
         call = PackedCall(defaults | passed)
         call.keywords, call.defaults = keywords_in(self._signature, kwargs), list(defaults.keys() - passed.keys())
         return call
+
+    def _warn_of_guessed_keys(
+        self, wrapper: inspect.Signature, args: Sequence[object], kwargs: Mapping[str, object], bound: Mapping[str, Any]
+    ) -> None:
+        """Warns if a key has another value in case the decorator supplies the first argument. Only it knows that."""
+        declared = list(wrapper.parameters)[len(self._context) :]
+        if declared[: len(args)] == list(self._signature.parameters)[: len(args)]:
+            return
+        if not accepts(self._signature, [None, *args], kwargs):
+            return
+        shifted = self._signature.bind(None, *args, **kwargs).arguments
+        if guessed := sorted(key for key in self._keys if shifted.get(key) != bound.get(key)):
+            self._has_warned = True
+            log.warning(
+                "the task %s has a decorator, so its key %r is guessed from the position of the arguments; if the "
+                "decorator supplies one, the job escapes its limits, so pass the key by keyword",
+                *(self._name, guessed[0]),
+            )
 
     def decode(self, data: Mapping[str, Any], listed: Sequence[str] | None = None) -> Passed:
         """Returns the arguments as they were passed, as far as the job's list of fields tells."""

@@ -101,6 +101,12 @@ def refund(client: str, amount: Decimal) -> None: ...
 
 
 @task
+@configure(keys="tenant")
+@spy("client")
+def remind(client: str, tenant: str, text: str = "") -> None: ...
+
+
+@task
 def leave() -> None:
     sys.exit(3)
 

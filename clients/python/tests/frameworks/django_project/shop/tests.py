@@ -164,6 +164,23 @@ class Results(WillowTestCase):
         with self.assertRaisesRegex(ValueError, "has the key 'tenant'"):
             tasks.bill.enqueue(1, "acme", trace=True)
 
+    def test_a_key_that_a_decorator_may_shift_is_reported_once(self):
+        with self.assertNoLogs("willow", "WARNING"):
+            tasks.remind.enqueue(tenant="acme", text="x")
+        with self.assertLogs("willow", "WARNING") as logs:
+            tasks.remind.enqueue("acme", "x")
+            tasks.remind.enqueue("acme", "y")
+        self.assertEqual(["its key 'tenant' is guessed" in line for line in logs.output], [True])
+        drain()
+
+    def test_deeply_nested_arguments(self):
+        deep = 1
+        for _ in range(40):
+            deep = [deep]
+        result = tasks.remind.enqueue(tenant="acme", text=deep)
+        drain(allow_dead=True)
+        self.assertEqual(refreshed(result).kwargs, {"tenant": "acme", "text": deep})
+
     def test_only_passed_arguments_are_sent(self):
         result = tasks.echo.enqueue(1)
         self.assertEqual(self.willow.queue("default").jobs.get(result.id)["data"], {"first": 1})
