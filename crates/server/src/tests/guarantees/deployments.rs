@@ -5,10 +5,10 @@ use std::sync::Arc;
 use serde_json::{Value, json};
 
 use super::{
-    jobs::of_ledger,
+    jobs::{lease_of, of_ledger},
     ledger::{BUDGET, DECLARED_TASKS, OVERRIDE},
     lines,
-    run::{DAY_MS, Placement, QUEUES, Run, TENANTS, list, with},
+    run::{DAY_MS, Placement, QUEUES, Run, TENANTS, list, query_of, with},
 };
 
 /// How long workers wait for jobs that a change might let through.
@@ -18,6 +18,8 @@ const WAIT_MS: u64 = 5000;
 pub(super) struct Deployments {
     /// Whether each task has workers of its own, which declare only that task.
     has_pools: bool,
+    /// Whether these name their pools.
+    names_pools: bool,
     /// Whether the limits are rules of the file, and not limits of the tasks.
     has_rules: bool,
     versions: Vec<u64>,
@@ -62,7 +64,8 @@ impl Deployments {
             }));
         }
         tasks.push(json!({"name": "in-all-pools", "queue": "qc"}));
-        json!({"app": "shop", "version": version.to_string(), "tasks": tasks, "rules": rules, "schedules": schedules})
+        let (version, pool) = (version.to_string(), self.names_pools.then_some(DECLARED_TASKS[pool]));
+        json!({"app": "shop", "version": version, "pool": pool, "tasks": tasks, "rules": rules, "schedules": schedules})
     }
 }
 
@@ -70,6 +73,7 @@ impl Run {
     /// In a large state, so many jobs run that a new rule needs several log entries to count them.
     pub(super) async fn deploy_first(&mut self, is_large: bool) {
         (self.deployments.has_pools, self.deployments.has_rules) = (self.below(2) == 0, self.below(3) == 0);
+        self.deployments.names_pools = self.deployments.has_pools && self.below(2) == 0;
         self.deployments.versions.push(0);
         for slot in 0..2 {
             self.start_worker(slot, 0).await;
@@ -153,8 +157,8 @@ impl Run {
         self.beside_workers(async |run| {
             let slot = run.below(4);
             run.stop_worker(slot).await;
-            if !run.deployments.has_pools && run.below(2) == 0 {
-                let request = json!({"declaration": run.deployments.declaration(version, 0)});
+            if run.deployments.has_pools == run.deployments.names_pools && run.below(2) == 0 {
+                let request = json!({"declaration": run.deployments.declaration(version, slot % 2)});
                 if run.must("apps/apply", request.clone()).await["problems"] == json!([]) {
                     let again = run.must("apps/apply", with(request, json!({"dry_run": true}))).await;
                     run.checks.ensure(lines::DECLARED, again["changes"] == json!([]), &again);
@@ -164,6 +168,36 @@ impl Run {
             }
         })
         .await;
+    }
+
+    /// One job of a tenant runs, and a worker waits for the next one, while the rule that allows only one is replaced twice.
+    pub(super) async fn probe_replaced_rule(&mut self) {
+        let item = json!({"key_values": {"tenant": "replaced", "region": "eu", "task": "bill"}});
+        let request = json!({"query": query_of(&item["key_values"]), "version": "1"});
+        self.must("queues/qb/items/batch", json!({"items": [item, item]})).await;
+        let worker = with(request.clone(), json!({"wait_ms": DAY_MS / 2}));
+        let first = self.must("queues/qb/dequeue", worker.clone()).await;
+        let second = self.begin(None, "queues/qb/dequeue", &worker);
+        let (is_listed, consumers) =
+            (|page: &Value| page.to_string().contains("replaced"), "queues/qb/consumers/query");
+        self.until("the worker does not wait", consumers, json!({}), is_listed).await;
+        // Both the limit of a task and the rule of a file count something else in each of these versions.
+        for version in [1 + 27, 2] {
+            self.deployments.versions.push(version);
+            for slot in 0..4 {
+                self.stop_worker(slot).await;
+            }
+            for slot in 0..2 {
+                self.start_worker(slot, version).await;
+            }
+            self.await_declarations().await;
+        }
+        let running = self.must("queues/qb/jobs/query", request["query"].clone()).await;
+        let count = list(&running["items"]).iter().filter(|job| job["state"] == "in_flight").count();
+        self.checks.ensure(lines::DECLARED, count == 1, &running);
+        self.must("queues/qb/items/ack", json!({"items": [lease_of(&first["items"][0])]})).await;
+        let second = self.answer(second).await.unwrap();
+        self.must("queues/qb/items/ack", json!({"items": [lease_of(&second["items"][0])]})).await;
     }
 
     pub(super) async fn change_placement(&mut self) {

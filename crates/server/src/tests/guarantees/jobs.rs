@@ -147,7 +147,8 @@ impl Run {
             let job = &mut self.ledger.jobs[at];
             let is_bounded = job.task() != "plain" || result["expires_in_ms"].as_u64() <= Some(RUNTIME_MS);
             self.checks.ensure(lines::RUNTIME, is_bounded, result);
-            if item["action"] != "extend" {
+            // A heartbeat releases a cancelled item.
+            if result["status"] != "extended" {
                 job.settle(text(&result["status"]));
             }
             if item["action"] == "decline" {

@@ -36,7 +36,7 @@ macro_rules! known_bugs {
 }
 
 known_bugs! {
-    fn failure_163_a_replaced_rule_ends_early: OldRuleEndsEarly breaks DECLARED;
+    fn failure_163_a_replaced_rule_ends_early: OldRuleEndsEarly breaks DECLARED | RATE;
     fn failure_163_a_deployment_refills_a_budget: UsageNotInherited breaks RATE;
     fn failure_163_a_stopped_pool_loses_its_limits: StoppedPoolDropped breaks DECLARED | RATE | SCHEDULE;
     fn failure_164_a_declaration_exceeds_its_grant: DeclarationExceedsGrant breaks GRANTS;
