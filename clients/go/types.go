@@ -2346,6 +2346,8 @@ type ItemInfo struct {
 	Version string `json:"version,omitzero"`
 	// The item that it was restored from, as by willow cluster restore --queue.
 	CopyOf ID `json:"copy_of,omitzero"`
+	// With its data: the fields, the schema and the defaults that its producer has declared.
+	Declared *JobDeclaration `json:"declared,omitzero"`
 }
 
 // ItemResult is the result of an item, or its progress.

@@ -569,6 +569,10 @@ pub struct Item {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false, value_type = Option<IdSchema>))]
     pub copy_of: Option<Id>,
+    /// With its data: the `fields`, the `schema` and the `defaults` that its producer has declared.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub declared: Option<JobDeclaration>,
 }
 
 crate::object::object! {

@@ -263,7 +263,7 @@ impl Space {
             Timer::FinishedItems(slot) => self.queues.expire_finished(slot.row(), &mut self.cx),
             Timer::Records(slot) => self.queues.check_records(slot.row(), &mut self.cx),
             Timer::ItemGroup(slot) => self.queues.expire_group(slot.row(), &mut self.cx),
-            Timer::Worker(slot) => self.apps.remove_worker(slot.row(), &mut self.cx),
+            Timer::Worker(slot) => self.apps.expire_worker(slot.row(), &mut self.cx),
             Timer::Apps => self.reconcile_if_due(),
         }
     }

@@ -3077,6 +3077,9 @@ class ItemInfo(TypedDict):
     death: NotRequired[Death]
     """Why it was dead-lettered."""
 
+    declared: NotRequired[JobDeclaration]
+    """With its data: the `fields`, the `schema` and the `defaults` that its producer has declared."""
+
     due_in_ms: NotRequired[int]
     """The time until it can be delivered, in ms. A dead letter has it if it was not due yet when a dependency failed."""
 

@@ -2503,6 +2503,8 @@ export interface ItemInfo {
   data_error?: string;
   /** Why it was dead-lettered. */
   death?: Death;
+  /** With its data: the `fields`, the `schema` and the `defaults` that its producer has declared. */
+  declared?: JobDeclaration;
   /**
    * The time until it can be delivered, in ms. A dead letter has it if it was not due yet when a dependency failed.
    */

@@ -61,7 +61,7 @@ pub(crate) async fn run(client: &Client, verb: Verb, output: &Output) -> Result<
         Verb::Reset { app, rule, queue } => apps.reset(&app, &ResetRequest { rule, queue, request_id: None }).await,
         Verb::Delete { app, pool: None } => apps.delete(&app).await,
         Verb::Delete { app, pool: Some(pool) } => {
-            check_pool(find(&apps.list().await.map_err(needs_newer_server)?, &app)?, &pool)?;
+            check_pool(&apps.list().await.map_err(needs_newer_server)?, &app, &pool)?;
             let declaration = Declaration { app: Some(app), pool: Some(pool), ..Declaration::default() };
             apps.apply(&ApplyRequest { declaration, ..ApplyRequest::default() }).await
         }
@@ -116,8 +116,10 @@ fn find<'a>(list: &'a AppList, name: &str) -> Result<&'a App, Failure> {
     app.ok_or_else(|| not_found(format!("there is no app {name:?}; `willow app list` shows all")))
 }
 
-fn check_pool(app: &App, pool: &str) -> Result<(), Failure> {
-    if app.versions.iter().any(|version| version.pool.as_deref() == Some(pool)) {
+/// After a failure, an isolated queue may still have the pool.
+fn check_pool(list: &AppList, app: &str, pool: &str) -> Result<(), Failure> {
+    let app = find(list, app)?;
+    if list.problems.iter().any(is_error) || app.versions.iter().any(|version| version.pool.as_deref() == Some(pool)) {
         return Ok(());
     }
     Err(not_found(format!("the app {:?} has no pool {pool:?}; `willow app get` shows its pools", app.name)))

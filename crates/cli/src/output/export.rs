@@ -34,6 +34,7 @@ macro_rules! with_options {
             "?options.group_index",
             "?options.after_groups",
             "?options.on_failure",
+            "?options.declared",
             $($after,)*
         ]
     };

@@ -63,6 +63,21 @@ fn a_pool_is_applied_and_deleted_by_itself() {
 }
 
 #[test]
+fn an_exported_job_keeps_the_defaults_of_its_producer() {
+    let script = r#"
+        echo '{"key_values": {"task": "t"}, "data": {}, "declared": {"fields": [], "defaults": "{\"dry_run\":true}"}}' > job.jsonl
+        willow item import q job.jsonl
+        for format in jsonl csv; do
+            willow item list q --all --data --output $format > copy.$format
+            willow queue create $format
+            willow item import $format copy.$format
+            willow item list $format --data --output jsonl | grep 'dry_run.*true'
+        done
+    "#;
+    check(script, &[]);
+}
+
+#[test]
 fn an_export_is_applied_without_a_change() {
     let script = r#"
         willow queue create plain

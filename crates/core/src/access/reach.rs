@@ -33,6 +33,11 @@ impl Reach {
         self.conditions(queue).any(|condition| condition.matches(&|key: &str| key_values.get(key)))
     }
 
+    /// What it covers of a queue.
+    pub(crate) fn within(&self, queue: &str) -> Filter {
+        Filter::or(self.conditions(Some(queue)).cloned())
+    }
+
     pub(crate) fn has_whole(&self, queue: &str) -> bool {
         self.conditions(Some(queue)).any(Filter::is_all)
     }

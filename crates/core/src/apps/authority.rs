@@ -160,6 +160,11 @@ impl Authority {
         let mut part = declaration.clone();
         if !self.takes.is_all() {
             part.tasks.retain(|task| self.takes.has_part_of(&task.name.queue));
+            // A schema keeps the invalid jobs of the whole queue from becoming dead letters.
+            part.tasks
+                .iter_mut()
+                .filter(|task| !self.takes.has_whole(&task.name.queue))
+                .for_each(|task| task.schema = None);
             (part.queues, part.rules, part.schedules) = Default::default();
         }
         part

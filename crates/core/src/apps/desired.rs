@@ -57,12 +57,17 @@ pub(super) struct WantedRule<'a> {
     pub(super) tasks: BTreeSet<u64>,
     /// The number of these tasks, and 1 for a rule of a file.
     pub(super) members: usize,
+    /// The units of the shared limits that these tasks have renamed to it, each with the subjects of those tasks.
+    pub(super) former_units: BTreeMap<Unit, Subjects>,
     /// All that declare it.
     pub(super) apps: BTreeSet<&'a str>,
 }
 
 /// In the name of a rule that spans queues for only one task.
 pub(super) const ALL_NAMES: &str = ".all-names";
+
+/// In the unit of such a rule, if it counts jobs.
+pub(super) const JOBS: &str = "jobs";
 
 pub(super) fn problem(apps: &[&str], kind: Problem, detail: String) -> DeclarationProblem {
     let apps: BTreeSet<Box<str>> = apps.iter().map(|app| (*app).into()).collect();
@@ -138,6 +143,7 @@ impl<'a> Desired<'a> {
                     queues: BTreeSet::new(),
                     tasks: BTreeSet::new(),
                     members: 1,
+                    former_units: BTreeMap::new(),
                     shared: None,
                     renamed: None,
                 });
@@ -243,14 +249,17 @@ impl<'a> Desired<'a> {
             costs.extend(rule.unit.clone().map(|unit| DerivedCost { unit, source: limit.unit.clone(), other_sources }));
             let queues = lineage.names.iter().map(|name| &*name.queue).collect();
             let renamed = (limit.name.is_none() && rule.spans_queues).then_some((limit, &lineage.names[..]));
-            let subjects = lineage
+            let subjects: Subjects = lineage
                 .names
                 .iter()
                 .flat_map(|name| units.iter().map(|unit| subject_of_task(name, unit.as_deref())))
                 .collect();
+            let former = lineage.other_names_of(task, own).into_iter();
+            let former = former.filter_map(|it| Some(shared_unit(it.name.as_deref()?, it.unit.as_deref())));
             self.add_rule(WantedRule {
                 app,
                 rule,
+                former_units: former.map(|unit| (valid_unit(unit), subjects.clone())).collect(),
                 subjects,
                 tasks: lineage.names.iter().map(|it| hash_in_queue(&it.queue, &it.task)).collect(),
                 members: 1,
@@ -318,6 +327,9 @@ impl<'a> Desired<'a> {
         old.members += usize::from(!new.tasks.is_subset(&old.tasks));
         old.tasks.extend(&new.tasks);
         old.apps.extend(&new.apps);
+        for (unit, subjects) in &new.former_units {
+            old.former_units.entry(unit.clone()).or_default().extend(subjects);
+        }
         if by_shape && (old.rule.limit, old.rule.flow) == (new.rule.limit, new.rule.flow) {
             if new.app.name < old.app.name {
                 (old.app, old.rule) = (new.app, new.rule);
@@ -405,11 +417,9 @@ fn rule_of(task: &DeclaredTask, lineage: &Lineage, limit: &DeclaredLimit) -> Opt
     let TaskName { queue, task: name } = &task.name;
     let stated = limit.unit.as_deref().filter(|unit| Some(*unit) != limit.name.as_deref());
     let (owner, unit) = match (&limit.name, &lineage.names[..]) {
-        (Some(shared), _) => {
-            (shared.to_string(), Some(stated.map_or_else(|| shared.to_string(), |it| format!("{shared}/{it}"))))
-        }
+        (Some(shared), _) => (shared.to_string(), Some(shared_unit(shared, stated))),
         (None, [first, _, ..]) => {
-            let unit = format!("{}.{}/{}", first.queue, first.task, stated.unwrap_or("jobs"));
+            let unit = format!("{}.{}/{}", first.queue, first.task, stated.unwrap_or(JOBS));
             (format!("{queue}.{name}{ALL_NAMES}"), Some(unit))
         }
         (None, _) => (format!("{queue}.{name}"), None),
@@ -436,6 +446,10 @@ fn rule_of(task: &DeclaredTask, lineage: &Lineage, limit: &DeclaredLimit) -> Opt
         owner: None,
         flow: limit.flow,
     })
+}
+
+fn shared_unit(name: &str, stated: Option<&str>) -> String {
+    stated.filter(|unit| *unit != name).map_or_else(|| name.to_owned(), |unit| format!("{name}/{unit}"))
 }
 
 fn short_hash(text: &str) -> String {

@@ -93,6 +93,8 @@ struct Planner<'a> {
     successors: BTreeMap<Id, Box<str>>,
     /// The units of shared limits that are no longer declared, and stay for what an operator has set. Their tasks still count under them.
     kept_units: BTreeSet<limiter::Unit>,
+    /// The units of the shared limits that exist before and after. No change of a rule shows that a task joins or leaves one.
+    lasting_units: BTreeSet<limiter::Unit>,
 }
 
 impl Planner<'_> {
@@ -125,8 +127,8 @@ impl Plan {
         let Desired { mut queues, rules, shapes, problems, .. } = Desired::of(apps, world.version);
         let rows = apps.iter().flat_map(|app| app.in_force()).map(|(_, declaration)| 8 * declaration.size()).sum();
         let plan = Self { problems, rows, ..Self::default() };
-        let mut planner =
-            Planner { apps, upkeep, world, plan, successors: BTreeMap::new(), kept_units: BTreeSet::new() };
+        let (successors, kept_units, lasting_units) = Default::default();
+        let mut planner = Planner { apps, upkeep, world, plan, successors, kept_units, lasting_units };
         planner.omit_deleted_queues(&mut queues);
         planner.create_queues(&queues);
         if world.version.has(Feature::LastingLimits) {
@@ -177,6 +179,20 @@ impl Apps {
         let in_use = self.all().filter(|app| app.in_force().flat_map(|(_, it)| it.queue_names()).all(|it| exists(it)));
         let repairs_only = self.due_ms().is_none().then(|| in_use.map(|app| app.number).collect());
         self.change_upkeep(|upkeep| upkeep.repairs_only = repairs_only);
+        self.plan_at(cx.after(1), cx);
+    }
+
+    /// A queue has become isolated, so its rules leave this space. Or the schedules of a lost partition must be created again.
+    pub(crate) fn plan_after_move(&mut self, has_lost_schedules: bool, cx: &mut Context) {
+        if self.is_empty() || !cx.has(Feature::LastingLimits) {
+            return;
+        }
+        let schedules = self.all().flat_map(App::in_force).flat_map(|(_, it)| &it.schedules);
+        let queues: BTreeSet<_> = schedules.filter(|_| has_lost_schedules).map(|it| it.queue.clone()).collect();
+        self.change_upkeep(|upkeep| {
+            upkeep.restrict_repairs(None);
+            upkeep.unchecked_queues.extend(queues);
+        });
         self.plan_at(cx.after(1), cx);
     }
 

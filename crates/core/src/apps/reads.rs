@@ -3,7 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
-use willow_model::Id;
+use willow_model::{Id, Key, reserved::QUEUE_NAME};
+use willow_query::{Filter, Op};
 
 use super::{
     admission::unauthorized,
@@ -15,7 +16,7 @@ use super::{
 };
 use crate::{
     answer::{Answer, Answered, Lookup, Step},
-    queue::Data,
+    queue::{Data, TASK_KEY},
     types::app::{DeclarationChange, DeclarationProblem, Declared, Error},
 };
 
@@ -139,7 +140,11 @@ fn app_view(app: &App, world: World<'_>, now_ms: u64) -> AppView {
     };
     if world.version.has(crate::Feature::WorkerPools) {
         view.isolated = Apps::isolated_queues(app, world);
-        view.digests = app.summary().current.iter().map(|(_, digest)| *digest).collect();
+        // An isolated queue may still have the empty declaration that has removed a pool.
+        let current = app
+            .in_force()
+            .filter(|(it, declared)| decides(app, &it.key()) && (it.pool_name.is_none() || declared.size() > 0));
+        view.digests = current.map(|(it, _)| it.digest).collect();
     }
     view
 }
@@ -160,6 +165,7 @@ impl Answer for GetApps {
             view.isolated.extend(Apps::isolated_queues(app, world));
             view.apps.push(app_view(app, world, lookup.now_ms));
         }
+        view.apps.iter_mut().for_each(|app| app.tasks.retain(|(name, _)| apps.shows(&name.queue)));
         view.apps.sort_unstable_by(|one, other| one.name.cmp(&other.name));
         Ok(Step::Done(view))
     }
@@ -180,7 +186,13 @@ impl Answer for GetAppSource {
     fn answer(&self, (): &mut (), (apps, _): Self::Input<'_>, _: Lookup<'_>) -> Answered<Data> {
         let app = apps.named(&self.app)?;
         let declaration = app.in_force().map(|(_, declaration)| declaration).chain(app.live()).next();
-        Ok(Step::Done(declaration.ok_or_else(|| Error::NoSuchApp(self.app.clone()))?.source.clone()))
+        let declaration = declaration.ok_or_else(|| Error::NoSuchApp(self.app.clone()))?;
+        let of_rules = declaration.rules.iter().filter_map(|rule| rule.key_values.get(QUEUE_NAME)?.as_str());
+        if !declaration.queue_names().map(|name| &**name).chain(of_rules).all(|queue| apps.shows(queue)) {
+            let why = "it also declares other queues than this isolated one; read it in the original space";
+            return Err(Error::invalid("app", why).into());
+        }
+        Ok(Step::Done(declaration.source.clone()))
     }
 }
 
@@ -218,6 +230,7 @@ fn tasks_with_jobs(apps: &Apps, worker: &Worker) -> Vec<(TaskName, u32)> {
     let mut running: BTreeMap<_, _> = worker.tasks.iter().map(|(name, jobs)| (name, *jobs)).collect();
     let mut tasks: Vec<_> = apps.tasks_of(worker).map(|it| (it.clone(), running.remove(it).unwrap_or(0))).collect();
     tasks.extend(running.into_iter().map(|(name, jobs)| (name.clone(), jobs)));
+    tasks.retain(|(name, _)| name.queue.is_empty() || apps.shows(&name.queue));
     tasks
 }
 
@@ -244,6 +257,9 @@ pub struct WorkersView {
     pub workers: Vec<WorkerView>,
     /// Each queue in which a task was declared, with the names of the tasks that live workers run there.
     pub served: BTreeMap<Box<str>, BTreeSet<Box<str>>>,
+    /// By queue, the further jobs that workers with a grant for only some of them run.
+    #[serde(rename = "+23 served_in_part")]
+    pub served_in_part: BTreeMap<Box<str>, Vec<Filter>>,
 }
 
 /// A registered worker.
@@ -303,18 +319,42 @@ impl Answer for GetWorkers {
             };
             found.push((app.number, view));
         }
+        let mut view = WorkersView::default();
         let mut running = BTreeMap::<u64, BTreeSet<&TaskName>>::new();
-        found.iter().for_each(|(app, it)| running.entry(*app).or_default().extend(it.tasks.iter().map(|it| &it.0)));
-        let mut served = BTreeMap::<Box<str>, BTreeSet<Box<str>>>::new();
-        for name in running.values().flatten().filter(|name| !name.queue.is_empty()) {
-            served.entry(name.queue.clone()).or_default().insert(name.task.clone());
+        let may_take_all =
+            |id| apps.workers.by_key(id).and_then(|it| apps.profile(it.profile)).is_none_or(|it| it.takes.is_none());
+        for (app, worker) in found.iter().filter(|(_, it)| may_take_all(&it.id)) {
+            running.entry(*app).or_default().extend(worker.tasks.iter().map(|(name, _)| name));
         }
-        for (app, lineage) in apps.all().flat_map(|app| app.lineages.iter().map(move |it| (app.number, it))) {
-            let runs = running.get(&app).is_some_and(|all| lineage.names.iter().any(|name| all.contains(name)));
-            for name in &lineage.names {
-                served.entry(name.queue.clone()).or_default().extend(runs.then(|| name.task.clone()));
+        for (app, tasks) in apps.all().map(|app| (app, running.remove(&app.number).unwrap_or_default())) {
+            let declared = app.lineages.iter().flat_map(|it| &it.names).filter(|name| apps.shows(&name.queue));
+            declared.for_each(|name| _ = view.served.entry(name.queue.clone()).or_default());
+            for (queue, names) in with_other_names(app, &tasks) {
+                view.served.entry(queue.into()).or_default().extend(names.into_iter().map(Into::into));
             }
         }
-        Ok(Step::Done(WorkersView { workers: std::mem::take(found).into_iter().map(|(_, it)| it).collect(), served }))
+        for profile in apps.profiles.iter().map(|(_, it)| &it.profile) {
+            let Some((takes, app)) = profile.takes.as_ref().zip(apps.apps.by_key(&profile.app)) else { continue };
+            for (queue, names) in with_other_names(app, &profile.tasks.iter().collect()) {
+                let tasks = Filter::term(
+                    Key::new(TASK_KEY).expect("it is a constant"),
+                    Op::In(names.into_iter().map(Into::into).collect()),
+                );
+                view.served.entry(queue.into()).or_default();
+                view.served_in_part.entry(queue.into()).or_default().push(Filter::and([tasks, takes.within(queue)]));
+            }
+        }
+        view.workers = std::mem::take(found).into_iter().map(|(_, it)| it).collect();
+        Ok(Step::Done(view))
     }
+}
+
+/// The names that a worker of these tasks runs, by queue.
+fn with_other_names<'a>(app: &'a App, tasks: &BTreeSet<&'a TaskName>) -> BTreeMap<&'a str, BTreeSet<&'a str>> {
+    let lineages = app.lineages.iter().filter(|it| it.names.iter().any(|name| tasks.contains(name)));
+    let mut all = BTreeMap::<_, BTreeSet<_>>::new();
+    for name in lineages.flat_map(|it| &it.names).chain(tasks.iter().copied()).filter(|name| !name.queue.is_empty()) {
+        all.entry(&*name.queue).or_default().insert(&*name.task);
+    }
+    all
 }

@@ -1,5 +1,6 @@
 //! The stored apps and workers, and which versions are in force.
 
+mod departures;
 mod kinship;
 mod profiles;
 mod rollback;
@@ -397,6 +398,11 @@ impl Apps {
         self.apps.is_empty()
     }
 
+    /// Whether readers of this space may know of a queue. That of an isolated queue has grants of its own.
+    pub(super) fn shows(&self, queue: &str) -> bool {
+        self.upkeep.only().and_then(|it| it.only_queue.as_deref()).is_none_or(|only| only == queue)
+    }
+
     pub(super) fn upkeep(&self) -> Upkeep {
         self.upkeep.only().cloned().unwrap_or_default()
     }
@@ -509,26 +515,5 @@ impl Apps {
         let stem = Some(first).filter(|name| name.len() <= 100 && check_name(name).is_ok()).unwrap_or("app");
         let mut names = (1..).map(|number| if number == 1 { stem.into() } else { format!("{stem}-{number}") });
         names.find(|name: &String| self.named(name).is_err()).expect("there are few apps").into()
-    }
-
-    /// Removes a worker. Its timer has fired, or was cleared.
-    pub(crate) fn remove_worker(&mut self, slot: Slot<Worker>, cx: &mut Context) {
-        let Some(worker) = self.workers.remove(slot) else { return };
-        let is_guest = self.profile(worker.profile).is_some_and(|it| it.is_guest);
-        self.release_profile(worker.profile);
-        let Some(app) = self.apps.slot(&worker.app).and_then(|slot| self.apps.get_mut(slot)) else { return };
-        let Some(version) = app.versions.iter_mut().find(|version| version.is(&worker.version)) else { return };
-        version.workers -= 1;
-        version.guests -= u32::from(is_guest);
-        if version.workers == 0 || !is_guest && version.workers == version.guests {
-            if cx.has(Feature::WorkerPools) {
-                let own = (!is_guest && version.is_authorized).then_some(worker.app);
-                app.update_versions_and_pools();
-                self.change_upkeep(|upkeep| upkeep.restrict_repairs(own));
-            } else {
-                app.update_versions();
-            }
-            self.plan_at(cx.now_ms, cx);
-        }
     }
 }

@@ -208,7 +208,7 @@ impl UnregisterWorker {
         let Some(slot) = apps.own_worker(self.worker, cx)? else { return NO_WORKER };
         let reply = apps.reply_for(apps.worker(slot), world, cx);
         cx.timers.reset(Timer::Worker(slot.tag()), Some(apps.worker(slot).expires_ms), None);
-        apps.remove_worker(slot, cx);
+        apps.remove_worker(slot, None, cx);
         reply
     }
 }

@@ -4,6 +4,7 @@ pub(super) mod bucket;
 pub(crate) mod calendar;
 pub(super) mod counters;
 pub(super) mod parts;
+mod predecessors;
 pub(crate) mod rows;
 mod shift;
 pub(super) mod stage;

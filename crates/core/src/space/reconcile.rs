@@ -177,7 +177,7 @@ impl Space {
         let owns = |keys: &_| {
             self.partition_key().is_none_or(|key| ValueHash::of_resource(key, keys).is_some_and(|hash| self.owns(hash)))
         };
-        let commands = declare.schedule_commands(&self.queues, owns);
+        let commands = declare.schedule_commands(&self.queues, owns, &self.cx);
         let by = self.cx.identity_name.take().or_else(|| Some("an app".into()));
         for command in commands {
             self.cx.work.spend(STEP);

@@ -419,6 +419,7 @@ pub(crate) fn item(view: core::ItemView) -> Item {
     let data = view.data.as_ref().map(|data| data_out(data, &view.content_type));
     let (data, data_base64) = data.unwrap_or_default();
     let options = view.options;
+    let declared = options.job.as_deref().filter(|_| view.data.is_some()).and_then(task::input_of);
     let core::ItemDetails { member, after_groups, past, failure, copy_of } =
         view.details.map(|details| *details).unwrap_or_default();
     let (group, group_index) = member.map_or((None, None), |member| (Some(member.group), member.index));
@@ -470,6 +471,7 @@ pub(crate) fn item(view: core::ItemView) -> Item {
         version: view.version.as_deref().map(str::to_owned),
         on_failure: options.job.and_then(|job| job.on_failure.clone()).map(queue::handler_out),
         copy_of,
+        declared,
     }
 }
 

@@ -75,3 +75,11 @@ pub(super) fn failure(failure: core::JobFailure) -> JobFailure {
 pub(crate) fn texts(all: &[Box<str>]) -> Vec<String> {
     all.iter().map(ToString::to_string).collect()
 }
+
+/// What a worker needs besides the data to read the input of a job.
+pub(super) fn input_of(job: &core::JobOptions) -> Option<JobDeclaration> {
+    let (fields, schema) = (job.fields.as_deref().map(texts), job.schema.as_deref().map(Into::into));
+    let input =
+        JobDeclaration { fields, schema, defaults: job.defaults.as_deref().map(Into::into), ..Default::default() };
+    (input != JobDeclaration::default()).then_some(input)
+}

@@ -178,9 +178,21 @@ pub(crate) async fn reset_app(
 
 pub(crate) async fn delete_app(app: Allowed<QueuesManage>, Args(name): Args<String>, caller: Caller) -> HandlerResult {
     check_all_rules(&app, Permission::LimitsManage)?;
-    Ok(reply::json(&to::applied(
-        change(&app, caller, |only_queue| DeleteApp { app: name.as_str().into(), only_queue }).await?,
-    )))
+    let delete = |only_queue| DeleteApp { app: name.as_str().into(), only_queue };
+    // Only the space knows the isolated queues of the app. So it comes last, and a request that misses one can be repeated.
+    let apps = app.read(GetApps::default(), Consistency::Linearizable).await?.apps;
+    let idle = apps.into_iter().find(|it| *it.name == *name && it.versions.iter().all(|it| it.workers == 0));
+    let isolated = idle.map(|it| it.isolated).unwrap_or_default();
+    let mut first = Declared { app: name.as_str().into(), isolated, ..Declared::default() };
+    let propose = |queue| async { app.propose(delete(queue), caller.on_the_side()).await.map(Some) };
+    in_isolated(&mut first, propose).await;
+    if first.problems.iter().any(|problem| problem.apps.is_empty()) {
+        return Ok(reply::json(&to::applied(first)));
+    }
+    let mut declared = change(&app, caller.clone(), delete).await?;
+    first.changes.retain(|change| !declared.changes.contains(change));
+    declared.changes.extend(first.changes);
+    Ok(reply::json(&to::applied(declared)))
 }
 
 pub(crate) async fn list_apps(app: Allowed<QueuesRead>, Parameters(params): Parameters<ReadParams>) -> HandlerResult {

@@ -139,7 +139,7 @@ pub(crate) async fn list_workers(
     }
     app.check_stale(params.consistency)?;
     let view = App::read(&app, app.number(), GetWorkers, params.consistency).await?;
-    let unserved = unserved::find(&app, app.number(), &view.served, params.consistency).await?;
+    let unserved = unserved::find(&app, app.number(), &view, params.consistency).await?;
     let mut workers: Vec<_> = view.workers.into_iter().map(to::worker).collect();
     workers.sort_by(|one, other| (&one.app, &one.name, one.id).cmp(&(&other.app, &other.name, other.id)));
     Ok(reply::json(&WorkerList { workers, unserved }))

@@ -1,11 +1,9 @@
 //! Finds the jobs that no live worker can run: those of a task that none runs, and those that workers have declined.
 
-use std::collections::{BTreeMap, BTreeSet};
-
 use willow_api::{Consistency, ErrorCode, app::UnservedJobs};
 use willow_core::{
     SpaceNumber,
-    apps::{GetWorkers, TaskName},
+    apps::{GetWorkers, TaskName, WorkersView},
     limiter::Selector,
     queue::{
         CountItems, GetQueue, GetRecentConsumers, GetStats, ItemState, StatsOf, TASK_KEY, incompatible_jobs, task_of,
@@ -21,31 +19,23 @@ const CONSUMER_ALIVE_MS: u64 = 90_000;
 /// The tasks of a queue that a list names.
 const TASKS_NAMED: usize = 20;
 
-/// See [`willow_core::apps::WorkersView::served`].
-type Served = BTreeMap<Box<str>, BTreeSet<Box<str>>>;
-
 fn term(key: &str, op: Op) -> Filter {
     Filter::term(Key::new(key).expect("it is a constant"), op)
 }
 
 /// The jobs that no worker asks for, whether it has registered for these tasks or not at all.
-async fn without_worker(
-    app: &App,
-    space: SpaceNumber,
-    queue: &Selector,
-    tasks: &BTreeSet<Box<str>>,
-) -> Result<Filter, Failure> {
-    let recent = GetRecentConsumers { queue: queue.clone(), joins_partitions: true };
+async fn without_worker(app: &App, space: SpaceNumber, queue: &str, workers: &WorkersView) -> Result<Filter, Failure> {
+    let recent = GetRecentConsumers { queue: Selector::Name(queue.into()), joins_partitions: true };
     let recent = app.read(space, recent, Consistency::Stale).await?;
     let is_alive = |asked_ms: u64| asked_ms + CONSUMER_ALIVE_MS > recent.now_ms;
-    let mut asked: Vec<Filter> = Vec::new();
+    let mut asked = workers.served_in_part.get(queue).cloned().unwrap_or_default();
     let is_unregistered = |version: Option<&str>| version.is_none_or(|version| version == PUSH_VERSION);
     for request in
         recent.requests.iter().filter(|it| is_unregistered(it.dequeue.version.as_deref()) && is_alive(it.asked_ms))
     {
         asked.extend((!asked.contains(&request.dequeue.query.filter)).then(|| request.dequeue.query.filter.clone()));
     }
-    let names: Vec<Value> = tasks.iter().map(|task| (&**task).into()).collect();
+    let names: Vec<Value> = workers.served.get(queue).into_iter().flatten().map(|task| (&**task).into()).collect();
     asked.extend((!names.is_empty()).then(|| term(TASK_KEY, Op::In(names))));
     Ok(Filter::and(asked.into_iter().map(Filter::not).chain([term(TASK_KEY, Op::Exists(true))])))
 }
@@ -53,13 +43,13 @@ async fn without_worker(
 pub(crate) async fn find(
     app: &App,
     space: SpaceNumber,
-    served: &Served,
+    workers: &WorkersView,
     consistency: Consistency,
 ) -> Result<Vec<UnservedJobs>, Failure> {
     let mut all = Vec::new();
-    for (name, tasks) in served {
+    for name in workers.served.keys() {
         let found = async {
-            let filter = without_worker(app, space, &Selector::Name(name.clone()), tasks).await?;
+            let filter = without_worker(app, space, name, workers).await?;
             let declined = Filter::and([incompatible_jobs(), Filter::not(filter.clone())]);
             let kinds = [
                 (filter, vec![ItemState::Waiting, ItemState::Delayed], "no live worker runs this task"),
@@ -122,9 +112,10 @@ pub(crate) async fn has_jobs(app: &InSpace, name: &TaskName) -> bool {
 /// A sentence for `why`, if the items of a channel are jobs that no worker asks for.
 pub(crate) async fn explain(app: &InSpace, queue: &Selector, key_values: &KeyValues) -> Option<String> {
     let (task, space) = (task_of(key_values)?, app.number());
-    let served = App::read(app, space, GetWorkers, Consistency::Stale).await.ok()?.served;
+    let workers = App::read(app, space, GetWorkers, Consistency::Stale).await.ok()?;
     let name = App::read(app, space, GetQueue { queue: queue.clone() }, Consistency::Stale).await.ok()?.name;
-    let filter = without_worker(app, space, queue, served.get(&name)?).await.ok()?;
+    workers.served.get(&name)?;
+    let filter = without_worker(app, space, &name, &workers).await.ok()?;
     filter.matches(&|key: &str| key_values.get(key)).then(|| {
         format!(
             "no live worker runs the task {task}; start one, or give the task that replaces it this name as an alias"

@@ -47,7 +47,7 @@ impl WorkerMetrics {
             metrics.unapplied.insert(vec![label("space", name)], u64::from(failures.is_none_or(|all| !all.is_empty())));
         }
         if let Ok(Ok(found)) =
-            tokio::time::timeout(COUNTING, unserved::find(app, space, &view.served, Consistency::Stale)).await
+            tokio::time::timeout(COUNTING, unserved::find(app, space, &view, Consistency::Stale)).await
         {
             for queue in view.served.keys() {
                 let jobs = found.iter().filter(|it| *it.queue == **queue).map(|it| it.jobs).sum();

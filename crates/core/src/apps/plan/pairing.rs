@@ -252,7 +252,7 @@ impl<'a> Pairing<'a> {
             let wanted = self.wanted[*at].0;
             old.subjects.is_subset(&wanted.subjects)
                 && self.has_buckets_of(old, *at)
-                && as_declared(&old.rule).0.has_window_of(wanted.rule.limit)
+                && distance(as_declared(&old.rule).0, wanted.rule.limit) < u64::MAX
         };
         let wanted = self.subjects.get(old.subjects.first()?)?.iter().copied().take(RELATIVES).filter(counts_it);
         wanted.filter_map(|at| self.stored.get(&self.wanted[at].1?)).find(|it| it.has_changes_of(old))
@@ -285,7 +285,8 @@ impl<'a> Pairing<'a> {
         let gap = |stored: &Stored, at: usize| distance(as_declared(&stored.rule).0, self.wanted[at].0.rule.limit);
         let mut all = self.relatives(at, &wanted.subjects);
         all.retain(|it| {
-            it.is_live() && it.belongs_to(wanted) && self.loses(it, &wanted.subjects) && self.has_buckets_of(it, at)
+            let is_own = it.belongs_to(wanted) || it.is_shared() && !it.subjects.is_disjoint(&wanted.subjects);
+            it.is_live() && is_own && self.loses(it, &wanted.subjects) && self.has_buckets_of(it, at)
         });
         // After two deployments in a row, the heir of the first has the newer copy.
         all.retain(|it| {

@@ -1,6 +1,9 @@
 //! Plans queues with their settings, tasks and schedules.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use willow_model::words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind};
 
@@ -80,6 +83,7 @@ impl Planner<'_> {
                     queue: Selector::Name((*name).into()),
                     declaration,
                     resets: Vec::new(),
+                    stay_deleted: Vec::new(),
                     only_costs: true,
                 };
                 self.queue_step(app, name, Command::DeclareQueue(declare));
@@ -90,7 +94,17 @@ impl Planner<'_> {
     pub(super) fn declare_queues(&mut self, queues: &WantedQueues<'_>) {
         let (nothing, stored) = (WantedQueue::default(), self.world.queues);
         let others = stored.declared_queues().filter(|name| !queues.contains_key(name)).map(|name| (name, &nothing));
-        for (name, wanted) in queues.iter().map(|(name, wanted)| (*name, wanted)).chain(others) {
+        let mut all: Vec<_> = queues.iter().map(|(name, wanted)| (*name, wanted)).chain(others).collect();
+        // A schedule that moves takes its due time and its pause from the old queue, so that one comes later.
+        let moved_from: BTreeSet<_> = all
+            .iter()
+            .flat_map(|(name, wanted)| {
+                let names = wanted.schedules.iter().flat_map(|it| &it.other_names);
+                names.map(|(queue, _)| &**queue).filter(move |queue| queue != name)
+            })
+            .collect();
+        all.sort_by_key(|(name, _)| moved_from.contains(name));
+        for (name, wanted) in all {
             let new_queue = || Some((QueueSettings::of_new(wanted.needed_by?.1), Arc::default()));
             if let Some((current, old)) = stored.declared_state(name).or_else(new_queue).filter(|_| self.is_here(name))
             {
@@ -121,8 +135,12 @@ impl Planner<'_> {
         if new != *old || self.upkeep.unchecked_queues.contains(name) {
             let app = wanted.needed_by.map(|(app, _)| &app.name);
             let app = new.schedules.iter().chain(&old.schedules).next().map(|it| &it.app).or(app).cloned();
+            let may_repair =
+                self.upkeep.unchecked_queues.contains(name) || !self.world.version.has(Feature::LastingLimits);
+            let known = new.schedules.iter().filter(|it| !may_repair && find(&old.schedules, it).is_some());
             let declare = DeclareQueue {
                 queue: Selector::Name(name.into()),
+                stay_deleted: known.map(|it| it.item.key_values.clone()).collect(),
                 declaration: Arc::new(new),
                 resets,
                 only_costs: false,
@@ -193,7 +211,15 @@ impl Planner<'_> {
             let show = |task: &TaskInForce| {
                 if task.name == *name { show_task(&task.settings) } else { format!("runs as {}", task.name) }
             };
-            let texts = [old.get(name).map(show), new.get(name).map(show)];
+            let mut texts = [old.get(name).map(show), new.get(name).map(show)];
+            let limits = [old, new].map(|tasks| tasks.get(name).map(|task| self.show_shared_limits(task)));
+            if let [Some(before), Some(after)] = limits
+                && before != after
+            {
+                for (text, limits) in texts.iter_mut().flatten().zip([before, after]) {
+                    *text = if text.is_empty() { limits } else { format!("{text}, {limits}") };
+                }
+            }
             if let Some(action) = action_of(&texts) {
                 let app = new.get(name).or_else(|| old.get(name)).map_or("", |task| &task.app);
                 self.note(app, Kind::Task, &format!("{queue}/{name}"), action, texts);
@@ -202,6 +228,12 @@ impl Planner<'_> {
         for (name, task) in new {
             self.check_handler(&task.app, queue, &format!("the task {name}"), task.settings.on_failure.as_ref());
         }
+    }
+
+    fn show_shared_limits(&self, task: &TaskInForce) -> String {
+        let units = task.costs.iter().map(|cost| &*cost.unit).filter(|unit| self.lasting_units.contains(*unit));
+        let names = Vec::from_iter(units).join(" and ");
+        if names.is_empty() { "no shared limit".to_owned() } else { format!("shares {names}") }
     }
 
     fn check_handler(&mut self, app: &str, queue: &str, of: &str, handler: Option<&FailureHandler>) {

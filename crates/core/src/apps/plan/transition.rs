@@ -8,7 +8,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use willow_model::{
-    Id, ValueRef,
+    Id, KeyValues, Origin, Value, ValueRef,
     bugs::{self, Bug},
     reserved::QUEUE_NAME,
     words::{DeclarationAction as Action, DeclarationProblemKind as Problem, DeclaredKind as Kind},
@@ -21,7 +21,10 @@ use super::{
     rules::{is_alike, is_overridden, show, terms_of, terms_of_new, update},
 };
 use crate::{
-    apps::desired::{WantedRule, problem, valid_name},
+    apps::{
+        desired::{WantedRule, problem, valid_name},
+        shape::bucket_keys,
+    },
     limiter::{Command, CreateRule, FlowControl, Heritage, RetireRule, RuleMode, RuleOwner, RuleView, UpdateRule},
     limits,
 };
@@ -78,6 +81,8 @@ impl Planner<'_> {
         let pairing = Pairing::of(all.iter().filter(|wanted| self.is_rule_here(wanted)).collect(), self);
         self.plan.rows += 8 * pairing.stored.len() + pairing.compared_overrides;
         let mut later = Later { kept: pairing.wanted.iter().filter_map(|(_, id)| *id).collect(), ..Later::default() };
+        let lasting = pairing.wanted.iter().filter(|(wanted, stored)| wanted.shared.is_some() && stored.is_some());
+        self.lasting_units = lasting.filter_map(|(wanted, _)| wanted.rule.unit.clone()).collect();
         self.add_costs(queues);
         (0..pairing.wanted.len()).for_each(|at| self.prepare_rule(at, &pairing, &mut later));
         // The next plan sees whether all overrides have arrived.
@@ -277,7 +282,12 @@ impl Planner<'_> {
             if old.is_some() { Action::Update } else { Action::Create },
             [before, Some(after)],
         );
+        let witnesses: Vec<_> = pairing.finer_predecessors(at).map(|old| witness(old, &rule, wanted)).collect();
         self.rule_step(app, &name, Command::CreateRule(rule));
+        for witness in witnesses.into_iter().flatten() {
+            later.needs_another_plan = true;
+            self.rule_step(app, &witness.name.clone(), Command::CreateRule(witness));
+        }
     }
 
     fn endings<'a>(&self, pairing: &'a Pairing<'_>, later: &Later<'_>, queues: &WantedQueues<'_>) -> Vec<Ending<'a>> {
@@ -332,6 +342,27 @@ impl Planner<'_> {
             self.rule_step("", name, Command::RetireRule(RetireRule { rule, owner: None }));
         }
     }
+}
+
+/// A copy of an old rule that counts the unit of its successor. The next plan retires it, and it then counts what a rollback needs.
+fn witness(old: &Stored, successor: &CreateRule, wanted: &WantedRule<'_>) -> Option<CreateRule> {
+    let keys = bucket_keys(&old.rule.key_values, old.rule.spans_queues).chain([QUEUE_NAME]);
+    let limit = old.rule.limit.with_most(Some(u32::MAX.into()));
+    let heritage = Heritage { at_least: vec![old.rule.id], tasks: wanted.tasks.clone(), ..Heritage::default() };
+    let owner = RuleOwner {
+        subjects: wanted.subjects.clone(),
+        heritage: Some(heritage.into()),
+        ..RuleOwner::of(&wanted.app.name, (limit, RuleMode::Enforce, FlowControl::OFF))
+    };
+    Some(CreateRule {
+        name: valid_name(format!("{}.usage-{:08x}", successor.name, old.rule.id.to_u128() as u32)),
+        key_values: KeyValues::collect(Origin::Pattern, keys.map(|key| (key, Value::Any))).ok()?,
+        limit,
+        mode: RuleMode::Enforce,
+        flow: FlowControl::OFF,
+        owner: Some(Box::new(owner)),
+        ..successor.clone()
+    })
 }
 
 fn has_one_queue(wanted: &WantedRule<'_>) -> bool {

@@ -6,7 +6,7 @@ use super::{App, Version};
 use crate::apps::{declaration::DeclaredTask, lineage};
 
 /// The tasks of a version, by the positions of their lineages.
-type Tasks<'a> = BTreeMap<usize, &'a DeclaredTask>;
+pub(super) type Tasks<'a> = BTreeMap<usize, &'a DeclaredTask>;
 
 impl Version {
     /// Without a label, a version is named after its digest.
@@ -33,6 +33,10 @@ fn is_handler(at: usize, both: [&Tasks<'_>; 2]) -> bool {
     })
 }
 
+pub(super) fn share_task(one: &Tasks<'_>, other: &Tasks<'_>) -> bool {
+    one.keys().any(|task| other.contains_key(task) && !is_handler(*task, [one, other]))
+}
+
 /// Whether two declarations are pools of one release. These have different tasks, and agree on those that they share.
 fn are_siblings((new, own): (&Version, &Tasks<'_>), (old, other): (&Version, &Tasks<'_>)) -> bool {
     let [shared, added, removed] = overlap(own, other);
@@ -56,7 +60,11 @@ impl App {
     pub(in crate::apps) fn is_proven_pool(&self, version: &Version) -> bool {
         let (own, others): (Vec<_>, Vec<_>) =
             self.versions.iter().filter(|it| it.pool.is_some()).partition(|it| it.pool == version.pool);
-        own.iter().any(|own| others.iter().any(|other| other.name == own.name))
+        let tasks: BTreeSet<_> = version.declaration.iter().flat_map(|it| &it.tasks).map(|it| &it.name).collect();
+        let is_part =
+            |other: &Version| other.declaration.iter().any(|it| it.tasks.iter().all(|it| tasks.contains(&it.name)));
+        // Under a label that never changes, a version with fewer tasks looks like a pool.
+        others.iter().any(|other| own.iter().any(|own| other.name == own.name) && !is_part(other))
     }
 
     pub(super) fn assign_pools(&mut self) {

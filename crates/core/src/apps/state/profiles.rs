@@ -5,7 +5,12 @@ use willow_encoding::Layout;
 use willow_model::Id;
 
 use super::{Apps, Worker};
-use crate::{access::identity::IdentityNumber, apps::declaration::TaskName, table::Row, types::app::VersionKey};
+use crate::{
+    access::{Reach, identity::IdentityNumber},
+    apps::declaration::TaskName,
+    table::Row,
+    types::app::VersionKey,
+};
 
 /// The memory of a task's name besides its text.
 const NAME_BYTES: usize = 64;
@@ -28,6 +33,8 @@ pub(in crate::apps) struct Profile {
     pub(in crate::apps) identity: Option<IdentityNumber>,
     pub(in crate::apps) is_guest: bool,
     pub(in crate::apps) tasks: Vec<TaskName>,
+    /// What its workers may take, if that is not all jobs of these tasks.
+    pub(in crate::apps) takes: Option<Reach>,
 }
 
 impl Row for StoredProfile {

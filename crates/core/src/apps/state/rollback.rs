@@ -2,7 +2,10 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use super::{App, Version};
+use super::{
+    App, Version,
+    kinship::{Tasks, share_task},
+};
 use crate::apps::lineage;
 
 impl App {
@@ -19,6 +22,23 @@ impl App {
         let mut release = self.versions.iter().enumerate().filter(|(_, it)| it.name == version.name);
         !self.has_live_release(version)
             && release.any(|(at, it)| self.newest_live_in_pool(it).is_some_and(|live| live < at))
+    }
+
+    /// A release has had workers. So its named pools that were only applied no longer stand for workers that have yet to come.
+    pub(super) fn end_applied_pools(&mut self, label: &str) {
+        let running: BTreeSet<_> = self.versions.iter().filter(|it| it.workers > 0).map(|it| it.pool).collect();
+        let of_release = self.versions.iter_mut().filter(|it| *it.name == *label && it.pool_name.is_some());
+        of_release.filter(|it| it.has_tasks() && !running.contains(&it.pool)).for_each(|it| it.is_applied = false);
+    }
+
+    /// Whether a named pool is of a release that was rolled back to one from before the pools had names.
+    pub(super) fn has_lost_its_name(&self, version: &Version, tasks: &[Tasks<'_>]) -> bool {
+        let first_named = self.versions.iter().position(|it| it.pool_name.is_some()).unwrap_or(0);
+        let all = || self.versions.iter().zip(tasks);
+        let is_replaced = |named| all().take(first_named).any(|(it, own)| it.is_live() && share_task(own, named));
+        version.pool_name.is_some()
+            && !self.has_live_release(version)
+            && all().any(|(it, tasks)| it.name == version.name && it.pool_name.is_some() && is_replaced(tasks))
     }
 
     pub(super) fn follow_live_releases(&mut self) {

@@ -120,9 +120,12 @@ impl App {
             } else {
                 other.name == new.name && other.pool != new.pool && other.has_tasks() && new.has_tasks()
             };
-            other.is_in_force &= stays || other.workers > 0;
             other.is_applied &= stays && !by_worker;
-            other.standby.take_if(|_| !by_worker);
+            // The earlier version of a named pool goes on standby, for a rollback.
+            if new.pool_name.is_none() {
+                other.is_in_force &= stays || other.workers > 0;
+                other.standby.take_if(|_| !by_worker);
+            }
         }
     }
 
@@ -136,7 +139,8 @@ impl App {
                 && tasks[at].keys().all(is_covered)
                 && others().all(|it| it.name != version.name || it.pool_name.is_some())
                 && (others().any(|it| it.pool_name.is_none()) || version.is_part_of(&Vec::from_iter(others())));
-            if others().all(|it| it.pool != version.pool) && !is_merged && !bugs::is_on(Bug::StoppedPoolDropped) {
+            let has_left = is_merged || self.has_lost_its_name(version, &tasks);
+            if others().all(|it| it.pool != version.pool) && !has_left && !bugs::is_on(Bug::StoppedPoolDropped) {
                 chosen.push(at);
             }
         }

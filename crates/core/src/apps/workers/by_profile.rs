@@ -5,6 +5,7 @@ use willow_model::Id;
 use super::{NO_WORKER, RegisterWorker};
 use crate::{
     Context, Reply,
+    access::Reach,
     apps::{
         admission::{Submission, unauthorized},
         declaration::TaskName,
@@ -36,7 +37,12 @@ impl RegisterWorker {
         apps.check_worker_count()?;
         let submission = Submission { declaration, rights, only_queue: self.only_queue.as_deref(), by_worker: true };
         let app = apps.app_for(declaration, cx.revision + 1)?;
-        let profile = self.profile(app.number, (declaration.version.clone(), declaration.digest), false, cx);
+        let profile = self.profile(
+            app.number,
+            (declaration.version.clone(), declaration.digest),
+            rights.authority().map(|it| &it.takes),
+            cx,
+        );
         let version = app.versions.iter().find(|it| it.is(&profile.version) && it.declaration.is_some());
         let is_running = version.is_some_and(|it| it.is_authorized && it.workers > it.guests);
         let stored = apps.apps.by_key(&app.number).filter(|it| (&it.name, it.is_named) == (&app.name, app.is_named));
@@ -54,9 +60,10 @@ impl RegisterWorker {
         prepared.store(apps, cx)
     }
 
-    fn profile(&self, app: u64, version: VersionKey, is_guest: bool, cx: &Context) -> Profile {
+    fn profile(&self, app: u64, version: VersionKey, takes: Option<&Reach>, cx: &Context) -> Profile {
         let tasks = self.tasks.iter().map(|(name, _)| name.clone()).collect();
-        Profile { app, version, identity: cx.identity, is_guest, tasks }
+        let takes = takes.filter(|it| !self.tasks.iter().all(|(name, _)| it.has_whole(&name.queue))).cloned();
+        Profile { app, version, identity: cx.identity, is_guest: false, tasks, takes }
     }
 
     /// Only tasks with running jobs are stored for each worker.
@@ -121,8 +128,9 @@ impl RegisterWorker {
         }
         let has_same_tasks = || apps.tasks_of(worker).eq(self.tasks.iter().map(|(name, _)| name));
         if !is_short && (self.profile.is_some() || id.is_none() || !has_same_tasks()) {
-            let is_guest = apps.profile(id).is_some_and(|it| it.is_guest);
-            let new = self.join(self.profile(worker.app, worker.version.clone(), is_guest, cx), 0, apps, cx)?;
+            let old = apps.profile(id);
+            let new = self.profile(worker.app, worker.version.clone(), old.and_then(|it| it.takes.as_ref()), cx);
+            let new = self.join(Profile { is_guest: old.is_some_and(|it| it.is_guest), ..new }, 0, apps, cx)?;
             apps.release_profile(id.replace(new));
         }
         let worker = apps.workers.get_mut(slot).expect("its slot was just found");
@@ -130,6 +138,7 @@ impl RegisterWorker {
         cx.timers.reset(Timer::Worker(slot.tag()), Some(worker.expires_ms), Some(expires_ms));
         (worker.tasks, worker.profile, worker.seen_ms, worker.expires_ms) = (self.running(), id, cx.now_ms, expires_ms);
         (worker.name, worker.slots) = (self.name, self.slots);
+        apps.note_survivor(slot, cx);
         apps.reply_for(apps.worker(slot), world, cx)
     }
 }

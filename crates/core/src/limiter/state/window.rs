@@ -345,6 +345,7 @@ impl Limiter {
             let Some((key, window)) = self.starts_key(limit, &values, cx.now_ms) else { continue };
             cx.work.spend(limits::STARTS_COST);
             let before = self.starts.slot(&key.id);
+            self.reset_predecessors(key.id, key_values, cx);
             if let Some(slot) = before {
                 self.starts.change_row(slot, |row| {
                     (row.starts, row.attribution) = Default::default();

@@ -84,6 +84,7 @@ impl Machine {
             let queue = detach.queue.clone();
             self.in_space(from, move |space| {
                 space.queues.move_queue(&queue, number, &mut space.limiter, &mut space.cx);
+                space.apps.plan_after_move(false, &mut space.cx);
                 space.follow_up();
             });
         }

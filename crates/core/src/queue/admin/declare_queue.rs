@@ -41,6 +41,9 @@ pub struct DeclareQueue {
     /// Whether a later step of the plan brings the rest, and the schedules stay until then.
     #[serde(rename = "+23 only_costs")]
     pub only_costs: bool,
+    /// The schedules that are not created again if an operator has deleted them, because the sender may not do that.
+    #[serde(rename = "+23 stay_deleted")]
+    pub stay_deleted: Vec<KeyValues>,
 }
 
 declare! {
@@ -109,7 +112,12 @@ impl DeclareQueue {
     }
 
     /// What is left to do after [`DeclareQueue::apply`]. A partition has only the schedules that it `owns`.
-    pub(crate) fn schedule_commands(&self, queues: &Queues, owns: impl Fn(&KeyValues) -> bool) -> Vec<Command> {
+    pub(crate) fn schedule_commands(
+        &self,
+        queues: &Queues,
+        owns: impl Fn(&KeyValues) -> bool,
+        cx: &Context,
+    ) -> Vec<Command> {
         let Some(queue) = queues.active_queue(&self.queue).ok().filter(|_| !self.only_costs) else { return Vec::new() };
         let QueueDeclaration { tasks, schedules, .. } = &*self.declaration;
         let current_name = |item: &KeyValues| tasks.get(task_of(item)?).map(|task| &task.name);
@@ -127,8 +135,11 @@ impl DeclareQueue {
                 let row = queues.schedules.get(slot);
                 let is_same = row.owner.is_some() && row.item == schedule.item && row.timetable == schedule.timetable;
                 if resets && row.is_overridden() || !is_same && !row.is_overridden() {
-                    commands.push(self.set(schedule, None));
+                    commands.push(self.set(schedule, None, cx));
                 }
+                continue;
+            }
+            if self.stay_deleted.contains(keys) {
                 continue;
             }
             // The task was renamed, has other keys, or had its schedule from a released task layer.
@@ -137,7 +148,7 @@ impl DeclareQueue {
             };
             let earlier = outdated.iter().position(is_same_task).map(|at| outdated.remove(at));
             let earlier = earlier.or_else(|| in_other_queue(queues, schedule).filter(|row| row.queue != queue));
-            commands.push(self.set(schedule, earlier.filter(|row| !resets || !row.is_overridden())));
+            commands.push(self.set(schedule, earlier.filter(|row| !resets || !row.is_overridden()), cx));
             if earlier.is_some_and(|row| row.is_paused) {
                 let pause = PauseSchedule { queue: self.queue.clone(), key_values: keys.clone(), is_paused: true };
                 commands.push(Command::PauseSchedule(pause));
@@ -152,7 +163,7 @@ impl DeclareQueue {
     }
 
     /// Keeps an operator's timetable of the `earlier` schedule, and its next due time.
-    fn set(&self, schedule: &ScheduleInForce, earlier: Option<&Schedule>) -> Command {
+    fn set(&self, schedule: &ScheduleInForce, earlier: Option<&Schedule>, cx: &Context) -> Command {
         let timetable = earlier.filter(|row| row.is_overridden()).map_or(&schedule.timetable, |row| &row.timetable);
         let is_as_before = |row: &&Schedule| {
             (&row.timetable.cron, &row.timetable.time_zone) == (&timetable.cron, &timetable.time_zone)
@@ -162,7 +173,7 @@ impl DeclareQueue {
             queue: self.queue.clone(),
             item: schedule.item.clone(),
             timetable: timetable.clone(),
-            due_ms: earlier.filter(is_as_before).and_then(|row| row.due_ms),
+            due_ms: earlier.filter(|row| is_as_before(row) || row.is_overdue(cx)).and_then(|row| row.due_ms),
         })
     }
 }

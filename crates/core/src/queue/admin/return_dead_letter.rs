@@ -42,7 +42,9 @@ pub(in crate::queue) fn return_dead_letter(
     };
     if is_outdated(queues, &letter, cx) {
         queues.record_dead_letter(&letter, JobState::Superseded, cx);
-        return queues.update_channel(channel, limiter, cx);
+        queues.update_channel(channel, limiter, cx);
+        let handler = letter.item.rare.notes.as_ref().and_then(|notes| notes.handler);
+        return handler.into_iter().for_each(|handler| withdraw_handler(queues, handler, limiter, cx));
     }
     let DeadLetter { queue, mut item, .. } = letter;
     let handler =

@@ -65,7 +65,9 @@ impl SetSchedule {
             let schedule = queues.schedules.get_mut(slot).expect("its slot was just found");
             let old = std::mem::replace(&mut schedule.timetable, timetable);
             (schedule.item, schedule.revision, schedule.set_by, schedule.owner) = (item, revision, set_by, owner);
-            if (Timetable { if_overlapping: schedule.timetable.if_overlapping, ..old }) != schedule.timetable {
+            if (Timetable { if_overlapping: schedule.timetable.if_overlapping, ..old }) != schedule.timetable
+                && !schedule.is_overdue(cx)
+            {
                 schedule.is_unplanned = is_unplanned;
                 queues.schedules.set_due(slot, due_ms);
             }

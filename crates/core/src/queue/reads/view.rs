@@ -307,6 +307,11 @@ impl Shown for ChannelView {
 impl Shown for ItemView {
     fn bytes(&self) -> usize {
         let data = crate::payload::length(self.data.as_deref().unwrap_or_default(), self.payload.as_ref());
-        self.key_values.as_bytes().len() + data + self.details.as_ref().map_or(0, |details| details.past.bytes())
+        let defaults =
+            self.data.as_ref().and_then(|_| self.options.job.as_ref()?.defaults.as_deref()).map_or(0, str::len);
+        self.key_values.as_bytes().len()
+            + data
+            + defaults
+            + self.details.as_ref().map_or(0, |details| details.past.bytes())
     }
 }

@@ -25,7 +25,7 @@ use crate::{
     table::Slot,
     types::{
         item::{FailureHandler, Inherited, ItemOptions, JobOptions},
-        task::{JobFailure, task_of, with_task},
+        task::{JobFailure, WITHDRAWN, task_of, with_task},
     },
 };
 
@@ -61,6 +61,13 @@ impl Queues {
         };
         let handler = job.and_then(|job| job.on_failure.as_ref()).or_else(of_task).or(queue.config.on_failure.as_ref());
         handler.filter(|handler| !handler.is_none())
+    }
+
+    /// The last attempt of a withdrawn handler may have given it another reason.
+    pub(super) fn keep_reason_of_withdrawal(&mut self, slot: Slot<Item>) {
+        if self.item_row(slot).is_outdated() {
+            self.item_mut(slot).rare.to_mut().reason = Some(WITHDRAWN.into());
+        }
     }
 
     /// `failed` is no longer stored, but its channel is. If the handler cannot be enqueued, the reason of the item says so.

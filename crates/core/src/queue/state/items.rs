@@ -279,6 +279,7 @@ impl Queues {
         limiter: &mut Limiter,
     ) -> Nacked {
         self.remember_failure(slot, &mut delivery, cx);
+        self.keep_reason_of_withdrawal(slot);
         let (item, extra) = (self.item_row(slot), self.extra(slot));
         let (id, channel) = (item.id, item.channel);
         let exhausted = item.is_last_attempt(item.attempts);
@@ -354,6 +355,7 @@ impl Queues {
         let waited_ms = delivery.started_ms.saturating_sub(delivery.due_ms);
         let is_cancelled = extra.is_cancelled || self.item_row(slot).is_outdated();
         if is_cancelled {
+            self.keep_reason_of_withdrawal(slot);
             self.remember_work(slot, delivery, WorkResult::Cancelled, cx);
         } else if is_superseded {
             let failures = self.item_row(slot).attempts.saturating_sub(1).saturating_add(extra.earlier_failures);

@@ -16,7 +16,7 @@ use willow_query::{Index, Options, Query};
 
 use super::rows::QueueRow;
 use crate::{
-    SpaceNumber,
+    Context, Feature, SpaceNumber,
     access::identity::IdentityNumber,
     answer::{Answer, Answered, Lookup, Step},
     limiter::Selector,
@@ -61,6 +61,11 @@ impl Schedule {
     /// A released task layer records what it has declared in the key `schedule`: the cron expression, and the time zone if it has one.
     pub(in crate::queue) fn declared_by_key(&self) -> Option<&str> {
         schedule_in_keys(&self.item.key_values)
+    }
+
+    /// Whether its due time has come, and the leader has yet to add the item. A new timetable must not skip that run.
+    pub(in crate::queue) fn is_overdue(&self, cx: &Context) -> bool {
+        !self.is_unplanned && self.due_ms.is_some_and(|due_ms| due_ms <= cx.clock_ms) && cx.has(Feature::CurrentJobs)
     }
 
     /// Whether an operator has changed it since it was declared.

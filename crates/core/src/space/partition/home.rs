@@ -254,7 +254,7 @@ impl Space {
                 }
                 state.transfer = Some(transfer);
             }
-            HomeCommand::EndTransfer(epoch) if epoch == state.map.epoch + 1 => state.end_transfer(self.cx.now_ms),
+            HomeCommand::EndTransfer(epoch) if epoch == state.map.epoch + 1 => self.end_transfer_at_home(),
             HomeCommand::AbortTransfer(epoch, reason) if epoch == state.map.epoch + 1 => {
                 state.abort_transfer(reason)?
             }
@@ -303,6 +303,16 @@ impl Space {
             }
         }
         Ok(Outcome::Done)
+    }
+
+    /// The partition that replaces a lost one starts without the declared schedules.
+    fn end_transfer_at_home(&mut self) {
+        let Some(state) = self.home.state.get_mut(Slot::MIN) else { return };
+        let is_replaced = state.transfer.is_some_and(|transfer| transfer.lost.is_some());
+        state.end_transfer(self.cx.now_ms);
+        if is_replaced {
+            self.apps.plan_after_move(true, &mut self.cx);
+        }
     }
 
     fn change_plan(&mut self, home: SpaceNumber, change: PlanChange, moves_neighbours: bool) -> Reply {

@@ -6,6 +6,7 @@ use serde_json::{Value, json};
 use willow_api::ErrorCode;
 
 use super::access::Guarded;
+use crate::tests::placement::isolate;
 
 const APPLY: &str = "/v1/apps/apply";
 /// An operator's limit, which no response to another caller may have.
@@ -169,5 +170,37 @@ async fn a_worker_restores_only_what_its_own_app_declares() {
         for path in deleted {
             assert_eq!(server.call(Method::GET, path, &Value::Null).await.status, status, "{path}");
         }
+    }
+}
+
+#[tokio::test]
+async fn the_worker_of_one_tenant_changes_nothing_for_the_others() {
+    let guarded = start().await;
+    let (server, path) = (&guarded.server, "/v1/workers/0190163d-8694-739b-aea5-966c26f8ad01");
+    let item = |tenant| json!({"key_values": {"task": "t", "tenant": tenant}});
+    let version = |schema| json!({"app": "shop", "tasks": [{"name": "t", "queue": "qa", "schema": schema}]});
+    let mut applied = version("py:1");
+    applied["schedules"] = json!([{"queue": "qa", "cron": ["0 0 1 1 *"], "item": item("b")}]);
+    server.post(APPLY, &json!({"declaration": applied})).await.ok(200);
+    server.post("/v1/queues/qa/schedules/delete", &item("b")).await.ok(200);
+    server.post("/v1/queues/qa/items/batch", &json!({"items": [item("a"), item("b")]})).await.ok(200);
+    let token = guarded.add("tenant", json!({"allow": ["items.take"], "where": "tenant = \"a\""})).await;
+    let worker =
+        json!({"name": "w", "slots": 1, "tasks": [{"queue": "qa", "task": "t"}], "declaration": version("py:2")});
+    server.call_as(&token, Method::PUT, path, &worker).await.ok(200);
+    assert_eq!(server.post("/v1/queues/qa/schedules/query", &json!({})).await.ok(200)["items"], json!([]));
+    assert_eq!(server.call(Method::GET, "/v1/workers", &Value::Null).await.ok(200)["unserved"][0]["jobs"], 1);
+}
+
+#[tokio::test]
+async fn the_space_of_an_isolated_queue_shows_no_other_queue() {
+    let guarded = start().await;
+    let (server, mut declaration) = (&guarded.server, billing("1", 2));
+    declaration["queues"] = json!([{"name": "qa"}]);
+    server.post(APPLY, &json!({"declaration": declaration})).await.ok(200);
+    isolate(&server.faults.node, "qa").await;
+    for path in ["apps", "apps/billing/declaration"] {
+        let reply = server.call(Method::GET, &format!("/v1/spaces/of-qa/{path}"), &Value::Null).await.json();
+        assert!(reply.to_string().contains("app") && !reply.to_string().contains("charge"), "{reply}");
     }
 }

@@ -69,7 +69,7 @@ enum Field<'a> {
 }
 
 /// Fields of a listed item that a new one can have, too.
-const KEPT: [&str; 20] = [
+const KEPT: [&str; 21] = [
     "key_values",
     "data",
     "data_base64",
@@ -90,6 +90,7 @@ const KEPT: [&str; 20] = [
     "group",
     "group_index",
     "on_failure",
+    "declared",
 ];
 
 /// Reads a file.

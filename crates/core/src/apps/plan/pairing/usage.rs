@@ -7,7 +7,7 @@ use willow_model::{KeyValues, ValueRef, reserved::QUEUE_NAME};
 use super::{Pairing, RELATIVES, Stored};
 use crate::{
     apps::{
-        desired::WantedRule,
+        desired::{JOBS, WantedRule},
         plan::{World, rules::kept_ms},
         shape::{Subjects, bucket_keys},
     },
@@ -38,7 +38,10 @@ impl Pairing<'_> {
                 && old.subjects.difference(&wanted.subjects).all(|it| !self.subjects.contains_key(it));
             // The apps that share a limit rename it in turn.
             let is_renamed = own.is_none() && wanted.shared.is_some() && old.rule.limit == wanted.rule.limit;
-            wanted.rule.spans_queues && (old.rule.unit == wanted.rule.unit || old.is_live() && (ends || is_renamed))
+            let is_wider_rule = wanted.tasks.is_empty() && old.subjects.is_disjoint(&wanted.subjects);
+            is_wider_rule
+                || wanted.rule.spans_queues
+                    && (old.rule.unit == wanted.rule.unit || old.is_live() && (ends || is_renamed))
         };
         let continued = heritage
             .sum_of
@@ -51,7 +54,14 @@ impl Pairing<'_> {
     }
 
     fn sources(&self, at: usize, subjects: &Subjects, world: World<'_>) -> Heritage {
-        let (WantedRule { rule, subjects: all, .. }, own) = self.wanted[at];
+        let (WantedRule { rule, subjects: all, former_units, .. }, own) = self.wanted[at];
+        let was_renamed = |old: &Stored, new: &Stored| {
+            old.rule
+                .unit
+                .as_ref()
+                .and_then(|unit| former_units.get(unit))
+                .is_some_and(|it| !it.is_disjoint(&new.subjects))
+        };
         let mut sources = self.relatives(at, subjects);
         sources.retain(|it| {
             let is_comparable = match (it.rule.limit.per_ms(), rule.limit.per_ms()) {
@@ -61,10 +71,11 @@ impl Pairing<'_> {
             // The usage of a longer quota would count as started now.
             let fits_window = it.rule.limit.calendar().is_none() || it.rule.limit.per_ms() <= rule.limit.per_ms();
             // Two shared limits that both exist, with different values, are the budgets of different services.
-            let is_other_service = own.is_some_and(|own| self.stored[&own].is_shared())
-                && it.is_shared()
-                && it.rule.unit != rule.unit
-                && it.rule.limit.most() != rule.limit.most();
+            let is_other_service =
+                own.map(|own| &self.stored[&own]).is_some_and(|own| own.is_shared() && !was_renamed(it, own))
+                    && it.is_shared()
+                    && it.rule.unit != rule.unit
+                    && it.rule.limit.most() != rule.limit.most();
             is_comparable
                 && !is_other_service
                 && bucket_keys(&rule.key_values, rule.spans_queues).all(|key| it.rule.key_values.get(key).is_some())
@@ -95,6 +106,19 @@ impl Pairing<'_> {
         let sum_of: BTreeSet<_> = summed.iter().map(|it| it.rule.id).collect();
         let at_least = sources.iter().map(|it| it.rule.id).filter(|id| !sum_of.contains(id)).collect();
         Heritage { sum_of: sum_of.into_iter().collect(), at_least, ..Heritage::default() }
+    }
+
+    /// The rate limits with smaller buckets that a new rule replaces. Once retired, they would miss jobs with its unit or another name.
+    pub(in crate::apps::plan) fn finer_predecessors(&self, at: usize) -> impl Iterator<Item = &Stored> {
+        let WantedRule { rule: new, subjects, renamed, .. } = self.wanted[at].0;
+        self.relatives(at, subjects).into_iter().filter(move |it| {
+            let is_blind = if it.rule.spans_queues { it.rule.unit != new.unit } else { renamed.is_some() };
+            let is_finer = !self.has_buckets_of(it, at)
+                && bucket_keys(&new.key_values, true).all(|key| it.rule.key_values.get(key).is_some());
+            let are_rates =
+                new.limit.per_ms().is_some() && it.rule.limit.per_ms().is_some() && it.rule.limit.calendar().is_none();
+            new.spans_queues && are_rates && it.is_current() && it.wanted.is_none() && is_blind && is_finer
+        })
     }
 
     /// A retired rule misses refunds and resets, so it counts only if no current one has all that it has.
@@ -167,23 +191,36 @@ impl Pairing<'_> {
     fn of_overlapping_rules(&self, at: usize) -> Heritage {
         let wanted = self.wanted[at].0;
         let (new, mut old) = (&wanted.rule, self.all(Some(&self.leaving)));
-        let is_narrower = |it: &Stored| covers(&new.key_values, &it.rule.key_values);
+        let is_narrower = |it: &Stored| !new.spans_queues && covers(&new.key_values, &it.rule.key_values);
         old.retain(|it| {
             // The usage of a wider rule may be that of other work, so only an equal value shows that it is the same limit.
-            let is_wider = it.rule.limit == new.limit && covers(&it.rule.key_values, &new.key_values);
+            let is_wider =
+                it.rule.limit == new.limit && !it.rule.spans_queues && covers(&it.rule.key_values, &new.key_values);
             it.belongs_to(wanted)
-                && (&it.rule.unit, it.rule.spans_queues, new.spans_queues) == (&new.unit, false, false)
+                && stated_unit(it.rule.unit.as_deref(), it.rule.spans_queues)
+                    == stated_unit(new.unit.as_deref(), new.spans_queues)
+                && !(it.rule.spans_queues && new.spans_queues)
                 && it.rule.limit.per_ms().is_some()
                 && new.limit.per_ms().is_some()
                 && (is_narrower(it) || is_wider)
         });
         let mut parts = Vec::<&Stored>::new();
         for part in old.iter().filter(|it| is_narrower(it)) {
-            parts.extend(parts.iter().all(|it| excludes(&it.rule.key_values, &part.rule.key_values)).then_some(*part));
+            let is_apart = |it: &&Stored| {
+                let have_tasks = it.rule.spans_queues || part.rule.spans_queues;
+                have_tasks && it.subjects.is_disjoint(&part.subjects)
+                    || excludes(&it.rule.key_values, &part.rule.key_values)
+            };
+            parts.extend(parts.iter().all(is_apart).then_some(*part));
         }
         let sum_of = parts.iter().filter(|_| parts.len() > 1).map(|it| it.rule.id).collect();
         Heritage { sum_of, at_least: old.iter().map(|it| it.rule.id).collect(), ..Heritage::default() }
     }
+}
+
+/// The unit in which producers state what a rule counts. That of a shared limit starts with its name.
+fn stated_unit(unit: Option<&str>, spans_queues: bool) -> Option<&str> {
+    if spans_queues { unit?.rsplit_once('/').map(|(_, unit)| unit).filter(|unit| *unit != JOBS) } else { unit }
 }
 
 /// Whether one pattern selects all that another does. A task is in one queue, whether or not a rule names that.

@@ -4,6 +4,7 @@ use rand::{RngExt, SeedableRng, rngs::StdRng, seq::IndexedRandom};
 use serde_json::{Value, json};
 
 use super::{HOUR_MS, Jobs};
+use crate::tests::harness::PATIENCE;
 
 const TASKS: [&str; 3] = ["a", "b", "c"];
 
@@ -419,4 +420,120 @@ async fn an_override_still_limits_the_tasks_of_a_removed_shared_limit() {
     assert_eq!(jobs.starts("a", 3).await + jobs.starts("b", 3).await, 2);
     jobs.post("apps/shop/reset", json!({"rule": rule})).await;
     assert_eq!(jobs.take("q").await.len(), 4);
+}
+
+#[tokio::test]
+async fn a_dry_run_sees_a_task_join_and_leave_a_shared_limit() {
+    let jobs = Jobs::start(&[]).await;
+    let version = |name| app(None, &[("a", rate(3, Some("x"))), ("b", rate(3, Some("y"))), ("c", rate(3, Some(name)))]);
+    jobs.deploy(version("x")).await;
+    let reply = jobs.post("apps/apply", json!({"declaration": version("y"), "dry_run": true})).await;
+    let change = json!({"kind": "task", "name": "q/c", "action": "update", "before": "shares x", "after": "shares y"});
+    assert_eq!(reply["changes"], json!([change]));
+}
+
+#[tokio::test]
+async fn overrides_follow_a_task_out_of_the_limit_of_another_app() {
+    for name in [None, Some("y")] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.deploy(json!({"app": "crm", "tasks": [{"name": "b", "queue": "q", "limits": [rate(9, Some("x"))]}]}))
+            .await;
+        jobs.deploy(app(None, &[("a", rate(9, Some("x")))])).await;
+        let keys = json!({"_willow_queue_name": {"any": true}, "tenant": "t"});
+        let path = format!("limiter/rules/x.rate-{HOUR_MS}ms/overrides");
+        jobs.post(&path, json!({"name": "slow", "key_values": keys, "limit": 2})).await;
+        jobs.deploy(app(None, &[("a", rate(9, name))])).await;
+        assert_eq!([jobs.starts("a", 9).await, jobs.starts("b", 9).await], [2, 2], "{name:?}");
+    }
+}
+
+#[tokio::test]
+async fn pools_rename_and_lower_a_shared_limit_in_any_order() {
+    for order in [["a", "b"], ["b", "a"]] {
+        let jobs = Jobs::start(&[]).await;
+        for (version, limit, name, started) in [("1", 10, "x", 8), ("2", 9, "y", 1)] {
+            for task in order {
+                let mut pool = app(Some(version), &[(task, rate(limit, Some(name)))]);
+                pool["pool"] = json!(task);
+                jobs.deploy(pool).await;
+            }
+            assert_eq!(jobs.starts("a", 8).await, started, "{order:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_keeps_the_reset_of_a_budget() {
+    let version = |hours, name: Option<&str>| {
+        app(None, &[("a", json!({"limit": 3, "per_ms": hours * HOUR_MS, "per": ["tenant"], "name": name}))])
+    };
+    let of_task =
+        json!({"key_values": {"_willow_queue_name": "q", "task": "a", "tenant": "t"}, "amount": 0, "only_begun": true});
+    let shared =
+        json!({"key_values": {"_willow_queue_name": "q", "tenant": "t"}, "amount": 0, "only_begun": true, "unit": "x"});
+    for (name, reset) in [(None, of_task), (Some("x"), shared)] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.deploy(version(1, None)).await;
+        assert_eq!(jobs.starts("a", 3).await, 3);
+        jobs.deploy(version(2, name)).await;
+        jobs.deploy(version(3, name)).await;
+        jobs.server.put("/v1/limiter/counters", &reset).await.ok(200);
+        assert_eq!(jobs.starts("a", 1).await, 1);
+        jobs.deploy(version(1, None)).await;
+        assert_eq!(jobs.starts("a", 3).await, 2, "{name:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_rollback_knows_what_has_started_with_fewer_keys_under_another_name() {
+    let limit = |per: &[&str], name: Option<&str>| json!({"limit": 10, "per_ms": HOUR_MS, "per": per, "name": name});
+    let renamed =
+        json!({"app": "shop", "tasks": [{"name": "b", "queue": "q", "aliases": ["a"], "limits": [limit(&[], None)]}]});
+    for (name, second, task) in [(None, renamed, "b"), (Some("x"), app(None, &[("a", limit(&[], Some("y")))]), "a")] {
+        let (jobs, first) = (Jobs::start(&[]).await, app(None, &[("a", limit(&["tenant"], name))]));
+        for (version, task, count, started) in [(&first, "a", 2, 2), (&second, task, 5, 5), (&first, "a", 9, 3)] {
+            jobs.deploy(version.clone()).await;
+            assert_eq!(jobs.starts(task, count).await, started, "{name:?}");
+            assert!(jobs.post("limiter/rules/query", json!({})).await["items"][1].is_null());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_shared_limit_and_a_wider_rule_keep_each_others_usage() {
+    let shared = app(None, &[("a", json!({"limit": 5, "per_ms": HOUR_MS, "per": ["tenant"], "name": "x"}))]);
+    let rule = json!({"name": "r", "key_values": {"tenant": {"any": true}}, "limit": 5, "per_ms": HOUR_MS});
+    let wider = json!({"app": "shop", "rules": [rule]});
+    for versions in [[&shared, &wider], [&wider, &shared]] {
+        let jobs = Jobs::start(&[]).await;
+        for (version, started) in versions.into_iter().zip([3, 2]) {
+            jobs.deploy(version.clone()).await;
+            assert_eq!(jobs.starts("a", 3).await, started, "{versions:?}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_deployment_just_after_a_due_time_keeps_that_run() {
+    let version = |queue: &str, other: u8| {
+        let cron = ["0 * * * *".to_owned(), format!("0 0 29 2 {other}")];
+        let schedule = json!({"queue": queue, "cron": cron, "item": {"key_values": {"task": "a"}}});
+        json!({"app": "shop", "tasks": [{"name": "a", "queue": queue}], "schedules": [schedule]})
+    };
+    for (first, second) in [("q", "q"), ("q", "other"), ("other", "q")] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.deploy(version(first, 1)).await;
+        let is_planned = |page: &Value| {
+            jobs.server.clock.advance(500);
+            page["items"][0]["next_at"].as_str().is_some_and(|at| at.contains(":00:00") && !at.contains("T08:"))
+        };
+        jobs.until(&format!("queues/{first}/schedules/query"), json!({}), is_planned).await;
+        jobs.server.clock.advance(HOUR_MS);
+        jobs.deploy(version(second, 2)).await;
+        let deadline = tokio::time::Instant::now() + PATIENCE;
+        while jobs.take("q").await.len() + jobs.take("other").await.len() == 0 {
+            assert!(tokio::time::Instant::now() < deadline, "{first} to {second}: the run is lost");
+            jobs.server.clock.advance(50);
+        }
+    }
 }

@@ -84,3 +84,25 @@ async fn partitions_by_task_refuse_a_handler_with_another_task() {
         jobs.post("queues/q/items", json!({"key_values": {"task": "t"}, "declared": {"on_failure": handler}})).await;
     }
 }
+
+#[tokio::test]
+async fn a_running_handler_that_fails_after_the_retry_ends_as_withdrawn() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.add("a", json!({"on_failure": {"task": "h"}})).await;
+    jobs.settle(&jobs.next("q").await, json!({"action": "nack", "give_up": true})).await;
+    let handler = jobs.next("q").await;
+    jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+    jobs.settle(&handler, json!({"action": "nack", "reason": "timeout"})).await;
+    let job = jobs.get(&format!("queues/q/jobs/{}", handler["item"].as_str().unwrap())).await;
+    assert_eq!(job["reason"], "withdrawn, because its job was retried", "{job}");
+}
+
+#[tokio::test]
+async fn a_redrive_that_supersedes_a_job_withdraws_its_handler() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.add("a", json!({"data": 1, "updatable": true, "on_failure": {"queue": "other"}})).await;
+    jobs.settle(&jobs.next("q").await, json!({"action": "nack", "give_up": true})).await;
+    jobs.add("a", json!({"data": 2, "updatable": true})).await;
+    jobs.post("queues/q/dead-letters/redrive", json!({})).await;
+    assert_eq!(jobs.take("other").await.len(), 0);
+}

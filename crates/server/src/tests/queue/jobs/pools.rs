@@ -100,11 +100,13 @@ async fn pools_that_are_applied_in_turn_all_precede_older_workers() {
 
 #[tokio::test]
 async fn a_task_that_may_have_been_removed_is_reported() {
-    let jobs = Jobs::start(&[]).await;
-    jobs.register(1, &pool(None, &["mail", "digest"])).await;
-    jobs.register(2, &pool(None, &["mail", "weekly"])).await;
-    jobs.unregister(1).await;
-    assert!(jobs.get("apps").await["problems"].to_string().contains("keeps the task digest"));
+    for (version, tasks) in [(None, &["mail", "weekly"][..]), (Some("latest"), &["mail"])] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.register(1, &pool(version, &["mail", "digest"])).await;
+        jobs.register(2, &pool(version, tasks)).await;
+        jobs.unregister(1).await;
+        assert!(jobs.get("apps").await["problems"].to_string().contains("keeps the task digest"));
+    }
 }
 
 #[tokio::test]
@@ -194,5 +196,46 @@ async fn pools_of_one_release_that_disagree_are_reported() {
         let mut declaration = named("other", Some(version), &["mail"]);
         declaration["tasks"][0]["max_attempts"] = json!(9);
         assert_eq!(jobs.apply(&declaration).await["problems"].as_array().unwrap().len(), problems);
+    }
+}
+
+#[tokio::test]
+async fn an_outage_is_no_rollback_but_a_crash_is() {
+    for outage_ms in [8500, 60_000] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.register(1, &pool(Some("1"), &["mail"])).await;
+        jobs.register(2, &pool(Some("2"), &["mail", "digest"])).await;
+        jobs.server.clock.advance(1000);
+        jobs.register(1, &pool(Some("1"), &["mail"])).await;
+        jobs.server.clock.advance(outage_ms - 1000);
+        jobs.add_job("other", json!({})).await;
+        assert_eq!(jobs.schedule_count().await, 2);
+        jobs.register(1, &pool(Some("1"), &["mail"])).await;
+        assert_eq!(jobs.schedule_count().await, 1);
+    }
+}
+
+#[tokio::test]
+async fn a_pool_that_was_only_applied_follows_a_rollback() {
+    let jobs = Jobs::start(&[]).await;
+    for (worker, version, task) in [(1, "1", "bill"), (2, "2", "invoice")] {
+        jobs.register(worker, &named("web", Some(version), &["chat"])).await;
+        jobs.apply(&named("night", Some(version), &[task])).await;
+    }
+    jobs.unregister(2).await;
+    assert_eq!(Vec::from_iter(jobs.scheduled_tasks().await), ["bill", "chat"]);
+}
+
+#[tokio::test]
+async fn named_pools_follow_a_rollback_to_a_release_without_names() {
+    let jobs = Jobs::start(&[]).await;
+    let (mail, billing) =
+        (named("mail", Some("2"), &["mail", "new"]), named("billing", Some("2"), &["bill", "remind"]));
+    for (worker, declaration) in (1..).zip([pool(Some("1"), &["mail"]), pool(Some("1"), &["bill"]), mail, billing]) {
+        jobs.register(worker, &declaration).await;
+    }
+    for (worker, schedules) in [(2, 4), (4, 4), (3, 2)] {
+        jobs.unregister(worker).await;
+        assert_eq!(jobs.schedule_count().await, schedules, "without worker {worker}");
     }
 }
