@@ -1,6 +1,7 @@
 """The logs of attempts, and the calls for the records of jobs."""
 
 import asyncio
+import copy
 import io
 import logging
 import logging.handlers
@@ -167,6 +168,43 @@ def test_a_handler_drops_and_redacts_records(direct: Client) -> None:
     assert logs_through(direct, logging.NullHandler(), handler) == "password ***\nrefused\nValueError: ***\n"
     assert len(seen) == 3
     assert logs_through(direct, logging.handlers.MemoryHandler(9, logging.CRITICAL, handler)) == ""
+
+
+@pytest.mark.parametrize("calls_base", [False, True])
+def test_a_handler_can_override_handle(direct: Client, calls_base: bool) -> None:
+    class Own(logging.StreamHandler):  # type: ignore[type-arg]
+        def handle(self, record: logging.LogRecord) -> Any:
+            if "card" not in self.format(record):
+                record = copy.copy(record)
+                record.msg = record.msg.replace("1234", "***")
+                (super().handle if calls_base else self.emit)(record)
+
+    handler = Own(io.StringIO())
+    handler.setFormatter(Redacting())
+    assert logs_through(direct, handler) == "DEBUG bank: pin ***\npassword ***\nrefused\nValueError: ***\n"
+
+
+def test_a_formatter_can_remove_a_field(direct: Client) -> None:
+    class Popping(logging.Formatter):
+        def format(self, record: logging.LogRecord) -> str:
+            fields = vars(record)
+            return record.getMessage().replace(fields.pop("user"), "***") + str(fields.get("token", ""))
+
+    plain, popping = logging.StreamHandler(io.StringIO()), logging.StreamHandler(io.StringIO())
+    plain.setFormatter(logging.Formatter("%(user)s %(message)s"))
+    popping.setFormatter(Popping())
+    # What a filter removes stays removed.
+    popping.addFilter(lambda record: bool(vars(record).pop("token")))
+    item, logger = add(direct), logging.Logger("bank")
+    logger.handlers += [plain, popping]
+
+    @direct.worker("jobs", keep_logs="all")
+    def work(_: Item) -> None:
+        for message in ("paid", "ann paid"):
+            logger.info(message, extra={"user": "ann", "token": "hunter2"})
+
+    work.run(until_empty=True)
+    assert logs_of(direct, item) == "INFO bank: paid\n*** paid\n"
 
 
 def test_the_level_of_a_handler_behind_a_queue_counts(direct: Client) -> None:

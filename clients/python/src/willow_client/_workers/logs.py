@@ -5,6 +5,7 @@ from __future__ import annotations
 import contextlib
 import copy
 import functools
+import inspect
 import logging
 import re
 import threading
@@ -32,10 +33,7 @@ SINK: ContextVar[Callable[[bytes], None] | None] = ContextVar("willow_logs", def
 
 Handled: TypeAlias = tuple[logging.Handler, logging.LogRecord]
 
-ACCEPTED: ContextVar[list[Handled] | None] = ContextVar("willow_handlers", default=None)
-"""The handlers whose filters have accepted the record that is being logged, each with its version of it."""
-
-CURRENT: ContextVar[logging.LogRecord | None] = ContextVar("willow_record", default=None)
+CURRENT: ContextVar[Passage | None] = ContextVar("willow_record", default=None)
 
 NO_CONTENT = dict.fromkeys(("args", "exc_info", "exc_text", "stack_info"))
 
@@ -74,6 +72,23 @@ class LogTail:
         return f"… {total - len(text.encode())} bytes omitted …\n{text}"
 
 
+class Passage:
+    """What the handlers have done with the record that is being logged."""
+
+    def __init__(self, record: logging.LogRecord) -> None:
+        self.record = record
+        self.accepted: list[Handled] = []
+        """The handlers whose filters have accepted it, each with its version of it."""
+        self.taken: dict[int, dict[str, Any]] = {}
+        """By the id of a handler: the fields that it had to format, and that a formatter has since removed."""
+
+
+def passage_of(record: logging.LogRecord) -> Passage | None:
+    """Also takes a copy of the current record, but not an earlier record that a handler flushes."""
+    passage = CURRENT.get()
+    return passage if passage and getattr(record, "created", 0) is getattr(passage.record, "created", None) else None
+
+
 def checked(keep: KeepLogs) -> KeepLogs:
     if keep not in get_args(KeepLogs):
         raise ValueError(f'keep_logs={keep!r} is not valid; give "failed", "all" or "none"')
@@ -91,7 +106,8 @@ class Echo(logging.StreamHandler):  # type: ignore[type-arg]
 
     def handle(self, record: logging.LogRecord) -> Any:
         # `call_and_copy` comes back to this record when the other handlers have had it.
-        return record is CURRENT.get() or super().handle(record)
+        passage = CURRENT.get()
+        return (passage is not None and record is passage.record) or super().handle(record)
 
 
 @functools.cache
@@ -99,15 +115,26 @@ def wrap_call_handlers() -> None:
     """A handler on the root logger would disable `basicConfig` and `lastResort`, be removed by `dictConfig`, and miss
     the loggers that do not propagate.
     """
-    call_handlers, handle = logging.Logger.callHandlers, logging.Handler.handle
+    call_handlers, handle, format_record = logging.Logger.callHandlers, logging.Handler.handle, logging.Handler.format
 
     @functools.wraps(handle)
     def handle_and_note(self: logging.Handler, record: logging.LogRecord) -> Any:
         # A filter may count its records, so it must not be asked a second time.
         verdict: object = handle(self, record)
-        if verdict and (accepted := ACCEPTED.get()) is not None and record is CURRENT.get():
-            accepted.append((self, version_of(record, verdict)))
+        if verdict and (passage := CURRENT.get()) and record is passage.record:
+            passage.accepted.append((self, version_of(record, verdict)))
         return verdict
+
+    @functools.wraps(format_record)
+    def format_and_note(self: logging.Handler, record: logging.LogRecord) -> str:
+        if not (passage := passage_of(record)):
+            return format_record(self, record)
+        fields = vars(record).copy()
+        text = format_record(self, record)
+        passage.taken.setdefault(id(self), {})
+        for taken in passage.taken.values():
+            taken.update({name: fields[name] for name in fields.keys() - vars(record).keys()})
+        return text
 
     @functools.wraps(call_handlers)
     def call_and_copy(self: logging.Logger, record: logging.LogRecord) -> None:
@@ -115,31 +142,52 @@ def wrap_call_handlers() -> None:
         echoes = [handler for handler in handlers if isinstance(handler, Echo)]
         if not sink and not echoes:
             return call_handlers(self, record)
-        accepted: list[Handled] = []
-        tokens = ACCEPTED.set(accepted), CURRENT.set(record)
+        for handler in filter(has_own_handle, handlers):
+            wrap_emit(next(kind for kind in inspect.getmro(type(handler)) if "emit" in vars(kind)))
+        token = CURRENT.set(passage := Passage(record))
         try:
             call_handlers(self, record)
+            # The handlers have reported a record that cannot be formatted.
+            with contextlib.suppress(Exception):
+                written = [(writer, its) for handler, its in passage.accepted for writer in writers_of(handler, its)]
+                if not written and len(handlers) > len(echoes):
+                    return
+                shown, text = as_written(record, written, passage)
+                if text is not None:
+                    shown = with_fields(shown, NO_CONTENT | {"msg": text})
+                # The application may also have given an echo a level, a filter or a formatter.
+                verdicts = [(echo, handle(echo, shown)) for echo in echoes if record.levelno >= echo.level]
+                echoed: list[Handled] = [(echo, version_of(shown, verdict)) for echo, verdict in verdicts if verdict]
+                if sink and (written or echoed or not handlers):
+                    shown, changed = as_written(shown, echoed, passage)
+                    line = changed if changed is not None else FORMATTER.format(shown) if text is None else shown.msg
+                    sink(f"{line}\n".encode(errors="backslashreplace"))
         finally:
-            ACCEPTED.reset(tokens[0])
-            CURRENT.reset(tokens[1])
-        # The handlers have reported a record that cannot be formatted.
-        with contextlib.suppress(Exception):
-            written = [(writer, its) for handler, its in accepted for writer in writers_of(handler, its)]
-            if not written and len(handlers) > len(echoes):
-                return
-            shown, text = as_written(record, written)
-            if text is not None:
-                shown = with_fields(shown, NO_CONTENT | {"msg": text})
-            # The application may also have given an echo a level, a filter or a formatter.
-            verdicts = [(echo, handle(echo, shown)) for echo in echoes if record.levelno >= echo.level]
-            echoed: list[Handled] = [(echo, version_of(shown, verdict)) for echo, verdict in verdicts if verdict]
-            if sink and (written or echoed or not handlers):
-                shown, changed = as_written(shown, echoed)
-                line = changed if changed is not None else FORMATTER.format(shown) if text is None else shown.msg
-                sink(f"{line}\n".encode(errors="backslashreplace"))
+            CURRENT.reset(token)
 
     logging.Handler.handle = handle_and_note  # type: ignore[method-assign]
+    logging.Handler.format = format_and_note  # type: ignore[method-assign]
     logging.Logger.callHandlers = call_and_copy  # type: ignore[method-assign]
+
+
+def has_own_handle(handler: logging.Handler) -> bool:
+    is_inherited = getattr(handler.handle, "__func__", None) is logging.Handler.handle
+    return isinstance(handler, logging.Handler) and not is_inherited and not isinstance(handler, Echo)
+
+
+@functools.cache
+def wrap_emit(kind: Any) -> None:
+    """A handler's own `handle` may drop or redact a record. Only what reaches `emit` shows which."""
+    if not inspect.isfunction(emit := vars(kind)["emit"]):
+        return
+
+    @functools.wraps(emit)
+    def emit_and_note(self: logging.Handler, record: logging.LogRecord, *args: object, **kwargs: object) -> object:
+        if (passage := passage_of(record)) and has_own_handle(self):
+            passage.accepted.append((self, record))
+        return emit(self, record, *args, **kwargs)
+
+    kind.emit = emit_and_note
 
 
 def version_of(record: logging.LogRecord, verdict: object) -> logging.LogRecord:
@@ -165,14 +213,17 @@ def writers_of(handler: logging.Handler, record: logging.LogRecord) -> Iterator[
         yield from (*writers, handler)
 
 
-def as_written(record: logging.LogRecord, written: list[Handled]) -> tuple[logging.LogRecord, str | None]:
+def as_written(
+    record: logging.LogRecord, written: list[Handled], passage: Passage
+) -> tuple[logging.LogRecord, str | None]:
     """Returns a copy of the record as the filters have left it, and a handler's line if that changes its content."""
     if versions := [its for _, its in written if its is not record]:
         original = content_of(record)
         record = min(versions, key=lambda its: shared_words(original, content_of(its)))
     parts = content_of(record) if written else []
     # A format can need the fields that a filter of its own handler has added.
-    texts = [handler.format(with_fields(record, vars(its) | vars(record))) for handler, its in written]
+    fields = [(handler, passage.taken.get(id(handler), {}) | vars(its) | vars(record)) for handler, its in written]
+    texts = [handler.format(with_fields(record, its)) for handler, its in fields]
     changed = [text for text in texts if any(part not in text for part in parts)]
     # One formatter may merely escape what another redacts.
     return copy.copy(record), min(changed, key=lambda text: shared_words(parts, [text]), default=None)
