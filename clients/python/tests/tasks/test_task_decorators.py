@@ -3,8 +3,7 @@
 import asyncio
 import contextvars
 import functools
-import inspect
-from asyncio import run
+import pickle
 from collections.abc import Callable
 from typing import Any
 
@@ -72,43 +71,56 @@ async def double(job: Job, n: int) -> int:
     return 2 * n
 
 
-def complete(coroutine: Any) -> Any:
-    return run(coroutine)
-
-
 def wrapped(wrapper: Callable[..., Any]) -> Any:
     return functools.wraps(double)(wrapper)
 
 
-@pytest.mark.parametrize("has_loop", [False, True])
-def test_a_sync_wrapper_can_run_an_async_function(has_loop: bool) -> None:
-    def with_own_loop(*args: Any) -> int:
-        loop = asyncio.new_event_loop()
-        try:
-            return loop.run_until_complete(double(*args))
-        finally:
-            loop.close()
-
+@pytest.mark.filterwarnings("ignore:coroutine .* was never awaited")
+def test_a_wrapper_that_starts_a_loop_is_told_the_cure() -> None:
     wrappers = [
         wrapped(lambda *args: asyncio.run(double(*args))),
-        wrapped(lambda *args: complete(double(*args))),
-        wrapped(with_own_loop),
+        wrapped(lambda *args: asyncio.get_event_loop().run_until_complete(double(*args))),
         wrapped(lambda *args: async_to_sync(double)(*args)),
     ]
     app: Any = App()
-    tasks = [app.task(name=f"t{at}")(wrapper) for at, wrapper in enumerate(wrappers)]
-    if has_loop:
-        app.task(double)
-    handles = [task.enqueue(2) for task in tasks]
+    handles = [app.task(name=f"t{at}", retries=0)(wrapper).enqueue(2) for at, wrapper in enumerate(wrappers)]
+
+    def cured(job: Job, n: int) -> Any:
+        return wrappers[0](job, n)
+
+    good = app.task(cured).enqueue(2)
+    testing.drain(app, allow_dead=True)
+    assert all("from a task that is a plain `def`" in handle.status().reason for handle in handles)
+    assert good.result() == 4
+
+
+def test_a_wrapper_that_could_start_a_loop_shares_that_of_the_worker() -> None:
+    loops = set()
+
+    async def note(n: int) -> None:
+        loops.add(asyncio.get_running_loop())
+
+    @functools.wraps(note)
+    def either(n: int) -> Any:
+        try:
+            asyncio.get_running_loop()
+        except RuntimeError:
+            return asyncio.run(note(n))
+        return note(n)
+
+    app: Any = App()
+    task = app.task(either)
+    for n in range(3):
+        task.enqueue(n)
     testing.drain(app)
-    assert [handle.result() for handle in handles] == [task(2) for task in tasks] == [4] * len(tasks)
+    assert len(loops) == 1
 
 
 def test_a_sync_wrapper_can_pass_an_awaitable_on() -> None:
     wrappers = [
         wrapped(lambda *args: double(*args)),
         wrapped(lambda *args: asyncio.create_task(double(*args))),
-        # This only looks like `asyncio.run`.
+        wrapped(lambda *args: contextvars.copy_context().run(asyncio.ensure_future, double(*args))),
         wrapped(lambda *args: asyncio.wait_for(contextvars.copy_context().run(double, *args), 120)),
         # As from a cache.
         wrapped(lambda *args: 4),
@@ -119,35 +131,14 @@ def test_a_sync_wrapper_can_pass_an_awaitable_on() -> None:
     assert [handle.result() for handle in handles] == [4] * len(wrappers)
 
 
-def test_each_job_gets_its_own_copy_of_a_mutable_default() -> None:
-    calls: dict[object, list[object]] = {}
+def count(n: int, more: list[int] = []) -> int:  # noqa: B006
+    return n + len(more)
 
-    def noting(function: Any) -> Any:
-        calls[function], function.count = [], 0
 
-        @functools.wraps(function)
-        def wrapper(*args: object, **kwargs: object) -> object:
-            function.count += 1
-            assert inspect.isfunction(function) and "to" in inspect.signature(function).parameters
-            calls[function].append((args, kwargs))
-            return function(*args, **kwargs)
+def test_a_wrapper_can_pickle_a_function_with_a_mutable_default() -> None:
+    def in_pool(function: Any) -> Any:
+        return functools.wraps(function)(lambda *args: pickle.loads(pickle.dumps(function))(*args))
 
-        return wrapper
-
-    def send(name: str, to: list[str] = [], /, *, seen: dict[str, int] = {}) -> int:  # noqa: B006
-        to.append(name)
-        seen[name] = 1
-        return len(to) + len(seen)
-
-    async def asend(name: str, to: list[str] = []) -> int:  # noqa: B006
-        to.append(name)
-        return len(to) + 1
-
-    app: Any = App()
-    tasks = [app.task(noting(noting(function))) for function in (send, asend)]
-    for name in ("ann", "bob"):
-        handles = [task.enqueue(name) for task in tasks]
-        testing.drain(app)
-        assert [handle.result() for handle in handles] == [2, 2]
-    assert list(calls.values()) == [[(("ann",), {}), (("bob",), {})]] * 4
-    assert vars(send)["count"] == 2
+    handle = (app := App()).task(in_pool(count)).enqueue(1)
+    testing.drain(app)
+    assert handle.result() == 1

@@ -1,7 +1,5 @@
 """A worker finds its own default behind aliases, and for the whole input. No job changes it."""
 
-import functools
-import inspect
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -10,7 +8,7 @@ from pydantic import AliasChoices, AliasPath, BaseModel, ConfigDict, Field
 from pydantic.alias_generators import to_camel
 from test_task_defaults import run_by
 
-from willow_client.tasks import App, testing
+from willow_client.tasks import App
 
 
 class Sent(BaseModel):
@@ -111,33 +109,3 @@ def test_an_immutable_default_keeps_its_identity() -> None:
         return n
 
     assert run_by(send, App().task(send)._new_job([1], {}))[1] is marker
-
-
-def binding(function: Any) -> Any:
-    signature = inspect.signature(function)
-
-    def wrapper(*args: object, **kwargs: object) -> object:
-        bound = signature.bind(*args, **kwargs)
-        bound.apply_defaults()
-        return function(*bound.args, **bound.kwargs)
-
-    return functools.wraps(function)(wrapper)
-
-
-def with_partial(function: Any) -> Any:
-    partial = functools.partial(function)
-    return functools.wraps(function)(lambda *args, **kwargs: partial(*args, **kwargs))
-
-
-@pytest.mark.usefixtures("willow")
-@pytest.mark.parametrize("decorator", [binding, with_partial])
-def test_a_decorator_does_not_share_a_default(decorator: Any) -> None:
-    def send(to: str, cc: list[str] = []) -> list[str]:  # noqa: B006
-        cc.append(to)
-        return cc
-
-    task = (app := App()).task(decorator(send))
-    for name in ("ann", "bob"):
-        handle = task.enqueue(name)
-        testing.drain(app)
-        assert handle.result() == [name]

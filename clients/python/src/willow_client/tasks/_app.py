@@ -15,7 +15,6 @@ from .._workers.returns import is_async
 from ..types import ApplyReply, Declaration
 from ._connection import Connection
 from ._declaration import apply, declaration_of
-from ._decorators import needs_loop
 from ._durations import Duration, to_ms
 from ._execution import Wrapper
 from ._handler import Handler
@@ -140,7 +139,7 @@ class App:
         def declare(function: Callable[..., Any]) -> Task[..., Any]:
             if not callable(function):
                 raise TypeError(f"{function!r} is not a function; name the settings, as in @app.task(name=…)")
-            task: Task[..., Any] = (AsyncTask if needs_loop(function) else SyncTask)(self, function, settings)
+            task: Task[..., Any] = (AsyncTask if is_async(function) else SyncTask)(self, function, settings)
             self._register(task)
             return task
 

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import inspect
+import re
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from .._workers.batches import one_for_each
 from .._workers.outcomes import GiveUp, Release, unwrapped
-from .._workers.returns import is_async
 from . import _tracing
 from ._codec import InvalidInputError, InvalidResultError
 from ._job import CURRENT, Decline, Job
@@ -18,6 +17,9 @@ from ._signature import Arguments, UnknownFieldError
 
 if TYPE_CHECKING:
     from ._task import Task
+
+NESTED_LOOP = re.compile("from a running event loop|loop is (already )?running|use AsyncToSync|Already running asyncio")
+"""How asyncio, asgiref and AnyIO refuse to start an event loop inside another."""
 
 
 class UnfitCallError(Exception):
@@ -121,13 +123,16 @@ async def call(
             else:
                 stack.enter_context(wrapper.open(job))
         with contextlib.nullcontext() if task._batch else job._keeping_outcome():
-            result = task._job_function(*[first] * task._signature.takes_job, *args, **kwargs)
-            if task._is_async and inspect.isawaitable(result):
-                result = await result
-            elif inspect.iscoroutine(result) and is_async(task._function):
-                # The wrapper has code that starts an event loop, but has not used it for this coroutine.
-                result = asyncio.run(result)
-            job.result = result
+            try:
+                result = task._call(first, args, kwargs)
+            except RuntimeError as error:
+                if task._is_async and NESTED_LOOP.search(str(error)):
+                    raise RuntimeError(
+                        f"a decorator of the async task {task.name} starts an event loop inside the worker's; "
+                        "remove the decorator, or call the decorated function from a task that is a plain `def`"
+                    ) from error
+                raise
+            job.result = await result if task._is_async and inspect.isawaitable(result) else result
 
 
 def decode(task: Task[..., Any], job: Job) -> Arguments:

@@ -13,10 +13,10 @@ from .._calls.methods import Results
 from .._transport.asyncio_runtime import Asyncio
 from .._transport.runtime import run
 from .._transport.thread_runtime import Threads
+from .._workers.returns import is_async
 from ..types import JobInfo, KeyValues, NewItem, Value
 from . import _outbox
 from ._codec import InvalidInputError
-from ._decorators import needs_loop, with_own_defaults
 from ._execution import Wrapper
 from ._handles import Handle, MapHandle
 from ._job import Attempt, Job
@@ -56,7 +56,7 @@ class Task(Generic[P, R]):
         self.app = app
         self.name = settings.get("name") or function.__name__
         self.queue = settings.get("queue") or app.queue
-        self._function, self._is_async = function, needs_loop(function)
+        self._function, self._is_async = function, is_async(function)
         self._aliases = sorted(set(names(settings.get("aliases", ()))) - {self.name})
         self._names = [self.name, *self._aliases]
         self._other_queues = OtherQueues()
@@ -254,14 +254,6 @@ class Task(Generic[P, R]):
     def _call(self, job: object, args: Sequence[object], kwargs: Mapping[str, object]) -> Any:
         """For a batch task, `job` is a list."""
         return self._function(job, *args, **kwargs) if self._signature.takes_job else self._function(*args, **kwargs)
-
-    @functools.cached_property
-    def _job_function(self) -> Callable[..., Any]:
-        """What a worker calls. Without a decorator, the arguments of a job already have copies of the defaults."""
-        signature = self._signature
-        if signature._wrapper and signature._mutable_defaults:
-            return with_own_defaults(self._function, signature._mutable_defaults.keys())
-        return self._function
 
     def _adopt(self, job: Job) -> Job:
         """Prepares a job for a direct call."""
