@@ -33,7 +33,7 @@ const WORKLOAD: &[(Operation, usize)] = workload![
     produce: 8, work: 12, crash: 1, rerun: 2, remove: 2, redrive: 4, hurry: 2, use_group: 2, check_records: 1,
     deploy: 3, change_placement: 2, intrude: 1, operate: 3, use_lock: 6, use_limit: 6,
     probe_retry: 1, probe_waiting_workers: 1, probe_suspects: 1, probe_lock_waiter: 1, probe_lease: 1, probe_bucket_waiter: 1,
-    probe_handler: 1, probe_replaced_rule: 1,
+    probe_handler: 1, probe_replaced_rule: 1, probe_old_version: 1,
 ];
 
 /// The endpoints that change something and are not in the workload, by the start of their paths.

@@ -8,6 +8,7 @@ use super::{
     jobs::{lease_of, of_ledger},
     ledger::{BUDGET, DECLARED_TASKS, OVERRIDE},
     lines,
+    outsiders::RULE_NAMES,
     run::{DAY_MS, Placement, QUEUES, Run, TENANTS, list, query_of, with},
 };
 
@@ -124,8 +125,15 @@ impl Run {
     /// Waits until the server has what is declared, whatever the history was.
     pub(super) async fn await_declarations(&mut self) {
         let is_settled = |view: &Value| {
-            let is_of_outsider =
-                |problem: &Value| problem["kind"] == "unauthorized" || problem.to_string().contains("outsider");
+            // An outsider's rule names no queue, so it cannot hold across isolated ones. That problem does not name its app.
+            let has_foreign_rule = list(&view["apps"]).iter().any(|app| app["name"] == "outsider-rules");
+            let is_of_outsider = |problem: &Value| {
+                let text = problem.to_string();
+                let is_of_rule = |name: &&str| text.contains(&format!("the limit {name} does not hold across"));
+                problem["kind"] == "unauthorized"
+                    || text.contains("outsider")
+                    || has_foreign_rule && RULE_NAMES.iter().any(is_of_rule)
+            };
             view["pending"] == json!([]) && list(&view["problems"]).iter().all(is_of_outsider)
         };
         self.until("the state differs from the files", "GET apps", Value::Null, is_settled).await;
@@ -176,13 +184,16 @@ impl Run {
         let request = json!({"query": query_of(&item["key_values"]), "version": "1"});
         self.must("queues/qb/items/batch", json!({"items": [item, item]})).await;
         let worker = with(request.clone(), json!({"wait_ms": DAY_MS / 2}));
-        let first = self.must("queues/qb/dequeue", worker.clone()).await;
+        // It stays out of the history, because an outsider who repeats it would wait.
+        let first = self.call_as(None, "queues/qb/dequeue", &worker).await.unwrap();
         let second = self.begin(None, "queues/qb/dequeue", &worker);
         let (is_listed, consumers) =
             (|page: &Value| page.to_string().contains("replaced"), "queues/qb/consumers/query");
         self.until("the worker does not wait", consumers, json!({}), is_listed).await;
         // Both the limit of a task and the rule of a file count something else in each of these versions.
         for version in [1 + 27, 2] {
+            // See `beside_workers`.
+            self.pass(10);
             self.deployments.versions.push(version);
             for slot in 0..4 {
                 self.stop_worker(slot).await;

@@ -182,7 +182,7 @@ impl Run {
     }
 
     /// Runs a bulk command to its end.
-    async fn bulk(&mut self, queue: &str, action: &str, query: String) {
+    pub(super) async fn bulk(&mut self, queue: &str, action: &str, query: String) {
         let reply = self.must(&format!("queues/{queue}/{action}"), json!({"query": query})).await;
         if let Some(id) = reply["operation"].as_str() {
             self.until(action, &format!("GET queues/{queue}/operations/{id}"), Value::Null, |it| it["done"] == true)

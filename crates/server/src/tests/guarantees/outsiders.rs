@@ -8,6 +8,8 @@ use super::{
     run::{Answer, QUEUES, Run, TENANTS, list, query_of, with},
 };
 
+/// Outsiders declare rules with these names, which the workload uses, too.
+pub(super) const RULE_NAMES: [&str; 3] = ["plain", "holds", "bill-budget-0"];
 const OF_TENANT: usize = 0;
 const OF_QUEUE: usize = 1;
 
@@ -78,7 +80,7 @@ impl Run {
     }
 
     async fn declare_as_outsider(&mut self) {
-        let (queue, name) = (self.any(&["qx", "qx", "qa"]), self.any(&["plain", "holds", "bill-budget-0"]));
+        let (queue, name) = (self.any(&["qx", "qx", "qa"]), self.any(&RULE_NAMES));
         let item =
             json!({"key_values": {"tenant": "outsider", "region": "eu", "task": "x"}, "on_failure": {"queue": "qc"}});
         let (outsider, field, part) = self.any(&[

@@ -67,6 +67,21 @@ impl Run {
         }
     }
 
+    /// The old version is a dead letter, and the new one is done.
+    pub(super) async fn probe_old_version(&mut self) {
+        let keys = self.keys("versioned");
+        let query = json!({"query": query_of(&keys)});
+        for (data, ending) in [(1, json!({"action": "nack", "give_up": true})), (2, json!({"action": "ack"}))] {
+            self.must("queues/qa/items", json!({"key_values": keys, "data": data, "updatable": true})).await;
+            let reply = self.must("queues/qa/dequeue", query.clone()).await;
+            self.checks.ensure(lines::DELIVERED, reply["items"][0]["data"] == data, &reply);
+            self.must("queues/qa/settle", json!({"items": [with(lease_of(&reply["items"][0]), ending)]})).await;
+        }
+        self.bulk("qa", "dead-letters/redrive", query_of(&keys)).await;
+        let reply = self.must("queues/qa/dequeue", query).await;
+        self.checks.ensure(lines::NEWEST, reply["items"] == json!([]), &reply);
+    }
+
     pub(super) async fn probe_suspects(&mut self) {
         let keys = self.keys("suspect");
         let (item, query) = (json!({"key_values": keys}), query_of(&keys));

@@ -100,9 +100,9 @@ async fn a_running_handler_that_fails_after_the_retry_ends_as_withdrawn() {
 #[tokio::test]
 async fn a_redrive_that_supersedes_a_job_withdraws_its_handler() {
     let jobs = Jobs::start(&[]).await;
-    jobs.add("a", json!({"data": 1, "updatable": true, "on_failure": {"queue": "other"}})).await;
+    jobs.add("a", json!({"data": 1, "updatable": true, "on_failure": {"task": "h"}})).await;
     jobs.settle(&jobs.next("q").await, json!({"action": "nack", "give_up": true})).await;
     jobs.add("a", json!({"data": 2, "updatable": true})).await;
     jobs.post("queues/q/dead-letters/redrive", json!({})).await;
-    assert_eq!(jobs.take("other").await.len(), 0);
+    assert_eq!(Vec::from_iter(jobs.take("q").await.iter().map(|it| it["data"].clone())), [json!(2)]);
 }
