@@ -95,10 +95,16 @@ fn before_rename<'a>(
     own: &'a DeclaredLimit,
     names: &[&LimitName],
 ) -> &'a DeclaredLimit {
-    let mut others = names.iter().filter_map(|it| shared.get(it.name.as_deref()?)).flat_map(BTreeMap::values);
     let is_older = |other: &Version| other.name != version.name && other.introduced_ms <= version.introduced_ms;
-    let is_same = |old: &DeclaredLimit| (old.limit, old.per_ms, &old.per) == (own.limit, own.per_ms, &own.per);
-    others.find(|(other, old)| own.name.is_some() && is_older(other) && is_same(old)).map_or(own, |(_, old)| old)
+    let older = |name: Option<&str>| {
+        let all = name.and_then(|name| shared.get(name)).into_iter().flat_map(BTreeMap::values);
+        all.filter(|(other, _)| own.name.is_some() && is_older(other)).map(|(_, old)| *old)
+    };
+    let others = || names.iter().flat_map(|it| older(it.name.as_deref())).filter(|old| old.per == own.per);
+    // A name that older pools have, too, is that of another service.
+    let is_new = older(own.name.as_deref()).next().is_none();
+    let same = others().find(|old| (old.limit, old.per_ms) == (own.limit, own.per_ms));
+    same.or_else(|| others().find(|old| is_new && old.per_ms.is_some() == own.per_ms.is_some())).unwrap_or(own)
 }
 
 impl<'a> Desired<'a> {
@@ -231,7 +237,7 @@ impl<'a> Desired<'a> {
         }
     }
 
-    /// `limits` has each limit as the task declares it, and as it is in force.
+    /// `limits` has each limit as the task declares it, and under the name that is in force.
     fn add_task(
         &mut self,
         app: &'a App,
@@ -242,7 +248,8 @@ impl<'a> Desired<'a> {
     ) {
         let mut costs = BTreeSet::new();
         for (own, limit) in limits {
-            let Some(rule) = rule_of(task, lineage, limit) else { continue };
+            let terms = DeclaredLimit { limit: own.limit, per_ms: own.per_ms, ..limit.clone() };
+            let Some(rule) = rule_of(task, lineage, &terms) else { continue };
             let units: BTreeSet<_> =
                 lineage.other_names_of(task, own).into_iter().map(|it| &it.unit).chain([&own.unit]).collect();
             let other_sources = units.iter().filter(|it| ***it != limit.unit).copied().flatten().cloned().collect();

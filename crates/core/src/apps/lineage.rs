@@ -66,17 +66,37 @@ impl Lineage {
 ///
 /// Without `follows_queues`, a task in another queue is another task. Two deployments of one code base may differ only in their
 /// queues, and must not take each other's jobs.
-pub(super) fn with_version(old: &[Lineage], tasks: &[DeclaredTask], follows_queues: bool) -> Vec<Lineage> {
+///
+/// `of_other_pools` has the tasks that the same release declares elsewhere, which therefore have not moved. It is `None` before
+/// [`crate::Feature::WorkerPools`].
+pub(super) fn with_version(
+    old: &[Lineage],
+    tasks: &[DeclaredTask],
+    follows_queues: bool,
+    of_other_pools: Option<&BTreeSet<&TaskName>>,
+) -> Vec<Lineage> {
     let claimed: BTreeMap<TaskName, usize> =
         tasks.iter().enumerate().flat_map(|(at, task)| task.names().map(move |name| (name, at))).collect();
     let in_any_queue: BTreeMap<&str, usize> =
         claimed.iter().filter(|_| follows_queues).map(|(name, at)| (&*name.task, *at)).collect();
+    let with_lineage: BTreeSet<_> = old.iter().flat_map(|it| &it.names).filter_map(|name| claimed.get(name)).collect();
     let (mut current, mut removed) = (vec![Lineage::default(); tasks.len()], Vec::new());
     for mut lineage in old.iter().cloned() {
-        let newest_first = || lineage.names.iter().rev();
-        let heir = newest_first().find_map(|name| claimed.get(name));
-        match heir.or_else(|| newest_first().find_map(|name| in_any_queue.get(&*name.task))).copied() {
+        let (newest_first, moved) = (|| lineage.names.iter().rev(), |name: &TaskName| in_any_queue.get(&*name.task));
+        let stays =
+            |name: &TaskName| of_other_pools.is_some_and(|all| all.contains(name)) && !claimed.contains_key(name);
+        let heir = if of_other_pools.is_some() {
+            let may_move = |at: &&usize| !with_lineage.contains(at) && !lineage.names.iter().any(stays);
+            newest_first().find_map(|name| claimed.get(name).or_else(|| moved(name).filter(may_move)))
+        } else {
+            newest_first().find_map(|name| claimed.get(name)).or_else(|| newest_first().find_map(moved))
+        };
+        match heir.copied() {
             Some(heir) => {
+                let others: Vec<_> = lineage.names.extract_if(.., |name| stays(name)).collect();
+                if !others.is_empty() {
+                    removed.push(Lineage { names: others, ..lineage.clone() });
+                }
                 // An earlier name may be that of a new task now.
                 lineage.names.retain(|name| claimed.get(name).is_none_or(|at| *at == heir));
                 current[heir].add(lineage);

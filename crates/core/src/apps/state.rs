@@ -278,7 +278,8 @@ impl App {
                 version.introduced_ms = now_ms;
             }
             if at.is_none() || version.declaration.is_none() {
-                self.lineages = Arc::new(lineage::with_version(&self.lineages, &declaration.tasks, self.is_named));
+                self.lineages =
+                    Arc::new(lineage::with_version(&self.lineages, &declaration.tasks, self.is_named, None));
             }
         }
         version.workers += u32::from(by_worker);

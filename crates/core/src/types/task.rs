@@ -54,7 +54,7 @@ pub struct QueueDeclaration {
     pub schedules: Vec<ScheduleInForce>,
     /// The last declared value of each setting. If the queue has another one, an operator has changed it.
     pub settings: QueueSettings,
-    /// Whether `settings` has only what is declared now. An earlier release also kept what had been dropped, and never reverted it.
+    /// Whether `settings` has only what is declared now, or was changed by an operator. An earlier release also kept what had been dropped, and never reverted it.
     #[serde(rename = "+23 has_current_settings")]
     pub has_current_settings: bool,
 }

@@ -308,7 +308,10 @@ impl Planner<'_> {
         let mut rule = stored.rule.clone();
         rule.owner.iter_mut().for_each(|owner| owner.subjects = owner_of(stored, &app).subjects);
         // Its copy is in force in the isolated queue.
-        let has_left = rule.key_values.get(QUEUE_NAME).and_then(|it| it.as_str()).is_some_and(|it| !self.is_here(it));
+        let of_tasks = rule.owner.iter().flat_map(|owner| &owner.queues).map(|queue| &**queue);
+        let mut queues =
+            rule.key_values.get(QUEUE_NAME).and_then(|it| it.as_str()).into_iter().chain(of_tasks).peekable();
+        let has_left = queues.peek().is_some() && queues.all(|queue| !self.is_here(queue));
         if has_left && stays {
             return;
         }

@@ -3,7 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{App, Version};
-use crate::apps::{declaration::DeclaredTask, lineage};
+use crate::apps::{
+    declaration::{AppDeclaration, DeclaredTask},
+    lineage::{self, Lineage},
+};
 
 /// The tasks of a version, by the positions of their lineages.
 pub(super) type Tasks<'a> = BTreeMap<usize, &'a DeclaredTask>;
@@ -11,12 +14,16 @@ pub(super) type Tasks<'a> = BTreeMap<usize, &'a DeclaredTask>;
 impl Version {
     /// Without a label, a version is named after its digest.
     pub(in crate::apps) fn is_unlabelled(&self) -> bool {
-        *self.name == format!("{:032x}", self.digest.swap_bytes())[..12]
+        is_digest(&self.name, self.digest)
     }
 
     pub(super) fn has_tasks(&self) -> bool {
         self.declaration.as_ref().is_some_and(|it| !it.tasks.is_empty())
     }
+}
+
+fn is_digest(label: &str, digest: u128) -> bool {
+    *label == format!("{:032x}", digest.swap_bytes())[..12]
 }
 
 /// The numbers of the tasks that both have, only the first, and only the second.
@@ -65,6 +72,18 @@ impl App {
             |other: &Version| other.declaration.iter().any(|it| it.tasks.iter().all(|it| tasks.contains(&it.name)));
         // Under a label that never changes, a version with fewer tasks looks like a pool.
         others.iter().any(|other| own.iter().any(|own| other.name == own.name) && !is_part(other))
+    }
+
+    /// The lineages after a declaration has come into force.
+    pub(super) fn lineages_with(&self, new: &AppDeclaration) -> Vec<Lineage> {
+        let is_other_pool = |it: &Version| {
+            let is_same_release = it.name == new.version || it.is_unlabelled() && is_digest(&new.version, new.digest);
+            new.pool.is_some() && it.pool_name.is_some() && it.pool_name != new.pool && is_same_release
+        };
+        let mut pools = BTreeSet::new();
+        let newest = self.in_force().filter(|(it, _)| pools.insert(&it.pool_name) && is_other_pool(it));
+        let tasks = newest.flat_map(|(_, it)| &it.tasks).map(|task| &task.name).collect();
+        lineage::with_version(&self.lineages, &new.tasks, self.is_named, Some(&tasks))
     }
 
     pub(super) fn assign_pools(&mut self) {

@@ -6,7 +6,6 @@ use super::{
     App, Version,
     kinship::{Tasks, share_task},
 };
-use crate::apps::lineage;
 
 impl App {
     fn has_live_release(&self, of: &Version) -> bool {
@@ -51,10 +50,11 @@ impl App {
             let next =
                 next.filter(|at| self.has_live_release(&self.versions[*at]) && (is_rolled_back || Some(*at) > current));
             let came_with_release = current == of_pool().next();
-            if let Some(version) = next.map(|at| &mut self.versions[at])
-                && let Some(declaration) = version.standby.take()
+            if let Some(at) = next
+                && let Some(declaration) = self.versions[at].standby.take()
             {
-                self.lineages = Arc::new(lineage::with_version(&self.lineages, &declaration.tasks, self.is_named));
+                self.lineages = Arc::new(self.lineages_with(&declaration));
+                let version = &mut self.versions[at];
                 (version.declaration, version.is_in_force) = (Some(declaration), true);
             }
             if let Some(at) = current.filter(|_| next.is_some() || is_rolled_back && came_with_release) {

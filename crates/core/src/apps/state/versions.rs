@@ -11,7 +11,7 @@ use super::{App, Version};
 use crate::{
     apps::{
         declaration::{AppDeclaration, DeclaredSchedule},
-        lineage, renamed_limits,
+        renamed_limits,
     },
     queue::task_of,
 };
@@ -80,7 +80,7 @@ impl App {
         version.is_authorized |= is_introduced || sender == Sender::Worker && twin.is_some();
         let counts = version.is_authorized && sender != Sender::Guest;
         if is_introduced || counts && !version.is_in_force {
-            let mut lineages = lineage::with_version(&self.lineages, &declaration.tasks, self.is_named);
+            let mut lineages = self.lineages_with(declaration);
             renamed_limits::note(&mut lineages, &before, &declaration.tasks);
             self.lineages = Arc::new(lineages);
             // So far, it may have had only the part of a guest.

@@ -537,3 +537,48 @@ async fn a_deployment_just_after_a_due_time_keeps_that_run() {
         }
     }
 }
+
+#[tokio::test]
+async fn a_shared_limit_holds_while_pools_change_its_name_and_its_terms_in_turn() {
+    for (limit, hours) in [(4, 2), (3, 1)] {
+        let jobs = Jobs::start(&[]).await;
+        let new = json!({"limit": limit, "per_ms": hours * HOUR_MS, "name": "y", "unit": "y"});
+        let mut started = 0;
+        for (version, task, limit) in
+            [("1", "a", rate(4, Some("x"))), ("1", "b", rate(4, Some("x"))), ("2", "a", new.clone()), ("2", "b", new)]
+        {
+            let mut pool = app(Some(version), &[(task, limit)]);
+            pool["pool"] = json!(task);
+            jobs.deploy(pool).await;
+            started += jobs.starts(task, 2).await;
+        }
+        assert_eq!(started, 4, "{limit} in {hours} hours");
+    }
+}
+
+#[tokio::test]
+async fn a_task_that_moves_keeps_its_usage_when_another_takes_its_first_name() {
+    let jobs = Jobs::start(&[]).await;
+    let task = |name, queue, aliases: &[&str]| json!({"name": name, "queue": queue, "aliases": aliases, "limits": [rate(3, None)]});
+    for tasks in [task("x", "other", &[]), task("z", "other", &["x"]), task("z", "other", &[])] {
+        jobs.deploy(json!({"app": "shop", "tasks": [tasks]})).await;
+    }
+    jobs.post("queues/other/items/batch", json!({"items": vec![json!({"key_values": {"task": "z"}}); 3]})).await;
+    assert_eq!(jobs.take("other").await.len(), 3);
+    jobs.deploy(json!({"app": "shop", "tasks": [task("x", "other", &[]), task("z", "q", &[])]})).await;
+    assert_eq!(jobs.starts("z", 3).await, 0);
+}
+
+#[tokio::test]
+async fn an_operators_queue_setting_outlives_a_version_that_omits_it() {
+    let jobs = Jobs::start(&[]).await;
+    let version = |ms: Option<u64>| json!({"app": "shop", "queues": [{"name": "q", "keep_results_ms": ms}]});
+    jobs.deploy(version(Some(2000))).await;
+    jobs.server.call(http::Method::PATCH, "/v1/queues/q", &json!({"keep_results_ms": HOUR_MS})).await.ok(200);
+    for ms in [None, None, Some(2000)] {
+        jobs.deploy(version(ms)).await;
+        assert_eq!(jobs.get("queues/q").await["keep_results_ms"], HOUR_MS);
+    }
+    jobs.post("apps/shop/reset", json!({})).await;
+    assert_eq!(jobs.get("queues/q").await["keep_results_ms"], 2000);
+}

@@ -239,3 +239,23 @@ async fn named_pools_follow_a_rollback_to_a_release_without_names() {
         assert_eq!(jobs.schedule_count().await, schedules, "without worker {worker}");
     }
 }
+
+#[tokio::test]
+async fn pools_can_have_tasks_of_one_name_in_different_queues() {
+    let releases = [
+        [("1", "q"), ("1", "other"), ("2", "q"), ("2", "other")],
+        [("1", "q"), ("2", "other"), ("2", "q"), ("3", "other")],
+    ];
+    for steps in releases {
+        let jobs = Jobs::start(&[]).await;
+        for (at, (version, queue)) in steps.into_iter().enumerate() {
+            let mut declaration = named(queue, Some(version), &["clean"]);
+            (declaration["tasks"][0]["queue"], declaration["schedules"][0]["queue"]) = (json!(queue), json!(queue));
+            jobs.apply(&declaration).await;
+            if at >= 2 {
+                assert_eq!(jobs.get("apps").await["apps"][0]["tasks"].as_array().unwrap().len(), 2, "{steps:?}");
+                assert_eq!(jobs.schedule_count().await, 1, "{steps:?}");
+            }
+        }
+    }
+}
