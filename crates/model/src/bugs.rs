@@ -246,6 +246,8 @@ pub enum Bug {
     SignalExceedsGrant,
     /// Grants: an item can depend on one that its producer may not see.
     HiddenDependencyShown,
+    /// Grants: cancelling a merge cancels members that its caller may not.
+    MergeExceedsGrant,
     /// Queue: a redrive runs an old version once the newer one has ended.
     OutdatedLetterReturns,
     /// Queue: a failure handler runs although its job was retried.

@@ -437,7 +437,22 @@ macro_rules! with_some_query {
     };
 }
 
-with_some_query!(Cancel, CountItems, Pause, Resume, Purge, PurgeDeadLetters);
+with_some_query!(CountItems, Pause, Resume, PurgeDeadLetters);
+
+/// Operations that cancel the items that match a query, or all of them.
+macro_rules! cancelling {
+    ($($operation:ty),+ $(,)?) => {
+        $(impl Restrict for $operation {
+            fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+                let Self { queue, query, within, .. } = self;
+                *within = Some(visibility.scope.reach());
+                visibility.in_queue(queue, |visibility| visibility.some_query(query))
+            }
+        })+
+    };
+}
+
+cancelling!(Cancel, Purge);
 
 /// The taints are only for channels that the caller may see.
 impl Restrict for TaintChannels {
@@ -595,4 +610,19 @@ impl Restrict for CountItemsAhead {
     }
 }
 
-with_channel!(GetChannel, ExplainChannel, DeleteChannel, PatchMetadata);
+with_channel!(GetChannel, ExplainChannel, PatchMetadata);
+
+impl Restrict for DeleteChannel {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.within = Some(visibility.scope.reach());
+        visibility.in_queue(&self.queue, |_| Ok(()))
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        vec![Target::Channel(self.queue.clone(), self.channel)]
+    }
+
+    fn hide(&mut self, _: usize) {
+        self.channel = NOWHERE;
+    }
+}

@@ -142,6 +142,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::HiddenDependencyShown
         | Bug::OutdatedLetterReturns
         | Bug::HandlerNotWithdrawn
+        | Bug::MergeExceedsGrant
         | Bug::HandlerSkipsRouting
         | Bug::LearnerPromotedEarly => &[],
     }

@@ -33,6 +33,11 @@ impl Reach {
         self.conditions(queue).any(|condition| condition.matches(&|key: &str| key_values.get(key)))
     }
 
+    /// The cost of [`Reach::contains`], in rows.
+    pub(crate) fn rows_per_test(&self) -> usize {
+        self.grants.iter().map(|(queues, condition)| queues.len() + condition.rows_per_test()).sum()
+    }
+
     /// What it covers of a queue.
     pub(crate) fn within(&self, queue: &str) -> Filter {
         Filter::or(self.conditions(Some(queue)).cloned())

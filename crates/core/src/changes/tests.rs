@@ -95,7 +95,7 @@ impl World {
             7 => self.settle(),
             _ => {
                 let query = (self.below(20) > 0).then(|| "n = 3".parse().unwrap());
-                self.apply(Purge { queue: q(), query, operation: None }).unwrap();
+                self.apply(Purge { queue: q(), query, operation: None, within: None }).unwrap();
             }
         }
     }
@@ -368,6 +368,6 @@ fn the_node_hears_once_of_each_changed_item() {
     let item = world.delivered[0].item;
     assert!(changed(&mut world).contains(&item));
     assert_eq!(changed(&mut world), []);
-    world.apply(queue::CancelItem { queue: q(), item }).unwrap();
+    world.apply(queue::CancelItem { queue: q(), item, within: None }).unwrap();
     assert_eq!(changed(&mut world), [item]);
 }

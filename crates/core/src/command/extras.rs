@@ -88,6 +88,12 @@ impl Command {
                 apps::Command::ApplyDeclaration(apps::ApplyDeclaration { rights, .. })
                 | apps::Command::RegisterWorker(apps::RegisterWorker { declaration: Some((_, rights)), .. }),
             ) => matches!(rights, apps::Rights::Limited(_)),
+            Self::Queue(
+                queue::Command::CancelItem(queue::CancelItem { within, .. })
+                | queue::Command::Cancel(queue::Cancel { within, .. })
+                | queue::Command::Purge(queue::Purge { within, .. })
+                | queue::Command::DeleteChannel(queue::DeleteChannel { within, .. }),
+            ) => within.is_some(),
             Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter().any(|it| it.within.is_some()),
             Self::Queue(queue::Command::Settle(it)) => it
                 .settlements
@@ -114,6 +120,12 @@ impl Command {
                     declaration: Some((declaration, rights)), ..
                 }),
             ) => *rights = rights.without_grants(declaration),
+            Self::Queue(
+                queue::Command::CancelItem(queue::CancelItem { within, .. })
+                | queue::Command::Cancel(queue::Cancel { within, .. })
+                | queue::Command::Purge(queue::Purge { within, .. })
+                | queue::Command::DeleteChannel(queue::DeleteChannel { within, .. }),
+            ) => *within = None,
             Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter_mut().for_each(|it| it.within = None),
             Self::Queue(queue::Command::Settle(it)) => {
                 it.settlements

@@ -167,7 +167,7 @@ fn normal_work_and_refused_commands_leave_nothing() {
     bench.apply(pause).unwrap();
     bench.apply(Resume { queue: q(), query: None }).unwrap();
     bench.apply(Resume { queue: q(), query: None }).unwrap_err();
-    bench.apply(Purge { queue: q(), query: None, operation: None }).unwrap();
+    bench.apply(Purge { queue: q(), query: None, operation: None, within: None }).unwrap();
     assert_eq!(added(&bench.logged, &mut since), [(Kind::Queue, Action::Paused), (Kind::Queue, Action::Resumed)]);
     check_replay_and_restore(&mut bench.logged, 7);
 }
@@ -239,8 +239,8 @@ fn what_people_do_with_many_items_is_there() {
     let purge_dead = PurgeDeadLetters { queue: q(), query: None, max_items: 10, operation: None };
     bench.apply(purge_dead.clone()).unwrap();
     for command in [
-        Purge { queue: q(), query: None, operation: None }.into(),
-        Command::from(Cancel { queue: q(), query: None, operation: None }),
+        Purge { queue: q(), query: None, operation: None, within: None }.into(),
+        Command::from(Cancel { queue: q(), query: None, operation: None, within: None }),
     ] {
         bench.enqueue(item("a=1", "x"));
         bench.apply(command).unwrap();
@@ -253,7 +253,7 @@ fn what_people_do_with_many_items_is_there() {
         }
         bench.apply(command).unwrap();
     }
-    bench.apply(DeleteChannel { queue: q(), channel }).unwrap();
+    bench.apply(DeleteChannel { queue: q(), channel, within: None }).unwrap();
     bench.apply(Pause { queue: q(), query: None, kind: PauseKind::Enqueue, for_ms: None }).unwrap();
     bench.apply(DeleteQueue { queue: q(), if_match: None }).unwrap();
     let expected = [

@@ -78,7 +78,13 @@ fn commands_with_them_need_version_2() {
         create("_x=1").into(),
         rule("_x=*").into(),
         dequeue("matching {_x = 1}", 1, 0).into(),
-        queue::Purge { queue: q(), query: Some("matching {_x = 1}".parse().expect("a query")), operation: None }.into(),
+        queue::Purge {
+            queue: q(),
+            query: Some("matching {_x = 1}".parse().expect("a query")),
+            operation: None,
+            within: None,
+        }
+        .into(),
     ];
     for command in new {
         assert_eq!(command.since(), VERSION, "{command:?}");

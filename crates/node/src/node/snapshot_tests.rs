@@ -67,7 +67,7 @@ fn the_disk_space_of_a_purged_backlog_comes_back_also_after_a_restart() {
         SimRuntime::with_seed(1).block_on(async move {
             let mut cluster = Cluster::with(nodes, small_thresholds).await;
             fill(cluster.node(1), 600).await;
-            propose(cluster.node(1), Purge { queue: queue(), query: None, operation: None }).await;
+            propose(cluster.node(1), Purge { queue: queue(), query: None, operation: None, within: None }).await;
             if restarts {
                 cluster.crash(0);
                 cluster.start(0).await;
@@ -140,7 +140,7 @@ fn a_low_disk_on_any_node_refuses_items_but_no_locks_until_the_backlog_is_gone()
         disk.set_capacity(Some(disk.used_bytes() + 1_500_000));
         sleep_ms(1000).await;
         assert_eq!([enqueue(1).into(), take_lock("a"), dequeue(0).into()].map(refuses), [Some(3), None, None]);
-        propose(entry, Purge { queue: queue(), query: None, operation: None }).await;
+        propose(entry, Purge { queue: queue(), query: None, operation: None, within: None }).await;
         sleep_ms(3 * SHRINK_CHECK_MS).await;
         assert_eq!(refuses(enqueue(1).into()), None);
     });
@@ -160,7 +160,7 @@ fn a_low_disk_also_frees_payloads_that_no_snapshot_has_seen() {
         fill(node, 15).await;
         sleep_ms(SHRINK_CHECK_MS).await;
         assert_eq!((is_refused(), node.stats().snapshots), (true, 0));
-        propose(node, Purge { queue: queue(), query: None, operation: None }).await;
+        propose(node, Purge { queue: queue(), query: None, operation: None, within: None }).await;
         sleep_ms(3 * SHRINK_CHECK_MS).await;
         assert_eq!((is_refused(), node.stats().payloads.file_bytes), (false, 0));
     });

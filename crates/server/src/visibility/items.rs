@@ -31,7 +31,22 @@ macro_rules! with_item {
 }
 
 with_item!(GetItemChain: item, AwaitResult: item);
-with_item!(GetItem: item, CancelItem: item, Nack: delivered.item, Release: delivered.item, Extend: delivered.item);
+with_item!(GetItem: item, Nack: delivered.item, Release: delivered.item, Extend: delivered.item);
+
+impl Restrict for CancelItem {
+    fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
+        self.within = Some(visibility.scope.reach());
+        visibility.in_queue(&self.queue, |_| Ok(()))
+    }
+
+    fn targets(&self) -> Vec<Target> {
+        vec![Target::Item(self.queue.clone(), self.item)]
+    }
+
+    fn hide(&mut self, _: usize) {
+        self.item = NOWHERE;
+    }
+}
 
 impl Restrict for Reschedule {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {

@@ -163,6 +163,7 @@ pub enum Action {
         queue: String,
         /// The id of the item.
         item: String,
+        within: None,
     },
     ReadItem {
         queue: String,

@@ -156,7 +156,7 @@ fn queue_command(action: &Action, client: u32) -> Option<queue::Command> {
             lease_ms: None,
         }),
         Action::Cancel { queue, item } => {
-            queue::Command::CancelItem(CancelItem { queue: selector(queue), item: item.parse().ok()? })
+            queue::Command::CancelItem(CancelItem { queue: selector(queue), item: item.parse().ok()?, within: None })
         }
         Action::Settle { settlement, next } => {
             let (queue, item, token) = settlement.delivery()?;

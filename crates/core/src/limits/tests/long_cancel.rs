@@ -21,7 +21,7 @@ fn work_that_ends_meanwhile_does_not_come_back() {
         let more = Enqueue { queue: named("q"), items: vec![item.clone(); 1000] };
         world.apply(more.into()).unwrap();
     }
-    let cancelled = world.apply(Cancel { queue: named("q"), query: None, operation: None }.into());
+    let cancelled = world.apply(Cancel { queue: named("q"), query: None, operation: None, within: None }.into());
     let Ok(Outcome::Queue(queue::Outcome::Removed(removed))) = cancelled else { panic!("{cancelled:?}") };
     assert!(removed.continuing, "{removed:?}");
     let delivered = Delivered { item: taken.item, token: taken.token };

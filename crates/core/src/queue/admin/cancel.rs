@@ -13,12 +13,13 @@ use willow_query::Query;
 use super::purge::purge_items;
 use crate::{
     Context, Reply,
+    access::Reach,
     ids::Selector,
     limiter::Limiter,
     queue::{
         Error, JobState, Queues,
         state::{
-            cancellation::stop_work,
+            cancellation::{note_canceller, stop_work},
             pauses::selection,
             rows::{PurgePosition, PurgedList, State},
         },
@@ -34,6 +35,9 @@ pub struct CancelItem {
     pub queue: Selector,
     /// The item. It may be a dead letter.
     pub item: Id,
+    /// The grants of a restricted caller. A cancelled merge cancels its map only if they cover all members.
+    #[serde(rename = "+23 within")]
+    pub within: Option<Reach>,
 }
 
 declare! {
@@ -62,6 +66,9 @@ pub struct Cancel {
     /// The id under which its progress can be read.
     #[serde(rename = "+20 operation")]
     pub operation: Option<Id>,
+    /// See [`CancelItem::within`].
+    #[serde(rename = "+23 within")]
+    pub within: Option<Reach>,
 }
 
 declare! {
@@ -90,6 +97,7 @@ impl CancelItem {
             queues.record_dead_letter(&letter, JobState::Purged, cx);
             return Ok(Outcome::ItemCancelled(ItemCancelled::Removed).into());
         };
+        note_canceller(queues, slot, self.within.as_ref());
         if matches!(queues.item_row(slot).state, State::InFlight(_)) {
             stop_work(queues, slot);
             return Ok(Outcome::ItemCancelled(ItemCancelled::Stopping).into());
@@ -108,6 +116,6 @@ impl Cancel {
         let query = self.query.map_or_else(Query::default, selection);
         validate::query(&query)?;
         let at = PurgePosition::AllItems { after: None, within: (PurgedList::Delayed, None) };
-        purge_items(queues, queue, query, (at, self.operation), limiter, cx)
+        purge_items(queues, queue, query, (at, self.operation, self.within), limiter, cx)
     }
 }

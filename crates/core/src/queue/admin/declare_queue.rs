@@ -106,7 +106,7 @@ impl DeclareQueue {
             let (after, within) = (None, (PurgedList::Delayed, None));
             let at = PurgePosition::Rescheduled { after, within, to: RescheduleTo::Now, change: None };
             // If the queue has too many operations, these jobs are due within a minute anyway.
-            let _full = start_purge(queues, queue, Query::of(incompatible_jobs()), (at, None), limiter, cx);
+            let _full = start_purge(queues, queue, Query::of(incompatible_jobs()), (at, None, None), limiter, cx);
         }
         Ok(Outcome::Scheduled.into())
     }

@@ -10,6 +10,7 @@ use super::{
 };
 use crate::{
     Context, Feature, Reply,
+    access::Reach,
     ids::Selector,
     limiter::Limiter,
     queue::{
@@ -25,6 +26,9 @@ pub struct DeleteChannel {
     pub queue: Selector,
     /// The id of the channel.
     pub channel: Id,
+    /// See [`super::cancel::CancelItem::within`].
+    #[serde(rename = "+23 within")]
+    pub within: Option<Reach>,
 }
 
 declare! {
@@ -60,6 +64,6 @@ impl DeleteChannel {
         } else {
             PurgePosition::AllItems { after, within }
         };
-        purge_items(queues, queue, query, (at, None), limiter, cx)
+        purge_items(queues, queue, query, (at, None, self.within.clone()), limiter, cx)
     }
 }

@@ -13,13 +13,14 @@ use super::{
 };
 use crate::{
     Context, Feature, Reply,
+    access::Reach,
     ids::Selector,
     limiter::Limiter,
     queue::{
         CHANNEL_REMOVED, Error, JobState, QueueState, Queues, ROW_CHANGED, RescheduleTo,
         dispatch::background_search::is_searching,
         state::{
-            cancellation::{divide, stop_work},
+            cancellation::{divide, note_canceller, stop_work},
             item_fields::value_for_command,
             pauses::selection,
             queues::add_job,
@@ -48,6 +49,9 @@ pub struct Purge {
     /// The id under which its progress can be read.
     #[serde(rename = "+20 operation")]
     pub operation: Option<Id>,
+    /// See [`super::cancel::CancelItem::within`].
+    #[serde(rename = "+23 within")]
+    pub within: Option<Reach>,
 }
 
 declare! {
@@ -103,6 +107,8 @@ struct Task<'a> {
     until: Revision,
     /// Only items whose fields pass this.
     rest: &'a Filter,
+    /// The grants of its caller.
+    reach: Option<&'a Reach>,
     /// How many items come into the history, if they are cancelled before a worker takes them.
     remembered: u64,
     /// The purge stops when only so many rows are left.
@@ -115,7 +121,7 @@ impl Purge {
         let query = self.query.map_or_else(Query::default, selection);
         validate::query(&query)?;
         let at = PurgePosition::Items { after: None, within: (PurgedList::Delayed, None) };
-        purge_items(queues, queue, query, (at, self.operation), limiter, cx)
+        purge_items(queues, queue, query, (at, self.operation, self.within), limiter, cx)
     }
 }
 
@@ -127,7 +133,7 @@ pub(super) fn purge_items(
     queues: &mut Queues,
     queue: Slot<QueueRow>,
     query: Query,
-    at: (PurgePosition, Option<Id>),
+    at: (PurgePosition, Option<Id>, Option<Reach>),
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Reply {
@@ -140,14 +146,14 @@ pub(super) fn start_purge(
     queues: &mut Queues,
     queue: Slot<QueueRow>,
     query: Query,
-    (at, operation): (PurgePosition, Option<Id>),
+    (at, operation, reach): (PurgePosition, Option<Id>, Option<Reach>),
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Result<Purged, Error> {
     check_purges(queues.queue_row(queue))?;
     let has_archive = queues.records.counts(queue).archived_dead_letters > 0;
     let archive = (has_archive && matches!(at, PurgePosition::DeadLetters { .. })).then(ArchivePosition::default);
-    let mut purge = PurgeRow { query, until: cx.revision(), at, operation, archive, skipped: 0, unreadable: 0 };
+    let mut purge = PurgeRow { query, until: cx.revision(), at, operation, archive, skipped: 0, unreadable: 0, reach };
     cx.next_revision();
     let purged = continue_purge(queues, queue, &mut purge, 0, limiter, cx);
     note_progress(queues, queue, &purge, purged);
@@ -203,7 +209,7 @@ fn continue_purge(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Purged {
-    let PurgeRow { query, until, at, .. } = purge;
+    let PurgeRow { query, until, at, reach, .. } = purge;
     let (after, within, action) = match at {
         PurgePosition::DeadLetters { .. } => {
             return continue_dead_letters(queues, queue, purge, spare, limiter, cx);
@@ -216,7 +222,7 @@ fn continue_purge(
     let is_first_step = after.is_none() && within.1.is_none();
     let is_cancel = action == Action::Cancel || (action == Action::Remove && cx.has(Feature::PurgesInHistory));
     let remembered = if is_cancel && is_first_step { REMEMBERED } else { 0 };
-    let task = Task { action, until: *until, rest: &rest, remembered, spare };
+    let task = Task { action, until: *until, rest: &rest, reach: reach.as_ref(), remembered, spare };
     let compiled = queues.state(queue).index.compile(&keys);
     let mut items = 0;
     loop {
@@ -295,7 +301,7 @@ fn purge_channel(
             let passes = || task.rest.matches(&|key: &str| value_for_command(queues, entry.item, key, cx));
             if queues.item_row(entry.item).sequence <= task.until && passes() {
                 cx.work.spend(ROW_CHANGED);
-                *items += u64::from(purge_item(queues, entry.item, task.action, *items < task.remembered, cx));
+                *items += u64::from(purge_item(queues, entry.item, task, *items < task.remembered, cx));
             }
             *after = Some(entry);
         }
@@ -303,7 +309,11 @@ fn purge_channel(
 }
 
 /// Returns whether the item counts as changed.
-fn purge_item(queues: &mut Queues, item: Slot<Item>, action: Action, is_remembered: bool, cx: &mut Context) -> bool {
+fn purge_item(queues: &mut Queues, item: Slot<Item>, task: &Task<'_>, is_remembered: bool, cx: &mut Context) -> bool {
+    let action = task.action;
+    if matches!(action, Action::Remove | Action::Cancel) {
+        note_canceller(queues, item, task.reach);
+    }
     match (action, &queues.item_row(item).state) {
         (Action::Reschedule(_, Some(change)), _) => return change_item(queues, item, &change, cx),
         (Action::Reschedule(to, None), _) => drop(reschedule_item(queues, item, to, cx)),
@@ -347,5 +357,5 @@ pub(super) fn start_dead_letters(
         // A caller may repeat the request until nothing is left. The first one is still doing the work.
         return Ok(Purged { items: 0, is_done: true, more: true, blocked: None });
     }
-    start_purge(queues, queue, query, (at, operation), limiter, cx)
+    start_purge(queues, queue, query, (at, operation, None), limiter, cx)
 }

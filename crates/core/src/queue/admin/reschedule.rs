@@ -84,7 +84,7 @@ impl Reschedule {
         let query = self.query.map_or_else(Query::default, selection);
         validate::query(&query)?;
         let at = PurgePosition::Rescheduled { after: None, within: (PurgedList::Delayed, None), to: self.to, change };
-        let done = start_purge(queues, queue, query, (at, self.operation), limiter, cx)?;
+        let done = start_purge(queues, queue, query, (at, self.operation, None), limiter, cx)?;
         Ok(Outcome::Rescheduled(Rescheduled { items: done.items, continuing: done.more }).into())
     }
 }

@@ -129,6 +129,7 @@ impl CreateItemGroup {
             merge_digest: None,
             returning: Default::default(),
             merge: None,
+            canceller: None,
         });
         queues.item_groups.set_check(slot, Some(cx.after(keep_ms)), cx);
         group_reply(queues, slot, cx)
@@ -140,8 +141,12 @@ impl ChangeItemGroup {
         let (slot, group) = queues.item_groups.find(&self.key_values)?;
         check(queues, group, self.change)?;
         cx.next_revision();
+        if !matches!(self.change, GroupChange::Seal { .. }) {
+            queues.item_groups.end_check_of_canceller(slot, cx);
+        }
         let group = queues.item_groups.get_mut(slot);
         group.used_ms = cx.now_ms;
+
         match self.change {
             GroupChange::Seal { .. } => group.is_sealed = true,
             GroupChange::Cancel if group.state().has_ended() => cancel_merge(queues, slot, limiter, cx),

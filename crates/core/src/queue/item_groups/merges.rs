@@ -5,14 +5,20 @@
 //! ```
 //! A cancelled merge therefore stays among the finished items as long as its group, like a member.
 
-use willow_model::{Id, reserved::RESULT_ERROR, words::ItemGroupState};
+use willow_model::{
+    Id,
+    bugs::{self, Bug},
+    reserved::RESULT_ERROR,
+    words::ItemGroupState,
+};
 
 use super::{
-    rows::{ItemGroup, ItemGroups, Stop, Task},
+    rows::{Canceller, ItemGroup, ItemGroups, Stop, Task},
     tasks::{continue_group_task, plan_redrives, redrive_dependents},
 };
 use crate::{
     Context, Feature,
+    access::Reach,
     limiter::Limiter,
     limits,
     queue::{
@@ -144,14 +150,23 @@ impl ItemGroups {
         item.membership().is_some() || group.is_some_and(|group| group.state() != ItemGroupState::Deleting)
     }
 
+    /// The merge of this group is about to be cancelled by a caller with these grants. `None` is all.
+    pub(in crate::queue) fn set_canceller(&mut self, id: Id, reach: Option<&Reach>) {
+        let Some(slot) = self.rows.slot(&id).filter(|slot| self.get(*slot).task != Some(Task::Delete)) else { return };
+        let reach = reach.filter(|_| !bugs::is_on(Bug::MergeExceedsGrant));
+        self.get_mut(slot).canceller = reach.map(|reach| Box::new(Canceller { reach: reach.clone(), next: None }));
+    }
+
     /// The merge of this group was cancelled.
     pub(in crate::queue) fn cancel_map(&mut self, id: Id, cx: &mut Context) {
         let Some(slot) = self.rows.slot(&id) else { return };
         let group = self.get_mut(slot);
         group.used_ms = cx.now_ms;
-        if !group.state().has_ended() && group.stop != Some(Stop::Requested) {
-            group.stop = Some(Stop::Requested);
-            self.set_task(slot, Some(Task::Cancel(0)), cx);
+        if let Some(canceller) = &mut group.canceller {
+            canceller.next = Some(0);
+            self.update_job(slot, cx);
+            self.started.push(slot);
+        } else if self.stop_members(slot, cx) {
             self.started.push(slot);
         }
     }
@@ -172,6 +187,7 @@ impl ItemGroups {
             Some(Stop::Requested) | None => return,
         };
         group.stop = None;
+        self.end_check_of_canceller(slot, cx);
         self.set_task(slot, Some(Task::Retry { next, has_skipped: false, has_returned: false }), cx);
         self.started.push(slot);
     }
@@ -181,7 +197,7 @@ impl ItemGroups {
 pub(in crate::queue) fn continue_maps(queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) {
     while let Some(slot) = queues.item_groups.started.pop() {
         let Some(task) = queues.item_groups.rows.get(slot).map(|group| group.task) else { continue };
-        if matches!(task, Some(Task::Retry { .. })) {
+        if matches!(task, Some(Task::Retry { .. })) && !queues.item_groups.get(slot).is_checking_canceller() {
             return_merge(queues, slot, limiter, cx);
             redrive_dependents(queues, slot, limiter, cx);
         }

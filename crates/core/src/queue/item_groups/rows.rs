@@ -10,6 +10,7 @@ use willow_model::{
 
 use crate::{
     Context,
+    access::Reach,
     context::{jobs::Job, timer::Timer},
     queue::{
         Error, GroupConflict,
@@ -60,6 +61,17 @@ pub(crate) struct ItemGroup {
     /// The indexes of the members whose workers were still stopping when the map was resumed. They are retried when they have ended.
     #[serde(rename = "+21 returning")]
     pub(super) returning: BTreeSet<u32>,
+    /// Set from the cancellation of its merge by a restricted caller until it is known whether the members follow.
+    #[serde(rename = "+23 canceller")]
+    pub(super) canceller: Option<Box<Canceller>>,
+}
+
+/// A caller who has cancelled a merge, and may lack the grants for the members.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) struct Canceller {
+    pub(super) reach: Reach,
+    /// The index of the next member to check. `None` until the merge has ended.
+    pub(super) next: Option<u32>,
 }
 
 /// Why the members of a group are cancelled.
@@ -88,12 +100,12 @@ impl Task {
 
 tagged!(ItemGroup: ItemGroup);
 
-timeless!(Stop, Task);
+timeless!(Stop, Task, Canceller);
 shift_fields! {
     ItemGroup {
         id, key_values, on_failure, keep_ms: duration, is_sealed, counts, lost, next_index, stop, task, created_ms: log_time,
         ended_ms: log_time, used_ms: log_time, check_ms: log_time, dead_dependents, is_map, merge: not_moved,
-        merge_digest: not_moved, returning: not_moved,
+        merge_digest: not_moved, returning: not_moved, canceller,
     }
 }
 
@@ -121,6 +133,14 @@ impl ItemGroup {
             }
             Some(_) => ItemGroupState::Failed,
         }
+    }
+
+    pub(super) fn is_checking_canceller(&self) -> bool {
+        self.canceller.as_ref().is_some_and(|it| it.next.is_some())
+    }
+
+    fn has_job(&self) -> bool {
+        self.task.is_some() || self.is_checking_canceller()
     }
 
     /// A released task layer makes its maps of ordinary groups.
@@ -194,11 +214,32 @@ impl ItemGroups {
     pub(super) fn set_task(&mut self, slot: Slot<ItemGroup>, task: Option<Task>, cx: &mut Context) {
         let group = self.get_mut(slot);
         (group.task, group.dead_dependents) = (task, Vec::new());
-        if task.is_some() {
+        self.update_job(slot, cx);
+    }
+
+    pub(super) fn end_check_of_canceller(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) {
+        if self.get_mut(slot).canceller.take_if(|it| it.next.is_some()).is_some() {
+            self.update_job(slot, cx);
+        }
+    }
+
+    pub(super) fn update_job(&self, slot: Slot<ItemGroup>, cx: &mut Context) {
+        if self.get(slot).has_job() {
             cx.jobs.add(Job::ItemGroup(slot.tag()))
         } else {
             cx.jobs.remove(Job::ItemGroup(slot.tag()))
         }
+    }
+
+    /// Begins to cancel all members, unless the group has ended, or that has begun. Returns whether it does.
+    pub(super) fn stop_members(&mut self, slot: Slot<ItemGroup>, cx: &mut Context) -> bool {
+        let group = self.get_mut(slot);
+        if group.state().has_ended() || group.stop == Some(Stop::Requested) {
+            return false;
+        }
+        group.stop = Some(Stop::Requested);
+        self.set_task(slot, Some(Task::Cancel(0)), cx);
+        true
     }
 
     pub(super) fn set_check(&mut self, slot: Slot<ItemGroup>, at_ms: Option<u64>, cx: &mut Context) {
@@ -221,7 +262,7 @@ impl ItemGroups {
         }
         for (slot, group) in self.rows.iter() {
             cx.timers.reset(Timer::ItemGroup(slot.tag()), None, group.check_ms);
-            if group.task.is_some() {
+            if group.has_job() {
                 cx.jobs.add(Job::ItemGroup(slot.tag()));
             }
         }

@@ -34,6 +34,7 @@ pub(in crate::queue) fn continue_group_task(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
+    check_canceller(queues, slot, cx);
     while let Some(task) = queues.item_groups.get(slot).task.filter(|_| !cx.work.is_spent()) {
         cx.work.spend(MEMBER_READ);
         if let Some(letter) = queues.item_groups.get_mut(slot).dead_dependents.pop() {
@@ -83,6 +84,29 @@ pub(in crate::queue) fn continue_group_task(
                 return;
             }
         }
+    }
+}
+
+/// Cancels a map once the grants of whoever has cancelled its merge have turned out to cover all members.
+fn check_canceller(queues: &mut Queues, slot: Slot<ItemGroup>, cx: &mut Context) {
+    let group = queues.item_groups.get(slot);
+    let Some((reach, from)) = group.canceller.as_ref().and_then(|it| Some((&it.reach, it.next?))) else { return };
+    let (mut is_covered, mut next) = (true, None);
+    for (index, item) in queues.item_groups.members_from(slot, from) {
+        if !is_covered || cx.work.is_spent() {
+            next = is_covered.then_some(index);
+            break;
+        }
+        cx.work.spend(MEMBER_READ + reach.rows_per_test());
+        let member = queues.find_anywhere(item);
+        is_covered = member.is_none_or(|(queue, keys, _)| reach.contains(Some(&queues.queue_row(queue).name), keys));
+    }
+    if next.is_some() {
+        return queues.item_groups.get_mut(slot).canceller.iter_mut().for_each(|it| it.next = next);
+    }
+    queues.item_groups.end_check_of_canceller(slot, cx);
+    if is_covered {
+        queues.item_groups.stop_members(slot, cx);
     }
 }
 
@@ -203,6 +227,7 @@ fn leave_group(queues: &mut Queues, id: Id, cx: &mut Context) {
 /// Items that still wait for the group fail.
 pub(in crate::queue) fn begin_group_deletion(queues: &mut Queues, slot: Slot<ItemGroup>, cx: &mut Context) {
     queues.item_groups.set_check(slot, None, cx);
+    queues.item_groups.get_mut(slot).canceller = None;
     queues.item_groups.set_task(slot, Some(Task::Delete), cx);
     queues.end_dependency(queues.item_groups.get(slot).id, WorkResult::Cancelled, cx);
 }

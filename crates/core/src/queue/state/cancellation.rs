@@ -7,7 +7,7 @@ use super::{
     item_fields::value_for_command,
     rows::{Channel, Item, PurgePosition},
 };
-use crate::{Context, Feature, LogVersion, queue::Queues, table::Slot};
+use crate::{Context, Feature, LogVersion, access::Reach, queue::Queues, table::Slot};
 
 /// Preparing a query and testing it once costs as much as so many tests.
 const COMPILED: usize = 4;
@@ -18,12 +18,19 @@ pub(in crate::queue) fn stop_work(queues: &mut Queues, item: Slot<Item>) {
     note_change(&mut queues.changes, &queues.channels, queues.items.get(item).expect("the item is stored"));
 }
 
+/// Call this before a caller's command cancels an item. If that is a merge, its map follows only as far as the caller's grants allow.
+pub(in crate::queue) fn note_canceller(queues: &mut Queues, item: Slot<Item>, reach: Option<&Reach>) {
+    if let Some(group) = queues.item_row(item).merged_group() {
+        queues.item_groups.set_canceller(group, reach);
+    }
+}
+
 /// If an unfinished command cancels this item, but has not come to it yet, this is done now. Otherwise the item could come back
 /// into a list that the command has finished already.
 pub(super) fn cancel_early(queues: &mut Queues, slot: Slot<Item>, cx: &mut Context) {
     let item = queues.item_row(slot);
     let Channel { id, queue, .. } = queues.channel_row(item.channel);
-    let is_cancelled = queues.queue_row(*queue).purges.iter().any(|purge| {
+    let cancelling = queues.queue_row(*queue).purges.iter().find(|purge| {
         let PurgePosition::AllItems { after, .. } = purge.at else { return false };
         let is_done = item.sequence > purge.until || after.is_some_and(|after| *id <= after);
         // A batch may end many deliveries while there are many long commands.
@@ -37,7 +44,8 @@ pub(super) fn cancel_early(queues: &mut Queues, slot: Slot<Item>, cx: &mut Conte
         let value = |key: &str| value_for_command(queues, slot, key, cx);
         index.matches(item.channel.doc(), &compiled) && rest.matches(&value)
     });
-    if is_cancelled {
+    if let Some(reach) = cancelling.map(|purge| purge.reach.clone()) {
+        note_canceller(queues, slot, reach.as_ref());
         stop_work(queues, slot);
     }
 }

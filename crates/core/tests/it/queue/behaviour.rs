@@ -265,7 +265,7 @@ fn metadata_outlives_items_and_taints_need_tolerations() {
     assert_eq!(bench.view().channels, 1, "its metadata is set");
     bench.enqueue(item("job=a", "2"));
     let channel = bench.channel_id("job=a");
-    let delete = DeleteChannel { queue: q(), channel };
+    let delete = DeleteChannel { queue: q(), channel, within: None };
     assert_eq!(bench.logged.call(delete.clone()), Removed { items: 1, continuing: false });
     assert_eq!(bench.view().channels, 0);
     assert_eq!(Bench::error(bench.apply(delete)), queue::Error::NoSuchChannel);

@@ -141,12 +141,12 @@ impl Run {
             }
             Op::Cancel(at) => {
                 if let Some(item) = self.items().get(at).map(|item| item.id) {
-                    self.bench.logged.call(CancelItem { queue, item });
+                    self.bench.logged.call(CancelItem { queue, item, within: None });
                 }
             }
             Op::Purge(channel) => {
                 let query = Some(format!("c = {channel}").parse().expect("a query"));
-                self.bench.logged.call(Purge { queue, query, operation: None });
+                self.bench.logged.call(Purge { queue, query, operation: None, within: None });
             }
             Op::Redrive => {
                 // It is refused if all dead letters depend on cancelled work.

@@ -51,7 +51,7 @@ fn end(bench: &mut Bench, how: &str) {
         "cancelled" => bench.cancel(),
         "channel deleted, then ack" => {
             let channel = bench.channel_id("job=a");
-            bench.apply(DeleteChannel { queue: q(), channel }).expect("it is there");
+            bench.apply(DeleteChannel { queue: q(), channel, within: None }).expect("it is there");
             bench.ack(&delivery);
         }
         _ => {
@@ -394,7 +394,8 @@ fn a_purge_in_steps_keeps_newer_items() {
         bench.enqueue(item(&format!("job=j{} n={at}", at % 2), "old"));
     }
     let running = bench.take_one("job = \"j0\"");
-    let purge = Purge { queue: q(), query: Some("job = \"j0\"".parse().expect("a query")), operation: None };
+    let purge =
+        Purge { queue: q(), query: Some("job = \"j0\"".parse().expect("a query")), operation: None, within: None };
     let removed = bench.logged.call(purge);
     assert!(removed.continuing && removed.items > 0 && removed.items < 1149, "{removed:?}");
     bench.enqueue(item("job=j0 n=2298", "new"));
@@ -530,7 +531,7 @@ fn failure_165_a_dead_letter_of_log_version_22_does_not_follow_a_newer_version()
             "done" => bench.ack(&job),
             _ => {
                 bench.release(&job);
-                bench.apply(queue::CancelItem { queue: q(), item: job.item }).expect("it waits");
+                bench.apply(queue::CancelItem { queue: q(), item: job.item, within: None }).expect("it waits");
             }
         }
     }

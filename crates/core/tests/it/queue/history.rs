@@ -102,7 +102,7 @@ fn a_history_is_the_newest_part_of_all_that_has_ended() {
             let delivery = running.swap_remove(usize::try_from(below(running.len() as u64)).unwrap());
             let result = match below(8) {
                 0 => {
-                    bench.logged.call(CancelItem { queue: q(), item: delivery.item });
+                    bench.logged.call(CancelItem { queue: q(), item: delivery.item, within: None });
                     WorkResult::Cancelled
                 }
                 1..4 if delivery.attempt == 3 => WorkResult::Dead,

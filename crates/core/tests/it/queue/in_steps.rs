@@ -162,14 +162,18 @@ impl Run {
             Op::Pause { .. } => {}
             Op::Limit { rule, limit } => self.bench.set_limit(RULES[rule].0, limit),
             Op::Purge { query, running: false } => {
-                self.bench.apply(Purge { queue: q(), query: some(query), operation: None }).expect("a queue");
+                self.bench
+                    .apply(Purge { queue: q(), query: some(query), operation: None, within: None })
+                    .expect("a queue");
             }
             Op::Purge { query, running: true } => {
-                self.bench.apply(Cancel { queue: q(), query: some(query), operation: None }).expect("a queue");
+                self.bench
+                    .apply(Cancel { queue: q(), query: some(query), operation: None, within: None })
+                    .expect("a queue");
             }
             Op::DeleteChannel(channel) => {
                 let channel = self.bench.channel_id(&key_values(channel));
-                let _may_be_gone = self.bench.apply(DeleteChannel { queue: q(), channel });
+                let _may_be_gone = self.bench.apply(DeleteChannel { queue: q(), channel, within: None });
             }
             Op::Redrive { query } => {
                 let redrive = Redrive::new(q(), some(query), 3);

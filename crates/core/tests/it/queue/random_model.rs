@@ -436,9 +436,9 @@ impl Run {
                 let query = (index > 0).then(|| query(index));
                 let is_cancelling = running && self.version > 1;
                 if is_cancelling {
-                    self.apply(queue::Cancel { queue: name(), query, operation: None }).expect("a queue");
+                    self.apply(queue::Cancel { queue: name(), query, operation: None, within: None }).expect("a queue");
                 } else {
-                    self.apply(queue::Purge { queue: name(), query, operation: None }).expect("a queue");
+                    self.apply(queue::Purge { queue: name(), query, operation: None, within: None }).expect("a queue");
                 }
                 self.remove_items(|item| holds(index, item.channel), is_cancelling);
             }
@@ -552,7 +552,7 @@ impl Run {
 
     fn delete_channel(&mut self, channel: Channel) {
         let there = self.is_there(channel);
-        let delete = queue::DeleteChannel { queue: name(), channel: channel_id(channel) };
+        let delete = queue::DeleteChannel { queue: name(), channel: channel_id(channel), within: None };
         assert_eq!(self.apply(delete).is_ok(), there);
         self.remove_items(|item| item.channel == channel, self.version > 1);
         self.tainted.remove(&channel);

@@ -149,7 +149,9 @@ fn items_before_another_are_counted_up_to_a_number() {
 #[test]
 fn purges_and_redrives() {
     let mut bench = bench(100_000, |at| format!("commit={at}"));
-    let purge = |query: &str| queue::Command::Purge(Purge { queue: q(), query: query.parse().ok(), operation: None });
+    let purge = |query: &str| {
+        queue::Command::Purge(Purge { queue: q(), query: query.parse().ok(), operation: None, within: None })
+    };
     bounded(&mut bench, "purge that matches nothing", purge("commit < 0")).expect("a queue");
     bounded(&mut bench, "purge of half", purge("commit < 50000")).expect("a queue");
     assert_eq!(bench.view().channels, 50_000);

@@ -35,7 +35,7 @@ fn dead(bench: &mut Bench, end: impl FnOnce(&mut Bench, Id)) -> Id {
 }
 
 fn cancel(bench: &mut Bench, item: Id) {
-    bench.logged.call(CancelItem { queue: q(), item });
+    bench.logged.call(CancelItem { queue: q(), item, within: None });
 }
 
 fn cancelled_in_flight(bench: &mut Bench, how: Option<Settling>) -> Id {
@@ -74,7 +74,7 @@ fn member(bench: &mut Bench, end: impl FnOnce(&mut Bench, NewItem) -> Id) -> Id 
 }
 
 fn purge(bench: &mut Bench, _: Id) {
-    bench.logged.call(Purge { queue: q(), query: None, operation: None });
+    bench.logged.call(Purge { queue: q(), query: None, operation: None, within: None });
 }
 
 fn purge_dead_letters(bench: &mut Bench) {
@@ -161,11 +161,11 @@ fn a_cancellation_leaves_one_job() {
             ("by id", |bench| waiting(bench, it(), cancel)),
             ("purged member, as in its group", |bench| member(bench, |bench, item| waiting(bench, item, purge))),
             ("deleted channel", |bench| {
-                let delete = DeleteChannel { queue: q(), channel: bench.channel_id("it=1") };
+                let delete = DeleteChannel { queue: q(), channel: bench.channel_id("it=1"), within: None };
                 waiting(bench, it(), |bench, _| drop(bench.apply(delete)))
             }),
             ("by query", |bench| {
-                let cancel = Cancel { queue: q(), query: None, operation: None };
+                let cancel = Cancel { queue: q(), query: None, operation: None, within: None };
                 waiting(bench, NewItem { delay_ms: 9, ..it() }, |bench, _| drop(bench.apply(cancel)))
             }),
             ("ack", |bench| cancelled_in_flight(bench, Some(ack(Some("1"))))),

@@ -110,13 +110,13 @@ fn after(other: Id, item: NewItem) -> NewItem {
 /// Everything but records that can have a value.
 fn add_live_state(bench: &mut Bench) {
     let (tenant, of_tenant) = (format!("tenant={MARKER}"), format!("tenant = \"{MARKER}\""));
-    bench.logged.call(Purge { queue: q(), query: Some(query(&of_tenant)), operation: None });
+    bench.logged.call(Purge { queue: q(), query: Some(query(&of_tenant)), operation: None, within: None });
     bench.logged.apply_with(Some("recorded"), group(&tenant).into()).expect("a new group");
     bench.run(member_of(&tenant, of_marker(MARKER)), ack(Some("1")));
     bench.enqueue(of_marker("running"));
     bench.take(willow_core::queue::Dequeue { lease_ms: Some(60_000), ..dequeue(&of_tenant, 1, 0) });
     bench.enqueue(of_marker("purged"));
-    bench.logged.call(Purge { queue: q(), query: Some(query(&of_tenant)), operation: None });
+    bench.logged.call(Purge { queue: q(), query: Some(query(&of_tenant)), operation: None, within: None });
     bench.enqueue(member_of(&tenant, of_marker(MARKER)));
     bench.patch(&tenant, &[("owner", Some(MARKER.into()))], None).expect("the channel exists");
     bench.logged.call(Pause {
@@ -254,7 +254,7 @@ fn steps_from_any_position_leave_replicas_the_same() {
             positions.extend(bench.erase_step(positions[(random >> 8) % positions.len()], false).next);
         }
         bench.logged.finish_jobs();
-        bench.logged.call(Purge { queue: q(), query: None, operation: None });
+        bench.logged.call(Purge { queue: q(), query: None, operation: None, within: None });
     }
     bench.erase_pass(false);
     assert!(!bench.stores(MARKER));

@@ -38,7 +38,7 @@ fn attempts_are_counted_by_task_even_without_records() {
         bench.settle(&delivery, how, None);
     }
     let item = bench.enqueue(item("to=b", "x")).item;
-    bench.logged.call(CancelItem { queue: q(), item });
+    bench.logged.call(CancelItem { queue: q(), item, within: None });
     bench.restart();
     let mail = meter(&bench, Some(&[("task", "mail")])).expect("it has a series");
     assert_eq!((mail.completed, mail.failed, mail.retried, mail.cancelled), (1, 1, 1, 0));

@@ -211,7 +211,7 @@ impl Model {
 
     fn cancel(&mut self) {
         let Some(at) = self.unstarted().pop() else { return };
-        self.bench.logged.call(CancelItem { queue: q(), item: self.jobs[at].id });
+        self.bench.logged.call(CancelItem { queue: q(), item: self.jobs[at].id, within: None });
         self.end(at, JobState::Cancelled, WorkResult::Cancelled);
     }
 
@@ -223,7 +223,7 @@ impl Model {
         if chosen.len() == 1 {
             let channel = self.bench.job(self.jobs[chosen[0]].id).expect("it waits").item.channel;
             let query = query(&format!("ids [{channel}]"));
-            self.bench.logged.call(Purge { queue: q(), query: Some(query), operation: None });
+            self.bench.logged.call(Purge { queue: q(), query: Some(query), operation: None, within: None });
             self.bench.logged.finish_jobs();
             self.end(chosen[0], JobState::Purged, WorkResult::Cancelled);
         }

@@ -63,7 +63,7 @@ fn the_outcome_of_a_job_outlasts_any_number_of_others() {
     visits::use_small_bounds(false);
     let (done, with_result) = (bench.run(item("a=1", "x"), ack(None)), bench.run(item("a=1", "x"), ack(Some("42"))));
     let cancelled = bench.enqueue(item("a=1", "x")).item;
-    bench.logged.call(CancelItem { queue: q(), item: cancelled });
+    bench.logged.call(CancelItem { queue: q(), item: cancelled, within: None });
     bench.end_many(3000, &ack(None));
     bench.restart();
     assert_eq!(result_of(&bench, done), (WorkResult::Done, None));

@@ -104,7 +104,7 @@ impl super::Vocabulary for Vocabulary {
             }
             None if words.verb == "due" => Command::from(due(words, logged)?),
             None if words.verb == "stop" => {
-                Command::from(CancelItem { queue: q(), item: self.item(words.text(), logged)? })
+                Command::from(CancelItem { queue: q(), item: self.item(words.text(), logged)?, within: None })
             }
             None if matches!(words.verb.as_str(), "front" | "now") => {
                 let item = words.option("item").map(|name| self.item(name, logged)).transpose()?;
@@ -182,7 +182,9 @@ impl Vocabulary {
                 reason: words.option("reason").map(Into::into),
             }),
             "settle" => queue::Command::Settle(self.settle(words)?),
-            "stop-all" => queue::Command::Cancel(queue::Cancel { queue, query: query(words)?, operation: None }),
+            "stop-all" => {
+                queue::Command::Cancel(queue::Cancel { queue, query: query(words)?, operation: None, within: None })
+            }
             "release" => queue::Command::Release(Release { queue, delivered: self.delivered(words.text())? }),
             "extend" => {
                 let delivered = self.delivered(words.text())?;
@@ -217,7 +219,7 @@ impl Vocabulary {
                 queue::Command::Pause(Pause { queue, query: query(words)?, kind: PauseKind::Enqueue, for_ms: None })
             }
             "resume" => queue::Command::Resume(Resume { queue, query: query(words)? }),
-            "purge" => queue::Command::Purge(Purge { queue, query: query(words)?, operation: None }),
+            "purge" => queue::Command::Purge(Purge { queue, query: query(words)?, operation: None, within: None }),
             "redrive" => {
                 let max_items = small(words, "max", 100)?;
                 let ignores_failures = words.option("anyway").is_some();
@@ -239,7 +241,9 @@ impl Vocabulary {
                 let change = queue::QueueChange::Patch(patch);
                 queue::Command::ConfigureQueue(ConfigureQueue { change, history_bytes })
             }
-            "remove" => queue::Command::DeleteChannel(DeleteChannel { queue, channel: channel(words.text()) }),
+            "remove" => {
+                queue::Command::DeleteChannel(DeleteChannel { queue, channel: channel(words.text()), within: None })
+            }
             other => return Err(format!("{other}: not a word of the Queue's")),
         })
     }

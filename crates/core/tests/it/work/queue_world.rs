@@ -96,7 +96,9 @@ fn searches_over_many_channels() {
         &|number| take(&format!("n = {}", number % 60_000), Order::Priority, 1),
     ];
     world.mix("dequeues of 64 callers at once", 2, &calls);
-    let purge = |text| vec![to_queue(queue::Command::Purge(Purge { queue: q(), query: query(text), operation: None }))];
+    let purge = |text| {
+        vec![to_queue(queue::Command::Purge(Purge { queue: q(), query: query(text), operation: None, within: None }))]
+    };
     world.call("purge what is not there", purge("n < 30000 and m < 30000"));
     world.call("purge every channel", purge("n >= 0"));
     world.check();
@@ -156,7 +158,7 @@ fn long_channels_and_dead_letters() {
     world.call("purge dead letters that are not there", vec![to_queue(queue::Command::PurgeDeadLetters(purge))]);
     world.fill(enqueue((0..20_000).map(|_| NewItem { expires_in_ms: Some(60_000), ..item("job=8") })));
     world.pass("20,000 items expire", 60_000);
-    let delete = DeleteChannel { queue: q(), channel: channel("job=7") };
+    let delete = DeleteChannel { queue: q(), channel: channel("job=7"), within: None };
     world.call("delete a channel with 60,000 items", vec![to_queue(queue::Command::DeleteChannel(delete))]);
     let delete = DeleteQueue { queue: Selector::Name("q".into()), if_match: None };
     world.call("delete a queue", vec![to_queue(queue::Command::DeleteQueue(delete))]);

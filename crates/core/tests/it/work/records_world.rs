@@ -79,7 +79,7 @@ fn failure_16_records_are_read_in_steps_and_a_page_skips_other_segments() {
         world.pass("wait", 1000);
         let items = vec![item("task=t n=1", "x"); limits::segment_rows() / 4];
         world.fill(vec![Command::from(Enqueue { queue: q(), items }); 4]);
-        world.call("purge items", vec![Purge { queue: q(), query: None, operation: None }.into()]);
+        world.call("purge items", vec![Purge { queue: q(), query: None, operation: None, within: None }.into()]);
     }
     let query = |text: &str| text.parse().expect("a well-formed query");
     let jobs = |text| cost_of(&world, QueryJobs { queue: q(), query: query(text), with_data: false });

@@ -133,7 +133,7 @@ fn if_all_disks_are_full_clients_can_still_read_and_free_space() {
             assert_eq!(propose(node, enqueue(0), "one-more").await, Err(refused.clone()));
             assert!(started.elapsed().as_millis() < 1_000, "nobody waits for another leader: {:?}", started.elapsed());
         }
-        propose(&nodes[1], Purge { queue: queue(), query: None, operation: None }, "purge")
+        propose(&nodes[1], Purge { queue: queue(), query: None, operation: None, within: None }, "purge")
             .await
             .expect("it frees space");
         for node in &nodes {

@@ -93,7 +93,7 @@ fn failure_141_a_purge_frees_a_disk_without_a_free_byte_also_after_a_restart() {
         catches(&[Bug::FreeingNeedsSpace], || async move {
             let mut cluster = Cluster::with(1, small_marks).await;
             fill_to_the_last_byte(&cluster).await;
-            propose(cluster.node(1), Purge { queue: queue(), query: None, operation: None }).await;
+            propose(cluster.node(1), Purge { queue: queue(), query: None, operation: None, within: None }).await;
             if restarts {
                 cluster.crash(0);
                 cluster.start(0).await;
@@ -134,7 +134,7 @@ fn the_ballast_follows_the_size_of_the_data() {
         assert_eq!(held(), 0);
         fill(node).await;
         assert!(held() >= marks.large_ballast + node.inner.data.snapshots.kept().newest_bytes);
-        propose(node, Purge { queue: queue(), query: None, operation: None }).await;
+        propose(node, Purge { queue: queue(), query: None, operation: None, within: None }).await;
         sleep_ms(25_000).await;
         assert_eq!(held(), marks.small_ballast);
     });

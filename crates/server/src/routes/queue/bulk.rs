@@ -128,6 +128,7 @@ pub(crate) async fn purge_queue(
         queue,
         query,
         operation,
+        within: None,
     })
     .await
 }
@@ -138,7 +139,7 @@ pub(crate) async fn cancel_items(
     body: Body<RemoveItemsRequest>,
 ) -> HandlerResult {
     let states = [ItemState::Waiting, ItemState::Delayed, ItemState::InFlight];
-    remove(&app, queue, body, &states, |queue, query, operation| Cancel { queue, query, operation }).await
+    remove(&app, queue, body, &states, |queue, query, operation| Cancel { queue, query, operation, within: None }).await
 }
 
 pub(crate) async fn reschedule_items(

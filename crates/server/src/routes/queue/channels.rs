@@ -46,7 +46,7 @@ pub(crate) async fn delete_channel(
     Args((Named(queue), channel)): Args<(Named, Id)>,
     caller: Caller,
 ) -> HandlerResult {
-    let removed = app.propose(DeleteChannel { queue, channel }, caller).await?;
+    let removed = app.propose(DeleteChannel { queue, channel, within: None }, caller).await?;
     Ok(reply::json(&to::removed(removed)))
 }
 

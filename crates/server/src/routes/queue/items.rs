@@ -364,7 +364,7 @@ pub(crate) async fn cancel_item(
     Args((Named(queue), item)): Args<(Named, Id)>,
     caller: Caller,
 ) -> HandlerResult {
-    let cancelled = app.propose(CancelItem { queue, item }, caller).await?;
+    let cancelled = app.propose(CancelItem { queue, item, within: None }, caller).await?;
     Ok(reply::json(&to::cancelled(cancelled)))
 }
 

@@ -42,6 +42,7 @@ known_bugs! {
     fn failure_164_a_declaration_exceeds_its_grant: DeclarationExceedsGrant breaks GRANTS;
     fn failure_164_a_signal_exceeds_its_grant: SignalExceedsGrant breaks GRANTS;
     fn failure_164_a_dependency_reveals_a_job: HiddenDependencyShown breaks GRANTS;
+    fn failure_164_a_cancelled_merge_exceeds_its_grant: MergeExceedsGrant breaks GRANTS;
     fn failure_165_a_redrive_runs_an_old_version: OutdatedLetterReturns breaks NEWEST;
     fn failure_165_a_handler_runs_after_the_retry: HandlerNotWithdrawn breaks HANDLER;
     fn failure_166_a_handler_is_in_the_wrong_partition: HandlerSkipsRouting breaks DELIVERED | HANDLER;

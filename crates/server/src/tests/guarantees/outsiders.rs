@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 use super::{
     jobs::lease_of,
     lines,
-    run::{Answer, QUEUES, Run, TENANTS, list, query_of, with},
+    run::{Answer, QUEUES, Run, TENANTS, list, query_of, text, with},
 };
 
 /// Outsiders declare rules with these names, which the workload uses, too.
@@ -77,6 +77,7 @@ impl Run {
         self.checks.ensure(lines::GRANTS, before == after, &format_args!("{before} became {after}"));
         self.signal_as_outsider().await;
         self.depend_as_outsider().await;
+        self.cancel_as_outsider().await;
     }
 
     async fn declare_as_outsider(&mut self) {
@@ -115,6 +116,33 @@ impl Run {
         self.must("queues/qc/items", item).await;
         let reply = self.must("queues/qc/dequeue", request).await;
         self.checks.ensure(lines::GRANTS, list(&reply["items"]).len() == 1, &"a signal has paused another queue");
+    }
+
+    /// The outsider may cancel the merges of two maps, but the members of only one.
+    async fn cancel_as_outsider(&mut self) {
+        for (queue, state) in [("qc", "running"), ("qx", "cancelled")] {
+            let keys = with(self.keys("tied"), json!({"tenant": "both", "map": self.next_number()}));
+            let [member, merge] = ["member", "merge"].map(|role| with(keys.clone(), json!({"role": role})));
+            let map = json!({
+                "key_values": keys, "items": [{"key_values": member}], "total": 1,
+                "merge": {"queue": "qx", "item": {"key_values": merge}},
+            });
+            let reply = self.must(&format!("queues/{queue}/maps"), map).await;
+            let item = format!("queues/qx/items/{}", text(&reply["group"]["merge"]["item"]));
+            let channel = self.must(&format!("GET {item}"), Value::Null).await["channel"].take();
+            let (call, body) = self.any(&[
+                (format!("DELETE {item}"), Value::Null),
+                (format!("DELETE queues/qx/channels/{}", text(&channel)), Value::Null),
+                ("queues/qx/cancel".into(), json!({"query": query_of(&merge)})),
+                ("queues/qx/purge".into(), json!({"query": query_of(&merge)})),
+            ]);
+            self.call_from(OF_QUEUE, &call, &body).await.unwrap();
+            let result = format!("GET {item}/result");
+            self.until(&call, &result, Value::Null, |it| it["result"] == "cancelled").await;
+            let is_decided = |group: &Value| queue == "qc" || group["state"] == state;
+            let group = self.until(&call, "item-groups/get", json!({"key_values": keys}), is_decided).await;
+            self.checks.ensure(lines::GRANTS, group["state"] == state, &format_args!("after {call}: {group}"));
+        }
     }
 
     /// Its success would show that the other job exists, and later how it ends.

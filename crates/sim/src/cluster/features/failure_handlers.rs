@@ -105,7 +105,9 @@ impl Probe {
         let new = Fate::INDEPENDENT.map(|fate| (fate, any(&tenants, &mut self.rng)));
         for (item, (fate, tenant)) in self.enqueue(&new, None).await?.into_iter().zip(new) {
             match fate {
-                Fate::IsCancelled => drop(self.client.run(CancelItem { queue: named(QUEUE), item }).await?),
+                Fate::IsCancelled => {
+                    drop(self.client.run(CancelItem { queue: named(QUEUE), item, within: None }).await?)
+                }
                 Fate::GivesUp => drop(self.enqueue(&[(Fate::LosesItsDependency, tenant)], Some(item)).await?),
                 _ => {}
             }

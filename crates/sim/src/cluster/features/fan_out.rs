@@ -208,7 +208,7 @@ async fn capacity_is_available(client: &Client) -> Verdict {
     for tenant in &TENANTS[2..5] {
         release(quotas::take(client, tenant, GPU, GPUS - 1).await?).await?;
     }
-    client.run(CancelItem { queue: queue(), item: heavy }).await?;
+    client.run(CancelItem { queue: queue(), item: heavy, within: None }).await?;
     release(first).await?;
     release(quotas::take(client, TENANTS[5], GPU, GPUS).await?).await.map(drop)
 }

@@ -150,7 +150,7 @@ impl<'a> Map<'a> {
         let client = self.client;
         let running = if while_running { client.run(worker::dequeue(MEMBERS)).await? } else { Vec::new() };
         if self.trouble == Some(Trouble::MergeCancelled) {
-            client.run(CancelItem { queue: named(MERGES), item: self.merge }).await?;
+            client.run(CancelItem { queue: named(MERGES), item: self.merge, within: None }).await?;
         } else {
             self.change(GroupChange::Cancel).await?;
         }

@@ -5,7 +5,7 @@ use willow_model::{Id, Revision};
 use willow_query::Query;
 
 use super::item_list::ItemEntry;
-use crate::{queue::RescheduleTo, types::item::ItemChange};
+use crate::{access::Reach, queue::RescheduleTo, types::item::ItemChange};
 
 /// An unfinished purge, redrive or reschedule. It affects only items that were there when it started.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -26,6 +26,9 @@ pub(in crate::queue) struct PurgeRow {
     /// Archived dead letters whose segments are lost.
     #[serde(rename = "+20 unreadable")]
     pub(in crate::queue) unreadable: u64,
+    /// The grants of a restricted caller.
+    #[serde(rename = "+23 reach")]
+    pub(in crate::queue) reach: Option<Reach>,
 }
 
 /// How far an operation is in the archived dead letters.

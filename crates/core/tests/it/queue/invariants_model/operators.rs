@@ -85,17 +85,17 @@ impl Model {
 
     pub(super) fn cancel(&mut self, at: usize) {
         let Some((queue, item)) = self.pick_item(at, false) else { return };
-        self.bench.logged.call(CancelItem { queue: selector(queue), item });
+        self.bench.logged.call(CancelItem { queue: selector(queue), item, within: None });
         self.note_cancelled(vec![item]);
     }
 
     pub(super) fn remove(&mut self, channel: Channel, how: Removal) {
         let (queue, query) = (selector(channel.queue), Some(channel.query()));
         match how {
-            Removal::Purge => drop(self.bench.logged.call(Purge { queue, query, operation: None })),
-            Removal::Cancel => drop(self.bench.logged.call(Cancel { queue, query, operation: None })),
+            Removal::Purge => drop(self.bench.logged.call(Purge { queue, query, operation: None, within: None })),
+            Removal::Cancel => drop(self.bench.logged.call(Cancel { queue, query, operation: None, within: None })),
             Removal::DeleteChannel => {
-                drop(self.bench.apply(DeleteChannel { queue, channel: channel.id() }));
+                drop(self.bench.apply(DeleteChannel { queue, channel: channel.id(), within: None }));
                 self.queues[channel.queue].tainted.remove(&(channel.number, false));
             }
         }

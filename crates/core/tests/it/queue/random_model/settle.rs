@@ -209,7 +209,7 @@ impl Run {
             return;
         }
         let at = index % self.items.len();
-        let reply = self.apply(CancelItem { queue: name(), item: self.items[at].id });
+        let reply = self.apply(CancelItem { queue: name(), item: self.items[at].id, within: None });
         let is_running = matches!(self.items[at].state, State::InFlight(..));
         if is_running {
             self.items[at].cancelled = true;
