@@ -181,7 +181,7 @@ impl<'a> Desired<'a> {
             };
             let is_superseded =
                 |name: &TaskName| !std::ptr::eq(version, newest) && declaration.tasks.iter().any(|it| it.name == *name);
-            self.add_schedules(app, declaration, &index, |name| {
+            self.add_schedules(app, declaration, |name| {
                 is_current(version) && name.as_ref().is_none_or(|it| !is_superseded(it)) || name.is_some_and(decides)
             });
         }
@@ -206,24 +206,18 @@ impl<'a> Desired<'a> {
         &mut self,
         app: &'a App,
         declaration: &'a AppDeclaration,
-        index: &BTreeMap<&TaskName, usize>,
         counts: impl Fn(Option<TaskName>) -> bool,
     ) {
         for schedule in &declaration.schedules {
             let keys = &schedule.item.key_values;
             let name = task_of(keys).map(|task| TaskName { queue: schedule.queue.clone(), task: task.into() });
-            let lineage =
-                name.as_ref().and_then(|name| index.get(name)).filter(|_| self.version.has(Feature::LastingLimits));
-            let others =
-                lineage.into_iter().flat_map(|at| &app.lineages[*at].names).filter(|it| Some(*it) != name.as_ref());
-            let other_names = others.map(|it| (it.queue.clone(), it.task.clone())).collect();
             if !counts(name) {
                 continue;
             }
             let (item, timetable) = (schedule.item.clone(), schedule.timetable.clone());
             let all = &mut self.queues.entry(&schedule.queue).or_default().schedules;
             match all.iter().find(|other| other.item.key_values == *keys) {
-                None => all.push(ScheduleInForce { app: app.name.clone(), item, timetable, other_names }),
+                None => all.push(ScheduleInForce { app: app.name.clone(), item, timetable }),
                 Some(other) if other.app != app.name && (&other.item, &other.timetable) != (&item, &timetable) => {
                     let detail = format!(
                         "the apps {0} and {1} declare different schedules for {keys} in the queue {2}; that of {0} is \
@@ -290,10 +284,13 @@ impl<'a> Desired<'a> {
             common_fields,
             live_schemas,
             left_limits: lineage.left_limits(task),
+            other_names: Vec::new(),
         };
         for name in &lineage.names {
+            let others = lineage.names.iter().filter(|it| *it != name && self.version.has(Feature::LastingLimits));
+            let other_names = others.map(|it| (it.queue.clone(), it.task.clone())).collect();
             match self.queues.entry(&name.queue).or_default().tasks.entry(name.task.clone()) {
-                Entry::Vacant(entry) => _ = entry.insert(new.clone()),
+                Entry::Vacant(entry) => _ = entry.insert(TaskInForce { other_names, ..new.clone() }),
                 Entry::Occupied(mut first)
                     if (&first.get().settings, &first.get().costs) != (&new.settings, &new.costs) =>
                 {

@@ -77,6 +77,9 @@ pub struct TaskInForce {
     /// The units of shared limits that it has left. Its older jobs still state such costs, which must not count.
     #[serde(rename = "+23 left_limits")]
     pub left_limits: Vec<Unit>,
+    /// The other queues and names that it has had in any version.
+    #[serde(rename = "+23 other_names")]
+    pub other_names: Vec<(Box<str>, Box<str>)>,
 }
 
 /// A cost that the server adds to the jobs that lack it.
@@ -106,9 +109,6 @@ pub struct ScheduleInForce {
     pub item: NewItem,
     /// When it is due.
     pub timetable: Timetable,
-    /// The other queues and names that its task has had.
-    #[serde(rename = "+23 other_names")]
-    pub other_names: Vec<(Box<str>, Box<str>)>,
 }
 
 /// Some settings of a queue: see [`super::queue::QueueConfig`]. `None` is not declared.
@@ -160,13 +160,6 @@ impl FailureHandler {
         }
         let cure = "name only a queue as the handler, or partition by another key";
         Err(PartitionError::inexact("a failure handler with another value of its key `task`", cure))
-    }
-}
-
-impl ScheduleInForce {
-    /// The queues and key values that it has had under the other names of its task.
-    pub(crate) fn other_channels(&self) -> impl Iterator<Item = (&str, KeyValues)> {
-        self.other_names.iter().filter_map(|(queue, task)| Some((&**queue, with_task(&self.item.key_values, task)?)))
     }
 }
 

@@ -46,8 +46,8 @@ impl Inner {
                 (due, next) = group.replica.blocking_read(|state| state.machine.due_schedules(now_ms, first, AT_ONCE));
                 // As after an outage, `if_missed` decides about the times that pass while the disk is full.
                 for due in due.into_iter().filter(|due| self.takes_payloads(due.space)) {
-                    let space = due.space;
-                    if let Err(error) = propose(&group, space, command(due, now_ms).into()).await {
+                    let (space, lag_ms) = (due.space, self.lag_ms(&group));
+                    if let Err(error) = propose(&group, space, command(due, now_ms, lag_ms).into()).await {
                         tracing::debug!(group = %group.id, %error, "could not add a recurring item yet");
                     }
                 }
@@ -58,7 +58,11 @@ impl Inner {
     /// See [`crate::Stats::log_time_lag_ms`].
     pub(super) fn log_time_lag_ms(&self) -> u64 {
         let led = self.groups().into_iter().filter(|group| group.leader.is_this_node());
-        led.map(|group| self.config.clock.now_ms().saturating_sub(group.clock.now_ms())).max().unwrap_or(0)
+        led.map(|group| self.lag_ms(&group)).max().unwrap_or(0)
+    }
+
+    fn lag_ms(&self, group: &Group) -> u64 {
+        self.config.clock.now_ms().saturating_sub(group.clock.now_ms())
     }
 
     /// Ends the delay of items whose `due_at` has come, in the groups that this node leads and whose logs are behind.
@@ -89,12 +93,14 @@ pub(super) async fn propose(group: &Arc<Group>, space: SpaceNumber, command: Com
     group.propose_in(space, command, None, Caller::default()).await?.outcome().await.map(drop)
 }
 
-/// Decides about a due time, and says when the item is due next.
-fn command(due: DueSchedule, now_ms: u64) -> AddDueItem {
-    let DueSchedule { queue, channel, revision, due_ms, timetable, .. } = due;
+/// Decides about a due time, and says when the item is due next. Log time is `lag_ms` behind the wall clock.
+fn command(due: DueSchedule, now_ms: u64, lag_ms: u64) -> AddDueItem {
+    let DueSchedule { queue, channel, revision, due_ms, timetable, is_unplanned, .. } = due;
     // The server has checked the timetable. But this node may know fewer time zones.
     let next_after = |time_ms| Calendar::new(&timetable).ok().and_then(|calendar| calendar.next_after(time_ms));
     let (next_ms, is_skipped) = match timetable.if_missed {
+        // Its first due time may have passed since it was declared.
+        _ if is_unplanned => (next_after(now_ms.min(due_ms + lag_ms)), false),
         IfMissed::AddOne => (next_after(now_ms), false),
         IfMissed::Skip if now_ms - due_ms > LATE_MS => (next_after(now_ms - LATE_MS), true),
         IfMissed::AddEach if now_ms - due_ms > MISSED_MS => (next_after(now_ms - MISSED_MS), true),
@@ -112,23 +118,35 @@ mod tests {
 
     const MINUTE: u64 = 60_000;
 
+    fn every_ten_minutes(if_missed: IfMissed) -> Timetable {
+        Timetable {
+            cron: vec!["*/10 * * * *".into()],
+            time_zone: "UTC".into(),
+            if_missed,
+            if_overlapping: Default::default(),
+        }
+    }
+
     /// What happens every ten minutes, after the cluster was not there for a while. Says for each command when the item was
     /// due, and whether it is added.
     fn after(outage_minutes: u64, if_missed: IfMissed) -> Vec<(u64, bool)> {
         let begin = 1_800_000_000_000 / (10 * MINUTE) * 10 * MINUTE;
         let now_ms = begin + outage_minutes * MINUTE + 1;
-        let timetable = Timetable {
-            cron: vec!["*/10 * * * *".into()],
-            time_zone: "UTC".into(),
-            if_missed,
-            if_overlapping: Default::default(),
-        };
+        let timetable = every_ten_minutes(if_missed);
         let (mut due, mut commands) = (Some(begin), Vec::new());
         while let Some(due_ms) = due.filter(|due_ms| *due_ms <= now_ms) {
             let (space, queue, channel) = (SpaceNumber::DEFAULT, Id::from_u128(1), Id::from_u128(2));
             let revision = Revision(1);
-            let schedule = DueSchedule { space, queue, channel, revision, due_ms, timetable: timetable.clone() };
-            let command = command(schedule, now_ms);
+            let schedule = DueSchedule {
+                space,
+                queue,
+                channel,
+                revision,
+                due_ms,
+                timetable: timetable.clone(),
+                is_unplanned: false,
+            };
+            let command = command(schedule, now_ms, 0);
             commands.push(((due_ms - begin) / MINUTE, !command.is_skipped));
             due = command.next_ms;
         }
@@ -148,6 +166,19 @@ mod tests {
         assert_eq!(after(60, IfMissed::AddOne), [(0, true)]);
         assert_eq!(after(60, IfMissed::AddEach), [0, 10, 20, 30, 40, 50, 60].map(|minute| (minute, true)));
         assert_eq!(after(60, IfMissed::Skip), [(0, false), (60, true)]);
+    }
+
+    #[test]
+    fn a_declared_schedule_is_first_due_after_it_was_set() {
+        let set_ms = 1_800_000_000_000 / (10 * MINUTE) * 10 * MINUTE + MINUTE;
+        for if_missed in [IfMissed::AddOne, IfMissed::AddEach, IfMissed::Skip] {
+            for (outage_ms, lag_ms) in [(0, 0), (60 * MINUTE, 0), (0, 60 * MINUTE)] {
+                let (space, queue, channel) = (SpaceNumber::DEFAULT, Id::from_u128(1), Id::from_u128(2));
+                let (revision, due_ms, timetable) = (Revision(1), set_ms - lag_ms, every_ten_minutes(if_missed));
+                let schedule = DueSchedule { space, queue, channel, revision, due_ms, timetable, is_unplanned: true };
+                assert_eq!(command(schedule, set_ms + outage_ms, lag_ms).next_ms, Some(set_ms + 9 * MINUTE));
+            }
+        }
     }
 
     #[test]

@@ -99,7 +99,8 @@ impl Planner<'_> {
         let moved_from: BTreeSet<_> = all
             .iter()
             .flat_map(|(name, wanted)| {
-                let names = wanted.schedules.iter().flat_map(|it| &it.other_names);
+                let tasks = wanted.schedules.iter().filter_map(|it| wanted.tasks.get(task_of(&it.item.key_values)?));
+                let names = tasks.flat_map(|task| &task.other_names);
                 names.map(|(queue, _)| &**queue).filter(move |queue| queue != name)
             })
             .collect();

@@ -86,6 +86,7 @@ impl CreateQueue {
             imported_operations: Vec::new(),
             declared: None,
             recount_from: None,
+            runs_of_removed_schedules: Default::default(),
         });
         queues.link_queue(slot, cx);
         Ok(Outcome::Queue(Box::new(queue_view(queues, slot))).into())

@@ -19,10 +19,11 @@ use crate::{
         dispatch::recount::continue_recount,
         state::{
             queues::add_job,
-            rows::{PurgePosition, PurgedList},
+            rows::{PurgePosition, PurgedList, QueueRow},
             schedules::Schedule,
         },
     },
+    table::Slot,
     types::{
         queue_outcome::Outcome,
         task::{NO_COMPATIBLE_WORKER, QueueDeclaration, ScheduleInForce, task_of},
@@ -147,7 +148,7 @@ impl DeclareQueue {
                 current_name(keys).is_some_and(|name| current_name(&row.item.key_values) == Some(name))
             };
             let earlier = outdated.iter().position(is_same_task).map(|at| outdated.remove(at));
-            let earlier = earlier.or_else(|| in_other_queue(queues, schedule).filter(|row| row.queue != queue));
+            let earlier = earlier.or_else(|| in_other_queue(queues, queue, schedule).filter(|row| row.queue != queue));
             commands.push(self.set(schedule, earlier.filter(|row| !resets || !row.is_overridden()), cx));
             if earlier.is_some_and(|row| row.is_paused) {
                 let pause = PauseSchedule { queue: self.queue.clone(), key_values: keys.clone(), is_paused: true };
@@ -179,9 +180,8 @@ impl DeclareQueue {
 }
 
 /// The schedule as it was before its task moved.
-fn in_other_queue<'a>(queues: &'a Queues, schedule: &ScheduleInForce) -> Option<&'a Schedule> {
-    schedule.other_channels().find_map(|(queue, keys)| {
-        let queue = queues.active_queue(&Selector::Name(queue.into())).ok()?;
+fn in_other_queue<'a>(queues: &'a Queues, queue: Slot<QueueRow>, schedule: &ScheduleInForce) -> Option<&'a Schedule> {
+    queues.other_channels(queue, &schedule.item.key_values).find_map(|(queue, keys)| {
         let row = queues.schedules.get(queues.schedules.slot_of(queues.queue_row(queue), &keys)?);
         row.owner.as_ref().is_some_and(|owner| owner.app == schedule.app).then_some(row)
     })

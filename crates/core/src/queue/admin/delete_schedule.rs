@@ -4,9 +4,11 @@ use serde::{Deserialize, Serialize};
 use willow_model::KeyValues;
 
 use crate::{
-    Context, Reply,
+    Context, Feature, Reply,
     ids::Selector,
-    queue::{Error, Queues},
+    limits,
+    queue::{Error, Queues, state::schedules::Schedule},
+    table::Slot,
     types::queue_outcome::Outcome,
 };
 
@@ -40,7 +42,26 @@ impl DeleteSchedule {
         let queue = queues.active_queue(&self.queue)?;
         let slot = queues.schedules.slot_of(queues.queue_row(queue), &self.key_values).ok_or(Error::NoSuchSchedule)?;
         cx.next_revision();
+        remember_run(queues, slot, cx);
         queues.schedules.remove(slot);
         Ok(Outcome::Scheduled.into())
     }
+}
+
+fn remember_run(queues: &mut Queues, slot: Slot<Schedule>, cx: &mut Context) {
+    let schedule = queues.schedules.get(slot);
+    let is_declared = schedule.owner.is_some() && cx.has(Feature::CurrentJobs);
+    let Some(item) = schedule.last_item().filter(|item| is_declared && queues.items.slot(item).is_some()) else {
+        return;
+    };
+    let (queue, channel) = (schedule.queue, schedule.channel);
+    let mut runs = std::mem::take(&mut queues.queue_mut(queue).runs_of_removed_schedules);
+    if runs.len() >= limits::SCHEDULES_PER_QUEUE {
+        cx.work.spend(runs.len());
+        runs.retain(|_, item| queues.items.slot(item).is_some());
+    }
+    if runs.len() < limits::SCHEDULES_PER_QUEUE {
+        runs.insert(channel, item);
+    }
+    queues.queue_mut(queue).runs_of_removed_schedules = runs;
 }

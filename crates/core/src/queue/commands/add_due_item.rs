@@ -13,11 +13,7 @@ use crate::{
     ids::Selector,
     limiter::Limiter,
     queue::{Error, Queues, state::schedules::Schedule},
-    types::{
-        queue::LastDue,
-        queue_outcome::Outcome,
-        task::{ScheduleInForce, task_of},
-    },
+    types::{queue::LastDue, queue_outcome::Outcome, task::task_of},
 };
 
 /// Adds the item of a schedule. Does nothing if the schedule has changed, or is due at another time by now. So it does no
@@ -85,19 +81,17 @@ impl AddDueItem {
 
 /// Refuses a run that would overlap with the previous one, or of a schedule that an app has replaced or removed.
 fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
-    if let Some(LastDue { added: Some(Ok(item) | Err(Error::PreviousRunUnfinished { item })), .. }) = schedule.last
-        && schedule.timetable.if_overlapping == IfOverlapping::Skip
-        && queues.items.slot(&item).is_some()
-    {
+    let skips = schedule.timetable.if_overlapping == IfOverlapping::Skip;
+    if let Some(item) = schedule.last_item().filter(|item| skips && queues.items.slot(item).is_some()) {
         return Err(Error::PreviousRunUnfinished { item });
     }
     let (row, keys) = (queues.queue_row(schedule.queue), &schedule.item.key_values);
     let mut declared = row.declared.iter().flat_map(|declared| &declared.schedules);
     if let Some(owner) = &schedule.owner {
-        let declared = declared.find(|it| it.item.key_values == *keys);
-        let declared = declared.ok_or_else(|| Error::ScheduleSuperseded { app: owner.app.clone() })?;
-        let is_first = schedule.last.is_none() && schedule.timetable.if_overlapping == IfOverlapping::Skip;
-        let earlier = is_first.then(|| job_with_other_name(queues, declared)).flatten();
+        if declared.all(|it| it.item.key_values != *keys) {
+            return Err(Error::ScheduleSuperseded { app: owner.app.clone() });
+        }
+        let earlier = skips.then(|| earlier_run(queues, schedule)).flatten();
         return earlier.map_or(Ok(()), |item| Err(Error::PreviousRunUnfinished { item }));
     }
     // A worker of a released task layer creates its schedule again whenever it starts.
@@ -108,13 +102,14 @@ fn check_due(queues: &Queues, schedule: &Schedule) -> Result<(), Error> {
     Ok(())
 }
 
-/// An unfinished job from before the task of a schedule was renamed or moved.
-fn job_with_other_name(queues: &Queues, schedule: &ScheduleInForce) -> Option<Id> {
-    schedule.other_channels().find_map(|(queue, keys)| {
-        let queue = queues.queue_row(queues.find_queue(&Selector::Name(queue.into()))?);
-        let state = &queues.channels.by_key(&Id::derive(Kind::Channel, Some(queue.id), keys.as_bytes()))?.state;
-        let (_, item) =
-            state.in_flight.newest_item().max(state.waiting.newest_item()).max(state.delayed.newest_item())?;
-        Some(queues.item_row(item).id)
-    })
+/// The unfinished job of the schedule that a deployment has removed, under any name of the task.
+fn earlier_run(queues: &Queues, schedule: &Schedule) -> Option<Id> {
+    let keys = &schedule.item.key_values;
+    [(schedule.queue, keys.clone())].into_iter().chain(queues.other_channels(schedule.queue, keys)).find_map(
+        |(queue, keys)| {
+            let row = queues.queue_row(queue);
+            let item = row.runs_of_removed_schedules.get(&Id::derive(Kind::Channel, Some(row.id), keys.as_bytes()))?;
+            queues.items.slot(item).map(|_| *item)
+        },
+    )
 }

@@ -91,6 +91,9 @@ pub(crate) struct QueueRow {
     /// Set while its jobs follow a change of the limits of their tasks: the next item to look at.
     #[serde(rename = "+22 recount_from")]
     pub(in crate::queue) recount_from: Option<u64>,
+    /// The unfinished items of declared schedules that were removed, by channel. Their successors must not overlap with them.
+    #[serde(rename = "+23 runs_of_removed_schedules")]
+    pub(in crate::queue) runs_of_removed_schedules: BTreeMap<Id, Id>,
 }
 
 tagged!(QueueRow: Queue, Channel: Channel, Item: Item, Consumer: Consumer, LostDeliveries: LostDeliveries);

@@ -63,6 +63,14 @@ impl Schedule {
         schedule_in_keys(&self.item.key_values)
     }
 
+    /// The item that it has added last, as far as it knows.
+    pub(in crate::queue) fn last_item(&self) -> Option<Id> {
+        match self.last.as_ref()?.added.as_ref()? {
+            Ok(item) | Err(Error::PreviousRunUnfinished { item }) => Some(*item),
+            Err(_) => None,
+        }
+    }
+
     /// Whether its due time has come, and the leader has yet to add the item. A new timetable must not skip that run.
     pub(in crate::queue) fn is_overdue(&self, cx: &Context) -> bool {
         !self.is_unplanned && self.due_ms.is_some_and(|due_ms| due_ms <= cx.clock_ms) && cx.has(Feature::CurrentJobs)
@@ -194,6 +202,8 @@ pub struct DueSchedule {
     pub due_ms: u64,
     /// When the item is due.
     pub timetable: Timetable,
+    /// Whether it has no due time yet. `due_ms` is then the log time at which it was set.
+    pub is_unplanned: bool,
 }
 
 impl Schedules {
@@ -305,9 +315,17 @@ impl Schedules {
     ) -> impl Iterator<Item = DueSchedule> {
         let due = self.by_due.iter().take_while(move |(due_ms, _)| *due_ms <= now_ms);
         due.map(move |&(due_ms, slot)| {
-            let Schedule { queue, channel, revision, timetable, .. } = self.get(slot);
+            let Schedule { queue, channel, revision, timetable, is_unplanned, .. } = self.get(slot);
             let (queue, timetable) = (queue_rows[*queue].id, timetable.clone());
-            DueSchedule { space, queue, channel: *channel, revision: *revision, due_ms, timetable }
+            DueSchedule {
+                space,
+                queue,
+                channel: *channel,
+                revision: *revision,
+                due_ms,
+                timetable,
+                is_unplanned: *is_unplanned,
+            }
         })
     }
 }

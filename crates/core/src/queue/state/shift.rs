@@ -23,7 +23,7 @@ shift_fields! {
         id, name, key_values, config, revision, created, deleting, moved_to, pauses, purges: not_moved,
         buckets_with_capacity: not_moved, sweep: not_moved, has_job, sources: not_moved, receipts: not_moved,
         finished_check_ms: not_moved, evicted_results: count, oversized_recheck: not_moved, operations: not_moved,
-        imported_operations: not_moved, declared, recount_from: not_moved,
+        imported_operations: not_moved, declared, recount_from: not_moved, runs_of_removed_schedules: not_moved,
     }
     PauseRow { id, kind, query, until_ms: log_time, since_ms: log_time }
     QueryTaints { filter, taints }

@@ -11,13 +11,14 @@ use super::{
 };
 use crate::{
     Context, Feature,
+    ids::Selector,
     limiter::{Costs, Limiter},
     limits,
     queue::{Queues, ROW_CHANGED},
     table::Slot,
     types::{
         item::{Inherited, ItemOptions, JobOptions, NewItem, SomeBackoff, TaskSettings},
-        task::{NO_COMPATIBLE_WORKER, TaskInForce, task_of},
+        task::{NO_COMPATIBLE_WORKER, TaskInForce, task_of, with_task},
     },
 };
 
@@ -133,6 +134,18 @@ impl ItemOptions {
 }
 
 impl Queues {
+    /// The queues and key values that a job has under the other names of its task, before a deployment or after its rollback.
+    pub(in crate::queue) fn other_channels<'a>(
+        &'a self,
+        queue: Slot<QueueRow>,
+        key_values: &'a KeyValues,
+    ) -> impl Iterator<Item = (Slot<QueueRow>, KeyValues)> + 'a {
+        let names = self.queue_row(queue).task(key_values).into_iter().flat_map(|task| &task.other_names);
+        names.filter_map(|(queue, task)| {
+            Some((self.active_queue(&Selector::Name(queue.clone())).ok()?, with_task(key_values, task)?))
+        })
+    }
+
     fn task_of_item(&self, item: &Item) -> Option<&TaskInForce> {
         let channel = self.channel_row(item.channel);
         self.queue_row(channel.queue).task(&channel.key_values)

@@ -19,8 +19,24 @@ fn app(version: Option<&str>, tasks: &[(&str, Value)]) -> Value {
     json!({"app": "shop", "version": version, "tasks": tasks})
 }
 
+fn scheduled_in(queue: &str) -> Value {
+    let item = json!({"key_values": {"task": "a"}});
+    let schedule = json!({"queue": queue, "cron": ["* * * * *"], "if_overlapping": "skip", "item": item});
+    json!({"app": "shop", "tasks": [{"name": "a", "queue": queue}], "schedules": [schedule]})
+}
+
 impl Jobs {
-    async fn deploy(&self, declaration: Value) {
+    /// Lets time pass until the schedule of a queue was due, and returns what it has done.
+    async fn first_due_time(&self, queue: &str) -> Value {
+        let was_due = |page: &Value| {
+            let is_over = page["items"][0]["last"].is_object();
+            self.server.clock.advance(if is_over { 0 } else { 10_000 });
+            is_over
+        };
+        self.until(&format!("queues/{queue}/schedules/query"), json!({}), was_due).await["items"][0]["last"].take()
+    }
+
+    pub(super) async fn deploy(&self, declaration: Value) {
         self.server.clock.advance(10);
         self.post("apps/apply", json!({"declaration": declaration})).await;
     }
@@ -96,24 +112,26 @@ async fn a_canary_with_the_same_label_is_no_pool() {
 #[tokio::test]
 async fn a_schedule_keeps_its_pause_and_its_run_when_its_task_moves() {
     let (jobs, item) = (Jobs::start(&[]).await, json!({"key_values": {"task": "a"}}));
-    let in_queue = |queue| {
-        let schedule = json!({"queue": queue, "cron": ["* * * * *"], "if_overlapping": "skip", "item": item});
-        json!({"app": "shop", "tasks": [{"name": "a", "queue": queue}], "schedules": [schedule]})
-    };
-    jobs.deploy(in_queue("q")).await;
-    for action in ["run", "pause"] {
-        jobs.post(&format!("queues/q/schedules/{action}"), item.clone()).await;
-    }
-    jobs.deploy(in_queue("other")).await;
-    let path = "queues/other/schedules/query";
-    assert_eq!(jobs.post(path, json!({})).await["items"][0]["paused"], true);
-    jobs.post("queues/other/schedules/resume", item.clone()).await;
-    let was_due = |page: &Value| {
-        jobs.server.clock.advance(10_000);
-        page["items"][0]["last"].is_object()
-    };
-    assert!(jobs.until(path, json!({}), was_due).await["items"][0]["last"]["not_added"].is_string());
+    jobs.deploy(scheduled_in("q")).await;
+    assert!(jobs.first_due_time("q").await["item"].is_string());
+    jobs.post("queues/q/schedules/pause", item.clone()).await;
+    jobs.deploy(scheduled_in("other")).await;
+    assert_eq!(jobs.post("queues/other/schedules/query", json!({})).await["items"][0]["paused"], true);
+    jobs.post("queues/other/schedules/resume", item).await;
+    assert!(jobs.first_due_time("other").await["not_added"].is_string());
     jobs.server.metric_is(r#"willow_declarations_unapplied{space="default"}"#, 0).await;
+}
+
+#[tokio::test]
+async fn a_schedule_that_returns_waits_for_its_own_run_and_for_no_other_job() {
+    let jobs = Jobs::start(&[]).await;
+    jobs.post("queues/q/items", json!({"key_values": {"task": "a"}})).await;
+    jobs.deploy(scheduled_in("q")).await;
+    let run = jobs.first_due_time("q").await["item"].take();
+    jobs.deploy(json!({"app": "shop", "tasks": [{"name": "a", "queue": "q"}]})).await;
+    jobs.deploy(scheduled_in("q")).await;
+    let skipped = jobs.first_due_time("q").await;
+    assert!(skipped["not_added"].as_str().unwrap().contains(run.as_str().unwrap()), "{skipped}");
 }
 
 #[tokio::test]
