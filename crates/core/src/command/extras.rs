@@ -94,6 +94,7 @@ impl Command {
                 | queue::Command::Purge(queue::Purge { within, .. })
                 | queue::Command::DeleteChannel(queue::DeleteChannel { within, .. }),
             ) => within.is_some(),
+            Self::Queue(queue::Command::EnqueueMap(it)) if it.within.is_some() => true,
             Self::Limit(limiter::Command::ReleaseHold(it)) => it.feedback.iter().any(|it| it.within.is_some()),
             Self::Queue(queue::Command::Settle(it)) => it
                 .settlements
@@ -113,6 +114,9 @@ impl Command {
     }
 
     fn forget_grants(&mut self) {
+        if let Self::Queue(queue::Command::EnqueueMap(it)) = self {
+            it.within = None;
+        }
         match self {
             Self::App(
                 apps::Command::ApplyDeclaration(apps::ApplyDeclaration { declaration, rights, .. })

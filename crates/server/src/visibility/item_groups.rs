@@ -57,6 +57,7 @@ impl Restrict for ChangeItemGroup {
 impl Restrict for EnqueueMap {
     fn restrict(&mut self, visibility: &Visibility<'_>) -> Result<(), Failure> {
         visibility.in_queue(&self.queue, |visibility| visibility.check(&self.group.key_values))?;
+        self.within = Some(visibility.scope.reach());
         let mut members = Enqueue { queue: self.queue.clone(), items: std::mem::take(&mut self.items) };
         members.restrict(visibility)?;
         self.items = members.items;

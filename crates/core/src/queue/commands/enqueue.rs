@@ -21,7 +21,7 @@ use crate::{
             dependencies::{check_deadlock_in_order, ended::unknown_channels, held_state, hold_for},
             group_cycles::check_group_cycle,
             history::add,
-            idempotency_keys::fingerprint,
+            idempotency_keys::{self, fingerprint},
             items::{due, earlier, is_due, raise_priority},
             pauses,
             positions::position_at,
@@ -180,7 +180,7 @@ pub(super) fn enqueue_one(
         }),
     };
     if let Some(key) = &key
-        && let Some(known) = queues.idempotency_keys.first_reply(queues.queue_row(queue).created, key, cx)?
+        && let Some(known) = first_reply(queues, queue, key, &new, cx)?
     {
         check_duplicate_is_member(queues, &new, known.item)?;
         return Ok(Enqueued { how: How::Duplicate, ..known.clone() });
@@ -197,6 +197,26 @@ pub(super) fn enqueue_one(
         queues.idempotency_keys.remember(queues.queue_row(queue).created, key, enqueued.clone(), cx);
     }
     Ok(enqueued)
+}
+
+/// The reply to the first use of an idempotency key, also if a deployment has renamed or moved the task since.
+fn first_reply<'a>(
+    queues: &'a Queues,
+    queue: Slot<QueueRow>,
+    key: &idempotency_keys::Key,
+    new: &NewItem,
+    cx: &Context,
+) -> Result<Option<&'a Enqueued>, Error> {
+    let own = queues.idempotency_keys.first_reply(queues.queue_row(queue).created, key, cx);
+    if matches!(own, Ok(Some(_))) || new.has_period() {
+        return own;
+    }
+    let other = queues.other_channels(queue, &new.key_values).find_map(|(queue, keys)| {
+        let row = queues.queue_row(queue);
+        let channel = Id::derive(Kind::Channel, Some(row.id), keys.as_bytes());
+        queues.idempotency_keys.first_reply_in((row.created, channel), new, cx)
+    });
+    other.map_or(own, |known| Ok(Some(known)))
 }
 
 /// `id` is that of the item's channel.

@@ -6,8 +6,10 @@ use willow_model::{Key, KeyValues, Origin, limits::GROUP_ITEMS};
 use super::enqueue::{Enqueue, enqueue_one};
 use crate::{
     Context, Feature, Reply,
+    access::Reach,
     ids::Selector,
     limiter::Limiter,
+    partition_map::ValueHash,
     queue::{
         ChangeItemGroup, CreateItemGroup, Error, GroupChange, GroupConflict, Queues,
         item_groups::merges::{merge_of, set_merge, unsealed_merge},
@@ -18,6 +20,7 @@ use crate::{
         item_group::Member,
         partition::PartitionError,
         queue_outcome::Outcome,
+        task::TASK_KEY,
     },
 };
 
@@ -36,6 +39,9 @@ pub struct EnqueueMap {
     pub total: u32,
     /// The item that gets their results, and its queue.
     pub merge: Option<Box<(Selector, NewItem)>>,
+    /// The grants of a restricted caller. They must cover a first run under another name of the task.
+    #[serde(rename = "+23 within")]
+    pub within: Option<Reach>,
 }
 
 declare! {
@@ -80,14 +86,37 @@ impl EnqueueMap {
         Ok(Self { group: CreateItemGroup { key_values, ..self.group }, ..self.clone() })
     }
 
+    /// The key values of its group, if the map was first enqueued under another name of its task.
+    fn first_run(&self, queues: &Queues, cx: &Context) -> Option<KeyValues> {
+        let (queue, keys) = (queues.find_queue(&self.queue)?, &self.group.key_values);
+        // The other name then belongs to any partition.
+        let is_partitioned_by_task = cx.value_hash.is_some() && cx.value_hash == keys.get(TASK_KEY).map(ValueHash::of);
+        if is_partitioned_by_task || queues.item_groups.find(keys).is_ok() {
+            return None;
+        }
+        let name = &queues.queue_row(queue).name;
+        let is_allowed = |keys: &KeyValues| self.within.as_ref().is_none_or(|reach| reach.contains(Some(name), keys));
+        let mut others = queues.other_channels(queue, keys).map(|(_, keys)| keys);
+        others.find(|keys| queues.item_groups.find(keys).is_ok() && is_allowed(keys))
+    }
+
+    /// That of the first run, if only the name or the queue of the merge's task has changed since.
     fn merge_digest(&self, queues: &Queues) -> Option<u64> {
         let (queue, merge) = self.merge.as_deref()?;
-        let name = &queues.queue_row(queues.find_queue(queue)?).name;
-        let mut hasher = blake3::Hasher::new();
-        for part in [name.as_bytes(), merge.key_values.as_bytes(), &merge.data] {
-            hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
-        }
-        hasher.finalize().as_bytes().first_chunk().copied().map(u64::from_le_bytes)
+        let digest = |queue, keys: &KeyValues| {
+            let mut hasher = blake3::Hasher::new();
+            for part in [queues.queue_row(queue).name.as_bytes(), keys.as_bytes(), &merge.data] {
+                hasher.update(&(part.len() as u64).to_le_bytes()).update(part);
+            }
+            hasher.finalize().as_bytes().first_chunk().copied().map(u64::from_le_bytes)
+        };
+        let queue = queues.find_queue(queue)?;
+        let own = digest(queue, &merge.key_values);
+        let first = queues.item_groups.find(&self.group.key_values).ok().and_then(|(_, group)| group.merge_digest());
+        let is_same = |first: &u64| {
+            queues.other_channels(queue, &merge.key_values).any(|(queue, keys)| digest(queue, &keys) == Some(*first))
+        };
+        first.filter(|first| own != Some(*first) && is_same(first)).or(own)
     }
 
     /// Refuses what would fail only after members have started.
@@ -115,10 +144,13 @@ impl EnqueueMap {
         }
     }
 
-    pub(in crate::queue) fn apply(self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+    pub(in crate::queue) fn apply(mut self, queues: &mut Queues, limiter: &mut Limiter, cx: &mut Context) -> Reply {
+        if let Some(key_values) = self.first_run(queues, cx) {
+            self.group.key_values = key_values;
+        }
         let merge_digest = self.merge_digest(queues);
         self.check(queues, merge_digest, cx)?;
-        let Self { queue, group, mut items, first_index, total, merge } = self;
+        let Self { queue, group, mut items, first_index, total, merge, .. } = self;
         let key_values = group.key_values.clone();
         group.apply(queues, cx)?;
         let (slot, _) = queues.item_groups.find(&key_values)?;

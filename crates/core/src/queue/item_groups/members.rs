@@ -50,7 +50,10 @@ pub(in crate::queue) fn same_member(
         item.payload.as_deref().map_or_else(|| item.data == new.data, |payload| *payload == PayloadRef::of(&new.data));
     let equivalent = item.rare.notes.as_ref().and_then(|notes| notes.equivalent);
     let has_data = has_data || equivalent.is_some_and(|it| it == fingerprint(group.id, &new.data));
-    if its_queue == queue && *key_values == new.key_values && has_data {
+    let is_its_channel = |other: Slot<QueueRow>, keys: &_| its_queue == other && key_values == keys;
+    let has_channel = is_its_channel(queue, &new.key_values)
+        || queues.other_channels(queue, &new.key_values).any(|(other, keys)| is_its_channel(other, &keys));
+    if has_channel && has_data {
         return Ok(Some(Enqueued::new(item.id, channel, item.revision, How::Duplicate)));
     }
     Err(group.refuse(GroupConflict::IndexTaken(*index)))

@@ -148,6 +148,10 @@ impl ItemGroup {
         self.is_map || ["task", "map"].iter().all(|key| self.key_values.get(key).is_some())
     }
 
+    pub(in crate::queue) const fn merge_digest(&self) -> Option<u64> {
+        self.merge_digest
+    }
+
     /// Refuses a repeated map with another number of members, or with another merge.
     pub(in crate::queue) fn check_same_map(&self, total: u32, merge_digest: Option<u64>) -> Result<(), Error> {
         let known = self.counts.total;

@@ -19,7 +19,10 @@ use crate::{
     queue::{Error, validate::out_of_bounds},
     shared_capacity::{SharedCapacity, Sizes},
     table::{Slot, Table},
-    types::{item::Period, queue_outcome::Enqueued},
+    types::{
+        item::{NewItem, Period},
+        queue_outcome::Enqueued,
+    },
 };
 use crate::{partition_map::ValueHash, table::Row};
 
@@ -51,23 +54,38 @@ impl IdempotencyKeys {
         self.rows.len()
     }
 
-    /// The reply to the first use of a key, unless the key has expired.
+    /// The first use of a key, unless the key has expired.
+    fn first_use(&self, queue: Revision, name: &str, cx: &Context) -> Option<&IdempotencyKey> {
+        let find = |hash| self.rows.by_key(&(queue, name.into(), hash)).filter(|row| row.expires_ms > cx.now_ms);
+        // In a partition, each value has its own keys. Those from before the partitions apply to all values.
+        cx.value_hash.and_then(|hash| find(Some(hash))).or_else(|| find(None))
+    }
+
+    /// The reply to that.
     pub(in crate::queue) fn first_reply(
         &self,
         queue: Revision,
         (name, fingerprints): &Key,
         cx: &Context,
     ) -> Result<Option<&Enqueued>, Error> {
-        let find = |hash| self.rows.by_key(&(queue, name.clone(), hash)).filter(|row| row.expires_ms > cx.now_ms);
-        // In a partition, each value has its own keys. Those from before the partitions apply to all values.
-        let row = cx.value_hash.and_then(|hash| find(Some(hash))).or_else(|| find(None));
-        let is_given = |known: Option<u64>| known.is_some() && fingerprints.contains(&known);
-        match row {
-            Some(row) if row.fingerprint.is_some() && !is_given(row.fingerprint) && !is_given(row.equivalent) => {
+        match self.first_use(queue, name, cx) {
+            Some(row) if row.fingerprint.is_some() && !row.has_one_of(*fingerprints) => {
                 Err(Error::IdempotencyKeyReused { item: row.enqueued.item })
             }
             row => Ok(row.map(|row| &row.enqueued)),
         }
+    }
+
+    /// The reply if the key of a new item was first used for the same data in this channel.
+    pub(in crate::queue) fn first_reply_in(
+        &self,
+        (queue, channel): (Revision, Id),
+        new: &NewItem,
+        cx: &Context,
+    ) -> Option<&Enqueued> {
+        let row = self.first_use(queue, new.idempotency_key.as_deref()?, cx)?;
+        let is_same = || row.has_one_of(new.forms().map(|data| Some(fingerprint(channel, data?))));
+        (row.enqueued.channel == channel && is_same()).then_some(&row.enqueued)
     }
 
     /// Refuses another key of a period if there is no capacity. If one were forgotten too early, its item would be added twice.
@@ -147,6 +165,12 @@ impl IdempotencyKeys {
 
     pub(in crate::queue) fn rebuild(&mut self) {
         self.rows.iter().for_each(|(slot, row)| self.ages.insert(slot, row));
+    }
+}
+
+impl IdempotencyKey {
+    fn has_one_of(&self, fingerprints: [Option<u64>; 2]) -> bool {
+        [self.fingerprint, self.equivalent].iter().any(|known| known.is_some() && fingerprints.contains(known))
     }
 }
 

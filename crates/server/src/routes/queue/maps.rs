@@ -62,7 +62,7 @@ pub(crate) async fn enqueue_map(
         keep_ms: keep_ms.unwrap_or(limits::KEEP_RESULTS_DEFAULT_MS),
     };
     let (map, mut answers, mut view) =
-        (EnqueueMap { queue, group, items: Vec::new(), first_index, total, merge }, Vec::new(), None);
+        (EnqueueMap { queue, group, items: Vec::new(), first_index, total, merge, within: None }, Vec::new(), None);
     for items in parts(items) {
         let part = EnqueueMap { items, first_index: first_index + answers.len() as u32, ..map.clone() };
         // It can be repeated without a record.

@@ -89,6 +89,7 @@ impl<'a> Map<'a> {
         let items: Vec<_> = (0..rng.random_range(1..6)).map(|_| job("member")).collect();
         let (group, on_failure) = (client::key_values(tenant, &name), any(&[OnFailure::Fail, OnFailure::Cancel], rng));
         let whole = EnqueueMap {
+            within: None,
             queue: named(MEMBERS),
             group: CreateItemGroup { key_values: group.clone(), on_failure, keep_ms: 600_000 },
             items: Vec::new(),

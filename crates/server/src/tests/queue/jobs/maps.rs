@@ -169,3 +169,48 @@ async fn a_released_task_layer_that_repeats_a_map_gets_its_merge() {
         json!({"key_values": keys, "after": [{"group": group()["key_values"]}], "idempotency_key": "map:first"});
     assert_eq!(jobs.post("queues/other/items", again).await["item"], merge);
 }
+
+/// Each version has a queue, and a suffix for the names of its tasks.
+const VERSIONS: [(&str, &str); 4] = [("q", ""), ("q", "2"), ("other", "2"), ("other", "")];
+
+async fn deploy_tasks(jobs: &Jobs, (queue, suffix): (&str, &str)) {
+    let task = |name: &str| {
+        let aliases = Vec::from_iter((!suffix.is_empty()).then_some(name));
+        json!({"name": format!("{name}{suffix}"), "queue": queue, "aliases": aliases})
+    };
+    jobs.deploy(json!({"app": "shop", "tasks": [task("ocr"), task("index")]})).await;
+}
+
+#[tokio::test]
+async fn a_repeat_meets_its_first_run_after_a_rename_a_move_and_their_rollback() {
+    for (first, second) in [(0, 1), (1, 0), (0, 2), (2, 0), (3, 0)] {
+        let (jobs, mut replies) = (Jobs::start(&[]).await, Vec::new());
+        deploy_tasks(&jobs, VERSIONS[0]).await;
+        for (queue, suffix) in [VERSIONS[first], VERSIONS[second]] {
+            deploy_tasks(&jobs, (queue, suffix)).await;
+            let [member, merge] = ["ocr", "index"].map(|name| json!({"task": format!("{name}{suffix}")}));
+            let map = json!({
+                "key_values": {"task": member["task"], "map": "m"}, "items": [{"key_values": member, "data": 1}], "total": 1,
+                "merge": {"queue": queue, "item": {"key_values": merge}},
+            });
+            let map = jobs.post(&format!("queues/{queue}/maps"), map).await;
+            let job = json!({"key_values": member, "data": 2, "idempotency_key": "k"});
+            let job = jobs.post(&format!("queues/{queue}/items"), job).await;
+            replies.push(
+                [&map["results"][0], &map["group"]["merge"], &job].map(|it| it["item"].as_str().unwrap().to_owned()),
+            );
+        }
+        assert_eq!(replies[0], replies[1], "from {first} to {second}");
+    }
+}
+
+#[tokio::test]
+async fn a_key_with_other_data_is_still_refused_after_a_rename() {
+    let jobs = Jobs::start(&[]).await;
+    deploy_tasks(&jobs, VERSIONS[1]).await;
+    let job = |task, data| json!({"key_values": {"task": task}, "data": data, "idempotency_key": "k"});
+    jobs.post("queues/q/items", job("ocr", 1)).await;
+    for other in [job("ocr2", 2), job("index", 1)] {
+        jobs.server.post("/v1/queues/q/items", &other).await.problem(ErrorCode::IdempotencyKeyReused);
+    }
+}
