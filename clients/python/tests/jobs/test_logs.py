@@ -132,12 +132,16 @@ def test_the_handler_of_the_command_adds_nothing(direct: Client, server: testing
     printed = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=True).stderr
     lines = ["copies: password ***", "formats: hidden", "accepts: one", "bare: two"]
     assert "secret" not in printed and all(printed.count(f"INFO {line}") == 1 for line in lines)
-    assert logs_of(direct, item) == "INFO copies: password ***\nhidden formats\nINFO accepts: one\nINFO bare: two\n"
+    kept = "INFO copies: password ***\nINFO formats: hidden formats\nINFO accepts: one\nINFO bare: two\n"
+    assert logs_of(direct, item) == kept
 
 
 class Redacting(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         return super().format(record).replace("hunter2", "***")
+
+
+REDACTED = "INFO bank: password ***\nERROR bank: refused\nValueError: ***\n"
 
 
 def logs_through(client: Client, *handlers: logging.Handler) -> str:
@@ -165,7 +169,7 @@ def test_a_handler_drops_and_redacts_records(direct: Client) -> None:
     handler.setLevel(logging.INFO)
     handler.addFilter(has_no_card)
     handler.setFormatter(Redacting())
-    assert logs_through(direct, logging.NullHandler(), handler) == "password ***\nrefused\nValueError: ***\n"
+    assert logs_through(direct, logging.NullHandler(), handler) == REDACTED
     assert len(seen) == 3
     assert logs_through(direct, logging.handlers.MemoryHandler(9, logging.CRITICAL, handler)) == ""
 
@@ -181,7 +185,18 @@ def test_a_handler_can_override_handle(direct: Client, calls_base: bool) -> None
 
     handler = Own(io.StringIO())
     handler.setFormatter(Redacting())
-    assert logs_through(direct, handler) == "DEBUG bank: pin ***\npassword ***\nrefused\nValueError: ***\n"
+    assert logs_through(direct, handler) == f"DEBUG bank: pin ***\n{REDACTED}"
+
+
+def test_a_handler_can_redact_a_copy_in_emit(direct: Client) -> None:
+    class Own(logging.StreamHandler):  # type: ignore[type-arg]
+        def emit(self, record: logging.LogRecord) -> None:
+            record = copy.copy(record)
+            record.msg = record.msg.replace("4111", "***")
+            super().emit(record)
+
+    logs = logs_through(direct, Own(io.StringIO()))
+    assert "INFO bank: card ***\n" in logs and "4111" not in logs
 
 
 def test_a_formatter_can_remove_a_field(direct: Client) -> None:
@@ -204,7 +219,7 @@ def test_a_formatter_can_remove_a_field(direct: Client) -> None:
             logger.info(message, extra={"user": "ann", "token": "hunter2"})
 
     work.run(until_empty=True)
-    assert logs_of(direct, item) == "INFO bank: paid\n*** paid\n"
+    assert logs_of(direct, item) == "INFO bank: paid\nINFO bank: *** paid\n"
 
 
 def test_the_level_of_a_handler_behind_a_queue_counts(direct: Client) -> None:

@@ -131,6 +131,9 @@ def wrap_call_handlers() -> None:
             return format_record(self, record)
         fields = vars(record).copy()
         text = format_record(self, record)
+        if record is not passage.record and not has_own_handle(self):
+            # Its `emit` has made a copy, as for redaction.
+            passage.accepted.append((self, record))
         passage.taken.setdefault(id(self), {})
         for taken in passage.taken.values():
             taken.update({name: fields[name] for name in fields.keys() - vars(record).keys()})
@@ -160,7 +163,7 @@ def wrap_call_handlers() -> None:
                 echoed: list[Handled] = [(echo, version_of(shown, verdict)) for echo, verdict in verdicts if verdict]
                 if sink and (written or echoed or not handlers):
                     shown, changed = as_written(shown, echoed, passage)
-                    line = changed if changed is not None else FORMATTER.format(shown) if text is None else shown.msg
+                    line = line_of(shown, text if changed is None else changed)
                     sink(f"{line}\n".encode(errors="backslashreplace"))
         finally:
             CURRENT.reset(token)
@@ -227,6 +230,13 @@ def as_written(
     changed = [text for text in texts if any(part not in text for part in parts)]
     # One formatter may merely escape what another redacts.
     return copy.copy(record), min(changed, key=lambda text: shared_words(parts, [text]), default=None)
+
+
+def line_of(record: logging.LogRecord, text: str | None) -> str:
+    """A handler's own text gets the time, the level and the logger, unless it has the level already."""
+    if text is None:
+        return FORMATTER.format(record)
+    return text if record.levelname in text else FORMATTER.format(with_fields(record, NO_CONTENT | {"msg": text}))
 
 
 def with_fields(record: logging.LogRecord, fields: dict[str, Any]) -> logging.LogRecord:
