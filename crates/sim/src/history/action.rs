@@ -163,7 +163,6 @@ pub enum Action {
         queue: String,
         /// The id of the item.
         item: String,
-        within: None,
     },
     ReadItem {
         queue: String,

@@ -138,8 +138,7 @@ impl Run {
             Op::Ack(_) | Op::Nack(_) if self.running.is_empty() => {}
             Op::Ack(at) => {
                 let delivery = self.running.swap_remove(at % self.running.len());
-                let ack = Ack { queue: q(), items: vec![of(&delivery)] };
-                self.bench.apply(ack).expect("a queue");
+                self.bench.apply(Ack { queue: q(), items: vec![of(&delivery)] }).expect("a queue");
             }
             Op::Nack(at) => {
                 let delivery = self.running.swap_remove(at % self.running.len());
@@ -161,15 +160,12 @@ impl Run {
             }
             Op::Pause { .. } => {}
             Op::Limit { rule, limit } => self.bench.set_limit(RULES[rule].0, limit),
-            Op::Purge { query, running: false } => {
-                self.bench
-                    .apply(Purge { queue: q(), query: some(query), operation: None, within: None })
-                    .expect("a queue");
-            }
-            Op::Purge { query, running: true } => {
-                self.bench
-                    .apply(Cancel { queue: q(), query: some(query), operation: None, within: None })
-                    .expect("a queue");
+            Op::Purge { query, running } => {
+                let (queue, query, operation, within) = (q(), some(query), None, None);
+                let _removed = match running {
+                    true => self.bench.apply(Cancel { queue, query, operation, within }).expect("a queue"),
+                    false => self.bench.apply(Purge { queue, query, operation, within }).expect("a queue"),
+                };
             }
             Op::DeleteChannel(channel) => {
                 let channel = self.bench.channel_id(&key_values(channel));

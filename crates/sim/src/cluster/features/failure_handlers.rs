@@ -106,7 +106,7 @@ impl Probe {
         for (item, (fate, tenant)) in self.enqueue(&new, None).await?.into_iter().zip(new) {
             match fate {
                 Fate::IsCancelled => {
-                    drop(self.client.run(CancelItem { queue: named(QUEUE), item, within: None }).await?)
+                    self.client.run(CancelItem { queue: named(QUEUE), item, within: None }).await?;
                 }
                 Fate::GivesUp => drop(self.enqueue(&[(Fate::LosesItsDependency, tenant)], Some(item)).await?),
                 _ => {}
