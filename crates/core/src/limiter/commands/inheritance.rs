@@ -12,7 +12,7 @@ use crate::{
         state::{
             bucket::{pairs, values_of},
             parts::HEIRS,
-            rows::{Attribution, BucketStarts, Inheritance, Rule, Source},
+            rows::{Attribution, BucketStarts, Inheritance, LimitRef, Rule, Source},
             stage::CounterVersion,
             starts::{Starts, Window},
             window::Charge,
@@ -245,7 +245,12 @@ impl Limiter {
         let mut rows = Vec::new();
         let ([old, new], now_ms) = ([row.rule, heir].map(|rule| self.rule_set.rule(rule)), cx.now_ms);
         let is_alike = old.flow.is_adaptive == new.flow.is_adaptive && old.limit.has_window_of(new.limit);
-        let mut throttle = row.throttle.clone().filter(|it| is_alike && it.generation == old.generation);
+        let terms = |rule| self.rule_set.flow_terms(LimitRef::Rule(rule));
+        let mut throttle =
+            row.throttle.clone().filter(|it| it.generation == old.generation).and_then(|it| match is_alike {
+                true => Some(it),
+                false => it.with_window([terms(row.rule)?, terms(heir)?], now_ms).map(Box::new),
+            });
         throttle.iter_mut().for_each(|throttle| throttle.generation = new.generation);
         let Some(key_values) = row.key_values.as_ref().and_then(|bucket| counted_by(bucket, new)) else {
             return rows;
@@ -265,7 +270,11 @@ impl Limiter {
             let Some(key) = self.row_key(limit, &values).filter(|key| done.insert(key.id)) else { continue };
             let window = self.rule_set.window(heir, key.anchor, now_ms).map(|(_, window)| window);
             let slot = self.starts_row(key, window, (limit, &key_values), cx);
-            self.starts.change_row(slot, |own| own.throttle = own.throttle.take().or_else(|| throttle.clone()));
+            let terms = self.rule_set.flow_terms(limit);
+            self.starts.change_row(slot, |own| match (&mut own.throttle, &throttle, terms) {
+                (Some(own), Some(other), Some(terms)) => own.keep_slower_pace(other, terms, now_ms),
+                (own, ..) => *own = own.take().or_else(|| throttle.clone()),
+            });
             rows.extend(window.map(|window| (slot, window)));
         }
         rows

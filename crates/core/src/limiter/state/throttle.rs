@@ -51,6 +51,23 @@ impl Throttle {
         Self { generation, ..Self::default() }
     }
 
+    /// Its pace under the heir of its rule, which has another window. What it has learned is about the old one.
+    pub(in crate::limiter) fn with_window(&self, [old, new]: [FlowTerms; 2], now_ms: u64) -> Option<Self> {
+        let mut heir = Self::new(new.generation);
+        heir.pace = self.pace.converted(self.rate(old, now_ms)?, heir.rate(new, now_ms)?);
+        Some(heir)
+    }
+
+    /// Takes the pace of another predecessor, if that holds work back for longer.
+    pub(in crate::limiter) fn keep_slower_pace(&mut self, other: &Self, terms: FlowTerms, now_ms: u64) {
+        if self
+            .rate(terms, now_ms)
+            .is_some_and(|rate| other.pace.level_at(rate, now_ms) > self.pace.level_at(rate, now_ms))
+        {
+            self.pace = other.pace;
+        }
+    }
+
     /// What it has learned, unless that has expired.
     pub(in crate::limiter) fn adaptation(&self, now_ms: u64) -> Option<&Adaptation> {
         self.adaptation.as_deref().filter(|it| now_ms < it.expires_ms())

@@ -56,7 +56,7 @@ impl Pace {
         self.level.min(rate.threshold() + rate.per_unit() * rate.drain())
     }
 
-    fn level_at(self, rate: Rate, now_ms: u64) -> u128 {
+    pub(super) fn level_at(self, rate: Rate, now_ms: u64) -> u128 {
         self.bounded_level(rate).saturating_sub(u128::from(now_ms.saturating_sub(self.at_ms)) * rate.drain())
     }
 
@@ -90,6 +90,12 @@ impl Pace {
     pub(super) fn charge(&mut self, rate: Rate, amount: u64) {
         self.level = self.level_for_start(rate, self.at_ms) + u128::from(amount) * rate.per_unit();
         self.level = self.bounded_level(rate);
+    }
+
+    /// The same backlog of starts at another rate.
+    pub(super) fn converted(self, old: Rate, new: Rate) -> Self {
+        let starts = self.bounded_level(old).saturating_sub(old.slack());
+        Self { level: new.slack() + starts.saturating_mul(new.per_unit()) / old.per_unit(), ..self }
     }
 
     pub(super) fn refund(&mut self, amount: u64, per_ms: u64) {
