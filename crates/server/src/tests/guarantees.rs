@@ -79,8 +79,9 @@ fn every_guarantee_holds_through_every_endpoint() {
             Ok(endpoints) => called.extend(endpoints),
             Err(fault) => faults.push(format!("seed {seed}: {fault}")),
         }
-        println!("seed {seed} has run, and {} have failed", faults.len());
         missing.retain(|endpoint| !called.contains(&endpoint.number()));
+        let first = Vec::from_iter(missing.iter().take(3).map(|it| it.path));
+        println!("seed {seed} has run, and {} have failed; not called yet: {} {first:?}", faults.len(), missing.len());
         if chosen_seeds().is_none() && seed >= PLACEMENTS.len() as u64 && (missing.is_empty() || !faults.is_empty()) {
             break;
         }

@@ -11,7 +11,8 @@ impl Run {
     pub(super) async fn operate(&mut self) {
         let (queue, name) = (self.any(&QUEUES[..2]), format!("extra-{}", self.next_number()));
         let keys = self.keys(&name);
-        let calls = match self.below(7) {
+        self.operations += 1;
+        let calls = match self.operations % 7 {
             0 => return Box::pin(self.freeze(queue, keys)).await,
             1 => with_rule(&name),
             2 => with_schedule(queue, &keys),

@@ -57,6 +57,8 @@ pub(super) struct Run {
     pub(super) placement: Placement,
     /// How often the placement has changed.
     pub(super) moves: usize,
+    /// Chooses what an operator does next. The seeds take turns, so that a few of them call every endpoint.
+    pub(super) operations: u64,
     pub(super) checks: Checks,
     pub(super) ledger: Ledger,
     pub(super) holdings: Holdings,
@@ -108,8 +110,20 @@ impl Run {
         let (guarded, rng) = (Guarded::start().await, StdRng::seed_from_u64(seed));
         let placement = PLACEMENTS[seed as usize % PLACEMENTS.len()];
         let (moves, checks, ledger, holdings, deployments, outsiders, history, numbers) = Default::default();
-        let mut run =
-            Self { guarded, rng, placement, moves, checks, ledger, holdings, deployments, outsiders, history, numbers };
+        let mut run = Self {
+            guarded,
+            rng,
+            placement,
+            moves,
+            operations: 3 * seed,
+            checks,
+            ledger,
+            holdings,
+            deployments,
+            outsiders,
+            history,
+            numbers,
+        };
         run.must("spaces", json!({"name": "shop"})).await;
         for name in QUEUES {
             let settings = run.queue_settings();
