@@ -137,6 +137,7 @@ impl Authority {
             Step::Limit(L::UpdateRule(it)) => has_rule(&it.rule),
             Step::Limit(L::DeleteRule(it)) => has_rule(&it.rule),
             Step::Limit(L::RetireRule(it)) => has_rule(&Selector::Id(it.rule)),
+            Step::Settings { queue, .. } => self.queues.has_whole(queue),
             Step::Barrier | Step::Replan => true,
             Step::Queue(_) | Step::Limit(_) => false,
         }

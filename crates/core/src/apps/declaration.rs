@@ -176,8 +176,7 @@ impl AppDeclaration {
             once(queues.insert(&queue.name), "queue")?;
             let settings = &queue.settings;
             queue::check_settings(settings, &self.new_queue).map_err(|error| error.to_string())?;
-            let limit =
-                settings.max_items.flatten().or_else(|| settings.max_bytes.filter(|it| *it != queue::NO_MAX_BYTES));
+            let limit = settings.size_limit();
             key.map_or(Ok(()), |key| queue::check_size_limits("a queue", limit, key)).map_err(|error| error.to_string())
         })?;
         let mut tasks = BTreeSet::new();

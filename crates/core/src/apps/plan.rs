@@ -62,6 +62,12 @@ impl<'a> World<'a> {
 pub(crate) enum Step {
     Queue(queue::Command),
     Limit(limiter::Command),
+    /// Changes the settings of a queue, and stores what is declared, in one step. A plan between the two would blame an operator.
+    Settings {
+        queue: Box<str>,
+        patch: queue::Command,
+        declared: Box<queue::QueueSettings>,
+    },
     /// The later steps wait until the earlier ones are in force.
     Barrier,
     /// The same, but they come from a new plan.
@@ -135,7 +141,7 @@ impl Plan {
             let mut rules: Vec<_> = shapes.into_values().collect();
             rules.sort_by(|one, other| (&one.rule.name, &one.app.name).cmp(&(&other.rule.name, &other.app.name)));
             planner.plan_transition(&queues, &rules);
-            planner.check_old_names(&queues);
+            planner.check_old_names();
             planner.plan.problems.extend(apps.iter().flat_map(|app| pools::problems(app)));
         } else {
             let kept = planner.set_rules(&rules);

@@ -1,6 +1,6 @@
 //! Executes the plans of [`crate::apps`].
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use willow_model::{Key, words::DeclarationProblemKind};
 
@@ -10,7 +10,7 @@ use crate::{
     ids::Selector,
     limiter::{self, split_declared_limit},
     partition_map::ValueHash,
-    queue::{self, DeclareQueue},
+    queue::{self, DeclareQueue, QueueSettings},
     types::partition::PartitionError,
 };
 
@@ -80,7 +80,7 @@ impl Space {
         // An app whose new limits are not all in force keeps its old ones.
         let (mut failures, mut held, mut has_begun) = (Vec::<DeclarationProblem>::new(), BTreeSet::new(), false);
         for (app, what, step) in steps {
-            let command = match step {
+            let (command, settings) = match step {
                 Step::Barrier | Step::Replan if self.waits_for_limits() => return Progress::Later,
                 Step::Replan if has_begun => return Progress::Replan,
                 Step::Barrier | Step::Replan => {
@@ -93,15 +93,17 @@ impl Space {
                     continue;
                 }
                 _ if held.contains(&app) => continue,
-                Step::Queue(command) => Command::Queue(command),
-                Step::Limit(command) => Command::Limit(command),
+                Step::Queue(command) => (Command::Queue(command), None),
+                Step::Limit(command) => (Command::Limit(command), None),
+                Step::Settings { queue, patch, declared } => (Command::Queue(patch), Some((queue, *declared))),
             };
             if has_begun && self.cx.work.is_spent() {
                 return Progress::Later;
             }
             // Steps that always fail must not use up every entry.
             has_begun |= !self.cx.has(Feature::LastingLimits);
-            match self.execute_step(&app, command) {
+            let done = self.execute_step(&app, command);
+            match done.and_then(|()| settings.map_or(Ok(()), |it| self.store_declared_settings(&app, it))) {
                 Ok(()) => has_begun = true,
                 Err(refusal) if self.is_temporary(&refusal) => return Progress::Later,
                 Err(refusal) => {
@@ -130,6 +132,19 @@ impl Space {
         }
         checked.iter().for_each(|queue| self.apps.note_checked(queue));
         Ok(())
+    }
+
+    fn store_declared_settings(
+        &mut self,
+        app: &str,
+        (queue, settings): (Box<str>, QueueSettings),
+    ) -> Result<(), Refusal> {
+        let Some((_, mut declaration)) = self.queues.declared_state(&queue) else { return Ok(()) };
+        Arc::make_mut(&mut declaration).settings = settings;
+        let (resets, stay_deleted) = Default::default();
+        let declare =
+            DeclareQueue { queue: Selector::Name(queue), declaration, resets, only_costs: true, stay_deleted };
+        self.execute_step(app, Command::Queue(queue::Command::DeclareQueue(declare)))
     }
 
     /// A rule that is still being deleted has the name and the key values of its successor.

@@ -138,6 +138,7 @@ pub(crate) async fn apply_declaration(app: Allowed<QueuesManage>, body: Body<App
         only_queue,
     };
     let mut declared = if body.value.dry_run {
+        body.caller.principal.check_reserved_keys(&apply(None).into(), app.space_name())?;
         let plan = |queue| app.read(PlanDeclaration(apply(queue)), Consistency::Linearizable);
         let mut declared = plan(None).await?;
         in_isolated(&mut declared, |queue| async { plan(queue).await.map(Some) }).await;

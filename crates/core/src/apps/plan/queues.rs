@@ -192,14 +192,21 @@ impl Planner<'_> {
             self.plan.problems.push(problem(&[app], Problem::Overridden, detail));
         }
         if !merged.after.is_empty() {
-            self.queue_step(&app.name, name, merged.patch.to_command(name.into()));
+            let patch = merged.patch.to_command(name.into());
+            let step = match reverts {
+                true => Step::Settings { queue: name.into(), patch, declared: merged.declared.clone().into() },
+                false => Step::Queue(patch),
+            };
+            self.plan.steps.push((app.name.clone(), format!("the queue {name}").into(), step));
             let (before, after) = (merged.before.join(", "), merged.after.join(", "));
             match self.plan.changes.iter_mut().find(|change| change.kind == Kind::Queue && *change.name == *name) {
                 Some(creation) => creation.after = Some(after.into()),
                 None => self.note(&app.name, Kind::Queue, name, Action::Update, [Some(before), Some(after)]),
             }
         }
-        merged.declared
+        // The patch fails, so nothing is declared that the queue lacks.
+        let is_refused = reverts && self.world.key.is_some() && merged.patch.size_limit().is_some();
+        if is_refused { declared_before.clone() } else { merged.declared }
     }
 
     fn note_tasks(

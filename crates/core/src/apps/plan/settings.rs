@@ -126,7 +126,9 @@ pub(super) fn merge(wanted: &QueueSettings, known: &Known<'_>) -> Merged {
             let (new, current, before) = (&wanted.$($field).+, &known.current.$($field).+, &known.declared_before.$($field).+);
             // The declared value is what shows an operator's change, so it stays for a rollback.
             let is_changed = known.reverts && !known.resets && current != before && *current != known.defaults.$($field).+;
-            merged.declared.$($field).+.clone_from(if new.is_some() || known.forgets && !is_changed { new } else { before });
+            let repeats_change = known.reverts && !known.resets && before.is_some() && current != before && current == new;
+            let keeps = if new.is_some() { repeats_change } else { !known.forgets || is_changed };
+            merged.declared.$($field).+.clone_from(if keeps { before } else { new });
             let new = if known.reverts && new.is_none() && current == before { &known.defaults.$($field).+ } else { new };
             if new.is_some() && new != current {
                 let is_untouched = if before.is_some() { current == before } else { known.takes_over || *current == known.defaults.$($field).+ };

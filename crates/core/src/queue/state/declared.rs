@@ -24,6 +24,11 @@ impl QueueSettings {
         Self { keep_results_ms, ..Self::of(config, limits::HISTORY_BYTES_DEFAULT) }
     }
 
+    /// Its `max_items`, or else its `max_bytes`.
+    pub(crate) fn size_limit(&self) -> Option<u64> {
+        self.max_items.flatten().or_else(|| self.max_bytes.filter(|it| *it != NO_MAX_BYTES))
+    }
+
     fn of(config: &QueueConfig, history_bytes: u64) -> Self {
         let (options, backoff) = (&config.defaults, config.defaults.backoff);
         Self {

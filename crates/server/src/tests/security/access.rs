@@ -414,6 +414,11 @@ async fn failure_10_only_some_may_set_reserved_keys_and_everybody_may_match_on_t
         guarded.post(&platform, path, body("_other")).await.problem(ErrorCode::Forbidden);
         guarded.post(&platform, path, body("_ci_run")).await.ok(status);
     }
+    let declaration = json!({"queues": [{"name": "declared", "key_values": {"_ci_run": 1}}]});
+    for dry_run in [true, false] {
+        let request = json!({"declaration": declaration, "dry_run": dry_run});
+        guarded.post(&plain, "/v1/apps/apply", request).await.problem(ErrorCode::Forbidden);
+    }
     let decrement = json!({"key_values": {"a": "/v1/limiter/counters/increment", "_ci_run": 1}});
     let path = "/v1/limiter/counters/decrement";
     guarded.post(&plain, path, decrement.clone()).await.problem(ErrorCode::Forbidden);

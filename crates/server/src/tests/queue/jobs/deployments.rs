@@ -259,6 +259,34 @@ async fn a_rename_reports_what_an_operator_has_set_for_the_old_name() {
 }
 
 #[tokio::test]
+async fn a_move_reports_what_an_operator_has_set_in_the_old_queue() {
+    let in_queue = |queue| json!({"declaration": {"app": "shop", "tasks": [{"name": "a", "queue": queue}]}});
+    let rule = json!({"name": "mine", "key_values": {"_willow_queue_name": "q", "task": "a"}, "limit": 1});
+    let pause = |key: &str| ("queues/q/pause", json!({"query": {"where": {key: {"eq": "a"}}}}));
+    for ((path, body), reports) in
+        [(("limiter/rules", rule), [1, 1]), (pause("task"), [1, 1]), (pause("tenant"), [1, 0])]
+    {
+        let jobs = Jobs::start(&[]).await;
+        jobs.post("apps/apply", in_queue("q")).await;
+        jobs.post(path, body).await;
+        for expected in reports {
+            let reply = jobs.post("apps/apply", in_queue("other")).await;
+            assert_eq!(reply.to_string().matches("is now in the queue other").count(), expected, "{reply}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_changed_window_and_its_rollback_give_no_new_burst() {
+    let jobs = Jobs::start(&[]).await;
+    for (hours, starts) in [(1, 6), (24, 4), (1, 0)] {
+        let limit = json!({"limit": 60 * hours, "per_ms": hours * HOUR_MS, "pace": true, "burst": 10});
+        jobs.deploy(app(None, &[("a", limit)])).await;
+        assert_eq!(jobs.starts("a", 6).await, starts, "in {hours} hours");
+    }
+}
+
+#[tokio::test]
 async fn tasks_that_move_between_limits_at_random_count_each_start_once() {
     for seed in 0..12 {
         let (jobs, mut rng, mut started) = (Jobs::start(&[]).await, StdRng::seed_from_u64(seed), [0; 3]);
@@ -588,12 +616,12 @@ async fn a_task_that_moves_keeps_its_usage_when_another_takes_its_first_name() {
 }
 
 #[tokio::test]
-async fn an_operators_queue_setting_outlives_a_version_that_omits_it() {
+async fn an_operators_queue_setting_outlives_a_version_that_omits_or_repeats_it() {
     let jobs = Jobs::start(&[]).await;
     let version = |ms: Option<u64>| json!({"app": "shop", "queues": [{"name": "q", "keep_results_ms": ms}]});
     jobs.deploy(version(Some(2000))).await;
     jobs.server.call(http::Method::PATCH, "/v1/queues/q", &json!({"keep_results_ms": HOUR_MS})).await.ok(200);
-    for ms in [None, None, Some(2000)] {
+    for ms in [None, None, Some(2000), Some(HOUR_MS), None, Some(HOUR_MS), Some(2000)] {
         jobs.deploy(version(ms)).await;
         assert_eq!(jobs.get("queues/q").await["keep_results_ms"], HOUR_MS);
     }
