@@ -23,6 +23,8 @@ type delivery[T comparable] struct {
 	cancelled bool
 	// isLeft is set if the work goes on without this replica. Then it stays in flight when the worker ends.
 	isLeft bool
+	// isRefunded and yields are set by the methods of [Yielder].
+	isRefunded, yields bool
 	// reason says why this attempt has failed, if its worker has said so.
 	reason string
 	// again is set if the key was added while a worker had it, and change if it was added at once, as after a change.
@@ -35,6 +37,8 @@ type settlement[T comparable] struct {
 	key T
 	// again is when the work has to go on, if Willow does not know the item any more. change is the same if it was cancelled.
 	again, change *wish
+	// demotes is set if the next item of the key loses its priority afterwards.
+	demotes bool
 }
 
 // wantAgain notes that there is more work after the present one.
@@ -64,11 +68,19 @@ func (d *delivery[T]) settlement(action willow.SettleAction) settlement[T] {
 // this count, the key has to be added once more.
 func (d *delivery[T]) end(failures int, now time.Time) (ended settlement[T], add *wish) {
 	ended = d.settlement(willow.SettleActionAck)
+	if d.isRefunded {
+		ended.Used = map[string]uint64{"weight": 0}
+	}
 	if d.again == nil {
 		return ended, nil
 	}
 	after := willow.MillisOf(d.again.after(now))
 	switch {
+	case d.yields:
+		delay := max(d.again.after(now), yieldDelay)
+		ended.Action, ended.Delay, ended.Reason = willow.SettleActionNack, new(willow.MillisOf(delay)), d.reason
+		ended.demotes = d.priority > 0
+		return ended, &wish{due: now.Add(delay), reason: d.reason}
 	case d.again.priority != d.priority:
 		return ended, d.again
 	case failures == d.failures+d.attempt || d.reason != "":

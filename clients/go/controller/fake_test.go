@@ -196,6 +196,8 @@ func matches(query *willow.Search, item *fakeItem) bool {
 	return slices.Contains(query.Where[slotKey].In, item.keyValues[slotKey])
 }
 
+func (f *fakeServer) Demote(context.Context, willow.KV) error { return errors.ErrUnsupported }
+
 func (f *fakeServer) Settle(_ context.Context, request willow.SettleRequest) (*willow.SettleReply, error) {
 	reply := &willow.SettleReply{}
 	err := f.do(func(now time.Time) {

@@ -186,7 +186,7 @@ func (q *queue[T]) newItems(batch []outgoing[T]) []willow.NewItem {
 		priority := clampPriority(sent.wish.priority)
 		items[i] = willow.NewItem{
 			KeyValues:   q.options.keyValues(sent.key, slotOf(sent.key)),
-			Data:        content[T]{Key: sent.key, Failures: q.limiter.NumRequeues(sent.key)},
+			Data:        content[T]{Key: sent.key, Failures: q.limiter.NumRequeues(sent.key), Reason: sent.wish.reason},
 			Delay:       willow.MillisOf(sent.wish.after(now)),
 			Priority:    &priority,
 			Updatable:   new(true),

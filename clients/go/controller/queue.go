@@ -109,6 +109,8 @@ func newQueue[T comparable](server server, limiter workqueue.TypedRateLimiter[T]
 type wish struct {
 	due      time.Time
 	priority int
+	// reason is that of a failure after which the key has yielded.
+	reason string
 }
 
 // and returns the earlier and more urgent of both.

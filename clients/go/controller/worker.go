@@ -31,6 +31,8 @@ type content[T comparable] struct {
 	Key T `json:"key"`
 	// Failures counts those before this version of the item. Willow counts the others.
 	Failures int `json:"failures,omitempty"`
+	// Reason is that of the last of them, if the key has yielded.
+	Reason string `json:"reason,omitempty"`
 }
 
 // wanted is how many workers wait for an item that no call will bring.
@@ -222,6 +224,8 @@ func (q *queue[T]) checkSettled(batch []settlement[T], results []willow.SettleRe
 			again = ended.again
 		case result.Status == willow.SettleStatusCancelled:
 			again = ended.change
+		case ended.demotes:
+			go q.demote(ended.key)
 		}
 		if again != nil {
 			q.outbox.add(ended.key, *again)
