@@ -60,8 +60,9 @@ func newRollouts(t *testing.T, object *unstructured.Unstructured) *rollouts {
 
 // fakeItems has the same item for each object.
 type fakeItems struct {
-	left    []reconcile.Request
-	failure error
+	left            []reconcile.Request
+	failure         error
+	yields, refunds int
 }
 
 func (f *fakeItems) Item(reconcile.Request) (willow.Delivered, bool) {
@@ -72,6 +73,8 @@ func (f *fakeItems) RecordFailure(_ reconcile.Request, err error) {
 		f.failure = err
 	}
 }
+func (f *fakeItems) Yield(reconcile.Request)         { f.yields++ }
+func (f *fakeItems) Refund(reconcile.Request)        { f.refunds++ }
 func (f *fakeItems) Leave(request reconcile.Request) { f.left = append(f.left, request) }
 
 // start begins a turn, and returns what it ends with.
@@ -153,7 +156,7 @@ func (s *restarting) Patch(ctx context.Context, object client.Object, patch clie
 func TestARolloutKeepsItsTurnIfTheResponseToItsStartIsLost(t *testing.T) {
 	r := newRollouts(t, held("a", 2))
 	r.objects = &restarting{Client: r.objects, cached: r.get(t)}
-	object, _, err := r.begin(t.Context(), request)
+	object, _, err := r.begin(t.Context(), request, &claim{began: time.Now()})
 	if err != nil || isHeld(Deployment, object) {
 		t.Errorf("the rollout runs, but its turn ends with %v", err)
 	}

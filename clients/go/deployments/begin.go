@@ -30,11 +30,10 @@ const (
 // begin lets an object go, unless this has happened already. It returns nil if there is no such object. Until oldFailure, a failure
 // may be that of the version before.
 func (r *rollouts) begin(
-	ctx context.Context, request reconcile.Request,
+	ctx context.Context, request reconcile.Request, slot *claim,
 ) (object *unstructured.Unstructured, oldFailure time.Time, err error) {
 	// failure ends the turn, unless a start that was in doubt turns out to have taken effect.
 	var failure error
-	slot := &claim{began: time.Now()}
 	for doubts := 0; ; {
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
 		if err != nil {
@@ -151,9 +150,12 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	// If the controller stops now, it must still know whether the object was let go.
 	ctx, cancel := context.WithDeadline(context.WithoutCancel(ctx), slot.writeDeadline())
 	defer cancel()
+	if err := r.forgetCompletion(ctx, object); err != nil {
+		return err
+	}
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {
-		turn[Revision], turn[turnTemplate] = revision, templateHash(object)
+		turn[Revision], turn[turnTemplate], turn[turnAdmits] = revision, templateHash(object), admitting(object, revision)
 		if revision == object.GetAnnotations()[revisionOf] {
 			// The number is that of a deleted ReplicaSet, so it does not show when this template gets one.
 			turn[turnTemplate] = ""

@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -32,6 +33,14 @@ func isNotedComplete(object *unstructured.Unstructured) bool {
 func lacksCompletion(object client.Object) bool {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
 	return isUnstructured && isQueued(object) && hasCompleted(typed) && !isNotedComplete(typed)
+}
+
+// forgetCompletion precedes a start. If the ReplicaSet of a completed version was deleted, the new one may get the same number.
+func (r *rollouts) forgetCompletion(ctx context.Context, object *unstructured.Unstructured) error {
+	if message, _ := conditionOf(object, rolledOut)["message"].(string); !strings.HasSuffix(message, templateHash(object)) {
+		return nil
+	}
+	return r.replaceCondition(ctx, object, rolledOut)
 }
 
 func (r *rollouts) noteCompletion(ctx context.Context, object *unstructured.Unstructured) error {

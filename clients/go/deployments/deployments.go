@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
 	"time"
 
@@ -91,6 +92,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	rollouts := &rollouts{
 		kind: options.Kind, objects: manager.GetClient(), live: manager.GetAPIReader(), events: manager.GetEventRecorder(name),
 		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations, doubtTime: writeTimeout,
+		slowFailure: compareEvery,
 	}
 	rollouts.restores = &restores{rollouts: rollouts, cluster: options.Cluster, namespace: cmp.Or(options.Namespace, pod.Namespace())}
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
@@ -121,23 +123,30 @@ func newVersions(kind Kind) predicate.Predicate {
 		CreateFunc: func(e event.CreateEvent) bool { return isHeld(kind, e.Object) },
 		UpdateFunc: func(e event.UpdateEvent) bool {
 			isNew := !isHeld(kind, e.ObjectOld) || isNewGeneration(e.ObjectOld, e.ObjectNew)
-			breaks := isBroken(kind, e.ObjectNew) && !isBroken(kind, e.ObjectOld)
+			// A version that Kubernetes cannot create repairs nothing.
+			breaks := isBroken(kind, e.ObjectNew) && !isBroken(kind, e.ObjectOld) && !strings.HasPrefix(own(e.ObjectNew, Revision), withdrawn)
 			// Its item is retried after a backoff.
 			isWithdrawal := hasUnusedTurn(e.ObjectOld) && withdrawnRevision(e.ObjectNew) != ""
-			return isHeld(kind, e.ObjectNew) && (isNew || breaks) && !isWithdrawal
+			return isHeld(kind, e.ObjectNew) && (isNew || breaks) && !isWithdrawal || returnsToPausedRollout(kind, e.ObjectOld, e.ObjectNew)
 		},
 		GenericFunc: func(event.GenericEvent) bool { return false },
 	}
 }
 
-// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for a change of [Waiting] or [usedBy]. Otherwise, reporting
-// a failure would end its backoff.
+// isNewGeneration ignores that Kubernetes raises the generation of a Deployment for scaling, and for a change of [Waiting] or [usedBy].
+// Otherwise, an autoscaler or the report of a failure would end a backoff.
 func isNewGeneration(before, after client.Object) bool {
 	old, isUnstructured := before.(*unstructured.Unstructured)
+	if !isUnstructured || before.GetGeneration() == after.GetGeneration() {
+		return before.GetGeneration() != after.GetGeneration()
+	}
+	oldSpec, _, _ := unstructured.NestedMap(old.Object, "spec")
+	newSpec, _, _ := unstructured.NestedMap(after.(*unstructured.Unstructured).Object, "spec")
 	differs := func(name string) bool { return before.GetAnnotations()[name] != after.GetAnnotations()[name] }
-	isReport := isUnstructured && (differs(Waiting) || differs(usedBy)) &&
-		equality.Semantic.DeepEqual(old.Object["spec"], after.(*unstructured.Unstructured).Object["spec"])
-	return before.GetGeneration() != after.GetGeneration() && !isReport
+	isExplained := differs(Waiting) || differs(usedBy) || oldSpec["replicas"] != newSpec["replicas"] && !differs(Tolerate)
+	delete(oldSpec, "replicas")
+	delete(newSpec, "replicas")
+	return !isExplained || !equality.Semantic.DeepEqual(oldSpec, newSpec)
 }
 
 // rollouts lets objects go when their turn has come.
@@ -155,6 +164,8 @@ type rollouts struct {
 	restores    *restores
 	// doubtTime is how long a start without a clear response may still take effect.
 	doubtTime time.Duration
+	// slowFailure is how long a start may hold its slot before it fails, and still keep its position in the queue.
+	slowFailure time.Duration
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
@@ -164,6 +175,7 @@ type rollouts struct {
 type heldItems interface {
 	willowqueue.Leaver[reconcile.Request]
 	willowqueue.FailureRecorder[reconcile.Request]
+	willowqueue.Yielder[reconcile.Request]
 }
 
 // newQueue remembers the queue of the controller.
@@ -183,9 +195,10 @@ func (r *rollouts) newQueue(create willowqueue.NewQueueFunc[reconcile.Request]) 
 
 // Reconcile runs one rollout. Willow has counted it under all limits before, and does so until the rollout is over.
 func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
-	replaced := r.places.lastReplaced()
-	object, oldFailure, err := r.begin(ctx, request)
+	slot, replaced := &claim{began: time.Now()}, r.places.lastReplaced()
+	object, oldFailure, err := r.begin(ctx, request, slot)
 	if errors.Is(err, errTooEarly) || errors.Is(err, errRestored) || errors.Is(err, errRecordRefused) {
+		r.items.Refund(request)
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if err == nil && object != nil {
@@ -197,6 +210,12 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{}, nil
 	}
 	r.items.RecordFailure(request, err)
+	if !r.hasStarted(ctx, object, slot, err) {
+		r.items.Refund(request)
+		if err != nil && !slot.sent.IsZero() && time.Since(slot.began) >= r.slowFailure {
+			r.items.Yield(request)
+		}
+	}
 	if errors.Is(err, errNotRegained) {
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
@@ -206,6 +225,25 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 	return reconcile.Result{}, err
 }
 
+// hasStarted reports whether a turn that has ended counts under rate limits. `begun` is the object as [rollouts.begin] has returned it.
+func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructured, slot *claim, failure error) bool {
+	if begun == nil {
+		return false
+	}
+	if slot.sent.IsZero() {
+		// An earlier turn has started it, which a restore may have lost.
+		return r.kind.isRunning(begun) && r.restores.mayLackSlots()
+	}
+	object := r.kind.object()
+	if r.objects.Get(ctx, client.ObjectKeyFromObject(begun), object) != nil || object.GetGeneration() < begun.GetGeneration() {
+		return true
+	}
+	admitted, _ := strconv.Atoi(own(begun, Revision))
+	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	isClosed := openRevision(object) != own(begun, Revision) || hasCompleted(object)
+	return !isClosed || admitted <= newest && (failure == nil || !lacksReplicaSet(object))
+}
+
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version
 // before. It also ends if the queue was replaced once more since the time replaced, because then its item is gone.
 func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
@@ -213,6 +251,7 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 	defer ticks.Stop()
 	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 	var lastRunning, lastUnseen time.Time
+	lastAsked := time.Now()
 	admitted := admissionOf(released)
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
@@ -242,6 +281,10 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 			if isErrorOld && time.Now().Before(oldFailure) {
 				// The error of the last turn would hide it if the version has another number or another error by now.
 				isErrorOld = lacksReplicaSet(object) && isOutdated(r.askAgain(ctx, object))
+			}
+			if isRefusalOld(object) && time.Since(lastAsked) >= askEvery {
+				// The turn may name the ReplicaSet of an earlier template. After a failure, [turns] tries again.
+				_, lastAsked = r.askAgain(ctx, object), time.Now()
 			}
 			isDone, err := r.kind.Progress(object)
 			hasFailed := err != nil && time.Now().After(oldFailure) && !isInDoubt

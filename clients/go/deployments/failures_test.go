@@ -5,6 +5,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -50,7 +51,7 @@ func TestANewReasonIsNoNewVersion(t *testing.T) {
 	if isNewGeneration(held("a", 1), after) {
 		t.Error("the report ends the backoff")
 	}
-	after.Object["spec"] = map[string]any{"paused": true, "replicas": int64(2)}
+	after.Object["spec"] = map[string]any{"paused": true, "minReadySeconds": int64(2)}
 	if !isNewGeneration(held("a", 1), after) {
 		t.Error("a change beside the report is missed")
 	}
@@ -72,7 +73,7 @@ func TestARefusalDoesNotEndAnEarlierDoubt(t *testing.T) {
 			return errors.Join(apierrors.NewTooManyRequestsError("later"), objects.Patch(ctx, object, patch))
 		},
 	})
-	if object, _, err := r.begin(t.Context(), request); object == nil || err != nil || patches != 2 {
+	if object, _, err := r.begin(t.Context(), request, &claim{began: time.Now()}); object == nil || err != nil || patches != 2 {
 		t.Error("the rollout runs without its slot", err, patches)
 	}
 }

@@ -101,13 +101,13 @@ func isRefusalOld(object client.Object) bool {
 
 // askAgain removes the condition with an old refusal. Then Kubernetes tries again to create the ReplicaSet, and writes what happens.
 func (r *rollouts) askAgain(ctx context.Context, object *unstructured.Unstructured) error {
-	if err := r.replaceCondition(ctx, object, "Progressing"); err != nil {
+	if err := r.replaceCondition(ctx, object.DeepCopy(), "Progressing"); err != nil {
 		return fmt.Errorf("cannot find out whether a newer version of %s waits: %w", object.GetName(), err)
 	}
 	return nil
 }
 
-// replaceCondition fails if the object has changed meanwhile.
+// replaceCondition updates the object. It fails if that has changed meanwhile.
 func (r *rollouts) replaceCondition(ctx context.Context, object *unstructured.Unstructured, name string, by ...any) error {
 	changed := object.DeepCopy()
 	conditions, _, _ := unstructured.NestedSlice(object.Object, "status", "conditions")
@@ -118,5 +118,9 @@ func (r *rollouts) replaceCondition(ctx context.Context, object *unstructured.Un
 	if err := unstructured.SetNestedSlice(changed.Object, append(conditions, by...), "status", "conditions"); err != nil {
 		return err
 	}
-	return r.objects.Status().Patch(ctx, changed, client.MergeFromWithOptions(object, client.MergeFromWithOptimisticLock{}))
+	if err := r.objects.Status().Patch(ctx, changed, client.MergeFromWithOptions(object, client.MergeFromWithOptimisticLock{})); err != nil {
+		return err
+	}
+	object.Object = changed.Object
+	return nil
 }

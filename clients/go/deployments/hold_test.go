@@ -131,7 +131,7 @@ func TestACopyGetsATurnOfItsOwn(t *testing.T) {
 	object.SetUID("copy")
 	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", Turn: "old/1-token", TurnFor: "original"})
 	r := newRollouts(t, object)
-	_, _, err := r.begin(t.Context(), request)
+	_, _, err := r.begin(t.Context(), request, &claim{began: time.Now()})
 	if annotations := r.get(t).GetAnnotations(); err != nil || annotations[TurnFor] != "copy" || annotations[Revision] != "1" {
 		t.Error(annotations, err)
 	}

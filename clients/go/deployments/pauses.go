@@ -17,12 +17,20 @@ const turnTemplate = "willow.dev/turn-template"
 
 // isPausedMidway reports whether a person has paused an unfinished rollout. It keeps its slot, because resuming it needs no turn.
 func (k Kind) isPausedMidway(object *unstructured.Unstructured) bool {
-	if !k.isStopped(object) || !isQueued(object) || isHeld(k, object) || object.GetDeletionTimestamp() != nil {
+	// A suspended Job has no pods.
+	if k.beginsStopped() || !k.isStopped(object) || !isQueued(object) || isHeld(k, object) || object.GetDeletionTimestamp() != nil {
 		return false
 	}
 	isDone, err := k.Progress(object)
 	// Until Kubernetes notices the pause, it may still be creating the ReplicaSet.
 	return !isDone && err == nil && (resumesWithoutTurn(object) || !hasNoticedPause(object))
+}
+
+// returnsToPausedRollout reports whether a paused object has the template of its unfinished rollout again. It has lost its slot meanwhile.
+func returnsToPausedRollout(kind Kind, before, after client.Object) bool {
+	old, wasUnstructured := before.(*unstructured.Unstructured)
+	now, isUnstructured := after.(*unstructured.Unstructured)
+	return wasUnstructured && isUnstructured && kind.isStopped(old) && !kind.isRunning(old) && kind.isStopped(now) && kind.isRunning(now)
 }
 
 // resumesWithoutTurn reports whether the current version has a ReplicaSet, and old pods are left to replace.
@@ -32,7 +40,9 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	admitted, _ := strconv.Atoi(strings.TrimPrefix(own(object, Revision), withdrawn))
 	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
 	isAdmitted := admitted <= newest && own(object, turnTemplate) == templateHash(object)
-	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
+	// An old pod may be missing for a while.
+	wanted := numberIn(object, 0, "status", "availableReplicas") + numberIn(object, 0, "status", "unavailableReplicas")
+	return (updated > 0 || isAdmitted) && updated < max(wanted, numberIn(object, 0, "status", "replicas"))
 }
 
 func hasNoticedPause(object *unstructured.Unstructured) bool {

@@ -31,3 +31,23 @@ func TestARunningRolloutGetsTheHashOfItsTemplate(t *testing.T) {
 		t.Error("a pause before its first pod frees its slot", err)
 	}
 }
+
+func TestASuspendedJobKeepsNoSlot(t *testing.T) {
+	job := Job.object()
+	job.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+	job.Object["spec"] = map[string]any{"suspend": true}
+	if Job.isPausedMidway(job) {
+		t.Error("it keeps its slot")
+	}
+}
+
+func TestAPausedRolloutKeepsItsSlotWhileAnOldPodIsMissing(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+	object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(2)}
+	progress(true, "DeploymentPaused")(object)
+	object.Object["status"].(map[string]any)["unavailableReplicas"] = int64(1)
+	if !Deployment.isPausedMidway(object) {
+		t.Error("it can be resumed beside another rollout")
+	}
+}

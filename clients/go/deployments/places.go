@@ -163,7 +163,8 @@ func (k *keeper) look(ctx context.Context) {
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err := errors.Join(k.restores.check(round), k.compare(round), k.regainSlots(round, taints.QueryTaints)); err != nil {
+	err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.compare(round), k.regainSlots(round, taints.QueryTaints))
+	if err != nil {
 		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
 	}
 }

@@ -99,7 +99,7 @@ func TestNothingBeginsAtOnceInANewQueue(t *testing.T) {
 		t.Error("it does not wait for the running rollouts", result, err)
 	}
 	r.places.replaced = time.Now().Add(-regainTime)
-	if _, _, err := r.begin(t.Context(), request); errors.Is(err, errTooEarly) || isHeld(Deployment, r.get(t)) {
+	if _, _, err := r.begin(t.Context(), request, &claim{began: time.Now()}); errors.Is(err, errTooEarly) || isHeld(Deployment, r.get(t)) {
 		t.Error("it waits for ever", err)
 	}
 }

@@ -39,6 +39,9 @@ func (r *rollouts) inLine() handler.EventHandler {
 }
 
 func priorityOf(kind Kind, object client.Object) int {
+	if typed, isUnstructured := object.(*unstructured.Unstructured); isUnstructured && kind.isPausedMidway(typed) {
+		return runningPriority
+	}
 	if isBroken(kind, object) {
 		return repairPriority
 	}
@@ -49,7 +52,8 @@ func priorityOf(kind Kind, object client.Object) int {
 // interrupted by the version that waits now.
 func isBroken(kind Kind, object client.Object) bool {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
-	_, hadVersion := object.GetAnnotations()[revisionOf]
+	// `kubectl replace` removes the annotation.
+	hadVersion := object.GetAnnotations()[revisionOf] != "" || lastRefused(object) != "" && lastRefused(object) != "1"
 	if !isUnstructured || !hadVersion || kind.GroupVersionKind != Deployment.GroupVersionKind {
 		return false
 	}

@@ -15,6 +15,7 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	willow "github.com/willow-project/willow/clients/go"
+	willowqueue "github.com/willow-project/willow/clients/go/controller"
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
@@ -104,6 +105,11 @@ func (r *reporter) report(ctx context.Context) error {
 		if err != nil {
 			// It may have its turn already.
 			continue
+		}
+		if item.State == willow.ItemStateDelayed && explanation.Item.Reason == "" {
+			if whole, err := r.queue.GetItem(ctx, item.ID); err == nil {
+				explanation.Item.Reason = willowqueue.ReasonOfYield(whole)
+			}
 		}
 		withoutTolerated(explanation, r.allTolerations(object))
 		line := r.restores.explain(explanation)

@@ -33,6 +33,9 @@ const notRestored = "not restored"
 // refusalGrace is how long a refusal of the record may come from an API server that has just restarted.
 const refusalGrace = 5 * time.Second
 
+// recordLife is how long a replica trusts that nobody has deleted the record.
+const recordLife = 20 * time.Second
+
 // notInKey matches what the key of a ConfigMap cannot have.
 var notInKey = regexp.MustCompile(`[^-_.a-zA-Z0-9]`)
 
@@ -142,7 +145,7 @@ func (r *restores) check(ctx context.Context) error {
 	if err != nil && !errors.Is(err, errRecordRefused) {
 		return err
 	}
-	key, stored := notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_"), ""
+	key, stored := r.key(), ""
 	if record != nil {
 		stored, _, _ = unstructured.NestedString(record.Object, "data", key)
 	}
@@ -169,6 +172,29 @@ func (r *restores) check(ctx context.Context) error {
 		r.compared = time.Now()
 	}
 	return err
+}
+
+func (r *restores) key() string { return notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_") }
+
+// keepRecord stores the record again if it was deleted. Otherwise, a restore while no controller runs would go unnoticed.
+func (r *restores) keepRecord(ctx context.Context) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.isStored || time.Since(r.compared) < recordLife {
+		return nil
+	}
+	r.compared = time.Now()
+	// Starts wait for the mutex.
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	record, err := r.load(ctx)
+	if record == nil {
+		return err
+	}
+	if stored, _, _ := unstructured.NestedString(record.Object, "data", r.key()); stored != "" {
+		return nil
+	}
+	return r.store(ctx, record, r.key(), r.known)
 }
 
 // load returns the record, which is empty if it does not exist yet. Without ConfigMaps or the permission, it returns nil: a replica

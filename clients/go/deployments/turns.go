@@ -127,7 +127,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		}
 		// A known token was in the object, so that start has happened.
 		if token != "" && token != turn.token {
-			return turn, &willow.Settlement{Item: item.ID, LeaseToken: token, Action: willow.SettleActionRelease}, nil
+			return turn, &willow.Settlement{Item: item.ID, LeaseToken: token, Action: willow.SettleActionRelease, Unstarted: true}, nil
 		}
 	}
 	if token != "" {
@@ -181,6 +181,9 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		return turn, nil, nil
 	case failure != nil:
 		settlement.Action, settlement.Reason = willow.SettleActionNack, calls.Truncate(failure.Error())
+		if withdrawnRevision(object) != "" {
+			settlement.Used = map[string]uint64{"weight": 0}
+		}
 	default:
 		settlement.Action = willow.SettleActionAck
 	}

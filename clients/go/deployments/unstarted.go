@@ -66,14 +66,15 @@ func (r *rollouts) withdraw(ctx context.Context, object *unstructured.Unstructur
 
 // unstarted lets no version begin without a turn, and none wait outside of the queue.
 //
-//   - It withdraws a turn that has no slot, and binds one that was used.
+//   - It withdraws a turn that has no slot or is for another template, and binds one that was used.
 //   - It reveals a rollout that its object does not show, so that it can regain a slot.
 //   - It refreshes the error of a version that is not queued. Kubernetes keeps the first error, and so would never show the queue's refusal.
 type unstarted struct{ *rollouts }
 
 func addUnstarted(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	isUnstarted := func(object client.Object) bool {
-		return binding(object) != "" || hasOldHash(object) || hasUnusedTurn(object) || lacksReplicaSet(object) || mayRunUnseen(object)
+		return binding(object) != "" || hasOldHash(object) || missesItsTurn(object) || hasUnusedTurn(object) || lacksReplicaSet(object) ||
+			mayRunUnseen(object)
 	}
 	return ctrl.NewControllerManagedBy(manager).Named(name+"-unstarted").
 		For(rollouts.kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isUnstarted))).
@@ -87,12 +88,12 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	if err := u.objects.Get(ctx, request.NamespacedName, object); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
+	var err error
 	switch {
 	case binding(object) != "" || hasOldHash(object):
-		err := u.bind(ctx, object)
-		if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
-			return reconcile.Result{}, err
-		}
+		err = u.bind(ctx, object)
+	case missesItsTurn(object):
+		err = u.correctTurn(ctx, object)
 	case hasUnusedTurn(object):
 		if u.needsNoTurn(object) || u.lacksSlot(ctx, object) {
 			u.withdraw(ctx, object)
@@ -100,10 +101,11 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	case u.runsUnseen(ctx, object):
 	case !lacksReplicaSet(object) || isHeld(u.kind, object):
 		return reconcile.Result{}, nil
-	case errorAge(object) >= refreshAfter:
-		if err := u.askAgain(ctx, object); err != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
-			return reconcile.Result{}, err
-		}
+	case progressAge(object) >= refreshAfter:
+		err = u.askAgain(ctx, object)
+	}
+	if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
+		return reconcile.Result{}, err
 	}
 	return reconcile.Result{RequeueAfter: compareEvery}, nil
 }
@@ -120,7 +122,7 @@ func (u *unstarted) lacksSlot(ctx context.Context, object client.Object) bool {
 	return item.State != willow.ItemStateInFlight
 }
 
-func errorAge(object *unstructured.Unstructured) time.Duration {
+func progressAge(object *unstructured.Unstructured) time.Duration {
 	text, _ := conditionOf(object, "Progressing")["lastUpdateTime"].(string)
 	at, _ := time.Parse(time.RFC3339, text)
 	return time.Since(at)

@@ -2,9 +2,11 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -83,11 +85,118 @@ func TestAUsedNumberAdmitsNoOtherVersion(t *testing.T) {
 func TestACancelledTurnGoesBackToTheRunningVersion(t *testing.T) {
 	for _, revision := range []string{"3", withdrawn + "3"} {
 		object := runs()
-		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: revision, revisionOf: "2"})
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: revision, revisionOf: "2", turnTemplate: "cancelled"})
 		object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = `ReplicaSet "web-5d" has successfully progressed.`
 		r := newRollouts(t, object)
 		if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), Revision) != "2" || own(r.get(t), usedBy) != "2/web-5d" {
 			t.Error(revision, err, r.get(t).GetAnnotations())
 		}
+		if own(r.get(t), turnTemplate) != templateHash(r.get(t)) {
+			t.Error("the cancelled version would keep a slot if it is paused")
+		}
+	}
+}
+
+func TestOnlyATurnThatStartsARolloutCounts(t *testing.T) {
+	failure := errors.New("it has failed")
+	for name, test := range map[string]struct {
+		revision, newest, reason string
+		failure                  error
+		isSent, want             bool
+	}{
+		"it has completed":            {"2", "2", "NewReplicaSetAvailable", nil, true, true},
+		"it has missed its deadline":  {"2", "2", "ProgressDeadlineExceeded", failure, true, true},
+		"it is only rechecked":        {"2", "2", "ProgressDeadlineExceeded", failure, false, false},
+		"it has got no ReplicaSet":    {withdrawn + "2", "1", createError, failure, true, false},
+		"its ReplicaSet may yet come": {"2", "1", "", nil, true, true},
+	} {
+		begun, object, slot := refused("2"), refused("2"), &claim{}
+		begun.SetAnnotations(map[string]string{Queue: "yes", Revision: "2"})
+		object.SetAnnotations(map[string]string{Queue: "yes", Revision: test.revision, revisionOf: test.newest})
+		progress(false, test.reason)(object)
+		if test.isSent {
+			slot.sent = time.Now()
+		}
+		if newRollouts(t, object).hasStarted(t.Context(), begun, slot, test.failure) != test.want {
+			t.Error(name)
+		}
+	}
+}
+
+func TestScalingEndsNoBackoff(t *testing.T) {
+	scaled, pushed := refused("2"), refused("2")
+	scaled.Object["spec"] = map[string]any{"replicas": int64(4)}
+	pushed.Object["spec"] = map[string]any{"replicas": int64(4), "template": map[string]any{"image": "web:3"}}
+	for after, want := range map[*unstructured.Unstructured]bool{scaled: false, pushed: true} {
+		after.SetGeneration(4)
+		if newVersions(Deployment).Update(event.UpdateEvent{ObjectOld: refused("2"), ObjectNew: after}) != want {
+			t.Error(after.Object["spec"])
+		}
+	}
+}
+
+func TestATurnAdmitsOnlyTheTemplateThatHadIt(t *testing.T) {
+	hash := templateHash(newRollouts(t, refused("2")).get(t))
+	for admits, want := range map[string][2]string{
+		"2/web-68c9865494/" + hash: {"2", "2/web-68c9865494/" + hash},
+		"2/web-earlier/" + hash:    {"2", "2/web-68c9865494/" + hash},
+		"2/web-68c9865494/other":   {withdrawn + "2", "2/web-68c9865494/other"},
+	} {
+		object := refused("2")
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2", revisionOf: "1", turnAdmits: admits})
+		r := newRollouts(t, object)
+		if missesItsTurn(r.get(t)) {
+			if err := r.correctTurn(t.Context(), r.get(t)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := [2]string{own(r.get(t), Revision), own(r.get(t), turnAdmits)}; got != want {
+			t.Error(admits, got)
+		}
+	}
+}
+
+func TestAVersionThatLostItsReplicaSetIsNoLongerComplete(t *testing.T) {
+	r, item, slot := claimed(t)
+	if err := r.noteCompletion(t.Context(), r.get(t)); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.release(t.Context(), r.get(t), item, slot); err != nil || conditionOf(r.get(t), rolledOut) != nil {
+		t.Error("its turn ends before any pod is ready", err)
+	}
+}
+
+func TestAVersionWithoutATurnIsBoundToo(t *testing.T) {
+	for _, revision := range []string{"", "2", withdrawn + "3"} {
+		object := runs()
+		object.SetAnnotations(map[string]string{Queue: "yes", Revision: revision, revisionOf: "3"})
+		conditionsOf := object.Object["status"].(map[string]any)["conditions"].([]any)
+		conditionsOf[0] = map[string]any{"type": "Progressing", "reason": "ReplicaSetUpdated", "message": `ReplicaSet "web-5d" is progressing.`}
+		if binding(object) != "3/web-5d" {
+			t.Error(revision, binding(object))
+		}
+		if object.SetGeneration(4); binding(object) != "" {
+			t.Error(revision, "it is bound by an outdated status")
+		}
+	}
+}
+
+func TestADeadlineCountsEvenIfKubernetesDoesNotReportIt(t *testing.T) {
+	for age, want := range map[time.Duration]bool{10 * time.Minute: false, time.Hour: true} {
+		object, since := refused("2"), time.Now().Add(-age).Format(time.RFC3339)
+		conditions := []any{map[string]any{"type": "Progressing", "reason": "NewReplicaSetCreated", "lastUpdateTime": since}}
+		object.Object["status"] = map[string]any{"conditions": conditions}
+		if _, err := deploymentProgress(object); (err != nil) != want {
+			t.Error(age, err)
+		}
+	}
+}
+
+func TestAReasonBeginsWithItsCause(t *testing.T) {
+	object := refused("2")
+	message := `Failed to create new replica set "web-5d": replicasets.apps "web-5d" is forbidden: exceeded quota`
+	object.Object["status"] = map[string]any{"conditions": []any{map[string]any{"type": "Progressing", "reason": createError, "message": message}}}
+	if _, err := deploymentProgress(object); err == nil || err.Error() != "its ReplicaSet cannot be created: exceeded quota" {
+		t.Error(err)
 	}
 }

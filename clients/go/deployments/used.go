@@ -30,17 +30,26 @@ func openRevision(object client.Object) string {
 func binding(object client.Object) string {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
 	revision, isOpen := own(object, Revision), openRevision(object) != ""
-	admitted, err := strconv.Atoi(strings.TrimPrefix(revision, withdrawn))
-	if err != nil || !isUnstructured || !isQueued(object) {
+	if !isUnstructured || !isQueued(object) {
 		return ""
 	}
 	message, _ := conditionOf(typed, "Progressing")["message"].(string)
 	name := namedReplicaSet.FindStringSubmatch(message)
-	if running, err := strconv.Atoi(object.GetAnnotations()[revisionOf]); err == nil && admitted > running && name != nil && hasCompleted(typed) {
-		// The admitted version was cancelled. The running one must be able to get a deleted ReplicaSet back.
-		return strconv.Itoa(running) + "/" + name[1]
+	admitted, err := strconv.Atoi(strings.TrimPrefix(revision, withdrawn))
+	running, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	// At the start of a rollback, the status still names the ReplicaSet before.
+	if running > 0 && name != nil && (revision != strconv.Itoa(running) || hasCompleted(typed) && !strings.HasSuffix(own(object, usedBy), "/"+name[1])) {
+		// The admitted version was cancelled, or this one has needed no turn. It must be able to get a deleted ReplicaSet back, and the
+		// policy recognizes an undo to it by its revision.
+		isCurrent := numberIn(typed, 0, "status", "observedGeneration") >= object.GetGeneration()
+		if hasCompleted(typed) || admitted <= running && isCurrent {
+			return strconv.Itoa(running) + "/" + name[1]
+		}
+		if admitted <= running {
+			return ""
+		}
 	}
-	if strings.HasPrefix(revision, withdrawn) {
+	if err != nil || strings.HasPrefix(revision, withdrawn) {
 		return ""
 	}
 	if name != nil && (isOpen || own(object, usedBy) == revision+"/") {
@@ -55,13 +64,15 @@ func binding(object client.Object) string {
 // bind lets the last turn of an object admit no other version, and notes the template that has used it.
 func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
 	return r.change(ctx, object, func(annotations map[string]string) {
-		if value := binding(object); value != "" {
-			annotations[usedBy] = value
-			annotations[Revision], _, _ = strings.Cut(value, "/")
-		}
-		if hasOldHash(object) {
+		value := binding(object)
+		// The hash may be that of a cancelled turn, or of an earlier version.
+		if hasOldHash(object) || value != "" && !strings.HasPrefix(value, own(object, Revision)+"/") {
 			takeOver(object, annotations)
 			annotations[turnTemplate] = templateHash(object)
+		}
+		if value != "" {
+			annotations[usedBy] = value
+			annotations[Revision], _, _ = strings.Cut(value, "/")
 		}
 	})
 }

@@ -39,6 +39,13 @@ spec:
     expression: >-
       size(variables.usedBy) == 2 && variables.usedBy[0] == object.metadata.annotations['deployment.kubernetes.io/revision'] &&
       variables.usedBy[1] != object.metadata.name
+  # Until then, a later version would get the same number.
+  - name: admits
+    expression: object.metadata.annotations[?'willow.dev/turn-admits'].orValue('').split('/')
+  - name: isOther
+    expression: >-
+      size(variables.admits) == 3 && variables.admits[0] == object.metadata.annotations['deployment.kubernetes.io/revision'] &&
+      variables.admits[0] != variables.usedBy[0] && variables.admits[1] != object.metadata.name
   # Tools that restore a backup may give a ReplicaSet the new uid of its owner.
   - name: byKubernetes
     expression: >-
@@ -47,7 +54,7 @@ spec:
   - expression: >-
       object.metadata.annotations[?'willow.dev/revision'].orValue('') ==
       object.metadata.annotations['deployment.kubernetes.io/revision'] &&
-      !((variables.isCopy || variables.isUsed) && variables.byKubernetes)
+      !((variables.isCopy || variables.isUsed || variables.isOther) && variables.byKubernetes)
     # The controller reads this text.
     messageExpression: >-
       'revision ' + object.metadata.annotations['deployment.kubernetes.io/revision'] +
@@ -117,17 +124,24 @@ spec:
     expression: object.spec.template != oldObject.spec.template
   # An undo replaces the annotations by those of the version to which it goes back, except for the ones of Kubernetes.
   - name: undo
-    expression: "'deployment.kubernetes.io/revision' in object.metadata.?annotations.orValue({})"
+    expression: >-
+      ['deployment.kubernetes.io/revision', 'willow.dev/revision'].exists(name, name in object.metadata.?annotations.orValue({}))
   variables:
   - name: now
     expression: object.metadata.annotations
   - name: before
     expression: oldObject.metadata.annotations
+  # "kubectl replace" removes the annotation. The refused revision is the next one.
+  - name: refusal
+    expression: oldObject.status.conditions.filter(c, c.type == 'Progressing')[0].message.find('revision [0-9]+ waits').split(' ')
+  - name: running
+    expression: >-
+      variables.before[?'deployment.kubernetes.io/revision'].orValue(size(variables.refusal) == 3 ? string(int(variables.refusal[1]) - 1) : 'N')
   # These differ after a turn that has created no ReplicaSet.
   - name: lastTurns
     expression: >-
       ['', variables.before[?'willow.dev/revision'].orValue(''), variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0],
-      variables.before[?'deployment.kubernetes.io/revision'].orValue('')]
+      variables.running]
   validations:
   # If the version is older than the annotation willow.dev/queue, willow.dev/waiting is also gone. Who removes only the first one leaves
   # the other.
@@ -136,7 +150,7 @@ spec:
       ('willow.dev/queue' in variables.now || 'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before))
     messageExpression: >-
       'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
-      variables.before[?'deployment.kubernetes.io/revision'].orValue('N') + ', and from there you can go back further'
+      variables.running + ', and from there you can go back further'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

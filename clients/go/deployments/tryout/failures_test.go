@@ -181,7 +181,7 @@ func missingKubernetesGrant(s *stage) string {
 
 func wrongToken(s *stage) string {
 	s.killControllers()
-	wrong := s.startController(s.controllers.kubeconfig, write(s, s.TempDir(), "token", []byte("wrong")))
+	wrong := s.startController(s.controllers.kubeconfig, write(s, s.manifests(), "token", []byte("wrong")))
 	s.until("an error says so", func() bool { return strings.Contains(wrong.text(), "UNAUTHENTICATED") })
 	time.Sleep(5 * aWhile)
 	lines := strings.Count(wrong.text(), "UNAUTHENTICATED")
@@ -195,7 +195,7 @@ func wrongToken(s *stage) string {
 func missingWillowGrant(s *stage) string {
 	s.killControllers()
 	token := s.run("willow access create narrow --allow worker,producer,queues.manage --queue deployments 2>/dev/null")
-	narrow := s.startController(s.controllers.kubeconfig, write(s, s.TempDir(), "token", []byte(token)))
+	narrow := s.startController(s.controllers.kubeconfig, write(s, s.manifests(), "token", []byte(token)))
 	what := "willow access grant narrow --allow locks.read,locks.use"
 	s.until("an error has the command", func() bool { return strings.Contains(narrow.text(), what) })
 	time.Sleep(aWhile)

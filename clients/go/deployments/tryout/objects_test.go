@@ -45,7 +45,7 @@ func withoutAnnotation(s *stage) string {
 	text, err := os.ReadFile(s.manifest("applied", good+"-3"))
 	s.must(err)
 	free := strings.ReplaceAll(string(text), `willow.dev/queue: "yes"`, "")
-	s.kubectl("apply -f %s", write(s, s.TempDir(), "free.yaml", []byte(free)))
+	s.kubectl("apply -f %s", write(s, s.manifests(), "free.yaml", []byte(free)))
 	s.untilDone("applied", good+"-3")
 	s.until("it no longer says why it waits", func() bool { return !isExplained() })
 	return "goes at once"
@@ -59,7 +59,7 @@ func (s *stage) manifest(name, image string) string {
 {apiVersion: apps/v1, kind: Deployment, metadata: {name: %[1]s, annotations: {willow.dev/queue: "yes"}}, spec: {
   paused: false, replicas: 1, selector: {matchLabels: {app: %[1]s}},
   template: {metadata: {labels: {app: %[1]s}}, spec: {containers: [{name: web, image: %[2]q}]}}}}`, name, image)
-	return write(s, s.TempDir(), name+".yaml", []byte(text))
+	return write(s, s.manifests(), name+".yaml", []byte(text))
 }
 
 func applyAgain(s *stage) string {
@@ -146,7 +146,7 @@ func (s *stage) jobManifest(name, spec string) string {
 	text := fmt.Sprintf(`---
 {apiVersion: batch/v1, kind: Job, metadata: {name: %[1]s, annotations: {willow.dev/queue: "yes"}}, spec: {%[2]s
   template: {metadata: {labels: {app: %[1]s}}, spec: {restartPolicy: Never, containers: [{name: web, image: %[3]q}]}}}}`, name, spec, slow)
-	return write(s, s.TempDir(), name+".yaml", []byte(text))
+	return write(s, s.manifests(), name+".yaml", []byte(text))
 }
 
 func (s *stage) job(name string) *batch.Job {
@@ -171,7 +171,7 @@ func cronJob(s *stage) string {
 {apiVersion: batch/v1, kind: CronJob, metadata: {name: report}, spec: {schedule: "0 0 1 1 *", jobTemplate: {
   metadata: {annotations: {willow.dev/queue: "yes"}}, spec: {suspend: true,
   template: {metadata: {labels: {app: report}}, spec: {restartPolicy: Never, containers: [{name: web, image: %q}]}}}}}}`, good)
-	s.kubectl("apply -f %s", write(s, s.TempDir(), "report.yaml", []byte(text)))
+	s.kubectl("apply -f %s", write(s, s.manifests(), "report.yaml", []byte(text)))
 	s.kubectl("create job report --from cronjob/report")
 	s.never("it does not wait", func() bool { return s.images("report") != "" })
 	free()
@@ -273,7 +273,7 @@ func limitAsObject(s *stage) string {
 	apply := func(limit int) {
 		text := fmt.Sprintf(`---
 {apiVersion: willow.dev/v1alpha1, kind: Limit, metadata: {name: from-git}, spec: {keys: 'namespace=%s', limit: %d}}`, s.namespace, limit)
-		s.run("kubectl apply -f - < %s", write(s, s.TempDir(), "limit.yaml", []byte(text)))
+		s.run("kubectl apply -f - < %s", write(s, s.manifests(), "limit.yaml", []byte(text)))
 	}
 	apply(0)
 	s.run("kubectl wait --for=condition=Ready limit/from-git --timeout 80s")

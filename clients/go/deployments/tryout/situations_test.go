@@ -49,6 +49,8 @@ var situations = []situation{
 	{"a CronJob's Job with `suspend: true`", "is queued, then runs", cronJob, false},
 	{"a Job without `suspend: true`", "is rejected, with a suggested fix", otherJob, false},
 	{"a Job is reapplied", "continues if it is running", jobAppliedAgain, false},
+	{"a version is pushed during a freeze, while the one before has a turn but no ReplicaSet", "it waits for a turn of its own", pushedOnUnusedTurn, false},
+	{"two versions cannot get a ReplicaSet, and a third is queued", "it starts, and their turns count under no rate limit", rejectedAheadOfOthers, false},
 	{"a freeze with a taint", "it stays queued until the taint is removed", frozen, false},
 	{"a toleration during a freeze", "only this object starts, and only within its limits", tolerated, false},
 	{"a malformed toleration", "is rejected, with a suggested fix", tolerationsRefused, false},

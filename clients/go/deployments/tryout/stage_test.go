@@ -279,3 +279,11 @@ func (s *stage) setImage(name, image string) {
 	s.Helper()
 	s.kubectl("set image deployment/%s web=%s", name, image)
 }
+
+// manifests returns a new folder. That of the test has the name of the situation, and kubectl splits paths at commas.
+func (s *stage) manifests() string {
+	folder, err := os.MkdirTemp("", "manifests")
+	s.must(err)
+	s.Cleanup(func() { _ = os.RemoveAll(folder) })
+	return folder
+}
