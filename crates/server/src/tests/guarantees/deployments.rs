@@ -125,11 +125,15 @@ impl Run {
     /// Waits until the server has what is declared, whatever the history was.
     pub(super) async fn await_declarations(&mut self) {
         let is_settled = |view: &Value| {
-            // An outsider's rule names no queue, so it cannot hold across isolated ones. That problem does not name its app.
+            // An outsider's rule names no queue, so it cannot hold across isolated ones. And it may have taken a name first.
             let has_foreign_rule = list(&view["apps"]).iter().any(|app| app["name"] == "outsider-rules");
             let is_of_outsider = |problem: &Value| {
                 let text = problem.to_string();
-                let is_of_rule = |name: &&str| text.contains(&format!("the limit {name} does not hold across"));
+                let is_of_rule = |name: &&str| {
+                    text.contains(&format!("the limit {name} does not hold across"))
+                        || text
+                            .contains(&format!("the rule {name}, but a rule that counts something else has this name"))
+                };
                 problem["kind"] == "unauthorized"
                     || text.contains("outsider")
                     || has_foreign_rule && RULE_NAMES.iter().any(is_of_rule)

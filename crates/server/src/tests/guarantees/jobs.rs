@@ -184,6 +184,10 @@ impl Run {
     /// Runs a bulk command to its end.
     pub(super) async fn bulk(&mut self, queue: &str, action: &str, query: String) {
         let reply = self.must(&format!("queues/{queue}/{action}"), json!({"query": query})).await;
+        self.await_operation(queue, action, &reply).await;
+    }
+
+    async fn await_operation(&mut self, queue: &str, action: &str, reply: &Value) {
         if let Some(id) = reply["operation"].as_str() {
             self.until(action, &format!("GET queues/{queue}/operations/{id}"), Value::Null, |it| it["done"] == true)
                 .await;
@@ -214,7 +218,12 @@ impl Run {
             let path = format!("queues/{}/dead-letters/{}/correct", chosen.queue, chosen.id);
             let _unless_archived = self.call(&path, json!({"data": chosen.item["data"]})).await;
         }
-        self.bulk(chosen.queue, "dead-letters/redrive", of_ledger(&TASKS)).await;
+        let action = "dead-letters/redrive";
+        match self.call(&format!("queues/{}/{action}", chosen.queue), json!({"query": of_ledger(&TASKS)})).await {
+            Ok(reply) => self.await_operation(chosen.queue, action, &reply).await,
+            // After a correction, only those may be left whose dependencies have failed.
+            Err(problem) => assert!(problem["field"] == "after", "{problem}"),
+        }
         self.ledger
             .jobs
             .iter_mut()
