@@ -117,7 +117,7 @@ impl Limiter {
     }
 
     /// What a charge has added to a window. `None` if the window has been reset since.
-    fn amount_in(&self, row: &BucketStarts, charge: &Charge<'_>) -> Option<u64> {
+    pub(in crate::limiter) fn amount_in(&self, row: &BucketStarts, charge: &Charge<'_>) -> Option<u64> {
         let amount = charge.demand.of(self.rule_set.rules.get(row.rule)?.unit.as_deref());
         (amount == 0 || row.reset < charge.at).then_some(amount)
     }

@@ -142,11 +142,12 @@ impl Limiter {
         })
     }
 
-    /// The other rows that have a copy of a charge, and were not reset since.
+    /// The other rows that have a copy of a charge, and were not reset since. A charge also names the windows in whose unit it has no cost.
     pub(in crate::limiter) fn heirs_of(&self, charge: &Charge<'_>) -> Vec<Id> {
         let (mut all, mut next) = (Vec::new(), 0);
         while let Some(id) = charge.windows.iter().chain(&all).nth(next).copied().filter(|_| all.len() < HEIRS) {
-            let row = self.starts.by_key(&id).filter(|row| next >= charge.windows.len() || row.reset < charge.at);
+            let is_charged = |row: &&BucketStarts| self.amount_in(row, charge).is_some_and(|amount| amount > 0);
+            let row = self.starts.by_key(&id).filter(|row| next >= charge.windows.len() || is_charged(row));
             for (heir, copied) in row.iter().flat_map(|row| &row.heirs).flat_map(|heirs| &heirs.0) {
                 let has_it = charge.at <= *copied && self.starts.by_key(heir).is_some_and(|row| row.reset <= *copied);
                 if has_it && !charge.windows.contains(heir) && !all.contains(heir) {

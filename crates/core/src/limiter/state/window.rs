@@ -198,6 +198,23 @@ impl Limiter {
         keys
     }
 
+    /// The windows of running work that gets costs in new units. Those of such a unit have not counted it, and so have nothing to refund.
+    pub(crate) fn windows_without_new_units(
+        &self,
+        counter: &KeyValues,
+        charge: &Charge<'_>,
+        new: &Demand,
+        now_ms: u64,
+    ) -> Box<[Id]> {
+        let slot = self.counters.rows.slot(&Counter::id_of(counter));
+        let keys =
+            slot.map(|slot| self.starts_keys_of(slot, &charge.demand, charge.windows, now_ms)).unwrap_or_default();
+        let is_new = |unit| charge.demand.of(unit) == 0 && new.of(unit) > 0;
+        let has_new_unit =
+            |id: &Id| keys.iter().any(|(key, _, limit)| key.id == *id && is_new(self.rule_set.unit(*limit)));
+        charge.windows.iter().copied().filter(|id| !has_new_unit(id)).collect()
+    }
+
     /// Takes work that has not started out of its windows.
     pub(crate) fn refund_start(&mut self, charge: &Charge<'_>, cx: &mut Context) {
         self.refund(charge, |_| Some(0), cx);

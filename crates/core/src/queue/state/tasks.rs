@@ -7,12 +7,12 @@ use willow_model::KeyValues;
 
 use super::{
     items::due,
-    rows::{Channel, Item, QueueRow},
+    rows::{Channel, Item, QueueRow, State},
 };
 use crate::{
     Context, Feature,
     ids::Selector,
-    limiter::{Costs, Limiter},
+    limiter::{Charge, Costs, Limiter},
     limits,
     queue::{Queues, ROW_CHANGED},
     table::Slot,
@@ -203,6 +203,14 @@ impl Queues {
             cx.work.spend(2 * ROW_CHANGED);
             let counter = self.counter_of(item.channel);
             self.item_mut(slot).options = Arc::new(options);
+            let charge = self.charge_of(slot).filter(|_| cx.has(Feature::LastingLimits));
+            let windows = charge.map(|new| {
+                let old = Charge { demand: before.clone(), ..new };
+                limiter.windows_without_new_units(&counter, &old, &new.demand, cx.now_ms)
+            });
+            if let (State::InFlight(lease), Some(windows)) = (&mut self.item_mut(slot).state, windows) {
+                lease.windows = windows;
+            }
             // In this order, its capacity is never free for others.
             limiter.import_claim(&counter, self.item_row(slot).demand(), cx);
             limiter.release_claim(&counter, &before, cx);

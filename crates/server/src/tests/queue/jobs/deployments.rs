@@ -149,6 +149,24 @@ async fn a_refund_follows_its_start_to_the_renamed_limit() {
 }
 
 #[tokio::test]
+async fn a_job_that_a_limit_has_not_counted_refunds_nothing() {
+    let (shared, own, none) = (rate(2, Some("x")), rate(2, None), json!({"limit": 9}));
+    // The limit of the other task is replaced, or the job's own task joins it.
+    for [a, b] in [[&own, &none], [&shared, &shared]] {
+        let jobs = Jobs::start(&[]).await;
+        jobs.deploy(app(None, &[("a", shared.clone()), ("b", none.clone())])).await;
+        jobs.add_job("b", json!({})).await;
+        let uncounted = jobs.next("q").await;
+        assert_eq!(jobs.starts("a", 2).await, 2);
+        jobs.deploy(app(None, &[("a", a.clone()), ("b", b.clone())])).await;
+        jobs.settle(&uncounted, json!({"action": "release", "unstarted": true})).await;
+        jobs.add_job("a", json!({})).await;
+        let started = jobs.take("q").await;
+        assert_eq!(started.len(), usize::from(b == &none), "{started:?}");
+    }
+}
+
+#[tokio::test]
 async fn a_window_that_two_apps_change_in_turn_keeps_its_usage() {
     let (jobs, mut started) = (Jobs::start(&[]).await, 0);
     for (app, hours) in [("one", 1), ("other", 1), ("other", 2), ("one", 2)] {
