@@ -39,6 +39,18 @@ func admitting(object *unstructured.Unstructured, revision string) string {
 	return ""
 }
 
+func admittedName(object client.Object) string {
+	_, rest, _ := strings.Cut(own(object, turnAdmits), "/")
+	name, _, _ := strings.Cut(rest, "/")
+	return name
+}
+
+// admittedHash is that of the template that has had the last turn, if the object still says so.
+func admittedHash(object client.Object) string {
+	admits := own(object, turnAdmits)
+	return admits[strings.LastIndex(admits, "/")+1:]
+}
+
 // compareWithTurn reports whether the open turn of an object names another ReplicaSet than its status, and whether it is for another template.
 func compareWithTurn(object client.Object) (hasOtherName, hasOtherTemplate bool) {
 	typed, isUnstructured := object.(*unstructured.Unstructured)

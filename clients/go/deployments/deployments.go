@@ -14,7 +14,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"strconv"
 	"strings"
 	"time"
 
@@ -210,7 +209,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{}, nil
 	}
 	r.items.RecordFailure(request, err)
-	if !r.hasStarted(ctx, object, slot, err) {
+	if !r.hasStarted(ctx, object, slot) {
 		r.items.Refund(request)
 		if err != nil && !slot.sent.IsZero() && time.Since(slot.began) >= r.slowFailure {
 			r.items.Yield(request)
@@ -226,22 +225,19 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 }
 
 // hasStarted reports whether a turn that has ended counts under rate limits. `begun` is the object as [rollouts.begin] has returned it.
-func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructured, slot *claim, failure error) bool {
-	if begun == nil {
+func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructured, slot *claim) bool {
+	if begun == nil || slot.sent.IsZero() {
+		// If it runs, an earlier turn has started it.
 		return false
-	}
-	if slot.sent.IsZero() {
-		// An earlier turn has started it, which a restore may have lost.
-		return r.kind.isRunning(begun) && r.restores.mayLackSlots()
 	}
 	object := r.kind.object()
 	if r.objects.Get(ctx, client.ObjectKeyFromObject(begun), object) != nil || object.GetGeneration() < begun.GetGeneration() {
 		return true
 	}
-	admitted, _ := strconv.Atoi(own(begun, Revision))
-	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
-	isClosed := openRevision(object) != own(begun, Revision) || hasCompleted(object)
-	return !isClosed || admitted <= newest && (failure == nil || !lacksReplicaSet(object))
+	revision := own(begun, Revision)
+	isOpen := openRevision(object) == revision && !hasCompleted(object)
+	isBound := own(object, usedBy) == revision+"/"+admittedName(begun)
+	return revision == "" || isOpen || isBound || r.mayHaveReplicaSet(ctx, begun, templateHash(begun))
 }
 
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version

@@ -186,6 +186,7 @@ func counted(t *testing.T, sets ...client.Object) *unstructured.Unstructured {
 	object := refused("3")
 	object.SetUID("mine")
 	object.Object["spec"] = map[string]any{"replicas": int64(5), "selector": map[string]any{"matchLabels": map[string]any{"app": "web"}}}
+	_ = unstructured.SetNestedStringMap(object.Object, map[string]string{"version": "3"}, "spec", "template", "metadata", "labels")
 	objects := fake.NewClientBuilder().WithStatusSubresource(object).WithObjects(append(sets, object)...).Build()
 	r := &rollouts{kind: Deployment, objects: objects, live: objects}
 	before := Deployment.object()

@@ -40,9 +40,12 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	admitted, _ := strconv.Atoi(strings.TrimPrefix(own(object, Revision), withdrawn))
 	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
 	isAdmitted := admitted <= newest && own(object, turnTemplate) == templateHash(object)
-	// An old pod may be missing for a while.
-	wanted := numberIn(object, 0, "status", "availableReplicas") + numberIn(object, 0, "status", "unavailableReplicas")
-	return (updated > 0 || isAdmitted) && updated < max(wanted, numberIn(object, 0, "status", "replicas"))
+	all := numberIn(object, 0, "status", "replicas")
+	if newest != 1 {
+		// An old pod may be missing for a while.
+		all = max(all, numberIn(object, 0, "status", "availableReplicas")+numberIn(object, 0, "status", "unavailableReplicas"))
+	}
+	return (updated > 0 || isAdmitted) && updated < all
 }
 
 func hasNoticedPause(object *unstructured.Unstructured) bool {

@@ -137,7 +137,9 @@ type keeper struct {
 	*rollouts
 	// missed has the objects that had no item last time. Then it may have been on its way.
 	missed map[client.ObjectKey]bool
-	outage outage
+	// unplaced has the running objects that have not regained their slots yet.
+	unplaced map[client.ObjectKey]bool
+	outage   outage
 }
 
 // NeedLeaderElection is false.
@@ -145,6 +147,7 @@ func (k *keeper) NeedLeaderElection() bool { return false }
 
 // Start compares until ctx ends.
 func (k *keeper) Start(ctx context.Context) error {
+	defer withoutItem.Delete(k.rollouts)
 	for ctx.Err() == nil {
 		k.look(ctx)
 		wait.For(ctx.Done(), compareEvery)

@@ -5,21 +5,32 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
+	"time"
 
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	willow "github.com/willow-project/willow/clients/go"
 )
 
-// A backup has no slots for the rollouts that began after it. They get new items with [runningPriority], which tolerate every taint.
+// A backup has no slots for the rollouts that began after it, and a new queue has none at all. They get new items with [runningPriority],
+// which tolerate every taint.
 
 // errNotRegained says that an object has its turn, but must leave its slot to a running rollout.
-var errNotRegained = errors.New("a rollout runs without its slot since Willow was restored")
+var errNotRegained = errors.New("a rollout runs without its slot since Willow was restored, or its queue was deleted")
 
-// regainSlots adds these items after a restore, and looks after them until they are in flight.
+// withoutItem has the name of a running rollout whose item Willow refuses, by [*rollouts]. All kinds share their limits.
+var withoutItem sync.Map
+
+// mayLackSlots reports whether Willow's data or the queue was ever replaced.
+func (r *rollouts) mayLackSlots() bool {
+	return r.restores.wasRestored() || !r.places.lastReplaced().IsZero()
+}
+
+// regainSlots adds these items, and looks after them until they are in flight.
 func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) error {
-	isNew := k.restores.noteFreeze(taints) || k.restores.isRecent()
-	if !k.restores.mayLackSlots() {
+	isNew := k.restores.noteFreeze(taints) || k.restores.isRecent() || time.Since(k.places.lastReplaced()) < regainTime
+	if !k.mayLackSlots() {
 		return nil
 	}
 	running := k.places.objects()
@@ -29,16 +40,42 @@ func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) e
 			return err
 		}
 		delete(running, keyOf(item))
+		delete(k.unplaced, keyOf(item))
 	}
 	waiting, err := k.waitingForSlots(ctx, k.where())
-	for key, isRunning := range running {
-		isOwn := func(item willow.ItemInfo) bool { return keyOf(item) == key }
-		if isRunning && (isNew || slices.ContainsFunc(waiting, isOwn)) {
-			k.places.tolerateAll(key)
-			k.places.add(key, runningPriority)
-		}
+	if err != nil {
+		return err
 	}
-	return err
+	unplaced, refused := map[client.ObjectKey]bool{}, ""
+	for key, isRunning := range running {
+		hasItem := slices.ContainsFunc(waiting, func(item willow.ItemInfo) bool { return keyOf(item) == key })
+		if !isRunning || !isNew && !hasItem && !k.unplaced[key] {
+			continue
+		}
+		// It may have missed its deadline without an event.
+		if object := k.kind.object(); k.objects.Get(ctx, key, object) != nil || !k.kind.isRunning(object) {
+			continue
+		}
+		if unplaced[key] = true; !hasItem {
+			refused = max(refused, key.String())
+		}
+		k.places.tolerateAll(key)
+		k.places.add(key, runningPriority)
+	}
+	k.unplaced = unplaced
+	withoutItem.Store(k.rollouts, refused)
+	return nil
+}
+
+// refusedRollout returns the name of a running rollout in this queue and cluster that has no item. It is empty if all have one.
+func (r *rollouts) refusedRollout() (name string) {
+	withoutItem.Range(func(of, refused any) bool {
+		if other := of.(*rollouts); other.servers == r.servers && other.queue.Name() == r.queue.Name() && other.keys["cluster"] == r.keys["cluster"] {
+			name = max(name, refused.(string))
+		}
+		return true
+	})
+	return name
 }
 
 // waitingForSlots returns the waiting items that were added for running rollouts.
@@ -57,8 +94,11 @@ func (r *rollouts) checkRegained(ctx context.Context, start client.Object) error
 	if r.restores.isRecent() {
 		return errTooEarly
 	}
-	if !r.restores.mayLackSlots() {
+	if !r.mayLackSlots() {
 		return nil
+	}
+	if name := r.refusedRollout(); name != "" {
+		return fmt.Errorf("%w: %s has no item, as in a queue that is drained or has too many waiting items", errNotRegained, name)
 	}
 	items, err := r.waitingForSlots(ctx, map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}})
 	if err != nil {
@@ -96,7 +136,10 @@ func (r *rollouts) countsIn(reason willow.Reason, object client.Object) bool {
 		}
 		return true
 	}
-	return reason.Reason == willow.ReasonLimited && (len(reason.DeniedBy) == 0 || slices.ContainsFunc(reason.DeniedBy, counts))
+	// A rate limit says nothing about the slots that the rollout uses all the same.
+	isRate := func(limit willow.Blocking) bool { return limit.Per != nil || limit.Each != "" }
+	mayShare := len(reason.DeniedBy) == 0 || slices.ContainsFunc(reason.DeniedBy, isRate) || slices.ContainsFunc(reason.DeniedBy, counts)
+	return reason.Reason == willow.ReasonLimited && mayShare
 }
 
 // mayRun reports whether the object of an item may be rolling out. It can be of another kind.

@@ -33,6 +33,19 @@ func (r *rollouts) replicaSets(ctx context.Context, object *unstructured.Unstruc
 	return slices.DeleteFunc(sets.Items, func(set unstructured.Unstructured) bool { return !meta.IsControlledBy(&set, object) }), nil
 }
 
+// mayHaveReplicaSet is false only if the template with this hash is known to have none. The object does not show that: tools overwrite its
+// annotations, and its status may be about a later version.
+func (r *rollouts) mayHaveReplicaSet(ctx context.Context, object *unstructured.Unstructured, hash string) bool {
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	sets, err := r.replicaSets(ctx, object)
+	return hash == "" || err != nil || hasTemplate(sets, hash)
+}
+
+func hasTemplate(sets []unstructured.Unstructured, hash string) bool {
+	return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash })
+}
+
 // mayRunUnseen reports whether the status of a Deployment would hide a new ReplicaSet without pods: it shows a pause, or the refusal of a
 // revision that exists.
 func mayRunUnseen(object client.Object) bool {
@@ -56,7 +69,7 @@ func (r *rollouts) reveal(ctx context.Context, object *unstructured.Unstructured
 	defer cancel()
 	sets, err := r.replicaSets(ctx, object)
 	hash := templateHash(object)
-	if !slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash }) {
+	if !hasTemplate(sets, hash) {
 		return false, err
 	}
 	if refusedRevision(object) != "" {

@@ -107,8 +107,8 @@ func (r *restores) noteFreeze(taints []willow.QueryTaints) bool {
 	return true
 }
 
-// mayLackSlots reports whether Willow's data was ever replaced.
-func (r *restores) mayLackSlots() bool {
+// wasRestored reports whether Willow's data was ever replaced.
+func (r *restores) wasRestored() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.known != "" && r.known != notRestored || !r.noticed.IsZero()

@@ -25,6 +25,10 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 	if err != nil {
 		return err
 	}
+	if hasTemplate(sets, templateHash(object)) {
+		// It was changed back to a rollout that makes no progress, so Kubernetes has not replaced the refusal.
+		return r.askAgain(ctx, object)
+	}
 	changed := object.DeepCopy()
 	for field, count := range podsOf(object, sets) {
 		if err := unstructured.SetNestedField(changed.Object, count, "status", field); err != nil {

@@ -2,7 +2,6 @@ package deployments
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
@@ -98,26 +97,26 @@ func TestACancelledTurnGoesBackToTheRunningVersion(t *testing.T) {
 }
 
 func TestOnlyATurnThatStartsARolloutCounts(t *testing.T) {
-	failure := errors.New("it has failed")
 	for name, test := range map[string]struct {
-		revision, newest, reason string
-		failure                  error
-		isSent, want             bool
+		revision                    string
+		isSent, hasReplicaSet, want bool
 	}{
-		"it has completed":            {"2", "2", "NewReplicaSetAvailable", nil, true, true},
-		"it has missed its deadline":  {"2", "2", "ProgressDeadlineExceeded", failure, true, true},
-		"it is only rechecked":        {"2", "2", "ProgressDeadlineExceeded", failure, false, false},
-		"it has got no ReplicaSet":    {withdrawn + "2", "1", createError, failure, true, false},
-		"its ReplicaSet may yet come": {"2", "1", "", nil, true, true},
+		"it was replaced by the next version": {"", true, true, true},
+		"the next version is rejected":        {withdrawn + "3", true, true, true},
+		"it is only rechecked":                {"3", false, true, false},
+		"it has got no ReplicaSet":            {withdrawn + "3", true, false, false},
+		"its ReplicaSet may yet come":         {"3", true, false, true},
 	} {
-		begun, object, slot := refused("2"), refused("2"), &claim{}
-		begun.SetAnnotations(map[string]string{Queue: "yes", Revision: "2"})
-		object.SetAnnotations(map[string]string{Queue: "yes", Revision: test.revision, revisionOf: test.newest})
-		progress(false, test.reason)(object)
-		if test.isSent {
+		begun, set := replacedIn(createError, map[string]string{Revision: "3"})
+		object, _ := replacedIn(createError, map[string]string{Revision: test.revision})
+		if !test.hasReplicaSet {
+			set = replicaSet("web-2", "2", "mine", 3, 3)
+		}
+		r, slot := newRollouts(t, object), &claim{}
+		if r.live = asStored(object, set, false); test.isSent {
 			slot.sent = time.Now()
 		}
-		if newRollouts(t, object).hasStarted(t.Context(), begun, slot, test.failure) != test.want {
+		if r.hasStarted(t.Context(), begun, slot) != test.want {
 			t.Error(name)
 		}
 	}

@@ -116,10 +116,12 @@ spec:
       operations: [UPDATE]
       resources: [deployments]
   matchConditions:
+  # While it has a turn but no ReplicaSet, the controller may have removed the condition.
   - name: a-version-waits
     expression: >-
       'willow.dev/queue' in oldObject.metadata.?annotations.orValue({}) &&
-      oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing' && c.reason == 'ReplicaSetCreateError')
+      (oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing' && c.reason == 'ReplicaSetCreateError') ||
+      'willow.dev/turn' in oldObject.metadata.annotations && !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing'))
   - name: other-version
     expression: object.spec.template != oldObject.spec.template
   # An undo replaces the annotations by those of the version to which it goes back, except for the ones of Kubernetes.
@@ -131,26 +133,34 @@ spec:
     expression: object.metadata.annotations
   - name: before
     expression: oldObject.metadata.annotations
-  # "kubectl replace" removes the annotation. The refused revision is the next one.
-  - name: refusal
-    expression: oldObject.status.conditions.filter(c, c.type == 'Progressing')[0].message.find('revision [0-9]+ waits').split(' ')
+  - name: lastTurn
+    expression: variables.before[?'willow.dev/revision'].orValue('')
+  - name: lastUsed
+    expression: variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0]
+  - name: refused
+    expression: >-
+      oldObject.status.?conditions.orValue([]).map(c, c.?message.orValue('').find('revision [0-9]+ waits').find('[0-9]+')).join()
+  # The revision that waits. Manifests and "kubectl replace" change the annotation of Kubernetes, so that one comes last.
+  - name: next
+    expression: >-
+      variables.refused != '' ? variables.refused : variables.lastTurn != variables.lastUsed ? variables.lastTurn.find('[0-9]+') : ''
   - name: running
     expression: >-
-      variables.before[?'deployment.kubernetes.io/revision'].orValue(size(variables.refusal) == 3 ? string(int(variables.refusal[1]) - 1) : 'N')
-  # These differ after a turn that has created no ReplicaSet.
-  - name: lastTurns
-    expression: >-
-      ['', variables.before[?'willow.dev/revision'].orValue(''), variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0],
-      variables.running]
+      variables.next != '' ? string(int(variables.next) - 1) : variables.lastUsed != '' ? variables.lastUsed :
+      variables.before[?'deployment.kubernetes.io/revision'].orValue('')
+  - name: target
+    expression: variables.now[?'willow.dev/revision'].orValue('')
+  # Other changes than an undo leave this annotation alone.
+  - name: keepsReason
+    expression: "'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before)"
   validations:
-  # If the version is older than the annotation willow.dev/queue, willow.dev/waiting is also gone. Who removes only the first one leaves
-  # the other.
+  # A version that is older than the annotation willow.dev/queue has no target.
   - expression: >-
-      variables.now[?'willow.dev/revision'].orValue('') in variables.lastTurns &&
-      ('willow.dev/queue' in variables.now || 'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before))
+      variables.running in ['', variables.target] || variables.target == '' && 'willow.dev/queue' in variables.now ||
+      variables.target in ['', variables.lastTurn, variables.lastUsed] && variables.keepsReason
     messageExpression: >-
       'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
-      variables.running + ', and from there you can go back further'
+      variables.running + ', and from there you can go back further; if that is rejected too, remove the change from the manifest instead'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding
