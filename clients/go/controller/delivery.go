@@ -37,8 +37,9 @@ type settlement[T comparable] struct {
 	key T
 	// again is when the work has to go on, if Willow does not know the item any more. change is the same if it was cancelled.
 	again, change *wish
-	// demotes is set if the next item of the key loses its priority afterwards.
-	demotes bool
+	// yields is set if the key goes behind all others. demoteTo is the priority that its item gets afterwards, if that needs another.
+	yields   bool
+	demoteTo *int32
 }
 
 // wantAgain notes that there is more work after the present one.
@@ -79,7 +80,9 @@ func (d *delivery[T]) end(failures int, now time.Time) (ended settlement[T], add
 	case d.yields:
 		delay := max(d.again.after(now), yieldDelay)
 		ended.Action, ended.Delay, ended.Reason = willow.SettleActionNack, new(willow.MillisOf(delay)), d.reason
-		ended.demotes = d.priority > 0
+		if ended.yields = true; d.priority > 0 {
+			ended.demoteTo = new(int32(0))
+		}
 		return ended, &wish{due: now.Add(delay), reason: d.reason}
 	case d.again.priority != d.priority:
 		return ended, d.again

@@ -196,7 +196,7 @@ func matches(query *willow.Search, item *fakeItem) bool {
 	return slices.Contains(query.Where[slotKey].In, item.keyValues[slotKey])
 }
 
-func (f *fakeServer) Demote(context.Context, willow.KV) error { return errors.ErrUnsupported }
+func (f *fakeServer) Demote(context.Context, willow.KV, int32) error { return errors.ErrUnsupported }
 
 func (f *fakeServer) Settle(_ context.Context, request willow.SettleRequest) (*willow.SettleReply, error) {
 	reply := &willow.SettleReply{}

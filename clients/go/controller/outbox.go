@@ -7,6 +7,7 @@ import (
 	"errors"
 	"iter"
 	"net/http"
+	"slices"
 	"time"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -71,6 +72,7 @@ func (q *queue[T]) send() {
 		for _, sent := range unsent {
 			q.outbox.add(sent.key, sent.wish)
 		}
+		refused = slices.DeleteFunc(refused, q.yieldInPlace)
 		for _, sent := range batch {
 			if !q.outbox.has(sent.key) {
 				q.endFollowed(sent.key)

@@ -23,8 +23,8 @@ type server interface {
 	Dequeue(ctx context.Context, request willow.DequeueRequest) ([]willow.Delivery, error)
 	// Settle ends or renews deliveries, and takes the next items.
 	Settle(ctx context.Context, request willow.SettleRequest) (*willow.SettleReply, error)
-	// Demote sets the priority of the items with these key values to 0, unless they are in flight.
-	Demote(ctx context.Context, keyValues willow.KV) error
+	// Demote sets the priority of the items with these key values, unless they are in flight.
+	Demote(ctx context.Context, keyValues willow.KV, priority int32) error
 	// Delayed finds items that wait for their time.
 	Delayed(ctx context.Context, query *willow.Search, found func(willow.ItemInfo)) error
 	// Look returns what identifies the queue and its data, and how many items wait.
@@ -97,12 +97,12 @@ func (r *remote) Settle(ctx context.Context, request willow.SettleRequest) (*wil
 	return r.queue.Settle(ctx, request)
 }
 
-func (r *remote) Demote(ctx context.Context, keyValues willow.KV) error {
+func (r *remote) Demote(ctx context.Context, keyValues willow.KV, priority int32) error {
 	where := map[string]willow.Tests{}
 	for key, value := range keyValues {
 		where[key] = willow.Tests{Eq: value}
 	}
-	_, err := r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: &willow.Search{Where: where}, Priority: new(int32(0))})
+	_, err := r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: &willow.Search{Where: where}, Priority: &priority})
 	return err
 }
 

@@ -49,11 +49,21 @@ func ReasonOfYield(item *willow.ItemInfo) string {
 	return data.Reason
 }
 
-// demote removes the priority that a new item has inherited from the one that has yielded.
-func (q *queue[T]) demote(key T) {
+// yieldInPlace reports whether a key that Willow refuses has yielded. Its old item then stays, and goes behind the others by its priority.
+func (q *queue[T]) yieldInPlace(refused outgoing[T]) bool {
+	ended := q.followed[refused.key]
+	if ended.yields {
+		ended.demoteTo = new(int32(-1))
+		q.followed[refused.key] = ended
+	}
+	return ended.yields
+}
+
+// demote lowers the priority of a key that has yielded. Even a new item inherits that of the old one.
+func (q *queue[T]) demote(key T, priority int32) {
 	ctx, cancel := context.WithTimeout(q.ctx, q.options.lease)
 	defer cancel()
-	if err := q.server.Demote(ctx, q.options.keyValues(key, slotOf(key))); err != nil {
+	if err := q.server.Demote(ctx, q.options.keyValues(key, slotOf(key)), priority); err != nil {
 		q.failed("a failed item keeps its priority", err)
 	}
 }

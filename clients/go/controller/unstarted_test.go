@@ -13,6 +13,11 @@ import (
 )
 
 func TestAKeyThatYieldsGoesBehindAllOthers(t *testing.T) {
+	t.Run("as a new item", func(t *testing.T) { checkYield(t, false) })
+	t.Run("in a queue that refuses new items", func(t *testing.T) { checkYield(t, true) })
+}
+
+func checkYield(t *testing.T, isDraining bool) {
 	client := willowtest.Start(t).Client(t)
 	limiter := workqueue.NewTypedItemExponentialFailureRateLimiter[string](time.Millisecond, time.Millisecond)
 	queue := NewTypedQueue[string](client, Lease(time.Minute))("test", limiter).(*queue[string])
@@ -21,7 +26,7 @@ func TestAKeyThatYieldsGoesBehindAllOthers(t *testing.T) {
 	untilWaiting := func(count int) {
 		for began := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 			page, err := client.Queue("test").Query(t.Context(), &willow.Search{}, willow.InStates(willow.ItemStateWaiting))
-			if err == nil && len(page.Items) == count && page.Items[0].Priority == 0 && page.Items[count-1].Priority == 0 {
+			if err == nil && len(page.Items) == count && max(page.Items[0].Priority, page.Items[count-1].Priority) == 0 {
 				return
 			}
 			if time.Since(began) > time.Minute {
@@ -34,6 +39,11 @@ func TestAKeyThatYieldsGoesBehindAllOthers(t *testing.T) {
 	key, _ := queue.Get()
 	queue.Add("healthy")
 	untilWaiting(1)
+	if isDraining {
+		if _, err := client.Queue("test").Drain(t.Context(), willow.QueueActionRequest{}); err != nil {
+			t.Fatal(err)
+		}
+	}
 	// A change during the attempt makes no difference.
 	queue.AddWithOpts(urgent, key)
 	queue.RecordFailure(key, errors.New("no quota"))

@@ -224,8 +224,8 @@ func (q *queue[T]) checkSettled(batch []settlement[T], results []willow.SettleRe
 			again = ended.again
 		case result.Status == willow.SettleStatusCancelled:
 			again = ended.change
-		case ended.demotes:
-			go q.demote(ended.key)
+		case ended.demoteTo != nil:
+			go q.demote(ended.key, *ended.demoteTo)
 		}
 		if again != nil {
 			q.outbox.add(ended.key, *again)
