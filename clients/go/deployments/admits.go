@@ -39,12 +39,6 @@ func admitting(object *unstructured.Unstructured, revision string) string {
 	return ""
 }
 
-func admittedName(object client.Object) string {
-	_, rest, _ := strings.Cut(own(object, turnAdmits), "/")
-	name, _, _ := strings.Cut(rest, "/")
-	return name
-}
-
 // admittedHash is that of the template that has had the last turn, if the object still says so.
 func admittedHash(object client.Object) string {
 	admits := own(object, turnAdmits)

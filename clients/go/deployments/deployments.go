@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"strconv"
 	"strings"
 	"time"
 
@@ -236,8 +237,11 @@ func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructu
 	}
 	revision := own(begun, Revision)
 	isOpen := openRevision(object) == revision && !hasCompleted(object)
-	isBound := own(object, usedBy) == revision+"/"+admittedName(begun)
-	return revision == "" || isOpen || isBound || r.mayHaveReplicaSet(ctx, begun, templateHash(begun))
+	// Kubernetes may have removed the ReplicaSet again, and tools may have overwritten this annotation. So neither alone is proof.
+	admitted, _ := strconv.Atoi(revision)
+	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	isNumberUsed := admitted <= newest && withdrawnRevision(object) != revision
+	return revision == "" || isOpen || isNumberUsed || r.mayHaveReplicaSet(ctx, begun, templateHash(begun))
 }
 
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version

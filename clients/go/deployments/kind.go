@@ -3,8 +3,6 @@ package deployments
 import (
 	"fmt"
 	"regexp"
-	"slices"
-	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
@@ -29,9 +27,6 @@ var (
 
 // createError is the reason in the status of a Deployment whose ReplicaSet cannot be created.
 const createError = "ReplicaSetCreateError"
-
-// deadlineGrace is how long Kubernetes has to report a missed deadline itself. Its clock may differ.
-const deadlineGrace = 30 * time.Second
 
 // namesBeforeCause matches the start of such an error. With long names, a reason would end before its cause.
 var namesBeforeCause = regexp.MustCompile(`^Failed to create new replica set "[^"]*": (replicasets\.apps "[^"]*" is forbidden: )?`)
@@ -88,9 +83,6 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	if message, _ := progressing["message"].(string); progressing["reason"] == createError && !refusal.MatchString(message) {
 		return false, fmt.Errorf("its ReplicaSet cannot be created: %s", namesBeforeCause.ReplaceAllString(message, ""))
 	}
-	if isStalled(object) {
-		return false, fmt.Errorf("the rollout of %s has exceeded its deadline", object.GetName())
-	}
 	if numberIn(object, 0, "status", "observedGeneration") < object.GetGeneration() {
 		return false, nil
 	}
@@ -103,17 +95,6 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	wanted, updated := numberIn(object, 1, "spec", "replicas"), numberIn(object, 0, "status", "updatedReplicas")
 	isDone := updated >= wanted && numberIn(object, 0, "status", "replicas") <= updated && numberIn(object, 0, "status", "availableReplicas") >= updated
 	return isDone, nil
-}
-
-// isStalled reports whether a rollout has missed its deadline unnoticed. Kubernetes writes no status while it may not scale a ReplicaSet.
-func isStalled(object *unstructured.Unstructured) bool {
-	progressing := conditionOf(object, "Progressing")
-	reason, _ := progressing["reason"].(string)
-	isUnderWay := slices.Contains([]string{"NewReplicaSetCreated", "FoundNewReplicaSet", "ReplicaSetUpdated", "DeploymentResumed"}, reason)
-	isPaused, _, _ := unstructured.NestedBool(object.Object, "spec", "paused")
-	deadline := time.Duration(numberIn(object, 600, "spec", "progressDeadlineSeconds")) * time.Second
-	return isUnderWay && !isPaused && progressing["lastUpdateTime"] != nil && progressAge(object) > deadline+deadlineGrace &&
-		!isNotedComplete(object)
 }
 
 func numberIn(object *unstructured.Unstructured, otherwise int64, path ...string) int64 {

@@ -52,10 +52,6 @@ func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) e
 		if !isRunning || !isNew && !hasItem && !k.unplaced[key] {
 			continue
 		}
-		// It may have missed its deadline without an event.
-		if object := k.kind.object(); k.objects.Get(ctx, key, object) != nil || !k.kind.isRunning(object) {
-			continue
-		}
 		if unplaced[key] = true; !hasItem {
 			refused = max(refused, key.String())
 		}

@@ -101,7 +101,7 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	case u.runsUnseen(ctx, object):
 	case !lacksReplicaSet(object) || isHeld(u.kind, object):
 		return reconcile.Result{}, nil
-	case progressAge(object) >= refreshAfter:
+	case errorAge(object) >= refreshAfter:
 		err = u.askAgain(ctx, object)
 	}
 	if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
@@ -122,7 +122,7 @@ func (u *unstarted) lacksSlot(ctx context.Context, object client.Object) bool {
 	return item.State != willow.ItemStateInFlight
 }
 
-func progressAge(object *unstructured.Unstructured) time.Duration {
+func errorAge(object *unstructured.Unstructured) time.Duration {
 	text, _ := conditionOf(object, "Progressing")["lastUpdateTime"].(string)
 	at, _ := time.Parse(time.RFC3339, text)
 	return time.Since(at)

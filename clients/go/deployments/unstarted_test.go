@@ -103,12 +103,14 @@ func TestOnlyATurnThatStartsARolloutCounts(t *testing.T) {
 	}{
 		"it was replaced by the next version": {"", true, true, true},
 		"the next version is rejected":        {withdrawn + "3", true, true, true},
+		"an undo has removed its ReplicaSet":  {"4", true, false, true},
 		"it is only rechecked":                {"3", false, true, false},
 		"it has got no ReplicaSet":            {withdrawn + "3", true, false, false},
 		"its ReplicaSet may yet come":         {"3", true, false, true},
 	} {
 		begun, set := replacedIn(createError, map[string]string{Revision: "3"})
-		object, _ := replacedIn(createError, map[string]string{Revision: test.revision})
+		newest := map[bool]string{true: "4", false: "2"}[test.revision == "4"]
+		object, _ := replacedIn(createError, map[string]string{Revision: test.revision, revisionOf: newest})
 		if !test.hasReplicaSet {
 			set = replicaSet("web-2", "2", "mine", 3, 3)
 		}
@@ -176,17 +178,6 @@ func TestAVersionWithoutATurnIsBoundToo(t *testing.T) {
 		}
 		if object.SetGeneration(4); binding(object) != "" {
 			t.Error(revision, "it is bound by an outdated status")
-		}
-	}
-}
-
-func TestADeadlineCountsEvenIfKubernetesDoesNotReportIt(t *testing.T) {
-	for age, want := range map[time.Duration]bool{10 * time.Minute: false, time.Hour: true} {
-		object, since := refused("2"), time.Now().Add(-age).Format(time.RFC3339)
-		conditions := []any{map[string]any{"type": "Progressing", "reason": "NewReplicaSetCreated", "lastUpdateTime": since}}
-		object.Object["status"] = map[string]any{"conditions": conditions}
-		if _, err := deploymentProgress(object); (err != nil) != want {
-			t.Error(age, err)
 		}
 	}
 }

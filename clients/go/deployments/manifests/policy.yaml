@@ -127,7 +127,9 @@ spec:
   # An undo replaces the annotations by those of the version to which it goes back, except for the ones of Kubernetes.
   - name: undo
     expression: >-
-      ['deployment.kubernetes.io/revision', 'willow.dev/revision'].exists(name, name in object.metadata.?annotations.orValue({}))
+      'deployment.kubernetes.io/revision' in object.metadata.?annotations.orValue({}) ||
+      'willow.dev/revision' in object.metadata.?annotations.orValue({}) &&
+      !('deployment.kubernetes.io/revision' in oldObject.metadata.?annotations.orValue({}))
   variables:
   - name: now
     expression: object.metadata.annotations
@@ -150,14 +152,12 @@ spec:
       variables.before[?'deployment.kubernetes.io/revision'].orValue('')
   - name: target
     expression: variables.now[?'willow.dev/revision'].orValue('')
-  # Other changes than an undo leave this annotation alone.
-  - name: keepsReason
-    expression: "'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before)"
   validations:
-  # A version that is older than the annotation willow.dev/queue has no target.
+  # If the version is older than the annotation willow.dev/queue, willow.dev/waiting is also gone. Who removes only the first one leaves
+  # the other.
   - expression: >-
-      variables.running in ['', variables.target] || variables.target == '' && 'willow.dev/queue' in variables.now ||
-      variables.target in ['', variables.lastTurn, variables.lastUsed] && variables.keepsReason
+      variables.running == '' || variables.target in ['', variables.running, variables.lastTurn, variables.lastUsed] &&
+      ('willow.dev/queue' in variables.now || 'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before))
     messageExpression: >-
       'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
       variables.running + ', and from there you can go back further; if that is rejected too, remove the change from the manifest instead'
