@@ -9,6 +9,7 @@ mod handlers;
 mod maps;
 mod pools;
 mod records;
+mod schedules;
 mod versions;
 
 use serde_json::{Value, json};
