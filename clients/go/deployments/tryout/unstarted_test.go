@@ -13,7 +13,7 @@ const rejected = good + "-rejected"
 
 // rejectAfterTurn acts like a quota, which the API server checks after the policy of the queue.
 func (s *stage) rejectAfterTurn() {
-	policy := write(s, s.manifests(), "reject.yaml", fmt.Appendf(nil, `
+	policy := write(s, s.manifests(), "reject.yaml", fmt.Appendf(nil, `# Without this line, an older kubectl takes it for JSON.
 {apiVersion: admissionregistration.k8s.io/v1, kind: ValidatingAdmissionPolicy, metadata: {name: %[1]s}, spec: {
   matchConstraints: {resourceRules: [{apiGroups: [apps], apiVersions: [v1], operations: [CREATE], resources: [replicasets]}]},
   validations: [{message: over quota, expression: "request.namespace != '%[1]s' || object.spec.template.spec.containers[0].image != '%[2]s' ||
