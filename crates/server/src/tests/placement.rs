@@ -82,9 +82,10 @@ fn run(placement: Placement, modules: &[&str], except: &[&str]) {
     command.env(VARIABLE, format!("{placement:?}")).args(modules.iter().map(|module| format!("tests::{module}::")));
     let output = command.args(except.iter().map(|test| format!("--skip={test}"))).output().unwrap();
     let printed = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success(), "with {VARIABLE}={placement:?}: {printed}");
-    let passed = printed.lines().filter(|line| line.ends_with("... ok")).count();
-    assert!(passed >= 30, "only {passed} tests have run: {printed}");
+    // Hundreds of passed tests would push the failure out of a shortened log.
+    let (passed, rest): (Vec<_>, Vec<_>) = printed.lines().partition(|line| line.ends_with("... ok"));
+    assert!(output.status.success(), "with {VARIABLE}={placement:?}: {}", rest.join("\n"));
+    assert!(passed.len() >= 30, "only {} tests have run: {printed}", passed.len());
 }
 
 #[test]
@@ -125,6 +126,8 @@ fn the_api_is_the_same_with_isolated_queues() {
         "jobs::deployments::",
         "of_a_released_task_layer_are_adopted",
         "the_state_follows_the_files",
+        // A schedule's pause and last run stay in the space of its old queue.
+        "a_schedule_keeps_its_pause_and_its_run_when_its_task_moves",
         // A rule that is created after the isolation does not apply to the queue.
         "a_producer_does_not_see_the_rules",
         "a_rule_limits_how_many_items_wait",
