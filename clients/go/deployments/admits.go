@@ -72,3 +72,12 @@ func (r *rollouts) correctTurn(ctx context.Context, object *unstructured.Unstruc
 		annotations[turnAdmits] = admitting(object, own(object, Revision))
 	})
 }
+
+// askForName lets Kubernetes name the ReplicaSet of the current template. Without the permission for this, the turn admits any name.
+func (r *rollouts) askForName(ctx context.Context, object *unstructured.Unstructured) error {
+	err := r.askAgain(ctx, object)
+	if !processRefusals.say(ctx, err) || admittedHash(object) != templateHash(object) {
+		return err
+	}
+	return r.change(ctx, object.DeepCopy(), func(annotations map[string]string) { delete(annotations, turnAdmits) })
+}

@@ -95,7 +95,7 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}
-	if err := r.checkRegained(ctx, object); err != nil {
+	if err := r.checkRoom(ctx, item.Item); err != nil {
 		return err
 	}
 	return slot.renew(ctx, r.queue, item)

@@ -92,7 +92,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	rollouts := &rollouts{
 		kind: options.Kind, objects: manager.GetClient(), live: manager.GetAPIReader(), events: manager.GetEventRecorder(name),
 		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations, doubtTime: writeTimeout,
-		slowFailure: compareEvery,
+		slowFailure: compareEvery, added: time.Now(), surveyed: make(chan struct{}),
 	}
 	rollouts.restores = &restores{rollouts: rollouts, cluster: options.Cluster, namespace: cmp.Or(options.Namespace, pod.Namespace())}
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
@@ -101,9 +101,10 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	if err := manager.Add(&keeper{rollouts: rollouts}); err != nil {
 		return err
 	}
-	if err := errors.Join(addLeftovers(manager, rollouts, name), addUnstarted(manager, rollouts, name)); err != nil {
+	if err := errors.Join(addLeftovers(manager, rollouts, name), addUnstarted(manager, rollouts, name), addUndoGuard(manager, rollouts, name)); err != nil {
 		return err
 	}
+	allKinds.Store(rollouts, true)
 	queue := append([]willowqueue.Option{
 		willowqueue.QueueName(options.Queue), willowqueue.Keys(keys), willowqueue.Lease(lease), willowqueue.AfterLoss(rollouts.places.regain),
 		willowqueue.Tolerate(options.Tolerations...),
@@ -166,6 +167,9 @@ type rollouts struct {
 	doubtTime time.Duration
 	// slowFailure is how long a start may hold its slot before it fails, and still keep its position in the queue.
 	slowFailure time.Duration
+	// added is when [Add] was called. surveyed is closed once [rollouts.survey] has succeeded.
+	added    time.Time
+	surveyed chan struct{}
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
@@ -252,7 +256,7 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 	var lastRunning, lastUnseen time.Time
 	lastAsked := time.Now()
-	admitted := admissionOf(released)
+	admitted, stalled := admissionOf(released), &stall{}
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
 		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
@@ -284,7 +288,7 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 			}
 			if isRefusalOld(object) && time.Since(lastAsked) >= askEvery {
 				// The turn may name the ReplicaSet of an earlier template. After a failure, [turns] tries again.
-				_, lastAsked = r.askAgain(ctx, object), time.Now()
+				_, lastAsked = r.askForName(ctx, object), time.Now()
 			}
 			isDone, err := r.kind.Progress(object)
 			hasFailed := err != nil && time.Now().After(oldFailure) && !isInDoubt
@@ -298,6 +302,9 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 				r.report(object, err)
 				return err
 			}
+		}
+		if stalled.begins(object, time.Now()) {
+			r.warnOfStall(object)
 		}
 		if !r.places.lastReplaced().Equal(replaced) {
 			r.places.add(client.ObjectKeyFromObject(object), runningPriority)

@@ -48,6 +48,8 @@ type places struct {
 	active map[client.ObjectKey]bool
 	// regaining has the running objects that tolerate every taint.
 	regaining map[client.ObjectKey]bool
+	// unplaced has the running objects that have yet to regain their slots.
+	unplaced map[client.ObjectKey]bool
 	// replaced is when this replica has last found a new queue in Willow.
 	replaced time.Time
 }
@@ -110,6 +112,19 @@ func (p *places) objects() map[client.ObjectKey]bool {
 	return maps.Clone(p.active)
 }
 
+// withoutSlots returns a copy of unplaced.
+func (p *places) withoutSlots() map[client.ObjectKey]bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return maps.Clone(p.unplaced)
+}
+
+func (p *places) setWithoutSlots(objects map[client.ObjectKey]bool) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.unplaced = objects
+}
+
 // lastReplaced returns when this replica has last found a new queue.
 func (p *places) lastReplaced() time.Time {
 	p.mu.Lock()
@@ -137,9 +152,7 @@ type keeper struct {
 	*rollouts
 	// missed has the objects that had no item last time. Then it may have been on its way.
 	missed map[client.ObjectKey]bool
-	// unplaced has the running objects that have not regained their slots yet.
-	unplaced map[client.ObjectKey]bool
-	outage   outage
+	outage outage
 }
 
 // NeedLeaderElection is false.
@@ -147,7 +160,8 @@ func (k *keeper) NeedLeaderElection() bool { return false }
 
 // Start compares until ctx ends.
 func (k *keeper) Start(ctx context.Context) error {
-	defer withoutItem.Delete(k.rollouts)
+	defer allKinds.Delete(k.rollouts)
+	go k.surveyUntilDone(ctx)
 	for ctx.Err() == nil {
 		k.look(ctx)
 		wait.For(ctx.Done(), compareEvery)

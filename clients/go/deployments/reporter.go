@@ -113,8 +113,8 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 		withoutTolerated(explanation, r.allTolerations(object))
 		line := r.restores.explain(explanation)
-		// An estimate can be older than the freeze.
-		if !isFrozen(explanation) {
+		// An estimate can be older than the freeze, and does not know of rollouts without a slot.
+		if !isFrozen(explanation) && !strings.Contains(line, errNotRegained.Error()) {
 			line = r.starts.line(item.ID, line, time.Now())
 		}
 		if err := r.annotate(ctx, object, line); err != nil && !processRefusals.say(ctx, err) {
@@ -192,6 +192,9 @@ func explainReason(reason willow.Reason, item willow.ItemInfo) string {
 	case willow.ReasonInFlight:
 		return "an earlier version is being rolled out"
 	case willow.ReasonNotDue:
+		if strings.Contains(item.Reason, errNotRegained.Error()) {
+			return "is postponed, because " + item.Reason[strings.Index(item.Reason, errNotRegained.Error()):]
+		}
 		if item.Reason != "" {
 			return "has failed, and is tried again later: " + strings.Join(strings.Fields(item.Reason), " ")
 		}

@@ -179,33 +179,40 @@ func (r *restores) key() string { return notInKey.ReplaceAllString(r.queue.Name(
 // keepRecord stores the record again if it was deleted. Otherwise, a restore while no controller runs would go unnoticed.
 func (r *restores) keepRecord(ctx context.Context) error {
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	if !r.isStored || time.Since(r.compared) < recordLife {
+	origin, isDue := r.known, r.isStored && time.Since(r.compared) >= recordLife
+	if isDue {
+		r.compared = time.Now()
+	}
+	r.mu.Unlock()
+	if !isDue {
 		return nil
 	}
-	r.compared = time.Now()
-	// Starts wait for the mutex.
-	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
-	record, err := r.load(ctx)
-	if record == nil {
+	record, err := r.fetch(ctx)
+	if client.IgnoreNotFound(err) != nil {
 		return err
 	}
 	if stored, _, _ := unstructured.NestedString(record.Object, "data", r.key()); stored != "" {
 		return nil
 	}
-	return r.store(ctx, record, r.key(), r.known)
+	return r.store(ctx, record, r.key(), origin)
 }
 
-// load returns the record, which is empty if it does not exist yet. Without ConfigMaps or the permission, it returns nil: a replica
-// then still notices the restores that happen while it runs.
-func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error) {
+// fetch reads the record. After a failure, it has only its name.
+func (r *restores) fetch(ctx context.Context) (*unstructured.Unstructured, error) {
 	// The scheme of the manager need not have the type of a ConfigMap.
 	record := &unstructured.Unstructured{}
 	record.SetGroupVersionKind(corev1.SchemeGroupVersion.WithKind("ConfigMap"))
 	record.SetNamespace(r.namespace)
 	record.SetName(recordName)
-	err := r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
+	return record, r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
+}
+
+// load returns the record, which is empty if it does not exist yet. Without ConfigMaps or the permission, it returns nil: a replica
+// then still notices the restores that happen while it runs.
+func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error) {
+	record, err := r.fetch(ctx)
 	if !meta.IsNoMatchError(err) && !processRefusals.say(ctx, err) {
 		if ctx.Err() == nil {
 			r.refusedSince = time.Time{}

@@ -17,7 +17,6 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
-	"sigs.k8s.io/controller-runtime/pkg/event"
 
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/willowtest"
@@ -147,55 +146,4 @@ func TestTheRecordNeedsNoTypeInTheScheme(t *testing.T) {
 	if err := replicaOf(t, restored, objects).restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
 		t.Error("a new replica does not notice the restore", err)
 	}
-}
-
-func TestNoStartTakesTheSlotOfARunningRollout(t *testing.T) {
-	server, object := willowtest.Start(t), refused("2")
-	object.SetAnnotations(map[string]string{Turn: "item/1-token"})
-	progress(false, "")(object)
-	shell(t, server, "willow queue create deployments && willow queue pause deployments && "+
-		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
-	r := replicaOf(t, server, newRollouts(t, object).objects)
-	r.restores.known = "restored"
-	if err := r.checkRegained(t.Context(), object); err == nil || !strings.Contains(err.Error(), "shop/web needs") {
-		t.Error("another rollout can take the slot", err)
-	}
-	shell(t, server, "willow queue resume deployments")
-	if err := r.checkRegained(t.Context(), object); err != nil {
-		t.Error(err)
-	}
-	shell(t, server, "willow rule create one 'namespace=*' --limit 0")
-	other := refused("2")
-	other.SetNamespace("other")
-	if same, elsewhere := r.checkRegained(t.Context(), object), r.checkRegained(t.Context(), other); same == nil || elsewhere != nil {
-		t.Error("only starts under the same limit must wait", same, elsewhere)
-	}
-}
-
-func TestNothingStartsWhileARunningRolloutCannotHaveItsItem(t *testing.T) {
-	server, object := willowtest.Start(t), refused("2")
-	object.SetAnnotations(map[string]string{Turn: "item/1-token"})
-	progress(false, "")(object)
-	shell(t, server, "willow queue create deployments")
-	r := replicaOf(t, server, newRollouts(t, object).objects)
-	r.keys, r.places.replaced = willow.KV{"cluster": "main", "kind": "Deployment"}, time.Now()
-	r.places.noteAll(Deployment).Create(event.CreateEvent{Object: object})
-	defer withoutItem.Delete(r)
-	keeper := &keeper{rollouts: r}
-	check := func(isHeld bool) {
-		t.Helper()
-		if err := keeper.regainSlots(t.Context(), nil); err != nil {
-			t.Fatal(err)
-		}
-		if err := r.checkRegained(t.Context(), refused("2")); errors.Is(err, errNotRegained) != isHeld {
-			t.Error(isHeld, err)
-		}
-	}
-	check(true)
-	r.places.replaced = time.Now().Add(-time.Hour)
-	check(true)
-	shell(t, server, "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
-	check(false)
-	shell(t, server, "willow rule create hourly name=web --limit 0 --per 1h")
-	check(true)
 }

@@ -25,6 +25,8 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 	if err != nil {
 		return err
 	}
+	// Somebody may have deleted a ReplicaSet. The guard reports its own failures.
+	_ = r.markSuperseded(ctx, object, sets)
 	if hasTemplate(sets, templateHash(object)) {
 		// It was changed back to a rollout that makes no progress, so Kubernetes has not replaced the refusal.
 		return r.askAgain(ctx, object)

@@ -147,7 +147,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		wasOld := turn.isRefusalOld
 		turn.isRefusalOld = isRefusalOld(object)
 		if wasOld && turn.isRefusalOld {
-			if err := t.askAgain(ctx, object); err != nil && !apierrors.IsConflict(err) && !processRefusals.say(ctx, err) {
+			if err := t.askForName(ctx, object); err != nil && !apierrors.IsConflict(err) && !processRefusals.say(ctx, err) {
 				log.FromContext(ctx).Error(err, "a rollout may keep its place for too long")
 			}
 		}

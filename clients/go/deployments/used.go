@@ -39,8 +39,7 @@ func binding(object client.Object) string {
 	running, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
 	// At the start of a rollback, the status still names the ReplicaSet before.
 	if running > 0 && name != nil && (revision != strconv.Itoa(running) || hasCompleted(typed) && !strings.HasSuffix(own(object, usedBy), "/"+name[1])) {
-		// The admitted version was cancelled, or this one has needed no turn. It must be able to get a deleted ReplicaSet back, and the
-		// policy recognizes an undo to it by its revision.
+		// The admitted version was cancelled, or this one has needed no turn. It must be able to get a deleted ReplicaSet back.
 		isCurrent := numberIn(typed, 0, "status", "observedGeneration") >= object.GetGeneration()
 		if hasCompleted(typed) || admitted <= running && isCurrent {
 			return strconv.Itoa(running) + "/" + name[1]

@@ -124,43 +124,29 @@ spec:
       'willow.dev/turn' in oldObject.metadata.annotations && !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing'))
   - name: other-version
     expression: object.spec.template != oldObject.spec.template
-  # An undo replaces the annotations by those of the version to which it goes back, except for the ones of Kubernetes.
+  # An undo copies the annotations of the ReplicaSet to which it goes back. The controller has marked the second newest one.
   - name: undo
     expression: >-
-      'deployment.kubernetes.io/revision' in object.metadata.?annotations.orValue({}) ||
-      'willow.dev/revision' in object.metadata.?annotations.orValue({}) &&
-      !('deployment.kubernetes.io/revision' in oldObject.metadata.?annotations.orValue({}))
+      object.metadata.?annotations[?'willow.dev/superseded-by'].orValue('').matches('^[0-9]+/' + oldObject.metadata.uid + '$') &&
+      object.metadata.annotations['willow.dev/superseded-by'] != oldObject.metadata.annotations[?'willow.dev/superseded-by'].orValue('')
   variables:
-  - name: now
-    expression: object.metadata.annotations
-  - name: before
-    expression: oldObject.metadata.annotations
-  - name: lastTurn
-    expression: variables.before[?'willow.dev/revision'].orValue('')
-  - name: lastUsed
-    expression: variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0]
+  - name: successor
+    expression: object.metadata.annotations['willow.dev/superseded-by'].split('/')[0]
   - name: refused
     expression: >-
       oldObject.status.?conditions.orValue([]).map(c, c.?message.orValue('').find('revision [0-9]+ waits').find('[0-9]+')).join()
-  # The revision that waits. Manifests and "kubectl replace" change the annotation of Kubernetes, so that one comes last.
-  - name: next
-    expression: >-
-      variables.refused != '' ? variables.refused : variables.lastTurn != variables.lastUsed ? variables.lastTurn.find('[0-9]+') : ''
+  # Manifests and "kubectl replace" change the annotations, so the status comes first.
   - name: running
     expression: >-
-      variables.next != '' ? string(int(variables.next) - 1) : variables.lastUsed != '' ? variables.lastUsed :
-      variables.before[?'deployment.kubernetes.io/revision'].orValue('')
-  - name: target
-    expression: variables.now[?'willow.dev/revision'].orValue('')
+      variables.refused != '' ? int(variables.refused) - 1 :
+      ['deployment.kubernetes.io/revision', 'willow.dev/turn-used-by', 'willow.dev/revision'].map(name,
+      int('0' + oldObject.metadata.annotations[?name].orValue('').find('[0-9]+')) - (name == 'willow.dev/revision' ? 1 : 0)).max()
   validations:
-  # If the version is older than the annotation willow.dev/queue, willow.dev/waiting is also gone. Who removes only the first one leaves
-  # the other.
-  - expression: >-
-      variables.running == '' || variables.target in ['', variables.running, variables.lastTurn, variables.lastUsed] &&
-      ('willow.dev/queue' in variables.now || 'willow.dev/waiting' in variables.now || !('willow.dev/waiting' in variables.before))
+  # After a rollback, the running version has an older mark.
+  - expression: variables.running <= 0 || int(variables.successor) < variables.running
     messageExpression: >-
       'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
-      variables.running + ', and from there you can go back further; if that is rejected too, remove the change from the manifest instead'
+      variables.successor + ', and from there you can go back further'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -141,3 +141,27 @@ func queueDeleted(s *stage) string {
 	s.restartController()
 	return "the running one keeps its place, and the others follow"
 }
+
+func queueDeletedUnseen(s *stage) string {
+	elsewhere := *s
+	elsewhere.namespace = s.space(s.namespace + "-other")
+	free := s.held("web", good+"-2")
+	s.kubectl("apply -f %s", s.jobManifest("report", "suspend: true,"))
+	s.untilWaiting(2)
+	s.killControllers()
+	s.run("willow queue delete deployments")
+	s.run("willow rule create %[1]s namespace=%[1]s name=other --limit 0 --per 1h", s.namespace)
+	// The second start finds the item that the first one has added.
+	for _, name := range []string{"first", "second"} {
+		s.restartController()
+		elsewhere.running(name)
+		s.until("web names the rollout", func() bool { return strings.Contains(s.get("web").Annotations[deployments.Waiting], "/other, under") })
+		for range 3 {
+			s.never("another one begins beside it", func() bool { return s.images("web") != good || s.images("report") != "" })
+		}
+	}
+	free()
+	s.untilDone("web", good+"-2")
+	s.until("the Job is done", func() bool { return s.job("report").Status.Succeeded == 1 })
+	return "its namespace waits, and another one does not"
+}

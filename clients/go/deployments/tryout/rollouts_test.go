@@ -134,42 +134,6 @@ func rolloutStatus(s *stage) string {
 	return "waits, and succeeds"
 }
 
-func rolloutUndo(s *stage) string {
-	s.running("web")
-	s.setImage("web", good+"-2")
-	s.untilDone("web", good+"-2")
-	defer s.fill()()
-	s.setImage("web", good+"-3")
-	s.untilHeld("web")
-	_, err := s.try("kubectl --namespace " + s.namespace + " rollout undo deployment/web")
-	if err == nil || !strings.Contains(err.Error(), "--to-revision=2") {
-		s.fail("it is not refused with the right revision: %v", err)
-	}
-	s.kubectl("rollout undo deployment/web --to-revision=2")
-	s.untilDone("web", good+"-2")
-	return "refused, and `--to-revision=2` works at once"
-}
-
-func undoBeforeAnnotation(s *stage) string {
-	s.running("web", func(deployment *apps.Deployment) { deployment.Annotations = nil })
-	s.setImage("web", good+"-2")
-	s.untilDone("web", good+"-2")
-	s.kubectl("annotate deployment web willow.dev/queue=yes")
-	defer s.fill()()
-	s.setImage("web", good+"-3")
-	s.until("the object says why it waits", func() bool { return s.get("web").Annotations[deployments.Waiting] != "" })
-	_, err := s.try("kubectl --namespace " + s.namespace + " rollout undo deployment/web")
-	if err == nil || !strings.Contains(err.Error(), "--to-revision=2") {
-		s.fail("it is not refused with the right revision: %v", err)
-	}
-	s.kubectl("rollout undo deployment/web --to-revision=2")
-	s.untilDone("web", good+"-2")
-	if s.get("web").Annotations[deployments.Queue] == "" {
-		s.fail("it has lost the annotation")
-	}
-	return "refused, and `--to-revision=2` works at once"
-}
-
 func changedBack(s *stage) string {
 	defer s.held("web", good+"-2")()
 	isExplained := func() bool { return s.get("web").Annotations[deployments.Waiting] != "" }

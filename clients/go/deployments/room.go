@@ -1,0 +1,125 @@
+package deployments
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"sigs.k8s.io/controller-runtime/pkg/client"
+
+	willow "github.com/willow-project/willow/clients/go"
+)
+
+// A rollout that waits to regain its slot runs all the same, so a start must leave room for it under each concurrency limit. Its priority
+// does not ensure this: a pause, a drain or a rate limit can hold its item back, and an object with tolerations has a request of its own.
+
+// errNotRegained says that an object has its turn, but must leave its slot to a running rollout.
+var errNotRegained = errors.New("a running rollout has to regain its slot first")
+
+// allKinds has each [*rollouts] from [Add] until its manager stops. The kinds share their limits, but are added one by one.
+var allKinds sync.Map
+
+// kinds returns the controllers of this process with the same queue and cluster, this one included.
+func (r *rollouts) kinds() []*rollouts {
+	kinds := []*rollouts{r}
+	allKinds.Range(func(key, _ any) bool {
+		other := key.(*rollouts)
+		if other != r && other.servers == r.servers && other.queue.Name() == r.queue.Name() && other.restores.cluster == r.restores.cluster {
+			kinds = append(kinds, other)
+		}
+		return true
+	})
+	return kinds
+}
+
+// checkRoom fails if a start, which has this item, would exceed a limit together with the rollouts that run without a slot.
+func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
+	mayLack := false
+	for _, kind := range r.kinds() {
+		// A kind that cannot list its objects must not stop the others for ever.
+		if !kind.isSurveyed(ctx, compareEvery) && time.Since(kind.added) < roundTimeout || kind.restores.isRecent() {
+			return errTooEarly
+		}
+		mayLack = mayLack || kind.mayLackSlots()
+	}
+	if !mayLack {
+		return nil
+	}
+	running, err := r.runningWithoutSlots(ctx)
+	if err != nil || len(running) == 0 {
+		return err
+	}
+	start, err := r.queue.GetItem(ctx, item)
+	if err != nil {
+		return err
+	}
+	keys := maps.Clone(start.KeyValues)
+	keys["_willow_queue_name"] = r.queue.Name()
+	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys})
+	if errors.Is(err, willow.ErrForbidden) || err == nil && explanation.Truncated {
+		return fmt.Errorf("%w: %s, whose limits the controller cannot read", errNotRegained, keyOf(running[0]))
+	} else if err != nil {
+		return err
+	}
+	for _, rule := range explanation.Rules {
+		for _, limit := range rule.Limits {
+			if rule.Mode == willow.RuleModeShadow || limit.Per != nil || limit.Each != "" {
+				continue
+			}
+			// The usage includes the start.
+			sharing := slices.DeleteFunc(slices.Clone(running), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
+			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {
+				return fmt.Errorf("%w: %s, under %s", errNotRegained, keyOf(sharing[0]), rule.Name)
+			}
+		}
+	}
+	return nil
+}
+
+// runningWithoutSlots returns the items of such rollouts. One that Willow has not accepted has only the keys of its object.
+func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, error) {
+	items, err := r.waitingForSlots(ctx, map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}})
+	if err != nil {
+		return nil, err
+	}
+	for _, kind := range r.kinds() {
+		objects := kind.places.withoutSlots()
+		for _, item := range items {
+			if item.KeyValues["kind"] == kind.kind.Kind {
+				delete(objects, keyOf(item))
+			}
+		}
+		if err := kind.dropInFlight(ctx, objects); err != nil {
+			return nil, err
+		}
+		for key := range objects {
+			items = append(items, willow.ItemInfo{KeyValues: willow.KV{"kind": kind.kind.Kind, "namespace": key.Namespace, "name": key.Name}})
+		}
+	}
+	return slices.DeleteFunc(items, func(item willow.ItemInfo) bool { return !r.mayRun(ctx, item) }), nil
+}
+
+// mayCountIn is false if an item has another value for a key of a bucket.
+func mayCountIn(bucket willow.KV, item willow.ItemInfo) bool {
+	for key, value := range bucket {
+		if own, has := item.KeyValues[key]; has && fmt.Sprint(own) != fmt.Sprint(value) {
+			return false
+		}
+	}
+	return true
+}
+
+// mayRun reports whether the object of an item may be rolling out. It can be of a kind that another process controls.
+func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo) bool {
+	for _, kind := range r.kinds() {
+		if kind.kind.Kind == item.KeyValues["kind"] {
+			object := kind.kind.object()
+			return client.IgnoreNotFound(kind.objects.Get(ctx, keyOf(item), object)) != nil || kind.kind.isRunning(object)
+		}
+	}
+	return true
+}

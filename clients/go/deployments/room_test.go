@@ -1,0 +1,99 @@
+package deployments
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	willow "github.com/willow-project/willow/clients/go"
+	"github.com/willow-project/willow/clients/go/willowtest"
+)
+
+// withoutSlot returns a controller that has started while shop/web runs without an item.
+func withoutSlot(t *testing.T) (*willowtest.Server, *rollouts, added) {
+	server, object, line := willowtest.Start(t), refused("2"), added{}
+	object.SetAnnotations(map[string]string{Turn: "item/1-token"})
+	progress(false, "")(object)
+	shell(t, server, "willow queue create deployments")
+	r := replicaOf(t, server, newRollouts(t, object).objects)
+	r.keys, r.places.line = willow.KV{"cluster": "main", "kind": "Deployment"}, line
+	if err := r.survey(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	return server, r, line
+}
+
+// tryStart gives a Job in this namespace its turn, and returns whether it may start.
+func tryStart(t *testing.T, r *rollouts, namespace string) error {
+	t.Helper()
+	keys := willow.KV{"cluster": "main", "kind": "Job", "namespace": namespace, "name": "report"}
+	if _, err := r.queue.Enqueue(t.Context(), willow.EnqueueRequest{KeyValues: keys}); err != nil {
+		t.Fatal(err)
+	}
+	reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{Query: willow.Query(`kind = "Job"`)})
+	if err != nil || len(reply.Items) != 1 {
+		t.Fatal("it gets no turn", err)
+	}
+	item := reply.Items[0]
+	defer func() {
+		ack := willow.Settlement{Item: item.Item, LeaseToken: item.LeaseToken, Action: willow.SettleActionAck}
+		if _, err := r.queue.Settle(t.Context(), willow.SettleRequest{Items: []willow.Settlement{ack}}); err != nil {
+			t.Error(err)
+		}
+	}()
+	jobs := &rollouts{kind: Job, servers: r.servers, queue: r.queue}
+	jobs.restores = &restores{rollouts: jobs, cluster: "main"}
+	allKinds.Store(r, true)
+	defer allKinds.Delete(r)
+	return jobs.checkRoom(t.Context(), item.Item)
+}
+
+func TestAStartLeavesRoomForARolloutWithoutItsSlot(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && willow rule create hourly name=web --limit 0 --per 1h")
+	for _, step := range []string{"true", "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200"} {
+		shell(t, server, step)
+		if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "shop/web, under one") {
+			t.Errorf("after `%s`, a start takes the slot: %v", step, err)
+		}
+		if err := tryStart(t, r, "other"); err != nil {
+			t.Errorf("after `%s`, a start under other limits waits: %v", step, err)
+		}
+	}
+	shell(t, server, "willow override create one two namespace=shop --limit 2")
+	if err := tryStart(t, r, "shop"); err != nil {
+		t.Error("there is room for both", err)
+	}
+}
+
+func TestAControllerThatStartsReturnsLostSlots(t *testing.T) {
+	server, r, line := withoutSlot(t)
+	keeper := &keeper{rollouts: r}
+	if err := keeper.regainSlots(t.Context(), nil); err != nil || line["web"] != runningPriority {
+		t.Fatal("the rollout gets no item", line, err)
+	}
+	shell(t, server, "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
+	if _, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := keeper.regainSlots(t.Context(), nil); err != nil || r.mayLackSlots() {
+		t.Error("it still lacks its slot", err)
+	}
+	if err := r.survey(t.Context()); err != nil || r.mayLackSlots() {
+		t.Error("the next controller takes it for lost", err)
+	}
+}
+
+func TestAStallIsReportedOnceAfterTheDeadline(t *testing.T) {
+	object, stalled, now := rolling("ReplicaSetUpdated"), &stall{}, time.Now()
+	object.Object["spec"] = map[string]any{"progressDeadlineSeconds": int64(60)}
+	for _, step := range []struct {
+		seconds time.Duration
+		begins  bool
+	}{{0, false}, {89, false}, {90, true}, {91, false}} {
+		if stalled.begins(object, now.Add(step.seconds*time.Second)) != step.begins {
+			t.Errorf("%+v", step)
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package tryout
+
+import (
+	"fmt"
+	"strings"
+
+	apps "k8s.io/api/apps/v1"
+
+	"github.com/willow-project/willow/clients/go/deployments"
+)
+
+// undoIsGuarded waits for the queued version of web. A plain undo must then name the running revision, and that must work.
+func (s *stage) undoIsGuarded(revision int, image string) string {
+	s.Helper()
+	s.until("the object says why it waits", func() bool { return s.get("web").Annotations[deployments.Waiting] != "" })
+	flag := fmt.Sprintf("--to-revision=%d", revision)
+	if _, err := s.try("kubectl --namespace " + s.namespace + " rollout undo deployment/web"); err == nil || !strings.Contains(err.Error(), flag) {
+		s.fail("it is not rejected with the right revision: %v", err)
+	}
+	s.kubectl("rollout undo deployment/web " + flag)
+	s.untilDone("web", image)
+	s.until("the object no longer waits", func() bool { return s.get("web").Annotations[deployments.Waiting] == "" })
+	return "rejected, and the revision that it names works at once"
+}
+
+// twoVersions creates web, and rolls out a second version.
+func (s *stage) twoVersions(changes ...func(*apps.Deployment)) {
+	s.Helper()
+	s.running("web", changes...)
+	s.setImage("web", good+"-2")
+	s.untilDone("web", good+"-2")
+}
+
+func unqueued(deployment *apps.Deployment) { deployment.Annotations = nil }
+
+func rolloutUndo(s *stage) string {
+	s.twoVersions()
+	defer s.fill()()
+	s.setImage("web", good+"-3")
+	return s.undoIsGuarded(2, good+"-2")
+}
+
+func undoBeforeAnnotation(s *stage) string {
+	s.twoVersions(unqueued)
+	s.kubectl("annotate deployment web willow.dev/queue=yes")
+	defer s.fill()()
+	s.setImage("web", good+"-3")
+	seen := s.undoIsGuarded(2, good+"-2")
+	if s.get("web").Annotations[deployments.Queue] == "" {
+		s.fail("it has lost the annotation")
+	}
+	return seen
+}
+
+func undoOnAdoption(s *stage) string {
+	s.twoVersions(unqueued)
+	defer s.fill()()
+	s.kubectl(`patch deployment web --patch '{"metadata": {"annotations": {"willow.dev/queue": "yes"}},
+		"spec": {"template": {"spec": {"containers": [{"name": "web", "image": "%s-3"}]}}}}'`, good)
+	return s.undoIsGuarded(2, good+"-2")
+}
+
+func undoAfterBypass(s *stage) string {
+	s.twoVersions()
+	defer s.fill()()
+	s.setImage("web", good)
+	s.until("the rollback has begun", func() bool { return s.get("web").Annotations["deployment.kubernetes.io/revision"] == "3" })
+	s.setImage("web", good+"-3")
+	s.undoIsGuarded(3, good)
+	s.kubectl("annotate deployment web willow.dev/queue-")
+	s.setImage("web", good+"-4")
+	s.untilDone("web", good+"-4")
+	s.kubectl("annotate deployment web willow.dev/queue=yes")
+	s.setImage("web", good+"-5")
+	seen := s.undoIsGuarded(4, good+"-4")
+	// Nothing is queued now, so a plain undo is right.
+	s.kubectl("rollout undo deployment/web")
+	s.untilDone("web", good)
+	return seen
+}

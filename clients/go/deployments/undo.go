@@ -1,0 +1,109 @@
+package deployments
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/builder"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// supersededBy is the annotation of the second newest ReplicaSet, as "NEWEST REVISION/UID OF THE DEPLOYMENT".
+//
+// A plain `kubectl rollout undo` goes to that ReplicaSet, which is one too far while a version is queued. It copies the annotation to the
+// Deployment, and so the policy willow-queue-undo recognizes it.
+const supersededBy = "willow.dev/superseded-by"
+
+// undoGuard writes [supersededBy] before a version is queued, so that the policy works while no controller runs.
+type undoGuard struct{ *rollouts }
+
+func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
+	if rollouts.kind.GroupVersionKind != Deployment.GroupVersionKind {
+		return nil
+	}
+	mayBeDue := predicate.Funcs{
+		CreateFunc: func(e event.CreateEvent) bool {
+			object, isUnstructured := e.Object.(*unstructured.Unstructured)
+			return isUnstructured && isQueued(object) && !isNotedComplete(object)
+		},
+		UpdateFunc: func(e event.UpdateEvent) bool {
+			isNew := revisionNumber(e.ObjectOld) != revisionNumber(e.ObjectNew) || lastRefused(e.ObjectOld) != lastRefused(e.ObjectNew)
+			return isQueued(e.ObjectNew) && (isNew || !isQueued(e.ObjectOld))
+		},
+		DeleteFunc: func(event.DeleteEvent) bool { return false },
+	}
+	return ctrl.NewControllerManagedBy(manager).Named(name+"-undo").
+		For(rollouts.kind.object(), builder.WithPredicates(mayBeDue)).
+		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
+		Complete(&undoGuard{rollouts})
+}
+
+// Reconcile annotates the ReplicaSets of one Deployment.
+func (u *undoGuard) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
+	object := u.kind.object()
+	// A first version has nothing before it.
+	if err := u.objects.Get(ctx, request.NamespacedName, object); err != nil || revisionNumber(object) == 1 {
+		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	sets, err := u.replicaSets(ctx, object)
+	if err == nil {
+		err = u.markSuperseded(ctx, object, sets)
+	}
+	if processRefusals.say(ctx, err) {
+		return reconcile.Result{}, nil
+	}
+	return reconcile.Result{}, err
+}
+
+// markSuperseded brings [supersededBy] up to date.
+func (r *rollouts) markSuperseded(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
+	sets = slices.SortedFunc(slices.Values(sets), func(a, b unstructured.Unstructured) int {
+		return cmp.Compare(revisionNumber(&b), revisionNumber(&a))
+	})
+	if len(sets) == 0 {
+		return nil
+	}
+	newest := revisionNumber(&sets[0])
+	var failures []error
+	for i := range sets {
+		mark := sets[i].GetAnnotations()[supersededBy]
+		number, _, _ := strings.Cut(mark, "/")
+		by, _ := strconv.Atoi(number)
+		switch wanted := fmt.Sprintf("%d/%s", newest, object.GetUID()); {
+		case i == 1 && mark != wanted:
+			failures = append(failures, r.setSuperseded(ctx, &sets[i], &wanted))
+		case i == 0 && mark != "" && by >= newest:
+			// Its successor was deleted.
+			failures = append(failures, r.setSuperseded(ctx, &sets[i], nil))
+		}
+	}
+	return errors.Join(failures...)
+}
+
+func (r *rollouts) setSuperseded(ctx context.Context, set *unstructured.Unstructured, mark *string) error {
+	// These maps always have an encoding.
+	patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]*string{supersededBy: mark}}})
+	if err := r.objects.Patch(ctx, set.DeepCopy(), client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("cannot annotate the ReplicaSet %s, so `kubectl rollout undo` may go back too far: %w", set.GetName(), err)
+	}
+	return nil
+}
+
+// revisionNumber is that of a Deployment or a ReplicaSet. It is 0 if there is none.
+func revisionNumber(object client.Object) int {
+	number, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	return number
+}
