@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
+	"net/http/httptrace"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -134,7 +136,7 @@ func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt boo
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
 	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
-		errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
+		!errors.Is(err, errRepeated) && errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
 }
 
 // isOutdated reports whether a change has failed only because the object has a newer version.
@@ -209,5 +211,13 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 			return errPausedAgain
 		}
 	}
-	return objects.Patch(ctx, object, patch)
+	var sent atomic.Int32
+	err := objects.Patch(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Add(1) }}), object, patch)
+	if err != nil && sent.Load() > 1 {
+		return fmt.Errorf("%w, %w", err, errRepeated)
+	}
+	return err
 }
+
+// errRepeated says that client-go has retried a request by itself. It returns only the last response.
+var errRepeated = errors.New("after an earlier try with an unknown result")

@@ -3,12 +3,16 @@ package deployments
 import (
 	"context"
 	"errors"
+	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"time"
 
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
+	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
@@ -75,5 +79,29 @@ func TestARefusalDoesNotEndAnEarlierDoubt(t *testing.T) {
 	})
 	if object, _, err := r.begin(t.Context(), request, &claim{began: time.Now()}); object == nil || err != nil || patches != 2 {
 		t.Error("the rollout runs without its slot", err, patches)
+	}
+}
+
+func TestARefusalAfterAHiddenRetryLeavesAStartInDoubt(t *testing.T) {
+	for _, statuses := range [][]int{{http.StatusForbidden}, {http.StatusGatewayTimeout, http.StatusForbidden}} {
+		left := statuses
+		server := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, _ *http.Request) {
+			answer.Header().Set("Retry-After", "0")
+			answer.WriteHeader(left[0])
+			left = left[1:]
+		}))
+		defer server.Close()
+		mapper := meta.NewDefaultRESTMapper(nil)
+		mapper.Add(Deployment.GroupVersionKind, meta.RESTScopeNamespace)
+		objects, err := client.New(&rest.Config{Host: server.URL}, client.Options{Mapper: mapper})
+		if err != nil {
+			t.Fatal(err)
+		}
+		object := refused("2")
+		object.SetResourceVersion("1")
+		err = letGo(t.Context(), objects, Deployment, object, map[string]string{Revision: "2"})
+		if !apierrors.IsForbidden(err) || isRefusal(err) != (len(statuses) == 1) {
+			t.Error(statuses, err)
+		}
 	}
 }

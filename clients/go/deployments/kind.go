@@ -28,6 +28,9 @@ var (
 // createError is the reason in the status of a Deployment whose ReplicaSet cannot be created.
 const createError = "ReplicaSetCreateError"
 
+// deadlineExceeded is the reason in the status of a Deployment whose rollout has failed.
+const deadlineExceeded = "ProgressDeadlineExceeded"
+
 // namesBeforeCause matches the start of such an error. With long names, a reason would end before its cause.
 var namesBeforeCause = regexp.MustCompile(`^Failed to create new replica set "[^"]*": (replicasets\.apps "[^"]*" is forbidden: )?`)
 
@@ -89,7 +92,7 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	if hasCompleted(object) {
 		return true, nil
 	}
-	if progressing["reason"] == "ProgressDeadlineExceeded" {
+	if progressing["reason"] == deadlineExceeded {
 		return false, fmt.Errorf("the rollout of %s has exceeded its deadline", object.GetName())
 	}
 	wanted, updated := numberIn(object, 1, "spec", "replicas"), numberIn(object, 0, "status", "updatedReplicas")

@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"k8s.io/apimachinery/pkg/api/resource"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -40,12 +41,14 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	admitted, _ := strconv.Atoi(strings.TrimPrefix(own(object, Revision), withdrawn))
 	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
 	isAdmitted := admitted <= newest && own(object, turnTemplate) == templateHash(object)
-	all := numberIn(object, 0, "status", "replicas")
-	if newest != 1 {
-		// An old pod may be missing for a while.
-		all = max(all, numberIn(object, 0, "status", "availableReplicas")+numberIn(object, 0, "status", "unavailableReplicas"))
-	}
-	return (updated > 0 || isAdmitted) && updated < all
+	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
+}
+
+// mayLackOldPods reports whether a paused Deployment has no old pods, but lacks some pods. Only its ReplicaSets show of which version.
+func mayLackOldPods(object *unstructured.Unstructured) bool {
+	count := func(field string) int64 { return numberIn(object, 0, "status", field) }
+	return Deployment.isStopped(object) && revisionNumber(object) != 1 && count("replicas") <= count("updatedReplicas") &&
+		count("availableReplicas")+count("unavailableReplicas") > count("replicas")
 }
 
 func hasNoticedPause(object *unstructured.Unstructured) bool {
@@ -66,8 +69,30 @@ func hasOldHash(object client.Object) bool {
 func templateHash(object *unstructured.Unstructured) string {
 	template, _, _ := unstructured.NestedMap(object.Object, "spec", "template")
 	unstructured.RemoveNestedField(template, "metadata", "labels", "pod-template-hash")
+	normalizeQuantities(template, false)
 	// It was decoded from JSON.
 	text, _ := json.Marshal(template)
 	hash := sha256.Sum256(text)
 	return hex.EncodeToString(hash[:8])
+}
+
+// normalizeQuantities gives equal quantities, such as 1Gi and 1073741824, the same text, because Kubernetes takes them for one version.
+func normalizeQuantities(value any, areQuantities bool) {
+	switch value := value.(type) {
+	case []any:
+		for _, element := range value {
+			normalizeQuantities(element, false)
+		}
+	case map[string]any:
+		for name, field := range value {
+			text, isText := field.(string)
+			if !isText {
+				normalizeQuantities(field, name == "requests" || name == "limits" || name == "overhead")
+			} else if areQuantities || name == "sizeLimit" || name == "divisor" {
+				if quantity, err := resource.ParseQuantity(text); err == nil {
+					value[name] = quantity.AsApproximateFloat64()
+				}
+			}
+		}
+	}
 }

@@ -1,6 +1,11 @@
 package deployments
 
-import "testing"
+import (
+	"testing"
+
+	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+)
 
 func TestOnlyAnUnfinishedRolloutRunsWhileItIsPaused(t *testing.T) {
 	for updated, want := range map[int64]bool{0: false, 1: true, 3: false} {
@@ -41,13 +46,33 @@ func TestASuspendedJobKeepsNoSlot(t *testing.T) {
 	}
 }
 
-func TestAPausedRolloutKeepsItsSlotWhileAnOldPodIsMissing(t *testing.T) {
-	object := refused("2")
-	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
-	object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(2)}
-	progress(true, "DeploymentPaused")(object)
-	object.Object["status"].(map[string]any)["unavailableReplicas"] = int64(1)
-	if !Deployment.isPausedMidway(object) {
-		t.Error("it can be resumed beside another rollout")
+func withMemory(memory string) map[string]any {
+	return map[string]any{"spec": map[string]any{"containers": []any{
+		map[string]any{"resources": map[string]any{"limits": map[string]any{"memory": memory}}},
+	}}}
+}
+
+func TestAMissingPodKeepsAPausedSlotOnlyIfItIsOld(t *testing.T) {
+	for oldPods, want := range map[int64]bool{0: false, 1: true} {
+		object := refused("2")
+		object.SetUID("uid")
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+		object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(2), "template": withMemory("2Gi")}
+		progress(true, "DeploymentPaused")(object)
+		object.Object["status"].(map[string]any)["unavailableReplicas"] = int64(1)
+		r := newRollouts(t, object)
+		for memory, pods := range map[string]int64{"1Gi": oldPods, "2147483648": 2} {
+			set := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"replicas": pods, "template": withMemory(memory)}}}
+			set.SetGroupVersionKind(Deployment.GroupVersion().WithKind("ReplicaSet"))
+			set.SetNamespace("shop")
+			set.SetName(memory)
+			set.SetOwnerReferences([]meta.OwnerReference{*meta.NewControllerRef(object, Deployment.GroupVersionKind)})
+			if err := r.objects.Create(t.Context(), set); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if keepsSlot := Deployment.isRunning(object) || r.runsUnseen(t.Context(), r.get(t)); keepsSlot != want {
+			t.Error(oldPods, keepsSlot)
+		}
 	}
 }

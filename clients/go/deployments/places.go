@@ -25,9 +25,9 @@ const (
 	compareEvery = 5 * time.Second
 	// roundTimeout bounds a comparison, so that an outage that begins during it is noticed.
 	roundTimeout = time.Minute
-	// regainTime is how long nothing begins in a new queue. Within it, all replicas of all kinds and clusters notice the new queue, and
-	// their running rollouts take their slots again.
-	regainTime = 15 * time.Second
+	// regainTime is how long nothing begins in a new queue. Within it, each start from the old one takes effect or fails, and the running
+	// rollouts of all replicas, kinds and clusters take their slots again.
+	regainTime = claimLife + compareEvery
 	// runningPriority lets a rollout that runs already go before all others, also before repairs.
 	runningPriority = 2 * repairPriority
 )

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -15,12 +14,13 @@ import (
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
-// A backup has no slots for the rollouts that began after it, and a new queue has none at all. A controller that starts does not know what
-// has happened before. In each case, rollouts that run without a slot get new items with [runningPriority], which tolerate every taint.
+// A backup has no slots for the rollouts that began after it, and a new queue has none at all. A lease expires in a long outage, and a
+// controller that starts does not know what has happened before. In each case, rollouts that run without a slot get items with
+// [runningPriority], which tolerate every taint.
 
-// mayLackSlots reports whether Willow's data or the queue was ever replaced, or a rollout has yet to regain its slot.
-func (r *rollouts) mayLackSlots() bool {
-	return r.restores.wasRestored() || !r.places.lastReplaced().IsZero() || len(r.places.withoutSlots()) > 0
+// wasReplaced reports whether Willow's data or the queue was ever replaced.
+func (r *rollouts) wasReplaced() bool {
+	return r.restores.wasRestored() || !r.places.lastReplaced().IsZero()
 }
 
 // surveyUntilDone finds the rollouts that run without a slot when the controller starts.
@@ -44,7 +44,7 @@ func (r *rollouts) survey(ctx context.Context) error {
 	}
 	unplaced := map[client.ObjectKey]bool{}
 	for i := range objects.Items {
-		if object := &objects.Items[i]; own(object, Turn) != "" && r.kind.isRunning(object) {
+		if object := &objects.Items[i]; r.kind.isRunning(object) {
 			unplaced[client.ObjectKeyFromObject(object)] = true
 		}
 	}
@@ -94,32 +94,61 @@ func (r *rollouts) dropInFlight(ctx context.Context, objects map[client.ObjectKe
 // regainSlots adds the items of rollouts without a slot, and looks after them until they are in flight.
 func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) error {
 	isNew := k.restores.noteFreeze(taints) || k.restores.isRecent() || time.Since(k.places.lastReplaced()) < regainTime
-	if !k.isSurveyed(ctx, time.Second) || !k.mayLackSlots() {
+	if !k.isSurveyed(ctx, time.Second) {
 		return nil
 	}
-	running, known := map[client.ObjectKey]bool{}, k.places.withoutSlots()
-	maps.Copy(running, k.places.objects())
-	maps.DeleteFunc(running, func(_ client.ObjectKey, isRunning bool) bool { return !isRunning })
-	for key := range known {
-		// After a start, the cache has an object before its event arrives.
-		if object := k.kind.object(); k.objects.Get(ctx, key, object) == nil && k.kind.isRunning(object) {
-			running[key] = true
-		}
-	}
-	if err := k.dropInFlight(ctx, running); err != nil {
-		return err
-	}
-	waiting, err := k.waitingForSlots(ctx, k.where())
+	running, err := k.lackingSlots(ctx, isNew)
 	if err != nil {
 		return err
 	}
-	maps.DeleteFunc(running, func(key client.ObjectKey, _ bool) bool {
-		return !isNew && !known[key] && !slices.ContainsFunc(waiting, func(item willow.ItemInfo) bool { return keyOf(item) == key })
-	})
 	k.places.setWithoutSlots(running)
 	for key := range running {
 		k.places.tolerateAll(key)
 		k.places.add(key, runningPriority)
+	}
+	return nil
+}
+
+// lackingSlots returns the running objects that must regain a slot. Others may run without one, because they have bypassed the queue.
+func (r *rollouts) lackingSlots(ctx context.Context, areAllLost bool) (map[client.ObjectKey]bool, error) {
+	// After a start, the cache has an object before its event arrives.
+	known, candidates := r.places.withoutSlots(), map[client.ObjectKey]bool{}
+	maps.Copy(candidates, r.places.objects())
+	maps.Copy(candidates, known)
+	lacking, others := map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
+	for key, mayRun := range candidates {
+		object := r.kind.object()
+		switch {
+		case !mayRun || r.objects.Get(ctx, key, object, client.UnsafeDisableDeepCopy) != nil || !r.kind.isRunning(object):
+		// A pause has no end, and a replica of an earlier release frees its slot.
+		case areAllLost || known[key] || r.kind.isStopped(object):
+			lacking[key] = true
+		// A failed rollout seems to run until Kubernetes has seen its last change.
+		case conditionOf(object, "Progressing")["reason"] != deadlineExceeded:
+			others[key] = true
+		}
+	}
+	if err := r.addReturned(ctx, others, lacking); err != nil {
+		return nil, err
+	}
+	return lacking, r.dropInFlight(ctx, lacking)
+}
+
+// addReturned finds the running objects whose items are back in the queue, for example because their leases have expired.
+func (r *rollouts) addReturned(ctx context.Context, running, to map[client.ObjectKey]bool) error {
+	if len(running) == 0 {
+		return nil
+	}
+	where := r.where()
+	where["_willow_attempts"] = willow.Tests{Gt: int64(0)}
+	returned := willow.InStates(willow.ItemStateWaiting, willow.ItemStateDelayed)
+	for item, err := range r.queue.Items(ctx, &willow.Search{Where: where, Limit: mostSettled}, returned) {
+		if err != nil {
+			return err
+		}
+		if running[keyOf(item)] {
+			to[keyOf(item)] = true
+		}
 	}
 	return nil
 }

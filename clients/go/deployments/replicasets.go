@@ -46,7 +46,7 @@ func hasTemplate(sets []unstructured.Unstructured, hash string) bool {
 	return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash })
 }
 
-// mayRunUnseen reports whether the status of a Deployment would hide a new ReplicaSet without pods: it shows a pause, or the refusal of a
+// mayRunUnseen reports whether the status of a Deployment would hide a ReplicaSet without pods: it shows a pause, or the refusal of a
 // revision that exists.
 func mayRunUnseen(object client.Object) bool {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
@@ -57,10 +57,10 @@ func mayRunUnseen(object client.Object) bool {
 		return refused == object.GetAnnotations()[revisionOf]
 	}
 	hasOnlyOldPods := numberIn(typed, 0, "status", "updatedReplicas") == 0 && numberIn(typed, 0, "status", "replicas") > 0
-	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods && !resumesWithoutTurn(typed)
+	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods && !resumesWithoutTurn(typed) || mayLackOldPods(typed)
 }
 
-// reveal reports whether such a ReplicaSet exists, and then changes the object so that it shows this.
+// reveal reports whether such a ReplicaSet exists, and then changes the object so that it shows this, if it can.
 func (r *rollouts) reveal(ctx context.Context, object *unstructured.Unstructured) (exists bool, err error) {
 	if !mayRunUnseen(object) {
 		return false, nil
@@ -74,6 +74,11 @@ func (r *rollouts) reveal(ctx context.Context, object *unstructured.Unstructured
 	}
 	if refusedRevision(object) != "" {
 		return true, r.askAgain(ctx, object)
+	}
+	if mayLackOldPods(object) {
+		return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool {
+			return templateHash(&set) != hash && numberIn(&set, 0, "spec", "replicas") > 0
+		}), nil
 	}
 	return true, r.change(ctx, object.DeepCopy(), func(annotations map[string]string) {
 		takeOver(object, annotations)

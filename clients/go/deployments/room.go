@@ -38,16 +38,11 @@ func (r *rollouts) kinds() []*rollouts {
 
 // checkRoom fails if a start, which has this item, would exceed a limit together with the rollouts that run without a slot.
 func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
-	mayLack := false
 	for _, kind := range r.kinds() {
 		// A kind that cannot list its objects must not stop the others for ever.
 		if !kind.isSurveyed(ctx, compareEvery) && time.Since(kind.added) < roundTimeout || kind.restores.isRecent() {
 			return errTooEarly
 		}
-		mayLack = mayLack || kind.mayLackSlots()
-	}
-	if !mayLack {
-		return nil
 	}
 	running, err := r.runningWithoutSlots(ctx)
 	if err != nil || len(running) == 0 {
@@ -80,25 +75,30 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	return nil
 }
 
-// runningWithoutSlots returns the items of such rollouts. One that Willow has not accepted has only the keys of its object.
+// runningWithoutSlots returns the items of such rollouts. One that does not wait for this yet has only the keys of its object.
 func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, error) {
-	items, err := r.waitingForSlots(ctx, map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}})
-	if err != nil {
-		return nil, err
-	}
+	var items []willow.ItemInfo
 	for _, kind := range r.kinds() {
-		objects := kind.places.withoutSlots()
-		for _, item := range items {
-			if item.KeyValues["kind"] == kind.kind.Kind {
-				delete(objects, keyOf(item))
-			}
-		}
-		if err := kind.dropInFlight(ctx, objects); err != nil {
+		objects, err := kind.lackingSlots(ctx, false)
+		if err != nil {
 			return nil, err
 		}
 		for key := range objects {
 			items = append(items, willow.ItemInfo{KeyValues: willow.KV{"kind": kind.kind.Kind, "namespace": key.Namespace, "name": key.Name}})
 		}
+	}
+	if len(items) == 0 && !r.wasReplaced() {
+		return nil, nil
+	}
+	waiting, err := r.waitingForSlots(ctx, map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}})
+	if err != nil {
+		return nil, err
+	}
+	for _, item := range waiting {
+		isSame := func(other willow.ItemInfo) bool {
+			return keyOf(other) == keyOf(item) && other.KeyValues["kind"] == item.KeyValues["kind"]
+		}
+		items = append(slices.DeleteFunc(items, isSame), item)
 	}
 	return slices.DeleteFunc(items, func(item willow.ItemInfo) bool { return !r.mayRun(ctx, item) }), nil
 }

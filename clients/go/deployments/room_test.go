@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"sigs.k8s.io/controller-runtime/pkg/event"
+
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/willowtest"
 )
@@ -13,8 +15,9 @@ import (
 // withoutSlot returns a controller that has started while shop/web runs without an item.
 func withoutSlot(t *testing.T) (*willowtest.Server, *rollouts, added) {
 	server, object, line := willowtest.Start(t), refused("2"), added{}
-	object.SetAnnotations(map[string]string{Turn: "item/1-token"})
-	progress(false, "")(object)
+	// `kubectl replace` has removed the annotations of its turn.
+	object.SetAnnotations(map[string]string{Queue: "yes"})
+	progress(false, "ReplicaSetUpdated")(object)
 	shell(t, server, "willow queue create deployments")
 	r := replicaOf(t, server, newRollouts(t, object).objects)
 	r.keys, r.places.line = willow.KV{"cluster": "main", "kind": "Deployment"}, line
@@ -77,11 +80,36 @@ func TestAControllerThatStartsReturnsLostSlots(t *testing.T) {
 	if _, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if err := keeper.regainSlots(t.Context(), nil); err != nil || r.mayLackSlots() {
+	if err := keeper.regainSlots(t.Context(), nil); err != nil || len(r.places.withoutSlots()) > 0 {
 		t.Error("it still lacks its slot", err)
 	}
-	if err := r.survey(t.Context()); err != nil || r.mayLackSlots() {
+	if err := r.survey(t.Context()); err != nil || len(r.places.withoutSlots()) > 0 {
 		t.Error("the next controller takes it for lost", err)
+	}
+}
+
+func TestARolloutWhoseItemHasReturnedRegainsItsSlot(t *testing.T) {
+	server, r, line := withoutSlot(t)
+	r.places.setWithoutSlots(nil)
+	r.places.noteAll(Deployment).Create(event.CreateEvent{Object: r.get(t)})
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && "+
+		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web")
+	if err := tryStart(t, r, "shop"); err != nil {
+		t.Error("a rollback that has bypassed the queue holds others back", err)
+	}
+	reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{})
+	if err != nil || len(reply.Items) != 1 {
+		t.Fatal(err)
+	}
+	nack := willow.Settlement{Item: reply.Items[0].Item, LeaseToken: reply.Items[0].LeaseToken, Action: willow.SettleActionNack}
+	if _, err := r.queue.Settle(t.Context(), willow.SettleRequest{Items: []willow.Settlement{nack}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+		t.Error("a start takes its slot", err)
+	}
+	if err := (&keeper{rollouts: r}).regainSlots(t.Context(), nil); err != nil || line["web"] != runningPriority {
+		t.Error("it waits like a new version", line, err)
 	}
 }
 

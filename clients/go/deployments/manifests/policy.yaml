@@ -124,14 +124,12 @@ spec:
       'willow.dev/turn' in oldObject.metadata.annotations && !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing'))
   - name: other-version
     expression: object.spec.template != oldObject.spec.template
-  # An undo copies the annotations of the ReplicaSet to which it goes back. The controller has marked the second newest one.
-  - name: undo
-    expression: >-
-      object.metadata.?annotations[?'willow.dev/superseded-by'].orValue('').matches('^[0-9]+/' + oldObject.metadata.uid + '$') &&
-      object.metadata.annotations['willow.dev/superseded-by'] != oldObject.metadata.annotations[?'willow.dev/superseded-by'].orValue('')
   variables:
-  - name: successor
-    expression: object.metadata.annotations['willow.dev/superseded-by'].split('/')[0]
+  # An undo replaces the annotations by those of the ReplicaSet to which it goes back, except for the ones of Kubernetes.
+  - name: now
+    expression: object.metadata.?annotations.orValue({})
+  - name: before
+    expression: oldObject.metadata.annotations
   - name: refused
     expression: >-
       oldObject.status.?conditions.orValue([]).map(c, c.?message.orValue('').find('revision [0-9]+ waits').find('[0-9]+')).join()
@@ -140,13 +138,26 @@ spec:
     expression: >-
       variables.refused != '' ? int(variables.refused) - 1 :
       ['deployment.kubernetes.io/revision', 'willow.dev/turn-used-by', 'willow.dev/revision'].map(name,
-      int('0' + oldObject.metadata.annotations[?name].orValue('').find('[0-9]+')) - (name == 'willow.dev/revision' ? 1 : 0)).max()
+      int('0' + variables.before[?name].orValue('').find('[0-9]+')) - (name == 'willow.dev/revision' ? 1 : 0)).max()
+  # The controller marks the second newest ReplicaSet. After a rollback, the running one has an older mark.
+  - name: mark
+    expression: variables.now[?'willow.dev/superseded-by'].orValue('')
+  - name: successor
+    expression: >-
+      variables.mark.matches('^[0-9]+/' + oldObject.metadata.uid + '$') &&
+      variables.mark != variables.before[?'willow.dev/superseded-by'].orValue('') ? int(variables.mark.split('/')[0]) : 0
+  # Without a controller, the mark may be missing. An earlier turn also shows an older ReplicaSet, unless it comes from an old export.
+  - name: hasEarlierTurn
+    expression: >-
+      [variables.now, variables.before].all(of, of[?'deployment.kubernetes.io/revision'].orValue('') == string(variables.running)) &&
+      !(variables.now[?'willow.dev/revision'].orValue('') in ['', string(variables.running),
+      variables.before[?'willow.dev/revision'].orValue(''), variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0]])
   validations:
-  # After a rollback, the running version has an older mark.
-  - expression: variables.running <= 0 || int(variables.successor) < variables.running
+  - expression: variables.running <= 0 || variables.successor < variables.running && !variables.hasEarlierTurn
     messageExpression: >-
       'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
-      variables.successor + ', and from there you can go back further'
+      string([variables.running, variables.successor].max()) +
+      ', and from there you can go back further; if that is rejected too, remove the change from the manifest instead'
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

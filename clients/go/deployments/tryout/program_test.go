@@ -11,7 +11,7 @@ import (
 )
 
 // patience is how long something may take that has to happen. Only a failing situation takes so long.
-const patience = 90 * time.Second
+const patience = 150 * time.Second
 
 // A program runs on loopback, and can be restarted.
 type program struct {

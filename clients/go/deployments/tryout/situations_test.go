@@ -71,6 +71,7 @@ var situations = []situation{
 	{"three controllers; one of them, Willow and the API server crash", "rollouts run one at a time, and all complete", severalReplicas, true},
 	{"`willow queue delete` during a rollout, with others queued", "the rollout in progress keeps its slot, and the others follow", queueDeleted, true},
 	{"`willow queue delete` while no controller is running, and a rate limit keeps a rollout from its slot", "only rollouts under the same concurrency limit wait for it", queueDeletedUnseen, true},
+	{"`kubectl rollout undo` after a rollback, while no controller is running", "is rejected and names the correct revision, which then works", undoWithoutController, true},
 	{"Willow is down", "queued objects say so, and proceed afterwards", willowDown, true},
 	{"Willow is restored from a backup that predates a freeze", "all rollouts are frozen until an operator releases them", willowRestored, true},
 	{"a turn granted by an older controller", "it stays valid, and gets its object's uid", turnOfOlderController, true},

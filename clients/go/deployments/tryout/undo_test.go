@@ -13,14 +13,21 @@ import (
 func (s *stage) undoIsGuarded(revision int, image string) string {
 	s.Helper()
 	s.until("the object says why it waits", func() bool { return s.get("web").Annotations[deployments.Waiting] != "" })
+	s.onlyUndoTo(revision, image)
+	s.until("the object no longer waits", func() bool { return s.get("web").Annotations[deployments.Waiting] == "" })
+	return undoGuarded
+}
+
+const undoGuarded = "rejected, and the revision that it names works at once"
+
+func (s *stage) onlyUndoTo(revision int, image string) {
+	s.Helper()
 	flag := fmt.Sprintf("--to-revision=%d", revision)
 	if _, err := s.try("kubectl --namespace " + s.namespace + " rollout undo deployment/web"); err == nil || !strings.Contains(err.Error(), flag) {
 		s.fail("it is not rejected with the right revision: %v", err)
 	}
 	s.kubectl("rollout undo deployment/web " + flag)
 	s.untilDone("web", image)
-	s.until("the object no longer waits", func() bool { return s.get("web").Annotations[deployments.Waiting] == "" })
-	return "rejected, and the revision that it names works at once"
 }
 
 // twoVersions creates web, and rolls out a second version.
@@ -77,4 +84,16 @@ func undoAfterBypass(s *stage) string {
 	s.kubectl("rollout undo deployment/web")
 	s.untilDone("web", good)
 	return seen
+}
+
+func undoWithoutController(s *stage) string {
+	s.twoVersions()
+	s.killControllers()
+	defer s.restartController()
+	s.kubectl("rollout undo deployment/web")
+	s.untilDone("web", good)
+	s.setImage("web", good+"-3")
+	s.untilHeld("web")
+	s.onlyUndoTo(3, good)
+	return undoGuarded
 }
