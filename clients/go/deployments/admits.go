@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -73,10 +74,11 @@ func (r *rollouts) correctTurn(ctx context.Context, object *unstructured.Unstruc
 	})
 }
 
-// askForName lets Kubernetes name the ReplicaSet of the current template. Without the permission for this, the turn admits any name.
+// askForName lets Kubernetes name the ReplicaSet of the current template. If the API server refuses this, the turn admits any name.
 func (r *rollouts) askForName(ctx context.Context, object *unstructured.Unstructured) error {
 	err := r.askAgain(ctx, object)
-	if !processRefusals.say(ctx, err) || admittedHash(object) != templateHash(object) {
+	processRefusals.say(ctx, err)
+	if !isRefusal(err) || isOutdated(err) || apierrors.IsTooManyRequests(err) || admittedHash(object) != templateHash(object) {
 		return err
 	}
 	return r.change(ctx, object.DeepCopy(), func(annotations map[string]string) { delete(annotations, turnAdmits) })

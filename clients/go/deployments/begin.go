@@ -91,9 +91,6 @@ func (r *rollouts) begin(
 
 // admit fails unless an object may be let go now.
 func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.Delivered, slot *claim) error {
-	if time.Since(r.places.lastReplaced()) < regainTime {
-		return errTooEarly
-	}
 	if err := r.restores.admit(ctx, object); err != nil {
 		return err
 	}

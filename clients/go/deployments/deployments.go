@@ -249,13 +249,14 @@ func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructu
 }
 
 // watch waits until the rollout of an object is done, or must not go on. Until a certain time, a failure may be that of the version
-// before. It also ends if the queue was replaced once more since the time replaced, because then its item is gone.
+// before. It also ends if its item is gone, so that it can get another: if the slot is lost, or the queue was replaced once more since the
+// time replaced.
 func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructured, oldFailure, replaced time.Time) error {
 	ticks := time.NewTicker(lookEvery)
 	defer ticks.Stop()
 	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 	var lastRunning, lastUnseen time.Time
-	lastAsked := time.Now()
+	began, lastAsked := time.Now(), time.Now()
 	admitted, stalled := admissionOf(released), &stall{}
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
@@ -306,8 +307,8 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		if stalled.begins(object, time.Now()) {
 			r.warnOfStall(object)
 		}
-		if !r.places.lastReplaced().Equal(replaced) {
-			r.places.add(client.ObjectKeyFromObject(object), runningPriority)
+		if key := client.ObjectKeyFromObject(object); !r.places.lastReplaced().Equal(replaced) || r.places.hasLostSlot(key, began) {
+			r.places.add(key, runningPriority)
 			return nil
 		}
 		select {
@@ -336,6 +337,10 @@ func (r *rollouts) annotate(ctx context.Context, object *unstructured.Unstructur
 
 // change changes the annotations of an object that has some. It fails if the object has changed meanwhile.
 func (r *rollouts) change(ctx context.Context, object *unstructured.Unstructured, edit func(annotations map[string]string)) error {
+	return changeWith(ctx, r.objects, object, edit)
+}
+
+func changeWith(ctx context.Context, objects client.Client, object *unstructured.Unstructured, edit func(map[string]string)) error {
 	before := object.DeepCopy()
 	annotations := maps.Clone(object.GetAnnotations())
 	edit(annotations)
@@ -343,5 +348,5 @@ func (r *rollouts) change(ctx context.Context, object *unstructured.Unstructured
 	if equality.Semantic.DeepEqual(before, object) {
 		return nil
 	}
-	return r.objects.Patch(ctx, object, client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{}))
+	return objects.Patch(ctx, object, client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{}))
 }

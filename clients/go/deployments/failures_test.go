@@ -12,6 +12,7 @@ import (
 	appsv1 "k8s.io/api/apps/v1"
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	"k8s.io/apimachinery/pkg/api/meta"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/rest"
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -103,5 +104,37 @@ func TestARefusalAfterAHiddenRetryLeavesAStartInDoubt(t *testing.T) {
 		if !apierrors.IsForbidden(err) || isRefusal(err) != (len(statuses) == 1) {
 			t.Error(statuses, err)
 		}
+	}
+}
+
+func TestATurnAdmitsAnyNameIfTheStatusCannotBeChanged(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "2"})
+	r := newRollouts(t, object)
+	deny := func(context.Context, client.Client, string, client.Object, client.Patch, ...client.SubResourcePatchOption) error {
+		return apierrors.NewBadRequest("a policy denies this")
+	}
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{SubResourcePatch: deny})
+	object = r.get(t)
+	if err := r.change(t.Context(), object, func(annotations map[string]string) { annotations[turnAdmits] = admitting(object, "2") }); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.askForName(t.Context(), object); err != nil || own(r.get(t), turnAdmits) != "" {
+		t.Error("the version may never start", err)
+	}
+}
+
+func TestAnAnnotationCausesNoRolloutOfAnIdleDeployment(t *testing.T) {
+	object := runs()
+	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", revisionOf: "1"})
+	object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = `ReplicaSet "web-5d" has progressed.`
+	r := newRollouts(t, object)
+	mutate := func(ctx context.Context, inner client.WithWatch, object client.Object, patch client.Patch, options ...client.PatchOption) error {
+		err := inner.Patch(ctx, object, patch, options...)
+		return errors.Join(err, unstructured.SetNestedField(object.(*unstructured.Unstructured).Object, "high", "spec", "template", "spec", "priorityClassName"))
+	}
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{Patch: mutate})
+	if err := r.bind(t.Context(), r.get(t)); !errors.Is(err, errWouldRestart) || own(r.get(t), usedBy) != "" {
+		t.Error("the webhook has changed its template", err)
 	}
 }

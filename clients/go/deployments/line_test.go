@@ -245,3 +245,12 @@ func TestAPodThatFailsAfterTheRolloutTakesNoSlot(t *testing.T) {
 		}
 	}
 }
+
+func TestAVersionRepairsPodsThatWereNeverCreated(t *testing.T) {
+	for field, count := range map[string]int64{"unavailableReplicas": 1, "replicas": 0} {
+		object := refused("2")
+		if object.Object["status"].(map[string]any)[field] = count; !isBroken(Deployment, object) {
+			t.Errorf("with %s %d, it does not go first", field, count)
+		}
+	}
+}

@@ -49,7 +49,8 @@ type places struct {
 	// regaining has the running objects that tolerate every taint.
 	regaining map[client.ObjectKey]bool
 	// unplaced has the running objects that have yet to regain their slots.
-	unplaced map[client.ObjectKey]bool
+	unplaced     map[client.ObjectKey]bool
+	unplacedAsOf time.Time
 	// replaced is when this replica has last found a new queue in Willow.
 	replaced time.Time
 }
@@ -119,10 +120,18 @@ func (p *places) withoutSlots() map[client.ObjectKey]bool {
 	return maps.Clone(p.unplaced)
 }
 
-func (p *places) setWithoutSlots(objects map[client.ObjectKey]bool) {
+// setWithoutSlots notes the result of a comparison that began at this time.
+func (p *places) setWithoutSlots(objects map[client.ObjectKey]bool, asOf time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.unplaced = objects
+	p.unplaced, p.unplacedAsOf = objects, asOf
+}
+
+// hasLostSlot reports whether an object was found without its slot after this time.
+func (p *places) hasLostSlot(key client.ObjectKey, after time.Time) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.unplaced[key] && p.unplacedAsOf.After(after)
 }
 
 // lastReplaced returns when this replica has last found a new queue.
@@ -132,11 +141,15 @@ func (p *places) lastReplaced() time.Time {
 	return p.replaced
 }
 
+func (p *places) noteReplaced() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.replaced = time.Now()
+}
+
 // regain gets new items for all running rollouts, because Willow has a new queue.
 func (p *places) regain() {
-	p.mu.Lock()
-	p.replaced = time.Now()
-	p.mu.Unlock()
+	p.noteReplaced()
 	for key, isRunning := range p.objects() {
 		if isRunning {
 			p.add(key, runningPriority)
@@ -145,7 +158,7 @@ func (p *places) regain() {
 }
 
 // errTooEarly says that an object has its turn, but a running rollout may have the right to its slot.
-var errTooEarly = errors.New("the queue is new or restored, and running rollouts take their places first")
+var errTooEarly = errors.New("the queue is new or restored, and running rollouts take their slots first")
 
 // keeper compares Kubernetes and Willow. Each replica does this, because each adds only its own objects.
 type keeper struct {
@@ -153,6 +166,9 @@ type keeper struct {
 	// missed has the objects that had no item last time. Then it may have been on its way.
 	missed map[client.ObjectKey]bool
 	outage outage
+	// state is the last result of [rollouts.stateOfQueue], since stateSince. storedState is what the record is known to have.
+	state, storedState string
+	stateSince         time.Time
 }
 
 // NeedLeaderElection is false.
@@ -180,7 +196,7 @@ func (k *keeper) look(ctx context.Context) {
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.compare(round), k.regainSlots(round, taints.QueryTaints))
+	err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.noteSettled(round), k.compare(round), k.regainSlots(round, taints.QueryTaints))
 	if err != nil {
 		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
 	}

@@ -23,10 +23,18 @@ func (r *rollouts) wasReplaced() bool {
 	return r.restores.wasRestored() || !r.places.lastReplaced().IsZero()
 }
 
+// isRegaining reports whether that was within [regainTime].
+func (r *rollouts) isRegaining() bool {
+	return r.restores.isRecent() || time.Since(r.places.lastReplaced()) < regainTime
+}
+
 // surveyUntilDone finds the rollouts that run without a slot when the controller starts.
 func (r *rollouts) surveyUntilDone(ctx context.Context) {
 	for ctx.Err() == nil {
-		err := r.survey(ctx)
+		err := r.noticeEarlierLoss(ctx)
+		if err == nil {
+			err = r.survey(ctx)
+		}
 		if err == nil {
 			close(r.surveyed)
 			return
@@ -37,7 +45,7 @@ func (r *rollouts) surveyUntilDone(ctx context.Context) {
 }
 
 func (r *rollouts) survey(ctx context.Context) error {
-	objects := &unstructured.UnstructuredList{}
+	began, objects := time.Now(), &unstructured.UnstructuredList{}
 	objects.SetGroupVersionKind(r.kind.GroupVersion().WithKind(r.kind.Kind + "List"))
 	if err := r.objects.List(ctx, objects, client.UnsafeDisableDeepCopy); err != nil {
 		return err
@@ -53,7 +61,7 @@ func (r *rollouts) survey(ctx context.Context) error {
 	if err := r.dropInFlight(ctx, unplaced); err != nil && !errors.Is(err, willow.ErrQueueNotFound) {
 		return err
 	}
-	r.places.setWithoutSlots(unplaced)
+	r.places.setWithoutSlots(unplaced, began)
 	return nil
 }
 
@@ -93,15 +101,16 @@ func (r *rollouts) dropInFlight(ctx context.Context, objects map[client.ObjectKe
 
 // regainSlots adds the items of rollouts without a slot, and looks after them until they are in flight.
 func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) error {
-	isNew := k.restores.noteFreeze(taints) || k.restores.isRecent() || time.Since(k.places.lastReplaced()) < regainTime
+	isNew := k.restores.noteFreeze(taints) || k.isRegaining()
 	if !k.isSurveyed(ctx, time.Second) {
 		return nil
 	}
+	began := time.Now()
 	running, err := k.lackingSlots(ctx, isNew)
 	if err != nil {
 		return err
 	}
-	k.places.setWithoutSlots(running)
+	k.places.setWithoutSlots(running, began)
 	for key := range running {
 		k.places.tolerateAll(key)
 		k.places.add(key, runningPriority)

@@ -59,5 +59,6 @@ func isBroken(kind Kind, object client.Object) bool {
 	}
 	// The status is older than the spec. So who scales a waiting object does not get before others.
 	replicas, updated := numberIn(typed, 0, "status", "replicas"), numberIn(typed, 0, "status", "updatedReplicas")
-	return numberIn(typed, 0, "status", "availableReplicas") < replicas || 0 < updated && updated < replicas
+	lacksPods := replicas == 0 || numberIn(typed, 0, "status", "unavailableReplicas") > 0
+	return lacksPods || numberIn(typed, 0, "status", "availableReplicas") < replicas || 0 < updated && updated < replicas
 }

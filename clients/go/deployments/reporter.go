@@ -28,6 +28,9 @@ const (
 	electionWait = 5 * time.Minute
 )
 
+// postponed is the reason of an item that is delayed without a failure.
+const postponed = "is postponed, and is tried again later"
+
 // reporter writes into each waiting object why it waits and until when, and looks after rollouts that were left alone. One replica does this for all.
 type reporter struct {
 	*rollouts
@@ -113,6 +116,9 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 		withoutTolerated(explanation, r.allTolerations(object))
 		line := r.restores.explain(explanation)
+		if r.isRegaining() {
+			line = strings.Replace(line, postponed, "is postponed, because "+errTooEarly.Error(), 1)
+		}
 		// An estimate can be older than the freeze, and does not know of rollouts without a slot.
 		if !isFrozen(explanation) && !strings.Contains(line, errNotRegained.Error()) {
 			line = r.starts.line(item.ID, line, time.Now())
@@ -201,8 +207,7 @@ func explainReason(reason willow.Reason, item willow.ItemInfo) string {
 		if item.Attempts > 0 {
 			return "has failed, and is tried again later"
 		}
-		// For example, running rollouts first take their slots in a new queue.
-		return "is postponed, and is tried again later"
+		return postponed
 	default:
 		return ""
 	}

@@ -114,6 +114,13 @@ func (r *restores) wasRestored() bool {
 	return r.known != "" && r.known != notRestored || !r.noticed.IsZero()
 }
 
+// hasRecord reports whether this replica can use the record.
+func (r *restores) hasRecord() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.isStored
+}
+
 // isRecent reports whether running rollouts may still be taking their slots after a restore.
 func (r *restores) isRecent() bool {
 	r.mu.Lock()

@@ -40,7 +40,7 @@ func (r *rollouts) kinds() []*rollouts {
 func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	for _, kind := range r.kinds() {
 		// A kind that cannot list its objects must not stop the others for ever.
-		if !kind.isSurveyed(ctx, compareEvery) && time.Since(kind.added) < roundTimeout || kind.restores.isRecent() {
+		if !kind.isSurveyed(ctx, compareEvery) && time.Since(kind.added) < roundTimeout || kind.isRegaining() {
 			return errTooEarly
 		}
 	}

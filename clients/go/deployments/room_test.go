@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -90,7 +91,7 @@ func TestAControllerThatStartsReturnsLostSlots(t *testing.T) {
 
 func TestARolloutWhoseItemHasReturnedRegainsItsSlot(t *testing.T) {
 	server, r, line := withoutSlot(t)
-	r.places.setWithoutSlots(nil)
+	r.places.setWithoutSlots(nil, time.Now())
 	r.places.noteAll(Deployment).Create(event.CreateEvent{Object: r.get(t)})
 	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && "+
 		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web")
@@ -110,6 +111,56 @@ func TestARolloutWhoseItemHasReturnedRegainsItsSlot(t *testing.T) {
 	}
 	if err := (&keeper{rollouts: r}).regainSlots(t.Context(), nil); err != nil || line["web"] != runningPriority {
 		t.Error("it waits like a new version", line, err)
+	}
+}
+
+func TestAWatchEndsWhenItsSlotIsLost(t *testing.T) {
+	r, line := withQueue(t, rolling("ReplicaSetUpdated"), "")
+	r.places.setWithoutSlots(map[client.ObjectKey]bool{request.NamespacedName: true}, time.Now().Add(time.Hour))
+	if mustEnd(t, r.start(t)); line["web"] != runningPriority {
+		t.Error("it cannot get another item", line)
+	}
+}
+
+func TestAControllerThatStartsWaitsIfTheQueueWasJustReplaced(t *testing.T) {
+	server, first, _ := withoutSlot(t)
+	settle := func(keeper *keeper) {
+		t.Helper()
+		for range 2 {
+			if err := errors.Join(keeper.restores.check(t.Context()), keeper.noteSettled(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+			keeper.stateSince = time.Time{}
+		}
+	}
+	waits := func() bool {
+		t.Helper()
+		next := replicaOf(t, server, first.objects)
+		if err := next.noticeEarlierLoss(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		return next.isRegaining()
+	}
+	keeper := &keeper{rollouts: first}
+	if settle(keeper); waits() {
+		t.Error("an ordinary restart delays rollouts")
+	}
+	shell(t, server, "willow queue taint deployments --query 'name = \"web\"' --with frozen")
+	if waits() {
+		t.Error("a freeze counts as a new queue")
+	}
+	shell(t, server, "willow queue delete deployments")
+	if !waits() {
+		t.Error("it does not miss the queue")
+	}
+	shell(t, server, "willow queue create deployments")
+	first.places.regain()
+	if settle(keeper); !waits() {
+		t.Error("a restart ends the wait")
+	}
+	first.places.replaced = time.Now().Add(-regainTime)
+	if settle(keeper); waits() {
+		t.Error("each later restart delays rollouts")
 	}
 }
 

@@ -91,7 +91,9 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	var err error
 	switch {
 	case binding(object) != "" || hasOldHash(object):
-		err = u.bind(ctx, object)
+		if err = u.bind(ctx, object); errors.Is(err, errWouldRestart) {
+			return reconcile.Result{}, nil
+		}
 	case missesItsTurn(object):
 		err = u.correctTurn(ctx, object)
 	case hasUnusedTurn(object):

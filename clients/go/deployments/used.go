@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"regexp"
 	"strconv"
 	"strings"
@@ -60,9 +61,12 @@ func binding(object client.Object) string {
 	return ""
 }
 
+// errWouldRestart says that a mutating webhook changes the template at the next write, because it is newer than the last one.
+var errWouldRestart = errors.New("an annotation would cause a rollout")
+
 // bind lets the last turn of an object admit no other version, and notes the template that has used it.
 func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
-	return r.change(ctx, object, func(annotations map[string]string) {
+	edit := func(annotations map[string]string) {
 		value := binding(object)
 		// The hash may be that of a cancelled turn, or of an earlier version.
 		if hasOldHash(object) || value != "" && !strings.HasPrefix(value, own(object, Revision)+"/") {
@@ -73,5 +77,16 @@ func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) 
 			annotations[usedBy] = value
 			annotations[Revision], _, _ = strings.Cut(value, "/")
 		}
-	})
+	}
+	// After an upgrade, this comes to Deployments that nobody has changed for long.
+	if hasCompleted(object) {
+		result := object.DeepCopy()
+		if err := changeWith(ctx, client.NewDryRunClient(r.objects), result, edit); err != nil {
+			return err
+		}
+		if templateHash(result) != templateHash(object) {
+			return errWouldRestart
+		}
+	}
+	return r.change(ctx, object, edit)
 }

@@ -150,7 +150,8 @@ spec:
   - name: hasEarlierTurn
     expression: >-
       [variables.now, variables.before].all(of, of[?'deployment.kubernetes.io/revision'].orValue('') == string(variables.running)) &&
-      !(variables.now[?'willow.dev/revision'].orValue('') in ['', string(variables.running),
+      int('0' + variables.now[?'willow.dev/revision'].orValue('').find('[0-9]+')) < variables.running &&
+      !(variables.now[?'willow.dev/revision'].orValue('') in ['',
       variables.before[?'willow.dev/revision'].orValue(''), variables.before[?'willow.dev/turn-used-by'].orValue('').split('/')[0]])
   validations:
   - expression: variables.running <= 0 || variables.successor < variables.running && !variables.hasEarlierTurn
