@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -245,12 +246,18 @@ func (r *release) must(err error) {
 	}
 }
 
+// chosen has the addresses of all tests. That of a node is free until it starts.
+var chosen sync.Map
+
 // freeAddress chooses a port that the system does not give to outgoing connections. Otherwise, one of them could take it
 // while its node restarts.
 func freeAddress(t *testing.T) string {
 	t.Helper()
 	for range 100 {
 		address := fmt.Sprintf("127.0.0.1:%d", 10_000+rand.IntN(20_000))
+		if _, isChosen := chosen.LoadOrStore(address, true); isChosen {
+			continue
+		}
 		if listener, err := net.Listen("tcp", address); err == nil {
 			listener.Close()
 			return address
