@@ -45,16 +45,20 @@ async fn add_sizes(app: &App, spaces: Vec<&mut Space>, consistency: Consistency)
     let _late = tokio::time::timeout(SIZES_TIMEOUT, adding).await;
 }
 
+/// A slow leader must not make a space look unpartitioned, or its scaling finished. So this node's own replica answers then.
+async fn partitions_of(app: &App, space: SpaceNumber) -> Option<willow_node::Partitions> {
+    for is_stale in [false, true] {
+        if let Ok(Ok(partitions)) = tokio::time::timeout(SIZES_TIMEOUT, app.backend.partitions(space, is_stale)).await {
+            return partitions;
+        }
+    }
+    None
+}
+
 /// A space with its partitions and the progress of its move, but without its size.
 pub(super) async fn describe(app: &App, record: SpaceRecord, all: &[SpaceRecord]) -> Space {
     let moved = app.backend.percent_moved(&record);
-    let partitions = match record.role {
-        Some(_) => tokio::time::timeout(SIZES_TIMEOUT, app.backend.partitions(record.space, false))
-            .await
-            .ok()
-            .and_then(|read| read.ok()?),
-        None => None,
-    };
+    let partitions = if record.role.is_some() { partitions_of(app, record.space).await } else { None };
     Space {
         partition_by: partitions.as_ref().map(|it| it.state.map.key.to_string()),
         partitions: partitions.as_ref().map(|it| it.state.hashed.widths().len() as u32),

@@ -216,6 +216,11 @@ impl Run {
     }
 
     pub(super) async fn change_placement(&mut self) {
+        self.move_and(async |_| {}).await;
+    }
+
+    /// `check` runs when the move is over, and before time jumps ahead.
+    async fn move_and(&mut self, check: impl AsyncFnOnce(&mut Self)) {
         let keys = json!({"tenant": TENANTS[0], "region": "eu", "task": "bill"});
         let (call, body) = match (self.placement, self.moves) {
             (Placement::IsolatedSpace, 0) => ("spaces/shop/isolate", json!({})),
@@ -226,7 +231,7 @@ impl Run {
             }
             (Placement::PartitionedBy(key), 1) => ("partitions/isolate", json!({"key_values": {key: keys[key]}})),
             (Placement::PartitionedBy(key), 2) => ("partitions/rejoin", json!({"key_values": {key: keys[key]}})),
-            _ => return,
+            _ => return check(self).await,
         };
         self.moves += 1;
         self.beside_workers(async |run| {
@@ -234,13 +239,24 @@ impl Run {
             let rests = |space: &Value| space["moving_to"].is_null() && space["scaling"].is_null();
             run.until("a move does not end", "GET spaces", Value::Null, |all| list(&all["spaces"]).iter().all(rests))
                 .await;
+            check(run).await;
         })
         .await;
     }
 
     /// What a probe does between its setup and its check.
     pub(super) async fn disturb(&mut self) {
-        if self.below(2) == 0 { Box::pin(self.deploy()).await } else { Box::pin(self.change_placement()).await }
+        self.disturb_and(async |_| {}).await;
+    }
+
+    /// For a check of a wait queue. A moved wait keeps its position only for seconds, unless its node has repeated it by then.
+    pub(super) async fn disturb_and(&mut self, check: impl AsyncFnOnce(&mut Self)) {
+        if self.below(2) == 0 {
+            Box::pin(self.deploy()).await;
+            check(self).await;
+        } else {
+            Box::pin(self.move_and(check)).await;
+        }
     }
 
     /// Waits until the schedule has caught up.

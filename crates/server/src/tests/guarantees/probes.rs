@@ -103,9 +103,11 @@ impl Run {
         let writer = self.begin(None, "locks", &with(reader.clone(), json!({"mode": "exclusive", "wait_ms": WAIT_MS})));
         let lock = format!("GET locks/{}", text(&first["locks"][0]["lock"]));
         self.until("the writer does not wait", &lock, Value::Null, |lock| lock["waiting"] == 1).await;
-        self.disturb().await;
-        let is_refused = self.call("locks", reader).await.is_err();
-        self.checks.ensure(lines::EXCLUSION, is_refused, &"a reader has overtaken a writer");
+        self.disturb_and(async |run| {
+            let is_refused = run.call("locks", reader).await.is_err();
+            run.checks.ensure(lines::EXCLUSION, is_refused, &"a reader has overtaken a writer");
+        })
+        .await;
         self.must("sessions/end", json!({"session": first["session"]})).await;
         self.answer(writer).await.unwrap();
     }
@@ -141,9 +143,11 @@ impl Run {
         );
         let waits = |page: &Value| list(&page["items"]).iter().any(|bucket| bucket["waiting"] == 1);
         self.until("the request does not wait", "limiter/buckets/query", json!("task = \"line\""), waits).await;
-        self.disturb().await;
-        let is_refused = self.call("limiter/counters/increment", small.clone()).await.is_err();
-        self.checks.ensure(lines::BUCKET_ORDER, is_refused, &"a small request has overtaken a large one");
+        self.disturb_and(async |run| {
+            let is_refused = run.call("limiter/counters/increment", small.clone()).await.is_err();
+            run.checks.ensure(lines::BUCKET_ORDER, is_refused, &"a small request has overtaken a large one");
+        })
+        .await;
         self.must("limiter/counters/decrement", small).await;
         self.answer(large).await.unwrap();
     }
