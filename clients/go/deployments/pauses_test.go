@@ -31,7 +31,12 @@ func TestARunningRolloutGetsTheHashOfItsTemplate(t *testing.T) {
 	progress(false, "ReplicaSetUpdated")(object)
 	conditions := object.Object["status"].(map[string]any)["conditions"].([]any)
 	conditions[0].(map[string]any)["message"] = `ReplicaSet "web-5d" is progressing.`
+	object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
 	r := newRollouts(t, object)
+	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), turnTemplate) != "" {
+		t.Error("a pause would keep a slot for a template without a ReplicaSet", err)
+	}
+	addReplicaSet(t, r, "1Gi", 1)
 	if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), turnTemplate) != templateHash(r.get(t)) {
 		t.Error("a pause before its first pod frees its slot", err)
 	}
@@ -52,6 +57,18 @@ func withMemory(memory string) map[string]any {
 	}}}
 }
 
+func addReplicaSet(t *testing.T, r *rollouts, memory string, pods int64) {
+	t.Helper()
+	set := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"replicas": pods, "template": withMemory(memory)}}}
+	set.SetGroupVersionKind(Deployment.GroupVersion().WithKind("ReplicaSet"))
+	set.SetNamespace("shop")
+	set.SetName(memory)
+	set.SetOwnerReferences([]meta.OwnerReference{*meta.NewControllerRef(r.get(t), Deployment.GroupVersionKind)})
+	if err := r.objects.Create(t.Context(), set); err != nil {
+		t.Fatal(err)
+	}
+}
+
 func TestAMissingPodKeepsAPausedSlotOnlyIfItIsOld(t *testing.T) {
 	for oldPods, want := range map[int64]bool{0: false, 1: true} {
 		object := refused("2")
@@ -61,16 +78,8 @@ func TestAMissingPodKeepsAPausedSlotOnlyIfItIsOld(t *testing.T) {
 		progress(true, "DeploymentPaused")(object)
 		object.Object["status"].(map[string]any)["unavailableReplicas"] = int64(1)
 		r := newRollouts(t, object)
-		for memory, pods := range map[string]int64{"1Gi": oldPods, "2147483648": 2} {
-			set := &unstructured.Unstructured{Object: map[string]any{"spec": map[string]any{"replicas": pods, "template": withMemory(memory)}}}
-			set.SetGroupVersionKind(Deployment.GroupVersion().WithKind("ReplicaSet"))
-			set.SetNamespace("shop")
-			set.SetName(memory)
-			set.SetOwnerReferences([]meta.OwnerReference{*meta.NewControllerRef(object, Deployment.GroupVersionKind)})
-			if err := r.objects.Create(t.Context(), set); err != nil {
-				t.Fatal(err)
-			}
-		}
+		addReplicaSet(t, r, "1Gi", oldPods)
+		addReplicaSet(t, r, "2147483648", 2)
 		if keepsSlot := Deployment.isRunning(object) || r.runsUnseen(t.Context(), r.get(t)); keepsSlot != want {
 			t.Error(oldPods, keepsSlot)
 		}

@@ -86,7 +86,9 @@ func TestACancelledTurnGoesBackToTheRunningVersion(t *testing.T) {
 		object := runs()
 		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: revision, revisionOf: "2", turnTemplate: "cancelled"})
 		object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = `ReplicaSet "web-5d" has successfully progressed.`
+		object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
 		r := newRollouts(t, object)
+		addReplicaSet(t, r, "1Gi", 3)
 		if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), Revision) != "2" || own(r.get(t), usedBy) != "2/web-5d" {
 			t.Error(revision, err, r.get(t).GetAnnotations())
 		}

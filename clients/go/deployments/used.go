@@ -31,7 +31,8 @@ func openRevision(object client.Object) string {
 func binding(object client.Object) string {
 	typed, isUnstructured := object.(*unstructured.Unstructured)
 	revision, isOpen := own(object, Revision), openRevision(object) != ""
-	if !isUnstructured || !isQueued(object) {
+	// Without a revision, no turn needs a binding. An operator may own the annotations, and would remove it again and again.
+	if !isUnstructured || !isQueued(object) || revision == "" && hasCompleted(typed) {
 		return ""
 	}
 	message, _ := conditionOf(typed, "Progressing")["message"].(string)
@@ -66,10 +67,15 @@ var errWouldRestart = errors.New("an annotation would cause a rollout")
 
 // bind lets the last turn of an object admit no other version, and notes the template that has used it.
 func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
+	value := binding(object)
+	// The hash may be that of a cancelled turn, or of an earlier version.
+	needsHash := hasOldHash(object) || value != "" && !strings.HasPrefix(value, own(object, Revision)+"/")
+	// When Kubernetes scales, it raises observedGeneration, but keeps the condition of the version before.
+	if needsHash && !r.mayHaveReplicaSet(ctx, object, templateHash(object)) {
+		return nil
+	}
 	edit := func(annotations map[string]string) {
-		value := binding(object)
-		// The hash may be that of a cancelled turn, or of an earlier version.
-		if hasOldHash(object) || value != "" && !strings.HasPrefix(value, own(object, Revision)+"/") {
+		if needsHash {
 			takeOver(object, annotations)
 			annotations[turnTemplate] = templateHash(object)
 		}
