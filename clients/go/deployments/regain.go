@@ -28,6 +28,12 @@ func (r *rollouts) isRegaining() bool {
 	return r.restores.isRecent() || time.Since(r.places.lastReplaced()) < regainTime
 }
 
+// mayRegain reports whether an object runs, and has not left the queue. One that has left keeps the annotations of its last turn.
+func (r *rollouts) mayRegain(object *unstructured.Unstructured) bool {
+	_, isLabelled := object.GetLabels()[Label]
+	return (isQueued(object) || isLabelled) && r.kind.isRunning(object)
+}
+
 // surveyUntilDone finds the rollouts that run without a slot when the controller starts.
 func (r *rollouts) surveyUntilDone(ctx context.Context) {
 	for ctx.Err() == nil {
@@ -52,7 +58,7 @@ func (r *rollouts) survey(ctx context.Context) error {
 	}
 	unplaced := map[client.ObjectKey]bool{}
 	for i := range objects.Items {
-		if object := &objects.Items[i]; r.kind.isRunning(object) {
+		if object := &objects.Items[i]; r.mayRegain(object) {
 			unplaced[client.ObjectKeyFromObject(object)] = true
 		}
 	}
@@ -128,7 +134,7 @@ func (r *rollouts) lackingSlots(ctx context.Context, areAllLost bool) (map[clien
 	for key, mayRun := range candidates {
 		object := r.kind.object()
 		switch {
-		case !mayRun || r.objects.Get(ctx, key, object, client.UnsafeDisableDeepCopy) != nil || !r.kind.isRunning(object):
+		case !mayRun || r.objects.Get(ctx, key, object, client.UnsafeDisableDeepCopy) != nil || !r.mayRegain(object):
 		// A pause has no end, and a replica of an earlier release frees its slot.
 		case areAllLost || known[key] || r.kind.isStopped(object):
 			lacking[key] = true

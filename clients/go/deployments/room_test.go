@@ -114,6 +114,20 @@ func TestARolloutWhoseItemHasReturnedRegainsItsSlot(t *testing.T) {
 	}
 }
 
+func TestAnObjectThatHasLeftTheQueueRegainsNoSlot(t *testing.T) {
+	_, r, _ := withoutSlot(t)
+	leave := func(annotations map[string]string) {
+		delete(annotations, Queue)
+		annotations[Turn] = "item/1-token"
+	}
+	if err := r.change(t.Context(), r.get(t), leave); err != nil || !Deployment.isRunning(r.get(t)) {
+		t.Fatal(err)
+	}
+	if err := r.survey(t.Context()); err != nil || len(r.places.withoutSlots()) > 0 {
+		t.Error("a failed pod takes a slot", err)
+	}
+}
+
 func TestAWatchEndsWhenItsSlotIsLost(t *testing.T) {
 	r, line := withQueue(t, rolling("ReplicaSetUpdated"), "")
 	r.places.setWithoutSlots(map[client.ObjectKey]bool{request.NamespacedName: true}, time.Now().Add(time.Hour))
