@@ -206,8 +206,8 @@ func checkBackoff(t *testing.T, replicas *replicas, queue *willow.Queue) {
 	for len(tries()) == len(before) {
 		time.Sleep(10 * time.Millisecond)
 	}
-	// The gap before may include a stall, so it is no lower bound.
-	if now := gap(tries()); now < 16*firstDelay {
+	// The gap before may include a stall, so it is no lower bound. The time of a log can be 0.5% fast.
+	if now := gap(tries()); now < 16*firstDelay*995/1000 {
 		t.Errorf("after the restart, the next try came after %s, and the one before after %s", now, gap(before))
 	}
 }
