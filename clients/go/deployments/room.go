@@ -94,11 +94,23 @@ func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, 
 	if err != nil {
 		return nil, err
 	}
-	for _, item := range waiting {
-		isSame := func(other willow.ItemInfo) bool {
+	without := func(item willow.ItemInfo) []willow.ItemInfo {
+		return slices.DeleteFunc(items, func(other willow.ItemInfo) bool {
 			return keyOf(other) == keyOf(item) && other.KeyValues["kind"] == item.KeyValues["kind"]
+		})
+	}
+	for _, item := range waiting {
+		items = append(without(item), item)
+	}
+	if len(waiting) > 0 {
+		// A rollout whose slot was in a backup has both items.
+		cluster := &willow.Search{Where: map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}}, Limit: mostSettled}
+		for item, err := range r.queue.Items(ctx, cluster, willow.InStates(willow.ItemStateInFlight)) {
+			if err != nil {
+				return nil, err
+			}
+			items = without(item)
 		}
-		items = append(slices.DeleteFunc(items, isSame), item)
 	}
 	return slices.DeleteFunc(items, func(item willow.ItemInfo) bool { return !r.mayRun(ctx, item) }), nil
 }

@@ -71,6 +71,19 @@ func TestAStartLeavesRoomForARolloutWithoutItsSlot(t *testing.T) {
 	}
 }
 
+func TestARolloutWithASlotAndAWaitingItemCountsOnce(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	r.restores.known = "restored"
+	enqueue := "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200"
+	shell(t, server, "willow rule create two 'namespace=*' --limit 2 && "+enqueue+" && "+enqueue)
+	if _, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	if running, err := r.runningWithoutSlots(t.Context()); err != nil || len(running) > 0 {
+		t.Error(running, err)
+	}
+}
+
 func TestAControllerThatStartsReturnsLostSlots(t *testing.T) {
 	server, r, line := withoutSlot(t)
 	keeper := &keeper{rollouts: r}
