@@ -18,8 +18,9 @@ impl Run {
             2 => with_schedule(queue, &keys),
             3 => with_other_app(),
             4 => {
-                let all = [("pause", json!({})), ("resume", json!({})), ("drain", json!({})), ("resume", json!({}))];
-                let mut calls = Vec::from(all.map(|(action, body)| (format!("queues/{queue}/{action}"), body)));
+                // The first queue has the schedule, which skips a due time during a drain.
+                let all = [(queue, "pause"), (queue, "resume"), (QUEUES[1], "drain"), (QUEUES[1], "resume")];
+                let mut calls = Vec::from(all.map(|(queue, action)| (format!("queues/{queue}/{action}"), json!({}))));
                 calls
                     .extend(["PUT", "PATCH"].map(|method| (format!("{method} queues/{queue}"), self.queue_settings())));
                 calls
