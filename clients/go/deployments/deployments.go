@@ -243,7 +243,7 @@ func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructu
 	isOpen := openRevision(object) == revision && !hasCompleted(object)
 	// Kubernetes may have removed the ReplicaSet again, and tools may have overwritten this annotation. So neither alone is proof.
 	admitted, _ := strconv.Atoi(revision)
-	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	newest := revisionNumber(object)
 	isNumberUsed := admitted <= newest && withdrawnRevision(object) != revision
 	return revision == "" || isOpen || isNumberUsed || r.mayHaveReplicaSet(ctx, begun, templateHash(begun))
 }

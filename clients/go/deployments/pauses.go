@@ -39,7 +39,7 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	updated := numberIn(object, 0, "status", "updatedReplicas")
 	// The hash of a later revision than the newest is that of a turn without a ReplicaSet.
 	admitted, _ := strconv.Atoi(strings.TrimPrefix(own(object, Revision), withdrawn))
-	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	newest := revisionNumber(object)
 	isAdmitted := admitted <= newest && own(object, turnTemplate) == templateHash(object)
 	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
 }
@@ -76,7 +76,7 @@ func templateHash(object *unstructured.Unstructured) string {
 	return hex.EncodeToString(hash[:8])
 }
 
-// normalizeQuantities gives equal quantities, such as 1Gi and 1073741824, the same text, because Kubernetes takes them for one version.
+// normalizeQuantities gives equal quantities, such as 1Gi and 1073741824, the same value, because Kubernetes takes them for one version.
 func normalizeQuantities(value any, areQuantities bool) {
 	switch value := value.(type) {
 	case []any:

@@ -198,8 +198,8 @@ func explainReason(reason willow.Reason, item willow.ItemInfo) string {
 	case willow.ReasonInFlight:
 		return "an earlier version is being rolled out"
 	case willow.ReasonNotDue:
-		if strings.Contains(item.Reason, errNotRegained.Error()) {
-			return "is postponed, because " + item.Reason[strings.Index(item.Reason, errNotRegained.Error()):]
+		if at := strings.Index(item.Reason, errNotRegained.Error()); at >= 0 {
+			return "is postponed, because " + item.Reason[at:]
 		}
 		if item.Reason != "" {
 			return "has failed, and is tried again later: " + strings.Join(strings.Fields(item.Reason), " ")

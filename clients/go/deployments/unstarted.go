@@ -45,7 +45,7 @@ func lacksReplicaSet(object client.Object) bool {
 // hasUnusedTurn reports whether [Revision] admits a ReplicaSet that does not exist yet.
 func hasUnusedTurn(object client.Object) bool {
 	admitted, _ := strconv.Atoi(openRevision(object))
-	newest, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	newest := revisionNumber(object)
 	return isQueued(object) && own(object, Turn) != "" && admitted > 0 && (admitted > newest || lacksReplicaSet(object))
 }
 

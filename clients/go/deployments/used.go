@@ -38,7 +38,7 @@ func binding(object client.Object) string {
 	message, _ := conditionOf(typed, "Progressing")["message"].(string)
 	name := namedReplicaSet.FindStringSubmatch(message)
 	admitted, err := strconv.Atoi(strings.TrimPrefix(revision, withdrawn))
-	running, _ := strconv.Atoi(object.GetAnnotations()[revisionOf])
+	running := revisionNumber(object)
 	// At the start of a rollback, the status still names the ReplicaSet before.
 	if running > 0 && name != nil && (revision != strconv.Itoa(running) || hasCompleted(typed) && !strings.HasSuffix(own(object, usedBy), "/"+name[1])) {
 		// The admitted version was cancelled, or this one has needed no turn. It must be able to get a deleted ReplicaSet back.
