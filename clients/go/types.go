@@ -3107,6 +3107,8 @@ type Overview struct {
 	Deadlocks *Deadlocks `json:"deadlocks,omitzero"`
 	// The last restore of the space from a backup. Absent if there was none.
 	Restored *Restored `json:"restored,omitzero"`
+	// The id of the cluster. A server that starts without its data has a new one. Earlier releases leave it out.
+	ClusterID ID `json:"cluster_id,omitzero"`
 }
 
 // ParseQueryReply is the query, or what is wrong with its text.

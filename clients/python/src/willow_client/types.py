@@ -4330,6 +4330,9 @@ class Overview(TypedDict):
     causes: NotRequired[list[Cause]]
     """What blocks work, the largest causes first. At most 10."""
 
+    cluster_id: NotRequired[Id]
+    """The id of the cluster. A server that starts without its data has a new one. Earlier releases leave it out."""
+
     deadlocks: NotRequired[Deadlocks]
     """The requests that wait for each other, as `GET /v1/deadlocks` lists them."""
 

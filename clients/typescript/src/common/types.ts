@@ -3477,6 +3477,8 @@ export interface Overview {
   age_ms: number;
   /** What blocks work, the largest causes first. At most 10. */
   causes?: Cause[];
+  /** The id of the cluster. A server that starts without its data has a new one. Earlier releases leave it out. */
+  cluster_id?: Id;
   /** The requests that wait for each other, as `GET /v1/deadlocks` lists them. */
   deadlocks?: Deadlocks;
   /**

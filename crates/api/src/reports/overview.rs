@@ -69,6 +69,10 @@ pub struct Overview {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub restored: Option<Restored>,
+    /// The id of the cluster. A server that starts without its data has a new one. Earlier releases leave it out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(value_type = Option<IdSchema>, nullable = false))]
+    pub cluster_id: Option<Id>,
 }
 
 /// A restore of a space, or of its whole cluster.

@@ -30,6 +30,12 @@ const REPEAT_MS: u64 = 1000;
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Node {
+    /// The id of the cluster.
+    #[must_use]
+    pub fn cluster_id(&self) -> Id {
+        self.inner.peers.fence.cluster
+    }
+
     /// The id of the cluster, if it was restored from a backup.
     #[must_use]
     pub fn restored_cluster(&self) -> Option<Id> {

@@ -68,6 +68,7 @@ async fn an_overview_is_shared_for_a_moment() {
     let server = Harness::start().await;
     fill(async |path: &str, body| assert!(server.post(path, &body).await.status.is_success(), "{path}")).await;
     let overview = server.get("/v1/overview").await.ok(200);
+    assert_eq!(overview["cluster_id"], server.get("/v1/cluster").await.ok(200)["id"]);
     assert_eq!((&overview["queues"]["total"], &overview["queues"]["waiting"]), (&json!(1), &json!(1)));
     assert_eq!(overview["locks"], json!({"held": 1, "waiting": 0}));
     assert_eq!(overview["minutes"].as_array().unwrap().len(), 60);

@@ -100,6 +100,7 @@ async fn read(
     let causes = causes(std::mem::take(&mut sum.causes), queues, locks, limits, consistency).await?;
     let restored = App::read(app, app.number(), GetSpace, consistency).await?.restored;
     Ok(Overview {
+        cluster_id: Some(app.backend.node().cluster_id()),
         restored: restored.map(|it| Restored { revision: it.revision.0, as_of_ms: it.as_of_ms }),
         queues: (!queues.is_restricted() || sum.queues.queues > 0).then(|| totals(&sum.queues)),
         locks: (!locks.is_restricted()).then_some(LockTotals { held: sum.locks, waiting: sum.waiting_acquires }),
