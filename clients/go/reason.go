@@ -65,6 +65,9 @@ func (r Reason) String() string {
 		}
 		return "tainted by " + strings.Join(taints, ", ")
 	case ReasonLimited:
+		if len(r.DeniedBy) == 0 {
+			return "limited by a rule that you may not read"
+		}
 		limits := make([]string, len(r.DeniedBy))
 		for i, limit := range r.DeniedBy {
 			limits[i] = fmt.Sprintf("%s (%d of %d in use)", limit.RuleName, limit.Used, limit.Limit)
