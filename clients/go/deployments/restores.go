@@ -21,14 +21,11 @@ import (
 	willow "github.com/willow-project/willow/clients/go"
 )
 
-// RestoredTaint is the key of the taint that freezes the rollouts of a cluster after Willow was restored from a backup.
+// RestoredTaint is the key of the taint that freezes the rollouts of a cluster after Willow was restored from a backup, or has lost its data.
 const RestoredTaint = "willow-restored"
 
 // recordName is the ConfigMap that has, for each queue and cluster, the origin of the data that Willow had last.
 const recordName = "willow-rollouts"
-
-// notRestored is the origin of data that comes from no backup.
-const notRestored = "not restored"
 
 // refusalGrace is how long a refusal of the record may come from an API server that has just restarted.
 const refusalGrace = 5 * time.Second
@@ -51,7 +48,7 @@ var errRecordChanged = fmt.Errorf("%w, which has changed meanwhile", errRecordRe
 // errNotAdmitted says that an object was not let go, so its item must return to the queue.
 var errNotAdmitted = errors.New("the rollout may not begin yet")
 
-// restores freezes all rollouts when Willow comes back with older data, until an operator has checked the freezes.
+// restores freezes all rollouts when Willow comes back with older data or none, until an operator has checked the freezes.
 //
 //	the origin of Willow's data differs from the record ─► taint the queue ─► update the record
 //
@@ -63,18 +60,18 @@ type restores struct {
 
 	mu sync.Mutex
 	// known is the origin that this replica has last compared with the record.
-	known string
+	known origin
 	// isStored is whether the record is known to have it. Until then, the record is read again every [compareEvery].
 	isStored bool
 	// compared is when a check has last come to a result.
 	compared time.Time
 	// frozen is the origin for which this replica has last tainted the queue.
-	frozen string
+	frozen origin
 	// refusedSince is when the API server began to refuse the record. It is zero after any other response.
 	refusedSince time.Time
 	// noticed is when this replica has first seen the freeze of the origin noticedOf.
 	noticed   time.Time
-	noticedOf string
+	noticedOf origin
 }
 
 // admit fails unless the turn of an object counts. Willow may have granted it before any replica has noticed a restore.
@@ -111,7 +108,7 @@ func (r *restores) noteFreeze(taints []willow.QueryTaints) bool {
 func (r *restores) wasRestored() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.known != "" && r.known != notRestored || !r.noticed.IsZero()
+	return r.known.restore != "" && r.known.restore != notRestored || !r.noticed.IsZero()
 }
 
 // hasRecord reports whether this replica can use the record.
@@ -142,30 +139,27 @@ func (r *restores) check(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	origin, asOf := originOf(overview)
+	current, asOf := originOf(overview)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if origin == r.known && (r.isStored || time.Since(r.compared) < compareEvery) {
+	if r.known.covers(current) && (r.isStored || time.Since(r.compared) < compareEvery) {
 		return nil
 	}
 	record, err := r.load(ctx)
 	if err != nil && !errors.Is(err, errRecordRefused) {
 		return err
 	}
-	key, stored := r.key(), ""
-	if record != nil {
-		stored, _, _ = unstructured.NestedString(record.Object, "data", key)
-	}
-	if last := cmp.Or(stored, r.known); last != "" && last != origin && (r.known != origin || r.frozen != origin) {
+	stored := originIn(record, r.key())
+	if current.replaces(cmp.Or(stored, r.known)) && (r.known != current || r.frozen != current) {
 		if err := r.freeze(ctx, asOf); err != nil {
 			return err
 		}
-		r.frozen, r.noticed, r.noticedOf = origin, time.Now(), origin
+		r.frozen, r.noticed, r.noticedOf = current, time.Now(), current
 	}
-	r.known, r.isStored = origin, stored == origin
+	r.known, r.isStored = current, stored.covers(current)
 	if record != nil && !r.isStored {
 		// After a failure, a later check tries again. Meanwhile, the taint is in place.
-		err := r.store(ctx, record, key, origin)
+		err := r.store(ctx, record, current.fields(r.key()))
 		if isOutdated(err) || apierrors.IsAlreadyExists(err) {
 			// The other writer may have stored another key.
 			r.compared = time.Time{}
@@ -186,7 +180,7 @@ func (r *restores) key() string { return notInKey.ReplaceAllString(r.queue.Name(
 // keepRecord stores the record again if it was deleted. Otherwise, a restore while no controller runs would go unnoticed.
 func (r *restores) keepRecord(ctx context.Context) error {
 	r.mu.Lock()
-	origin, isDue := r.known, r.isStored && time.Since(r.compared) >= recordLife
+	known, isDue := r.known, r.isStored && time.Since(r.compared) >= recordLife
 	if isDue {
 		r.compared = time.Now()
 	}
@@ -200,10 +194,10 @@ func (r *restores) keepRecord(ctx context.Context) error {
 	if client.IgnoreNotFound(err) != nil {
 		return err
 	}
-	if stored, _, _ := unstructured.NestedString(record.Object, "data", r.key()); stored != "" {
+	if originIn(record, r.key()) != (origin{}) {
 		return nil
 	}
-	return r.store(ctx, record, r.key(), origin)
+	return r.store(ctx, record, known.fields(r.key()))
 }
 
 // fetch reads the record. After a failure, it has only its name.
@@ -242,23 +236,16 @@ func (r *restores) load(ctx context.Context) (*unstructured.Unstructured, error)
 }
 
 // store fails if another replica has changed the record meanwhile.
-func (r *restores) store(ctx context.Context, record *unstructured.Unstructured, key, origin string) error {
-	if err := unstructured.SetNestedField(record.Object, origin, "data", key); err != nil {
-		return err
+func (r *restores) store(ctx context.Context, record *unstructured.Unstructured, fields map[string]string) error {
+	for key, value := range fields {
+		if err := unstructured.SetNestedField(record.Object, value, "data", key); err != nil {
+			return err
+		}
 	}
 	if record.GetResourceVersion() == "" {
 		return r.objects.Create(ctx, record)
 	}
 	return r.objects.Update(ctx, record)
-}
-
-// originOf returns a text that differs for each restore, and the time that the backup showed.
-func originOf(overview *willow.Overview) (origin, asOf string) {
-	if overview.Restored == nil {
-		return notRestored, ""
-	}
-	asOf = time.UnixMilli(int64(overview.Restored.AsOf)).UTC().Format(time.RFC3339)
-	return fmt.Sprintf("restored at revision %d", overview.Restored.Revision), asOf
 }
 
 func (r *restores) freeze(ctx context.Context, asOf string) error {
@@ -277,7 +264,7 @@ func (r *restores) query() string {
 
 // reason says why the taint is there, and how to remove it.
 func (r *restores) reason(taint willow.Taint) string {
-	cause := "Willow has other data than before; check its freezes"
+	cause := "Willow has other data than before; check its rules and freezes"
 	if taint.Value != "" {
 		cause = "Willow was restored as of " + taint.Value + "; repeat all later freezes"
 	}

@@ -147,3 +147,40 @@ func TestTheRecordNeedsNoTypeInTheScheme(t *testing.T) {
 		t.Error("a new replica does not notice the restore", err)
 	}
 }
+
+func TestAWillowWithoutItsDataFreezesRollouts(t *testing.T) {
+	original, _ := backedUp(t)
+	objects := fake.NewClientBuilder().Build()
+	running := replicaOf(t, original, objects)
+	if err := running.restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal(err)
+	}
+	for name, r := range map[string]*rollouts{"running": running, "new": replicaOf(t, original, objects)} {
+		empty, _ := backedUp(t)
+		r.servers = empty.Client(t)
+		r.queue = r.servers.Queue("deployments")
+		if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
+			t.Errorf("a %s replica lets the rollout begin: %v", name, err)
+		}
+	}
+}
+
+func TestARecordOfAnEarlierReleaseFreezesNothing(t *testing.T) {
+	server, _ := backedUp(t)
+	key := "deployments.main"
+	for name, data := range map[string]map[string]string{
+		"an upgrade":                   {key: notRestored},
+		"a restore during a downgrade": {key: notRestored, clusterKey(key): "restored at revision 7, another-cluster"},
+	} {
+		record := &corev1.ConfigMap{Data: data}
+		record.Namespace, record.Name = "willow-system", recordName
+		objects := fake.NewClientBuilder().WithObjects(record).Build()
+		if err := replicaOf(t, server, objects).restores.admit(t.Context(), refused("2")); err != nil {
+			t.Error(name, err)
+		}
+		if err := objects.Get(t.Context(), client.ObjectKeyFromObject(record), record); err != nil || record.Data[key] != notRestored ||
+			!strings.HasPrefix(record.Data[clusterKey(key)], notRestored+", ") {
+			t.Error(name, record.Data, err)
+		}
+	}
+}

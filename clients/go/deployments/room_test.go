@@ -73,7 +73,7 @@ func TestAStartLeavesRoomForARolloutWithoutItsSlot(t *testing.T) {
 
 func TestARolloutWithASlotAndAWaitingItemCountsOnce(t *testing.T) {
 	server, r, _ := withoutSlot(t)
-	r.restores.known = "restored"
+	r.restores.known = origin{restore: "restored"}
 	enqueue := "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200"
 	shell(t, server, "willow rule create two 'namespace=*' --limit 2 && "+enqueue+" && "+enqueue)
 	if _, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{}); err != nil {

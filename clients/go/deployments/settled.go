@@ -34,7 +34,7 @@ func (r *rollouts) stateOfQueue(ctx context.Context) (string, error) {
 		return "", err
 	}
 	origin, _ := originOf(overview)
-	return fmt.Sprintf("revision %d, %s", queue.Revision, origin), nil
+	return fmt.Sprintf("revision %d, %s", queue.Revision, origin.restore), nil
 }
 
 // noticeEarlierLoss lets a controller that starts act as if it had seen the loss of the queue.
@@ -78,7 +78,7 @@ func (k *keeper) noteSettled(ctx context.Context) error {
 		return client.IgnoreNotFound(err)
 	}
 	if stored, _, _ := unstructured.NestedString(record.Object, "data", k.restores.settledKey()); stored != state {
-		if err := k.restores.store(ctx, record, k.restores.settledKey(), state); err != nil {
+		if err := k.restores.store(ctx, record, map[string]string{k.restores.settledKey(): state}); err != nil {
 			return err
 		}
 	}

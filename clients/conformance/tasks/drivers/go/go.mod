@@ -2,6 +2,6 @@ module github.com/willow-project/willow/clients/conformance/tasks/drivers/go
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270101221544-8a74a47fd3c3
+require github.com/willow-project/willow/clients/go v0.0.0-20270102040200-199139e06fad
 
 replace github.com/willow-project/willow/clients/go => ../../../../go
