@@ -17,6 +17,10 @@ import (
 // Only Kubernetes can compute the name, and its status has that of the first version that it has refused. So the name may need a correction.
 const turnAdmits = "willow.dev/turn-admits"
 
+// turnGeneration is the annotation with the generation at which a turn was granted. By it, the policy willow-queue-turns recognizes a
+// manifest that was exported during a turn that has ended.
+const turnGeneration = "willow.dev/turn-generation"
+
 // askEvery is how long a start waits for its ReplicaSet before it suspects the name.
 const askEvery = time.Second
 

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptrace"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -29,7 +30,7 @@ const (
 	mostDoubts = 3
 )
 
-// begin lets an object go, unless this has happened already. It returns nil if there is no such object. Until oldFailure, a failure
+// begin lets an object go, unless this has happened already. It returns nil if the object is deleted. Until oldFailure, a failure
 // may be that of the version before.
 func (r *rollouts) begin(
 	ctx context.Context, request reconcile.Request, slot *claim,
@@ -40,6 +41,9 @@ func (r *rollouts) begin(
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
 		if err != nil {
 			return nil, oldFailure, client.IgnoreNotFound(err)
+		}
+		if object.GetDeletionTimestamp() != nil {
+			return nil, oldFailure, nil
 		}
 		item, hasIt := r.items.Item(request)
 		if !isHeld(r.kind, object) {
@@ -132,7 +136,7 @@ func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt boo
 // isRefusal reports whether the API server has certainly changed nothing.
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
-	return errors.Is(err, errPausedAgain) || errors.Is(err, errNotAdmitted) ||
+	return errors.Is(err, errPausedAgain) || errors.Is(err, errTemplateChanges) || errors.Is(err, errNotAdmitted) ||
 		!errors.Is(err, errRepeated) && errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
 }
 
@@ -155,6 +159,7 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 	turn := map[string]string{Turn: turnOf(item), TurnFor: string(object.GetUID())}
 	if revision := refusedRevision(object); revision != "" {
 		turn[Revision], turn[turnTemplate], turn[turnAdmits] = revision, templateHash(object), admitting(object, revision)
+		turn[turnGeneration] = strconv.FormatInt(object.GetGeneration(), 10)
 		if revision == object.GetAnnotations()[revisionOf] {
 			// The number is that of a deleted ReplicaSet, so it does not show when this template gets one.
 			turn[turnTemplate] = ""
@@ -198,14 +203,18 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	maps.Copy(annotations, add)
 	object.SetAnnotations(annotations)
 	patch := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})
-	if isMarked(before) {
-		// If the policy undid the change, the object would look like a new version, and get one turn after the other.
+	isRetry := add[Revision] != "" && strings.HasPrefix(own(before, Revision), withdrawn)
+	if isMarked(before) || isRetry {
+		// If admission undid or extended the change, the object would look like a new version, and get one turn after the other.
 		result := object.DeepCopy()
 		if err := objects.Patch(ctx, result, patch, client.DryRunAll); err != nil {
 			return err
 		}
 		if isMarked(result) {
 			return errPausedAgain
+		}
+		if isRetry && templateHash(result) != templateHash(before) {
+			return errTemplateChanges
 		}
 	}
 	var sent atomic.Int32
@@ -215,6 +224,10 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	}
 	return err
 }
+
+// errTemplateChanges says that no turn can be for the current version. The withdrawal of the last turn has applied an idempotent webhook.
+var errTemplateChanges = errors.New("a mutating webhook changes the pod template at each write, so each turn makes a new version; " +
+	"let the webhook skip updates that keep the template, or remove the annotation " + Queue)
 
 // errRepeated says that client-go has retried a request by itself. It returns only the last response.
 var errRepeated = errors.New("after an earlier try with an unknown result")

@@ -128,7 +128,9 @@ func TestAnAnnotationCausesNoRolloutOfAnIdleDeployment(t *testing.T) {
 	object := runs()
 	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", revisionOf: "1"})
 	object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = `ReplicaSet "web-5d" has progressed.`
+	object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
 	r := newRollouts(t, object)
+	addReplicaSet(t, r, "1Gi", 3)
 	mutate := func(ctx context.Context, inner client.WithWatch, object client.Object, patch client.Patch, options ...client.PatchOption) error {
 		err := inner.Patch(ctx, object, patch, options...)
 		return errors.Join(err, unstructured.SetNestedField(object.(*unstructured.Unstructured).Object, "high", "spec", "template", "spec", "priorityClassName"))
@@ -136,5 +138,31 @@ func TestAnAnnotationCausesNoRolloutOfAnIdleDeployment(t *testing.T) {
 	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{Patch: mutate})
 	if err := r.bind(t.Context(), r.get(t)); !errors.Is(err, errWouldRestart) || own(r.get(t), usedBy) != "" {
 		t.Error("the webhook has changed its template", err)
+	}
+}
+
+func TestAWebhookThatAlwaysChangesTheTemplateIsNamed(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Revision: withdrawn + "2"})
+	r := newRollouts(t, object)
+	stamp := func(ctx context.Context, inner client.WithWatch, object client.Object, patch client.Patch, options ...client.PatchOption) error {
+		err := inner.Patch(ctx, object, patch, options...)
+		return errors.Join(err, unstructured.SetNestedField(object.(*unstructured.Unstructured).Object, "now", "spec", "template", "metadata", "name"))
+	}
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{Patch: stamp})
+	if err := <-r.start(t); !errors.Is(err, errTemplateChanges) || own(r.get(t), Turn) != "" || r.items.(*fakeItems).refunds != 1 {
+		t.Error("it gets one turn after the other", err)
+	}
+}
+
+func TestAnObjectThatIsBeingDeletedGetsNoTurn(t *testing.T) {
+	object := refused("2")
+	object.SetFinalizers([]string{"foregroundDeletion"})
+	r := newRollouts(t, object)
+	if err := r.objects.Delete(t.Context(), object); err != nil {
+		t.Fatal(err)
+	}
+	if err := <-r.start(t); err != nil || own(r.get(t), Turn) != "" || r.items.(*fakeItems).refunds != 1 {
+		t.Error("it has had a turn", err)
 	}
 }

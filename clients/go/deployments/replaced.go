@@ -65,7 +65,7 @@ func (r *rollouts) nameLease(ctx context.Context, object *unstructured.Unstructu
 
 // takeOver makes the annotations of a turn those of this object. It drops what was copied from another one.
 func takeOver(object client.Object, annotations map[string]string) {
-	for _, name := range []string{Turn, Revision, usedBy, turnTemplate, turnAdmits} {
+	for _, name := range []string{Turn, Revision, usedBy, turnTemplate, turnAdmits, turnGeneration} {
 		if own(object, name) == "" {
 			delete(annotations, name)
 		}

@@ -42,6 +42,18 @@ func (r *rollouts) mayHaveReplicaSet(ctx context.Context, object *unstructured.U
 	return hash == "" || err != nil || hasTemplate(sets, hash)
 }
 
+// currentReplicaSet returns the name of the ReplicaSet with the current template. It is empty if there is none.
+func (r *rollouts) currentReplicaSet(ctx context.Context, object *unstructured.Unstructured) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	sets, err := r.replicaSets(ctx, object)
+	hash := templateHash(object)
+	if at := slices.IndexFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash }); at >= 0 {
+		return sets[at].GetName(), nil
+	}
+	return "", err
+}
+
 func hasTemplate(sets []unstructured.Unstructured, hash string) bool {
 	return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash })
 }

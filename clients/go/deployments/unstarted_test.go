@@ -88,8 +88,9 @@ func TestACancelledTurnGoesBackToTheRunningVersion(t *testing.T) {
 		object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = `ReplicaSet "web-5d" has successfully progressed.`
 		object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
 		r := newRollouts(t, object)
+		// After a rollback, the status may name another ReplicaSet.
 		addReplicaSet(t, r, "1Gi", 3)
-		if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), Revision) != "2" || own(r.get(t), usedBy) != "2/web-5d" {
+		if _, err := (&unstarted{r}).Reconcile(t.Context(), request); err != nil || own(r.get(t), usedBy) != "2/1Gi" || binding(r.get(t)) != "" {
 			t.Error(revision, err, r.get(t).GetAnnotations())
 		}
 		if own(r.get(t), turnTemplate) != templateHash(r.get(t)) {

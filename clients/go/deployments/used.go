@@ -39,8 +39,7 @@ func binding(object client.Object) string {
 	name := namedReplicaSet.FindStringSubmatch(message)
 	admitted, err := strconv.Atoi(strings.TrimPrefix(revision, withdrawn))
 	running := revisionNumber(object)
-	// At the start of a rollback, the status still names the ReplicaSet before.
-	if running > 0 && name != nil && (revision != strconv.Itoa(running) || hasCompleted(typed) && !strings.HasSuffix(own(object, usedBy), "/"+name[1])) {
+	if running > 0 && name != nil && (revision != strconv.Itoa(running) || mayBeBoundToOther(typed, name[1])) {
 		// The admitted version was cancelled, or this one has needed no turn. It must be able to get a deleted ReplicaSet back.
 		isCurrent := numberIn(typed, 0, "status", "observedGeneration") >= object.GetGeneration()
 		if hasCompleted(typed) || admitted <= running && isCurrent {
@@ -62,6 +61,11 @@ func binding(object client.Object) string {
 	return ""
 }
 
+// mayBeBoundToOther reports whether the binding of a completed rollout names another ReplicaSet than the status, and is for another template.
+func mayBeBoundToOther(object *unstructured.Unstructured, name string) bool {
+	return hasCompleted(object) && !strings.HasSuffix(own(object, usedBy), "/"+name) && own(object, turnTemplate) != templateHash(object)
+}
+
 // errWouldRestart says that a mutating webhook changes the template at the next write, because it is newer than the last one.
 var errWouldRestart = errors.New("an annotation would cause a rollout")
 
@@ -69,10 +73,22 @@ var errWouldRestart = errors.New("an annotation would cause a rollout")
 func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
 	value := binding(object)
 	// The hash may be that of a cancelled turn, or of an earlier version.
-	needsHash := hasOldHash(object) || value != "" && !strings.HasPrefix(value, own(object, Revision)+"/")
-	// When Kubernetes scales, it raises observedGeneration, but keeps the condition of the version before.
-	if needsHash && !r.mayHaveReplicaSet(ctx, object, templateHash(object)) {
-		return nil
+	if value == "" && own(object, Revision) == object.GetAnnotations()[revisionOf] && openRevision(object) == "" {
+		// Only the hash is due. A rollback may have used the number of a turn, so check the name, too.
+		value = own(object, usedBy)
+	}
+	revision, name, _ := strings.Cut(value, "/")
+	needsHash := hasOldHash(object) || value != "" && (revision != own(object, Revision) || mayBeBoundToOther(object, name))
+	if needsHash {
+		// Kubernetes keeps the condition of the version before when it scales, and in a rollback that leaves no old pods.
+		switch actual, err := r.currentReplicaSet(ctx, object); {
+		case err != nil && !processRefusals.say(ctx, err):
+			return err
+		case err == nil && actual == "":
+			return nil
+		case err == nil && name != "":
+			value = revision + "/" + actual
+		}
 	}
 	edit := func(annotations map[string]string) {
 		if needsHash {
@@ -80,8 +96,7 @@ func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) 
 			annotations[turnTemplate] = templateHash(object)
 		}
 		if value != "" {
-			annotations[usedBy] = value
-			annotations[Revision], _, _ = strings.Cut(value, "/")
+			annotations[usedBy], annotations[Revision] = value, revision
 		}
 	}
 	// After an upgrade, this comes to Deployments that nobody has changed for long.

@@ -168,6 +168,57 @@ spec:
   policyName: willow-queue-undo
   validationActions: [Deny]
 ---
+# A manifest that was exported during a turn would grant that turn again, without a slot.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: willow-queue-turns
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [apps]
+      apiVersions: [v1]
+      operations: [UPDATE]
+      resources: [deployments]
+  matchConditions:
+  - name: has-a-turn
+    expression: >-
+      ['queue', 'revision', 'turn', 'turn-for', 'turn-generation'].all(name, 'willow.dev/' + name in object.metadata.?annotations.orValue({})) &&
+      object.metadata.annotations['willow.dev/turn-for'] == oldObject.metadata.uid
+  variables:
+  - name: now
+    expression: object.metadata.annotations
+  - name: before
+    expression: oldObject.metadata.?annotations.orValue({})
+  - name: revision
+    expression: variables.now['willow.dev/revision']
+  - name: opensTurn
+    expression: >-
+      variables.revision != variables.before[?'willow.dev/revision'].orValue('') &&
+      !variables.now[?'willow.dev/turn-used-by'].orValue('').startsWith(variables.revision + '/') &&
+      (variables.before[?'willow.dev/revision'].orValue('') == 'withdrawn-' + variables.revision ||
+      oldObject.status.?conditions.orValue([]).exists(c, c.?message.orValue('').contains('revision ' + variables.revision + ' waits for its turn')))
+  # A controller of an earlier release grants a new turn, but leaves the generation of the last one.
+  - name: isByEarlierRelease
+    expression: >-
+      variables.now['willow.dev/turn-generation'] == variables.before[?'willow.dev/turn-generation'].orValue('') &&
+      variables.now['willow.dev/turn'] != variables.before[?'willow.dev/turn'].orValue('')
+  validations:
+  - expression: >-
+      !variables.opensTurn || variables.isByEarlierRelease ||
+      variables.now['willow.dev/turn-generation'] == string(oldObject.metadata.generation)
+    message: >-
+      this manifest was exported during a turn in the queue of Willow that has ended; remove the annotation willow.dev/revision from it
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: willow-queue-turns
+spec:
+  policyName: willow-queue-turns
+  validationActions: [Deny]
+---
 # A Job waits if it is created with "suspend: true".
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

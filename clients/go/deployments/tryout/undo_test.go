@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	apps "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/willow-project/willow/clients/go/deployments"
 )
@@ -96,4 +97,20 @@ func undoWithoutController(s *stage) string {
 	s.untilHeld("web")
 	s.onlyUndoTo(3, good)
 	return undoGuarded
+}
+
+func rollbackWithoutSurge(s *stage) string {
+	s.twoVersions(func(deployment *apps.Deployment) {
+		deployment.Spec.Replicas = new(int32(1))
+		deployment.Spec.Strategy.RollingUpdate = &apps.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt(0)), MaxUnavailable: new(intstr.FromInt(1))}
+	})
+	defer s.fill()()
+	s.kubectl("rollout undo deployment/web")
+	s.untilDone("web", good)
+	s.until("the rollback is bound", func() bool { return s.get("web").Annotations[deployments.Revision] == "3" })
+	_, name, _ := strings.Cut(s.get("web").Annotations["willow.dev/turn-used-by"], "/")
+	if image := s.kubectl("get replicaset %s --output 'jsonpath={..image}'", name); strings.TrimSpace(image) != good {
+		s.fail("its turn names the ReplicaSet of %s", image)
+	}
+	return "it bypasses the queue, and its turn names the right ReplicaSet"
 }

@@ -1,9 +1,12 @@
 package tryout
 
 import (
+	"encoding/json"
 	"fmt"
 	"strings"
 	"time"
+
+	apps "k8s.io/api/apps/v1"
 
 	"github.com/willow-project/willow/clients/go/deployments"
 )
@@ -61,4 +64,26 @@ func rejectedAheadOfOthers(s *stage) string {
 	s.until("second has failed", func() bool { return s.get("second").Annotations[deployments.Revision] == "withdrawn-2" })
 	s.untilDone("web", good+"-2")
 	return "it starts after one turn of each"
+}
+
+func exportOfEndedTurn(s *stage) string {
+	s.rejectAfterTurn()
+	s.running("web")
+	s.setImage("web", rejected)
+	var export *apps.Deployment
+	s.until("web has its turn", func() bool { export = s.get("web"); return export.Annotations[deployments.Revision] == "2" })
+	s.run(`willow queue taint deployments --query 'namespace = "%s"' --with frozen`, s.namespace)
+	defer s.run(`willow queue taint deployments --query 'namespace = "%s"' --none`, s.namespace)
+	s.until("the turn is withdrawn", func() bool { return s.get("web").Annotations[deployments.Revision] == "withdrawn-2" })
+	replace := func() string {
+		export.APIVersion, export.Kind, export.ResourceVersion = "apps/v1", "Deployment", ""
+		text, err := json.Marshal(export)
+		s.must(err)
+		return "replace --filename " + write(s, s.manifests(), "export.json", text)
+	}
+	s.refuses("remove the annotation "+deployments.Revision, replace())
+	delete(export.Annotations, deployments.Revision)
+	s.kubectl("%s", replace())
+	s.setImage("web", good)
+	return "rejected, and its fix works"
 }
