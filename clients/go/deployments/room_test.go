@@ -2,6 +2,10 @@ package deployments
 
 import (
 	"errors"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -56,7 +60,10 @@ func tryStart(t *testing.T, r *rollouts, namespace string) error {
 func TestAStartLeavesRoomForARolloutWithoutItsSlot(t *testing.T) {
 	server, r, _ := withoutSlot(t)
 	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && willow rule create hourly name=web --limit 0 --per 1h")
-	for _, step := range []string{"true", "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200"} {
+	for _, step := range []string{
+		"true", "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200",
+		`willow queue pause deployments --query 'name = "web"'`,
+	} {
 		shell(t, server, step)
 		if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "shop/web, under one") {
 			t.Errorf("after `%s`, a start takes the slot: %v", step, err)
@@ -68,6 +75,35 @@ func TestAStartLeavesRoomForARolloutWithoutItsSlot(t *testing.T) {
 	shell(t, server, "willow override create one two namespace=shop --limit 2")
 	if err := tryStart(t, r, "shop"); err != nil {
 		t.Error("there is room for both", err)
+	}
+}
+
+func TestAStartLeavesRoomIfItCannotReadItsLimits(t *testing.T) {
+	for status, body := range map[int]string{
+		http.StatusForbidden: `{"status": 403, "code": "FORBIDDEN", "title": "Forbidden", "detail": "it needs limits.read"}`,
+		http.StatusOK:        `{"rules": [], "truncated": true}`,
+	} {
+		server, r, _ := withoutSlot(t)
+		target, err := url.Parse(server.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		proxy := httptest.NewServer(http.HandlerFunc(func(answer http.ResponseWriter, call *http.Request) {
+			if !strings.HasSuffix(call.URL.Path, "/explain") {
+				httputil.NewSingleHostReverseProxy(target).ServeHTTP(answer, call)
+				return
+			}
+			answer.Header().Set("Content-Type", "application/problem+json")
+			answer.WriteHeader(status)
+			_, _ = answer.Write([]byte(body))
+		}))
+		t.Cleanup(proxy.Close)
+		if r.servers, err = willow.New(proxy.URL); err != nil {
+			t.Fatal(err)
+		}
+		if err := tryStart(t, r, "other"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "cannot read") {
+			t.Error(status, err)
+		}
 	}
 }
 
