@@ -13,6 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/runtime/schema"
 	"k8s.io/apimachinery/pkg/types"
+	"k8s.io/apimachinery/pkg/util/cache"
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
@@ -51,7 +52,7 @@ func newRollouts(t *testing.T, object *unstructured.Unstructured) *rollouts {
 	}
 	r := &rollouts{
 		kind: Deployment, objects: fake.NewClientBuilder().WithObjects(object).Build(), events: events.NewFakeRecorder(100),
-		servers: servers, queue: servers.Queue("deployments"), items: &fakeItems{},
+		servers: servers, queue: servers.Queue("deployments"), items: &fakeItems{}, rewritten: cache.NewExpiring(),
 	}
 	r.live = r.objects
 	r.restores = &restores{rollouts: r, cluster: "main", namespace: "willow-system"}

@@ -37,7 +37,7 @@ func (r *rollouts) begin(
 ) (object *unstructured.Unstructured, oldFailure time.Time, err error) {
 	// failure ends the turn, unless a start that was in doubt turns out to have taken effect.
 	var failure error
-	for doubts := 0; ; {
+	for doubts, hasAsked := 0, false; ; {
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
 		if err != nil {
 			return nil, oldFailure, client.IgnoreNotFound(err)
@@ -62,6 +62,11 @@ func (r *rollouts) begin(
 		}
 		if failure != nil {
 			return nil, oldFailure, failure
+		}
+		if !hasAsked && doubts == 0 && r.isReverted(ctx, object) {
+			hasAsked = !isOutdated(r.askAgain(ctx, object))
+			wait.For(ctx.Done(), lookEvery)
+			continue
 		}
 		if err = r.admit(ctx, object, item, slot); err != nil {
 			err = fmt.Errorf("%w: %w", errNotAdmitted, err)
@@ -174,7 +179,7 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 
 // adopt lets a running rollout name its lease, if it has a new one.
 func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
-	if !r.kind.isRunning(object) || tokenOf(object, item.Item) == item.LeaseToken {
+	if !r.kind.needsSlot(object) || tokenOf(object, item.Item) == item.LeaseToken {
 		return nil
 	}
 	// This comes first, so that a replica which has lost its lease does not replace the token of another one.

@@ -20,6 +20,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/cache"
 	"k8s.io/client-go/tools/events"
 	"k8s.io/client-go/util/workqueue"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -92,7 +93,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	rollouts := &rollouts{
 		kind: options.Kind, objects: manager.GetClient(), live: manager.GetAPIReader(), events: manager.GetEventRecorder(name),
 		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations, doubtTime: writeTimeout,
-		slowFailure: compareEvery, added: time.Now(), surveyed: make(chan struct{}),
+		slowFailure: compareEvery, added: time.Now(), surveyed: make(chan struct{}), rewritten: cache.NewExpiring(),
 	}
 	rollouts.restores = &restores{rollouts: rollouts, cluster: options.Cluster, namespace: cmp.Or(options.Namespace, pod.Namespace())}
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
@@ -173,6 +174,8 @@ type rollouts struct {
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
+	// rewritten has the uids of the objects that have lately got their annotations back.
+	rewritten *cache.Expiring
 }
 
 // heldItems is the part of the work queue that a running rollout uses.

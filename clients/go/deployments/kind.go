@@ -80,6 +80,12 @@ func (k Kind) isRunning(object *unstructured.Unstructured) bool {
 	return !isOver
 }
 
+// needsSlot reports whether a rollout runs, or can begin at any time because its turn is not withdrawn yet.
+func (k Kind) needsSlot(object *unstructured.Unstructured) bool {
+	canBegin := hasUnusedTurn(object) && lacksReplicaSet(object) && !k.isStopped(object) && object.GetDeletionTimestamp() == nil
+	return canBegin || k.isRunning(object)
+}
+
 // deploymentProgress looks at the same fields as "kubectl rollout status".
 func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	progressing := conditionOf(object, "Progressing")
@@ -92,12 +98,18 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 	if hasCompleted(object) {
 		return true, nil
 	}
-	if progressing["reason"] == deadlineExceeded {
+	if hasMissedDeadline(object) {
 		return false, fmt.Errorf("the rollout of %s has exceeded its deadline", object.GetName())
 	}
 	wanted, updated := numberIn(object, 1, "spec", "replicas"), numberIn(object, 0, "status", "updatedReplicas")
 	isDone := updated >= wanted && numberIn(object, 0, "status", "replicas") <= updated && numberIn(object, 0, "status", "availableReplicas") >= updated
 	return isDone, nil
+}
+
+// hasMissedDeadline stays true through a pause, and until the rollout makes progress again.
+func hasMissedDeadline(object client.Object) bool {
+	typed, isUnstructured := object.(*unstructured.Unstructured)
+	return isUnstructured && conditionOf(typed, "Progressing")["reason"] == deadlineExceeded
 }
 
 func numberIn(object *unstructured.Unstructured, otherwise int64, path ...string) int64 {

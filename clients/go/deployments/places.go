@@ -48,6 +48,8 @@ type places struct {
 	active map[client.ObjectKey]bool
 	// regaining has the running objects that tolerate every taint.
 	regaining map[client.ObjectKey]bool
+	// recovered has the running objects that make progress again after a missed deadline, which has freed their slots.
+	recovered map[client.ObjectKey]bool
 	// unplaced has the running objects that have yet to regain their slots.
 	unplaced     map[client.ObjectKey]bool
 	unplacedAsOf time.Time
@@ -57,13 +59,13 @@ type places struct {
 
 // noteAll sees all events, and lets all pass.
 func (p *places) noteAll(kind Kind) predicate.Predicate {
-	note := func(object client.Object, exists bool) bool {
+	note := func(object client.Object, exists, hadFailed bool) bool {
 		typed, isUnstructured := object.(*unstructured.Unstructured)
-		isRunning := isUnstructured && kind.isRunning(typed)
+		isRunning := isUnstructured && kind.needsSlot(typed)
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		if p.active == nil {
-			p.active, p.regaining = map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
+			p.active, p.regaining, p.recovered = map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
 		}
 		key, tolerations := client.ObjectKeyFromObject(object), []willow.Toleration(nil)
 		if exists && object.GetDeletionTimestamp() == nil && (isRunning || isHeld(kind, object)) {
@@ -73,6 +75,9 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		}
 		if !p.active[key] {
 			delete(p.regaining, key)
+			delete(p.recovered, key)
+		} else if hadFailed && !hasMissedDeadline(object) {
+			p.recovered[key] = true
 		}
 		if p.tolerator != nil && !p.regaining[key] {
 			p.tolerator.Tolerate(reconcile.Request{NamespacedName: key}, tolerations...)
@@ -80,9 +85,9 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		return true
 	}
 	return predicate.Funcs{
-		CreateFunc: func(e event.CreateEvent) bool { return note(e.Object, true) },
-		UpdateFunc: func(e event.UpdateEvent) bool { return note(e.ObjectNew, true) },
-		DeleteFunc: func(e event.DeleteEvent) bool { return note(e.Object, false) },
+		CreateFunc: func(e event.CreateEvent) bool { return note(e.Object, true, false) },
+		UpdateFunc: func(e event.UpdateEvent) bool { return note(e.ObjectNew, true, hasMissedDeadline(e.ObjectOld)) },
+		DeleteFunc: func(e event.DeleteEvent) bool { return note(e.Object, false, false) },
 	}
 }
 
@@ -111,6 +116,12 @@ func (p *places) objects() map[client.ObjectKey]bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return maps.Clone(p.active)
+}
+
+func (p *places) hasRecovered(key client.ObjectKey) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.recovered[key]
 }
 
 // withoutSlots returns a copy of unplaced.

@@ -14,9 +14,9 @@ import (
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
-// A backup has no slots for the rollouts that began after it, and a new queue has none at all. A lease expires in a long outage, and a
-// controller that starts does not know what has happened before. In each case, rollouts that run without a slot get items with
-// [runningPriority], which tolerate every taint.
+// A backup has no slots for the rollouts that began after it, and a new queue has none at all. A lease expires in a long outage, a
+// failed rollout can recover, and a controller that starts does not know what has happened before. In each case, rollouts that run
+// without a slot get items with [runningPriority], which tolerate every taint.
 
 // wasReplaced reports whether Willow's data or the queue was ever replaced.
 func (r *rollouts) wasReplaced() bool {
@@ -28,10 +28,10 @@ func (r *rollouts) isRegaining() bool {
 	return r.restores.isRecent() || time.Since(r.places.lastReplaced()) < regainTime
 }
 
-// mayRegain reports whether an object runs, and has not left the queue. One that has left keeps the annotations of its last turn.
+// mayRegain reports whether an object needs a slot, and has not left the queue. One that has left keeps the annotations of its last turn.
 func (r *rollouts) mayRegain(object *unstructured.Unstructured) bool {
 	_, isLabelled := object.GetLabels()[Label]
-	return (isQueued(object) || isLabelled) && r.kind.isRunning(object)
+	return (isQueued(object) || isLabelled) && r.kind.needsSlot(object)
 }
 
 // surveyUntilDone finds the rollouts that run without a slot when the controller starts.
@@ -136,10 +136,10 @@ func (r *rollouts) lackingSlots(ctx context.Context, areAllLost bool) (map[clien
 		switch {
 		case !mayRun || r.objects.Get(ctx, key, object, client.UnsafeDisableDeepCopy) != nil || !r.mayRegain(object):
 		// A pause has no end, and a replica of an earlier release frees its slot.
-		case areAllLost || known[key] || r.kind.isStopped(object):
+		case areAllLost || known[key] || r.kind.isStopped(object) || r.places.hasRecovered(key):
 			lacking[key] = true
 		// A failed rollout seems to run until Kubernetes has seen its last change.
-		case conditionOf(object, "Progressing")["reason"] != deadlineExceeded:
+		case !hasMissedDeadline(object):
 			others[key] = true
 		}
 	}

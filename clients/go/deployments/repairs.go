@@ -57,6 +57,10 @@ func isBroken(kind Kind, object client.Object) bool {
 	if !isUnstructured || !hadVersion || kind.GroupVersionKind != Deployment.GroupVersionKind {
 		return false
 	}
+	if lastRefused(object) == "1" && conditionOf(typed, "Available") == nil {
+		// It is new, and has the annotation from an exported manifest.
+		return false
+	}
 	// The status is older than the spec. So who scales a waiting object does not get before others.
 	replicas, updated := numberIn(typed, 0, "status", "replicas"), numberIn(typed, 0, "status", "updatedReplicas")
 	lacksPods := replicas == 0 || numberIn(typed, 0, "status", "unavailableReplicas") > 0

@@ -54,6 +54,16 @@ func (r *rollouts) currentReplicaSet(ctx context.Context, object *unstructured.U
 	return "", err
 }
 
+// isReverted reports whether the status still has the refusal of a version that was replaced by one with a ReplicaSet. Kubernetes keeps
+// the refusal until that one makes progress. After a failure, it is false.
+func (r *rollouts) isReverted(ctx context.Context, object *unstructured.Unstructured) bool {
+	if refusedRevision(object) == "" || ctx.Err() != nil {
+		return false
+	}
+	name, _ := r.currentReplicaSet(ctx, object)
+	return name != ""
+}
+
 func hasTemplate(sets []unstructured.Unstructured, hash string) bool {
 	return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash })
 }

@@ -130,7 +130,7 @@ func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo) bool {
 	for _, kind := range r.kinds() {
 		if kind.kind.Kind == item.KeyValues["kind"] {
 			object := kind.kind.object()
-			return client.IgnoreNotFound(kind.objects.Get(ctx, keyOf(item), object)) != nil || kind.kind.isRunning(object)
+			return client.IgnoreNotFound(kind.objects.Get(ctx, keyOf(item), object)) != nil || kind.kind.needsSlot(object)
 		}
 	}
 	return true

@@ -163,6 +163,34 @@ func TestARolloutWhoseItemHasReturnedRegainsItsSlot(t *testing.T) {
 	}
 }
 
+func TestAFailedRolloutThatRecoversRegainsItsSlot(t *testing.T) {
+	server, r, line := withoutSlot(t)
+	r.places.setWithoutSlots(nil, time.Now())
+	// Its item is gone, for example because it was paused meanwhile.
+	r.places.noteAll(Deployment).Update(event.UpdateEvent{ObjectOld: rolling(deadlineExceeded), ObjectNew: r.get(t)})
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1")
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+		t.Error("a start takes its slot", err)
+	}
+	if err := (&keeper{rollouts: r}).regainSlots(t.Context(), nil); err != nil || line["web"] != runningPriority {
+		t.Error("it runs without a slot", line, err)
+	}
+}
+
+func TestATurnThatIsNotWithdrawnRegainsItsSlot(t *testing.T) {
+	server := willowtest.Start(t)
+	for revision, needsSlot := range map[string]bool{"2": true, withdrawn + "2": false} {
+		object := refused("2")
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: revision, revisionOf: "1"})
+		object.Object["status"].(map[string]any)["conditions"].([]any)[0].(map[string]any)["message"] = "exceeded quota"
+		r := replicaOf(t, server, newRollouts(t, object).objects)
+		r.keys = willow.KV{"cluster": "main", "kind": "Deployment"}
+		if err := r.survey(t.Context()); err != nil || r.places.withoutSlots()[request.NamespacedName] != needsSlot {
+			t.Error(revision, r.places.withoutSlots(), err)
+		}
+	}
+}
+
 func TestAnObjectThatHasLeftTheQueueRegainsNoSlot(t *testing.T) {
 	_, r, _ := withoutSlot(t)
 	leave := func(annotations map[string]string) {

@@ -193,3 +193,29 @@ func TestAReasonBeginsWithItsCause(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestAVersionThatWasRevertedGetsNoTurn(t *testing.T) {
+	object := refused("2")
+	object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
+	object.Object["status"].(map[string]any)["observedGeneration"] = object.GetGeneration()
+	r := newRollouts(t, object)
+	addReplicaSet(t, r, "1Gi", 3)
+	if mustEnd(t, r.start(t)); own(r.get(t), Revision) != "" || isHeld(Deployment, r.get(t)) {
+		t.Error("the running version has had a turn", r.get(t).GetAnnotations())
+	}
+}
+
+func TestRemovedAnnotationsComeBackOnlyNowAndThen(t *testing.T) {
+	r, object := &unstarted{newRollouts(t, runs())}, runs()
+	if r.isRewritingTooOften(object) || !r.isRewritingTooOften(object) {
+		t.Error("an operator that owns the annotations causes a write loop")
+	}
+}
+
+func TestANewDeploymentFromAnExportIsNoRepair(t *testing.T) {
+	object := refused("1")
+	unstructured.RemoveNestedField(object.Object, "status", "replicas")
+	if isBroken(Deployment, object) {
+		t.Error("it goes first")
+	}
+}
