@@ -18,12 +18,7 @@ import (
 // failed rollout can recover, and a controller that starts does not know what has happened before. In each case, rollouts that run
 // without a slot get items with [runningPriority], which tolerate every taint.
 
-// wasReplaced reports whether Willow's data or the queue was ever replaced.
-func (r *rollouts) wasReplaced() bool {
-	return r.restores.wasRestored() || !r.places.lastReplaced().IsZero()
-}
-
-// isRegaining reports whether that was within [regainTime].
+// isRegaining reports whether Willow's data or the queue was replaced within [regainTime].
 func (r *rollouts) isRegaining() bool {
 	return r.restores.isRecent() || time.Since(r.places.lastReplaced()) < regainTime
 }

@@ -104,13 +104,6 @@ func (r *restores) noteFreeze(taints []willow.QueryTaints) bool {
 	return true
 }
 
-// wasRestored reports whether Willow's data was ever replaced.
-func (r *restores) wasRestored() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.known.restore != "" && r.known.restore != notRestored || !r.noticed.IsZero()
-}
-
 // hasRecord reports whether this replica can use the record.
 func (r *restores) hasRecord() bool {
 	r.mu.Lock()

@@ -87,9 +87,7 @@ func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, 
 			items = append(items, willow.ItemInfo{KeyValues: willow.KV{"kind": kind.kind.Kind, "namespace": key.Namespace, "name": key.Name}})
 		}
 	}
-	if len(items) == 0 && !r.wasReplaced() {
-		return nil, nil
-	}
+	// This comes second, because another replica may have given a returned item that priority, which resets its attempts.
 	waiting, err := r.waitingForSlots(ctx, map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}})
 	if err != nil {
 		return nil, err

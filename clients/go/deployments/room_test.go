@@ -109,7 +109,6 @@ func TestAStartLeavesRoomIfItCannotReadItsLimits(t *testing.T) {
 
 func TestARolloutWithASlotAndAWaitingItemCountsOnce(t *testing.T) {
 	server, r, _ := withoutSlot(t)
-	r.restores.known = origin{restore: "restored"}
 	enqueue := "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200"
 	shell(t, server, "willow rule create two 'namespace=*' --limit 2 && "+enqueue+" && "+enqueue)
 	if _, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{}); err != nil {
@@ -160,6 +159,16 @@ func TestARolloutWhoseItemHasReturnedRegainsItsSlot(t *testing.T) {
 	}
 	if err := (&keeper{rollouts: r}).regainSlots(t.Context(), nil); err != nil || line["web"] != runningPriority {
 		t.Error("it waits like a new version", line, err)
+	}
+}
+
+func TestAStartLeavesRoomForWhatAnotherReplicaHasNoticed(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	r.places.setWithoutSlots(nil, time.Now())
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && "+
+		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+		t.Error("a start takes its slot", err)
 	}
 }
 
