@@ -80,6 +80,9 @@ type Options struct {
 	Namespace string
 }
 
+// helpers add the controllers that look after objects outside of their turns.
+var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addScaling}
+
 // Add adds a controller to a manager. All replicas of the manager work, so it needs no leader.
 func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	if options.Queue == "" {
@@ -102,8 +105,10 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	if err := manager.Add(&keeper{rollouts: rollouts}); err != nil {
 		return err
 	}
-	if err := errors.Join(addLeftovers(manager, rollouts, name), addUnstarted(manager, rollouts, name), addUndoGuard(manager, rollouts, name)); err != nil {
-		return err
+	for _, add := range helpers {
+		if err := add(manager, rollouts, name); err != nil {
+			return err
+		}
 	}
 	allKinds.Store(rollouts, true)
 	queue := append([]willowqueue.Option{

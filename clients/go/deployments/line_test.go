@@ -254,3 +254,27 @@ func TestAVersionRepairsPodsThatWereNeverCreated(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeInTheQueueDoesNotCountTowardsTheDeadline(t *testing.T) {
+	object := refused("2")
+	object.Object["spec"] = map[string]any{"progressDeadlineSeconds": int64(3600)}
+	for _, step := range []struct{ renewedAgo, age time.Duration }{{time.Hour, time.Hour}, {10 * time.Minute, 10 * time.Minute}, {0, 10 * time.Minute}} {
+		if renewRefusal(object, time.Now().Add(-step.renewedAgo)); (errorAge(object) - step.age).Abs() > patience {
+			t.Error(step, errorAge(object))
+		}
+	}
+}
+
+func TestAQueuedDeploymentWithoutEnoughPodsIsNotAvailable(t *testing.T) {
+	object := refused("2")
+	strategy := map[string]any{"rollingUpdate": map[string]any{"maxSurge": "25%", "maxUnavailable": "25%"}}
+	object.Object["spec"] = map[string]any{"replicas": int64(4), "strategy": strategy}
+	status := map[string]any{"conditions": []any{map[string]any{"type": "Available", "status": "True"}}}
+	object.Object["status"] = status
+	for _, pods := range []int64{3, 2, 4} {
+		status["availableReplicas"] = pods
+		if updateAvailability(object, time.Now()); hasCondition(object, "Available") != (pods >= 3) {
+			t.Error(pods, status)
+		}
+	}
+}

@@ -3,9 +3,14 @@ package deployments
 import (
 	"context"
 	"fmt"
+	"maps"
+	"time"
 
+	apps "k8s.io/api/apps/v1"
 	"k8s.io/apimachinery/pkg/api/equality"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/runtime"
+	"k8s.io/apimachinery/pkg/util/intstr"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -25,8 +30,8 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 	if err != nil {
 		return err
 	}
-	// Somebody may have deleted a ReplicaSet. The guard reports its own failures.
-	_ = r.markSuperseded(ctx, object, sets)
+	// Somebody may have deleted a ReplicaSet, or an earlier list was old. Their own controllers report failures.
+	_, _ = r.markSuperseded(ctx, object, sets), r.finishScaling(ctx, object, sets)
 	if hasTemplate(sets, templateHash(object)) {
 		// It was changed back to a rollout that makes no progress, so Kubernetes has not replaced the refusal.
 		return r.askAgain(ctx, object)
@@ -37,6 +42,8 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 			return err
 		}
 	}
+	renewRefusal(changed, time.Now())
+	updateAvailability(changed, time.Now())
 	if equality.Semantic.DeepEqual(object, changed) {
 		return nil
 	}
@@ -45,6 +52,50 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 		return fmt.Errorf("cannot write how many pods %s has: %w", object.GetName(), err)
 	}
 	return nil
+}
+
+// renewRefusal keeps the time of the refusal recent. If the version is reverted, Kubernetes counts the progress deadline from it.
+func renewRefusal(object *unstructured.Unstructured, now time.Time) {
+	deadline := time.Duration(numberIn(object, 0, "spec", "progressDeadlineSeconds")) * time.Second
+	if refusedRevision(object) == "" || deadline == 0 || errorAge(object) < deadline/4 {
+		return
+	}
+	editCondition(object, "Progressing", map[string]any{"lastUpdateTime": now.UTC().Format(time.RFC3339)})
+}
+
+// updateAvailability sets the condition Available by the numbers in the status, as Kubernetes does.
+func updateAvailability(object *unstructured.Unstructured, now time.Time) {
+	var deployment apps.Deployment
+	if runtime.DefaultUnstructuredConverter.FromUnstructured(object.Object, &deployment) != nil || deployment.Spec.Strategy.RollingUpdate == nil {
+		return
+	}
+	// The API server has validated both.
+	wanted, strategy := int(numberIn(object, 1, "spec", "replicas")), deployment.Spec.Strategy.RollingUpdate
+	surge, _ := intstr.GetScaledValueFromIntOrPercent(strategy.MaxSurge, wanted, true)
+	unavailable, _ := intstr.GetScaledValueFromIntOrPercent(strategy.MaxUnavailable, wanted, false)
+	if surge == 0 && unavailable == 0 {
+		unavailable = 1
+	}
+	at := now.UTC().Format(time.RFC3339)
+	fields := map[string]any{"status": "True", "reason": "MinimumReplicasAvailable", "message": "Deployment has minimum availability."}
+	if int(deployment.Status.AvailableReplicas) < wanted-unavailable {
+		fields = map[string]any{"status": "False", "reason": "MinimumReplicasUnavailable", "message": "Deployment does not have minimum availability."}
+	}
+	if conditionOf(object, "Available")["status"] != fields["status"] {
+		fields["lastUpdateTime"], fields["lastTransitionTime"] = at, at
+		editCondition(object, "Available", fields)
+	}
+}
+
+// editCondition sets fields of a condition, if the object has it.
+func editCondition(object *unstructured.Unstructured, name string, fields map[string]any) {
+	conditions, _, _ := unstructured.NestedFieldNoCopy(object.Object, "status", "conditions")
+	list, _ := conditions.([]any)
+	for _, condition := range list {
+		if condition, isMap := condition.(map[string]any); isMap && condition["type"] == name {
+			maps.Copy(condition, fields)
+		}
+	}
 }
 
 // podsOf returns the numbers in the status of a Deployment whose new version waits. The updated pods are those of the version before, if

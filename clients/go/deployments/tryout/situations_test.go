@@ -36,6 +36,7 @@ var situations = []situation{
 	{"`kubectl rollout pause` and `resume` while a version is queued", "it stays queued", rolloutResume, false},
 	{"a user pauses, changes and resumes a Deployment", "the new version is queued", pauseChangeResume, false},
 	{"`kubectl scale` while a version is queued", "takes effect immediately, with the old version", scaleWhileHeld, false},
+	{"a Deployment is scaled down and up while a version is queued behind an interrupted rollout", "the version starts at its turn", scaledTwiceAfterInterruption, false},
 	{"a new version of a Deployment with zero replicas", "is not queued, and scaling up later starts it", zeroReplicas, false},
 	{"a Deployment is created", "no pods until its turn, then all of them", firstCreation, false},
 	{"a Deployment is deleted while a version is queued", "it leaves the queue, and a new one joins at the back", deletionWhileHeld, false},

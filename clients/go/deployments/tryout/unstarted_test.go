@@ -7,6 +7,7 @@ import (
 	"time"
 
 	apps "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/willow-project/willow/clients/go/deployments"
 )
@@ -86,4 +87,22 @@ func exportOfEndedTurn(s *stage) string {
 	s.kubectl("%s", replace())
 	s.setImage("web", good)
 	return "rejected, and its fix works"
+}
+
+func scaledTwiceAfterInterruption(s *stage) string {
+	s.running("web", func(deployment *apps.Deployment) {
+		deployment.Spec.Replicas = new(int32(4))
+		deployment.Spec.Strategy.RollingUpdate = &apps.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt(1)), MaxUnavailable: new(intstr.FromInt(0))}
+	})
+	s.setImage("web", bad)
+	s.until("it has a surge pod", func() bool { return s.get("web").Status.Replicas == 5 })
+	s.run(`willow queue taint deployments --query 'namespace = "%s"' --with frozen`, s.namespace)
+	s.setImage("web", good+"-3")
+	s.untilHeld("web")
+	s.kubectl("scale deployment web --replicas 1")
+	s.until("only two old pods are left", func() bool { return s.get("web").Status.Replicas == 2 })
+	s.kubectl("scale deployment web --replicas 2")
+	s.run(`willow queue taint deployments --query 'namespace = "%s"' --none`, s.namespace)
+	s.untilDone("web", good+"-3")
+	return "it starts at its turn"
 }

@@ -12,7 +12,8 @@ rules:
 - { apiGroups: [apps], resources: [deployments], verbs: [get, list, watch, patch] }
 # While a version waits, the controller brings the numbers of pods up to date.
 - { apiGroups: [apps], resources: [deployments/status], verbs: [patch] }
-# ReplicaSets have these numbers, and show whether a paused rollout has begun. An annotation on them guards "kubectl rollout undo".
+# ReplicaSets have these numbers, and show whether a paused rollout has begun. Their annotations guard "kubectl rollout undo",
+# and tell Kubernetes that scaling is complete.
 - { apiGroups: [apps], resources: [replicasets], verbs: [list, patch] }
 - { apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, patch] }
 - { apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch] }

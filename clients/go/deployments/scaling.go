@@ -1,0 +1,86 @@
+package deployments
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	ctrl "sigs.k8s.io/controller-runtime"
+	"sigs.k8s.io/controller-runtime/pkg/builder"
+	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/controller"
+	"sigs.k8s.io/controller-runtime/pkg/event"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+)
+
+// desiredReplicas is the annotation in which Kubernetes notes for how many replicas it has last scaled a ReplicaSet.
+const desiredReplicas = "deployment.kubernetes.io/desired-replicas"
+
+// scaling completes what Kubernetes leaves undone if the only ReplicaSet with pods already has the size to which its Deployment is scaled.
+// [desiredReplicas] then stays old, so Kubernetes sees scaling for ever, and starts no version. A queued version makes this likely, because
+// the surge pods of an interrupted rollout stay.
+type scaling struct{ *rollouts }
+
+func addScaling(manager ctrl.Manager, rollouts *rollouts, name string) error {
+	if rollouts.kind.GroupVersionKind != Deployment.GroupVersionKind {
+		return nil
+	}
+	observed := func(object client.Object) int64 {
+		return numberIn(object.(*unstructured.Unstructured), 0, "status", "observedGeneration")
+	}
+	// Kubernetes observes no generation whose ReplicaSet it cannot create, except when it scales.
+	lacksItsVersion := func(object client.Object) bool {
+		return lastRefused(object) != "" || lacksReplicaSet(object) || hasUnusedTurn(object)
+	}
+	hasScaled := predicate.Funcs{
+		CreateFunc: func(e event.CreateEvent) bool {
+			return lacksItsVersion(e.Object) && observed(e.Object) >= e.Object.GetGeneration()
+		},
+		UpdateFunc: func(e event.UpdateEvent) bool {
+			return (lacksItsVersion(e.ObjectOld) || lacksItsVersion(e.ObjectNew)) && observed(e.ObjectOld) != observed(e.ObjectNew) &&
+				revisionNumber(e.ObjectOld) >= revisionNumber(e.ObjectNew)
+		},
+		DeleteFunc: func(event.DeleteEvent) bool { return false },
+	}
+	return ctrl.NewControllerManagedBy(manager).Named(name+"-scaling").
+		For(rollouts.kind.object(), builder.WithPredicates(hasScaled)).
+		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
+		Complete(&scaling{rollouts})
+}
+
+// Reconcile looks at one Deployment.
+func (s *scaling) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
+	object := s.kind.object()
+	if err := s.objects.Get(ctx, request.NamespacedName, object); err != nil {
+		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	sets, err := s.replicaSets(ctx, object)
+	if err == nil {
+		err = s.finishScaling(ctx, object, sets)
+	}
+	if isOutdated(err) {
+		return reconcile.Result{RequeueAfter: askEvery}, nil
+	}
+	if processRefusals.say(ctx, err) {
+		return reconcile.Result{RequeueAfter: forbiddenPause}, nil
+	}
+	return reconcile.Result{}, err
+}
+
+// finishScaling corrects [desiredReplicas] if Kubernetes never will.
+func (r *rollouts) finishScaling(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
+	size := func(set unstructured.Unstructured) int64 { return numberIn(&set, 0, "spec", "replicas") }
+	active := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return size(set) == 0 })
+	wanted := numberIn(object, 1, "spec", "replicas")
+	if len(active) != 1 || size(active[0]) != wanted || active[0].GetAnnotations()[desiredReplicas] == "" {
+		return nil
+	}
+	err := r.change(ctx, active[0].DeepCopy(), func(annotations map[string]string) { annotations[desiredReplicas] = strconv.FormatInt(wanted, 10) })
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("cannot annotate the ReplicaSet %s, so no version starts until %s is scaled again: %w", active[0].GetName(), object.GetName(), err)
+	}
+	return nil
+}
