@@ -164,11 +164,22 @@ func (r *rollouts) addReturned(ctx context.Context, running, to map[client.Objec
 }
 
 // waitingForSlots returns the waiting items that were added for running rollouts.
-func (r *rollouts) waitingForSlots(ctx context.Context, where map[string]willow.Tests) ([]willow.ItemInfo, error) {
-	where["_willow_priority"] = willow.Tests{Eq: int64(runningPriority)}
+func (r *rollouts) waitingForSlots(ctx context.Context) ([]willow.ItemInfo, error) {
+	where := map[string]willow.Tests{"_willow_priority": {Eq: int64(runningPriority)}}
 	page, err := r.queue.Query(ctx, &willow.Search{Where: where, Limit: mostSettled}, willow.InStates(willow.ItemStateWaiting))
 	if err != nil {
 		return nil, err
 	}
 	return page.Items, nil
+}
+
+// demote takes [runningPriority] from the item of a rollout that no longer runs. Other clusters would leave room for it.
+func (r *rollouts) demote(ctx context.Context, item willow.ItemInfo, object client.Object) error {
+	if item.Priority != runningPriority {
+		return nil
+	}
+	where := r.whereObject(keyOf(item))
+	where["_willow_revision"] = willow.Tests{Eq: int64(item.Revision)}
+	_, err := r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: &willow.Search{Where: where}, Priority: new(int32(priorityOf(r.kind, object)))})
+	return err
 }

@@ -46,9 +46,7 @@ func (r *reporter) NeedLeaderElection() bool { return false }
 // Start reports until ctx ends.
 func (r *reporter) Start(ctx context.Context) error {
 	r.sayMissingGrants(ctx)
-	lock := maps.Clone(r.keys)
-	lock["controller"], lock["reports"] = r.queue.Name(), r.queue.Name()
-	isSaid := false
+	lock, isSaid := r.reporterLock(r.keys), false
 	for ctx.Err() == nil {
 		// If others report, this waits for its turn.
 		err := r.servers.WithLock(ctx, lock, r.reportAll, willow.Wait(electionWait), willow.Lease(10*time.Second))
@@ -65,6 +63,13 @@ func (r *reporter) Start(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// reporterLock is held while any replica runs for the cluster and the kind that these keys name.
+func (r *rollouts) reporterLock(keys willow.KV) willow.KV {
+	lock := maps.Clone(keys)
+	lock["controller"], lock["reports"] = r.queue.Name(), r.queue.Name()
+	return lock
 }
 
 func (r *reporter) reportAll(ctx context.Context, _ *willow.Lock) error {
@@ -96,6 +101,10 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 		if err == nil && r.needsNoTurn(object) {
 			err = r.dismiss(ctx, item)
+		}
+		if err == nil && !r.kind.needsSlot(object) {
+			// After a failure, the next round tries again.
+			_ = r.demote(ctx, item, object)
 		}
 		if err != nil || !isHeld(r.kind, object) {
 			continue
@@ -144,9 +153,11 @@ func (r *reporter) isCounted(index, of int) bool {
 }
 
 // where selects the items of this controller.
-func (r *rollouts) where() map[string]willow.Tests {
+func (r *rollouts) where() map[string]willow.Tests { return whereEqual(r.keys) }
+
+func whereEqual(keys willow.KV) map[string]willow.Tests {
 	where := map[string]willow.Tests{}
-	for key, value := range r.keys {
+	for key, value := range keys {
 		where[key] = willow.Tests{Eq: value}
 	}
 	return where

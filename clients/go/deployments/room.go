@@ -56,7 +56,11 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	keys["_willow_queue_name"] = r.queue.Name()
 	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys})
 	if errors.Is(err, willow.ErrForbidden) || err == nil && explanation.Truncated {
-		return fmt.Errorf("%w: %s, whose limits the controller cannot read", errNotRegained, keyOf(running[0]))
+		if at := slices.IndexFunc(running, r.isLocal); at >= 0 {
+			return fmt.Errorf("%w: %s, whose limits the controller cannot read", errNotRegained, keyOf(running[at]))
+		}
+		// One rollout must not stop all clusters.
+		return nil
 	} else if err != nil {
 		return err
 	}
@@ -68,14 +72,14 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 			// The usage includes the start.
 			sharing := slices.DeleteFunc(slices.Clone(running), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
 			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {
-				return fmt.Errorf("%w: %s, under %s", errNotRegained, keyOf(sharing[0]), rule.Name)
+				return fmt.Errorf("%w: %s, under %s", errNotRegained, r.nameOf(sharing[0]), rule.Name)
 			}
 		}
 	}
 	return nil
 }
 
-// runningWithoutSlots returns the items of such rollouts. One that does not wait for this yet has only the keys of its object.
+// runningWithoutSlots returns the items of such rollouts, in all clusters. One that does not wait for this yet has only the keys of its object.
 func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, error) {
 	var items []willow.ItemInfo
 	for _, kind := range r.kinds() {
@@ -84,17 +88,18 @@ func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, 
 			return nil, err
 		}
 		for key := range objects {
-			items = append(items, willow.ItemInfo{KeyValues: willow.KV{"kind": kind.kind.Kind, "namespace": key.Namespace, "name": key.Name}})
+			keys := willow.KV{"cluster": r.restores.cluster, "kind": kind.kind.Kind, "namespace": key.Namespace, "name": key.Name}
+			items = append(items, willow.ItemInfo{KeyValues: keys})
 		}
 	}
 	// This comes second, because another replica may have given a returned item that priority, which resets its attempts.
-	waiting, err := r.waitingForSlots(ctx, map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}})
+	waiting, err := r.waitingForSlots(ctx)
 	if err != nil {
 		return nil, err
 	}
 	without := func(item willow.ItemInfo) []willow.ItemInfo {
 		return slices.DeleteFunc(items, func(other willow.ItemInfo) bool {
-			return keyOf(other) == keyOf(item) && other.KeyValues["kind"] == item.KeyValues["kind"]
+			return r.nameOf(other) == r.nameOf(item) && other.KeyValues["kind"] == item.KeyValues["kind"]
 		})
 	}
 	for _, item := range waiting {
@@ -102,15 +107,27 @@ func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, 
 	}
 	if len(waiting) > 0 {
 		// A rollout whose slot was in a backup has both items.
-		cluster := &willow.Search{Where: map[string]willow.Tests{"cluster": {Eq: r.restores.cluster}}, Limit: mostSettled}
-		for item, err := range r.queue.Items(ctx, cluster, willow.InStates(willow.ItemStateInFlight)) {
+		for item, err := range r.queue.Items(ctx, &willow.Search{Limit: mostSettled}, willow.InStates(willow.ItemStateInFlight)) {
 			if err != nil {
 				return nil, err
 			}
 			items = without(item)
 		}
 	}
-	return slices.DeleteFunc(items, func(item willow.ItemInfo) bool { return !r.mayRun(ctx, item) }), nil
+	controlled := map[string]bool{}
+	return slices.DeleteFunc(items, func(item willow.ItemInfo) bool { return !r.mayRun(ctx, item, controlled) }), nil
+}
+
+func (r *rollouts) isLocal(item willow.ItemInfo) bool {
+	return item.KeyValues["cluster"] == r.restores.cluster
+}
+
+// nameOf names the object of an item, and its cluster if that is another one.
+func (r *rollouts) nameOf(item willow.ItemInfo) string {
+	if r.isLocal(item) {
+		return keyOf(item).String()
+	}
+	return fmt.Sprintf("%s in the cluster %v", keyOf(item), item.KeyValues["cluster"])
 }
 
 // mayCountIn is false if an item has another value for a key of a bucket.
@@ -123,13 +140,23 @@ func mayCountIn(bucket willow.KV, item willow.ItemInfo) bool {
 	return true
 }
 
-// mayRun reports whether the object of an item may be rolling out. It can be of a kind that another process controls.
-func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo) bool {
+// mayRun reports whether the object of an item may be rolling out. If another process controls it, its item counts for as long as that
+// process is there to remove it. `controlled` caches this.
+func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo, controlled map[string]bool) bool {
 	for _, kind := range r.kinds() {
-		if kind.kind.Kind == item.KeyValues["kind"] {
+		if r.isLocal(item) && kind.kind.Kind == item.KeyValues["kind"] {
 			object := kind.kind.object()
 			return client.IgnoreNotFound(kind.objects.Get(ctx, keyOf(item), object)) != nil || kind.kind.needsSlot(object)
 		}
 	}
-	return true
+	keys := willow.KV{"cluster": item.KeyValues["cluster"], "kind": item.KeyValues["kind"]}
+	if keys["cluster"] == nil || keys["kind"] == nil {
+		return false
+	}
+	name := fmt.Sprint(keys)
+	if _, isKnown := controlled[name]; !isKnown {
+		locks, err := r.servers.Locks().Query(ctx, &willow.Search{Where: whereEqual(r.reporterLock(keys)), Limit: 1})
+		controlled[name] = err != nil || len(locks.Items) > 0
+	}
+	return controlled[name]
 }

@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"context"
 	"errors"
 	"net/http"
 	"net/http/httptest"
@@ -169,6 +170,33 @@ func TestAStartLeavesRoomForWhatAnotherReplicaHasNoticed(t *testing.T) {
 		"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --priority 200")
 	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
 		t.Error("a start takes its slot", err)
+	}
+}
+
+func TestAStartLeavesRoomForAnotherClusterWhileItsControllerRuns(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && "+
+		"willow item enqueue deployments cluster=eu kind=Deployment namespace=shared name=web --priority 200")
+	if err := tryStart(t, r, "shared"); err != nil {
+		t.Error("a cluster that is gone holds others back", err)
+	}
+	err := r.servers.WithLock(t.Context(), r.reporterLock(willow.KV{"cluster": "eu", "kind": "Deployment"}), func(context.Context, *willow.Lock) error {
+		return tryStart(t, r, "shared")
+	})
+	if !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "shared/web in the cluster eu") {
+		t.Error("a start takes its slot", err)
+	}
+}
+
+func TestAQueuedVersionDoesNotInheritThePriorityOfARunningOne(t *testing.T) {
+	server := willowtest.Start(t)
+	shell(t, server, "willow queue create deployments && willow item enqueue deployments cluster=main namespace=shop name=web --priority 200")
+	r := replicaOf(t, server, newRollouts(t, refused("2")).objects)
+	if err := (&reporter{rollouts: r}).report(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if waiting, err := r.waitingForSlots(t.Context()); err != nil || len(waiting) > 0 {
+		t.Error(waiting, err)
 	}
 }
 

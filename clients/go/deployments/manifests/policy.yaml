@@ -156,7 +156,7 @@ spec:
   validations:
   - expression: variables.running <= 0 || variables.successor < variables.running && !variables.hasEarlierTurn
     messageExpression: >-
-      'a new version waits in the queue of Willow, so this would go back too far; the running version is --to-revision=' +
+      'a new version waits in the queue of Willow, so this would go back too far; the version before it is --to-revision=' +
       string([variables.running, variables.successor].max()) +
       ', and from there you can go back further; if that is rejected too, remove the change from the manifest instead'
 ---
