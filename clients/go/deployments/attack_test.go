@@ -52,7 +52,7 @@ func newRollouts(t *testing.T, object *unstructured.Unstructured) *rollouts {
 	}
 	r := &rollouts{
 		kind: Deployment, objects: fake.NewClientBuilder().WithObjects(object).Build(), events: events.NewFakeRecorder(100),
-		servers: servers, queue: servers.Queue("deployments"), items: &fakeItems{}, rewritten: cache.NewExpiring(),
+		servers: servers, queue: servers.Queue("deployments"), items: &fakeItems{}, written: cache.NewExpiring(),
 	}
 	r.live = r.objects
 	r.restores = &restores{rollouts: r, cluster: "main", namespace: "willow-system"}

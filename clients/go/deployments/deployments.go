@@ -81,7 +81,7 @@ type Options struct {
 }
 
 // helpers add the controllers that look after objects outside of their turns.
-var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addScaling}
+var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addCatchUp}
 
 // Add adds a controller to a manager. All replicas of the manager work, so it needs no leader.
 func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
@@ -96,7 +96,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	rollouts := &rollouts{
 		kind: options.Kind, objects: manager.GetClient(), live: manager.GetAPIReader(), events: manager.GetEventRecorder(name),
 		servers: servers, queue: servers.Queue(options.Queue), keys: keys, tolerations: options.Tolerations, doubtTime: writeTimeout,
-		slowFailure: compareEvery, added: time.Now(), surveyed: make(chan struct{}), rewritten: cache.NewExpiring(),
+		slowFailure: compareEvery, added: time.Now(), surveyed: make(chan struct{}), written: cache.NewExpiring(),
 	}
 	rollouts.restores = &restores{rollouts: rollouts, cluster: options.Cluster, namespace: cmp.Or(options.Namespace, pod.Namespace())}
 	if err := manager.Add(&reporter{rollouts: rollouts, turns: turns{rollouts: rollouts}}); err != nil {
@@ -179,8 +179,8 @@ type rollouts struct {
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
-	// rewritten has the uids of the objects that have lately got their annotations back.
-	rewritten *cache.Expiring
+	// written is for [rollouts.throttled].
+	written *cache.Expiring
 }
 
 // heldItems is the part of the work queue that a running rollout uses.

@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"errors"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	ctrl "sigs.k8s.io/controller-runtime"
@@ -57,7 +58,10 @@ func (l *leftovers) Reconcile(ctx context.Context, request reconcile.Request) (r
 	case lacksOwner(object):
 		err = l.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = string(object.GetUID()) })
 	case lacksCompletion(object):
-		err = l.noteCompletion(ctx, object)
+		err = l.throttled(object, rolledOut, "", func() error { return l.noteCompletion(ctx, object) })
+	}
+	if errors.Is(err, errJustWritten) {
+		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if apierrors.IsConflict(err) {
 		// The newer version comes here, too. Often, another replica was faster.

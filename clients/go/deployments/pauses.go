@@ -69,25 +69,29 @@ func hasOldHash(object client.Object) bool {
 func templateHash(object *unstructured.Unstructured) string {
 	template, _, _ := unstructured.NestedMap(object.Object, "spec", "template")
 	unstructured.RemoveNestedField(template, "metadata", "labels", "pod-template-hash")
-	normalizeQuantities(template, false)
+	normalize(template, false)
 	// It was decoded from JSON.
 	text, _ := json.Marshal(template)
 	hash := sha256.Sum256(text)
 	return hex.EncodeToString(hash[:8])
 }
 
-// normalizeQuantities gives equal quantities, such as 1Gi and 1073741824, the same value, because Kubernetes takes them for one version.
-func normalizeQuantities(value any, areQuantities bool) {
+// normalize gives one version one encoding. Kubernetes compares quantities by value, such as 1Gi and 1073741824, and API servers before
+// 1.34 write `creationTimestamp: null`.
+func normalize(value any, areQuantities bool) {
 	switch value := value.(type) {
 	case []any:
 		for _, element := range value {
-			normalizeQuantities(element, false)
+			normalize(element, false)
 		}
 	case map[string]any:
 		for name, field := range value {
 			text, isText := field.(string)
 			if !isText {
-				normalizeQuantities(field, name == "requests" || name == "limits" || name == "overhead")
+				normalize(field, name == "requests" || name == "limits" || name == "overhead")
+				if fields, isMap := field.(map[string]any); field == nil || name == "metadata" && isMap && len(fields) == 0 {
+					delete(value, name)
+				}
 			} else if areQuantities || name == "sizeLimit" || name == "divisor" {
 				if quantity, err := resource.ParseQuantity(text); err == nil {
 					value[name] = quantity.AsApproximateFloat64()

@@ -8,6 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -45,15 +46,23 @@ func (r *rollouts) surveyUntilDone(ctx context.Context) {
 	}
 }
 
-func (r *rollouts) survey(ctx context.Context) error {
-	began, objects := time.Now(), &unstructured.UnstructuredList{}
+// cached returns all objects of the kind. They must not be changed.
+func (r *rollouts) cached(ctx context.Context) ([]unstructured.Unstructured, error) {
+	objects := &unstructured.UnstructuredList{}
 	objects.SetGroupVersionKind(r.kind.GroupVersion().WithKind(r.kind.Kind + "List"))
-	if err := r.objects.List(ctx, objects, client.UnsafeDisableDeepCopy); err != nil {
+	err := r.objects.List(ctx, objects, client.UnsafeDisableDeepCopy)
+	return objects.Items, err
+}
+
+func (r *rollouts) survey(ctx context.Context) error {
+	began := time.Now()
+	objects, err := r.cached(ctx)
+	if err != nil {
 		return err
 	}
 	unplaced := map[client.ObjectKey]bool{}
-	for i := range objects.Items {
-		if object := &objects.Items[i]; r.mayRegain(object) {
+	for i := range objects {
+		if object := &objects[i]; r.mayRegain(object) {
 			unplaced[client.ObjectKeyFromObject(object)] = true
 		}
 	}
@@ -173,9 +182,10 @@ func (r *rollouts) waitingForSlots(ctx context.Context) ([]willow.ItemInfo, erro
 	return page.Items, nil
 }
 
-// demote takes [runningPriority] from the item of a rollout that no longer runs. Other clusters would leave room for it.
-func (r *rollouts) demote(ctx context.Context, item willow.ItemInfo, object client.Object) error {
-	if item.Priority != runningPriority {
+// correctPriority takes [runningPriority] from the item of a rollout that no longer runs, because other clusters would leave room for it.
+// It also raises an item that the work queue has brought back after a loss, which all later versions would overtake.
+func (r *rollouts) correctPriority(ctx context.Context, item willow.ItemInfo, object client.Object) error {
+	if item.Priority != runningPriority && item.Priority != handler.LowPriority {
 		return nil
 	}
 	where := r.whereObject(keyOf(item))

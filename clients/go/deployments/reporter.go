@@ -104,7 +104,7 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 		if err == nil && !r.kind.needsSlot(object) {
 			// After a failure, the next round tries again.
-			_ = r.demote(ctx, item, object)
+			_ = r.correctPriority(ctx, item, object)
 		}
 		if err != nil || !isHeld(r.kind, object) {
 			continue

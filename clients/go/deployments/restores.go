@@ -143,7 +143,12 @@ func (r *restores) check(ctx context.Context) error {
 		return err
 	}
 	stored := originIn(record, r.key())
-	if current.replaces(cmp.Or(stored, r.known)) && (r.known != current || r.frozen != current) {
+	last := cmp.Or(stored, r.known)
+	if last == (origin{}) && record != nil && current.restore != notRestored && r.hasHadTurns(ctx) {
+		// This is no first installation, so the record was lost, perhaps together with Willow.
+		last.restore = notRestored
+	}
+	if current.replaces(last) && (r.known != current || r.frozen != current) {
 		if err := r.freeze(ctx, asOf); err != nil {
 			return err
 		}
@@ -166,6 +171,16 @@ func (r *restores) check(ctx context.Context) error {
 		r.compared = time.Now()
 	}
 	return err
+}
+
+// hasHadTurns reports whether an object of any kind has had a turn. If a kind cannot be listed, it may have.
+func (r *restores) hasHadTurns(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, compareEvery/2)
+	defer cancel()
+	return slices.ContainsFunc(r.kinds(), func(kind *rollouts) bool {
+		objects, err := kind.cached(ctx)
+		return err != nil || slices.ContainsFunc(objects, func(object unstructured.Unstructured) bool { return own(&object, Turn) != "" })
+	})
 }
 
 func (r *restores) key() string { return notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_") }

@@ -184,3 +184,19 @@ func TestARecordOfAnEarlierReleaseFreezesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestARestoreIsNoticedIfTheRecordWasLostToo(t *testing.T) {
+	_, backup := backedUp(t)
+	restored := willowtest.Start(t, "--restore", backup)
+	// Without a turn, it is a first installation.
+	for _, step := range []struct {
+		turn string
+		want error
+	}{{"", nil}, {"item/1-token", errRestored}} {
+		object := refused("2")
+		object.SetAnnotations(map[string]string{Queue: "yes", Turn: step.turn})
+		if err := replicaOf(t, restored, newRollouts(t, object).objects).restores.admit(t.Context(), object); !errors.Is(err, step.want) {
+			t.Error(step, err)
+		}
+	}
+}

@@ -91,10 +91,8 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	var err error
 	switch {
 	case binding(object) != "" || hasOldHash(object):
-		if u.isRewritingTooOften(object) {
-			break
-		}
-		if err = u.bind(ctx, object); errors.Is(err, errWouldRestart) {
+		err = u.throttled(object, usedBy, binding(object), func() error { return u.bind(ctx, object) })
+		if errors.Is(err, errWouldRestart) {
 			return reconcile.Result{}, nil
 		}
 	case missesItsTurn(object):
@@ -109,22 +107,10 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 	case errorAge(object) >= refreshAfter:
 		err = u.askAgain(ctx, object)
 	}
-	if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !processRefusals.say(ctx, err) {
+	if client.IgnoreNotFound(err) != nil && !isOutdated(err) && !errors.Is(err, errJustWritten) && !processRefusals.say(ctx, err) {
 		return reconcile.Result{}, err
 	}
 	return reconcile.Result{RequeueAfter: compareEvery}, nil
-}
-
-// isRewritingTooOften prevents a write loop with an operator that removes the annotations again each time.
-func (u *unstarted) isRewritingTooOften(object client.Object) bool {
-	if own(object, Revision) != "" {
-		return false
-	}
-	if _, isRecent := u.rewritten.Get(object.GetUID()); isRecent {
-		return true
-	}
-	u.rewritten.Set(object.GetUID(), nil, compareEvery)
-	return false
 }
 
 // lacksSlot reports whether the item of an object's turn is not in flight. If that is unknown, a start that has failed counts as such.

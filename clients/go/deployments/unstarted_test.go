@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"testing"
 	"time"
 
@@ -205,10 +206,39 @@ func TestAVersionThatWasRevertedGetsNoTurn(t *testing.T) {
 	}
 }
 
-func TestRemovedAnnotationsComeBackOnlyNowAndThen(t *testing.T) {
-	r, object := &unstarted{newRollouts(t, runs())}, runs()
-	if r.isRewritingTooOften(object) || !r.isRewritingTooOften(object) {
-		t.Error("an operator that owns the annotations causes a write loop")
+func TestAWriteThatIsUndoneIsNotRepeatedAtOnce(t *testing.T) {
+	r := newRollouts(t, runs())
+	for _, step := range []struct {
+		value string
+		want  error
+	}{{"2/", nil}, {"2/web-5d", nil}, {"2/", errJustWritten}} {
+		object := r.get(t)
+		write := func() error {
+			return r.change(t.Context(), object, func(annotations map[string]string) { annotations[usedBy] = step.value })
+		}
+		if err := r.throttled(object, usedBy, step.value, write); !errors.Is(err, step.want) {
+			t.Error(step, err)
+		}
+	}
+}
+
+func TestAnEmergencyRollbackClearsTheRefusalWithoutWillow(t *testing.T) {
+	object := refused("2")
+	object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
+	r := newRollouts(t, object)
+	r.servers, r.queue = nil, nil
+	addReplicaSet(t, r, "1Gi", 3)
+	if _, err := (&catchUp{r}).Reconcile(t.Context(), request); err != nil || isHeld(Deployment, r.get(t)) {
+		t.Error("the next undo would be rejected", err)
+	}
+}
+
+func TestATemplateHasOneHashOnAllVersionsOfKubernetes(t *testing.T) {
+	before, after := runs(), runs()
+	before.Object["spec"] = map[string]any{"template": map[string]any{"metadata": map[string]any{"creationTimestamp": nil}}}
+	after.Object["spec"] = map[string]any{"template": map[string]any{}}
+	if templateHash(before) != templateHash(after) {
+		t.Error("replicas on two API servers would correct each other")
 	}
 }
 

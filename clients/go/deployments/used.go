@@ -111,3 +111,20 @@ func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) 
 	}
 	return r.change(ctx, object, edit)
 }
+
+// errJustWritten says that somebody has undone a write, and that it is too early to repeat it.
+var errJustWritten = errors.New("the same write was made a moment ago")
+
+// throttled makes the same write at most once per [compareEvery]. This prevents a write loop with an operator that removes the
+// annotations, or with a replica whose API server encodes the template differently.
+func (r *rollouts) throttled(object *unstructured.Unstructured, name, value string, write func() error) error {
+	key, version := [...]string{string(object.GetUID()), versionOf(object), name, value}, object.GetResourceVersion()
+	if _, isRecent := r.written.Get(key); isRecent {
+		return errJustWritten
+	}
+	err := write()
+	if err == nil && object.GetResourceVersion() != version {
+		r.written.Set(key, nil, compareEvery)
+	}
+	return err
+}

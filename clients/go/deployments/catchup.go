@@ -19,23 +19,22 @@ import (
 // desiredReplicas is the annotation in which Kubernetes notes for how many replicas it has last scaled a ReplicaSet.
 const desiredReplicas = "deployment.kubernetes.io/desired-replicas"
 
-// scaling completes what Kubernetes leaves undone if the only ReplicaSet with pods already has the size to which its Deployment is scaled.
-// [desiredReplicas] then stays old, so Kubernetes sees scaling for ever, and starts no version. A queued version makes this likely, because
-// the surge pods of an interrupted rollout stay.
-type scaling struct{ *rollouts }
+// catchUp completes what Kubernetes leaves undone when a Deployment is scaled or reverted while a version is queued. It needs no Willow,
+// so that emergency rollbacks work during an outage.
+type catchUp struct{ *rollouts }
 
-func addScaling(manager ctrl.Manager, rollouts *rollouts, name string) error {
+func addCatchUp(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	if rollouts.kind.GroupVersionKind != Deployment.GroupVersionKind {
 		return nil
 	}
 	observed := func(object client.Object) int64 {
 		return numberIn(object.(*unstructured.Unstructured), 0, "status", "observedGeneration")
 	}
-	// Kubernetes observes no generation whose ReplicaSet it cannot create, except when it scales.
+	// Kubernetes observes no generation whose ReplicaSet it cannot create, so a new one means scaling or a revert.
 	lacksItsVersion := func(object client.Object) bool {
 		return lastRefused(object) != "" || lacksReplicaSet(object) || hasUnusedTurn(object)
 	}
-	hasScaled := predicate.Funcs{
+	isObserved := predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool {
 			return lacksItsVersion(e.Object) && observed(e.Object) >= e.Object.GetGeneration()
 		},
@@ -45,21 +44,25 @@ func addScaling(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		},
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
-	return ctrl.NewControllerManagedBy(manager).Named(name+"-scaling").
-		For(rollouts.kind.object(), builder.WithPredicates(hasScaled)).
+	return ctrl.NewControllerManagedBy(manager).Named(name+"-catch-up").
+		For(rollouts.kind.object(), builder.WithPredicates(isObserved)).
 		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
-		Complete(&scaling{rollouts})
+		Complete(&catchUp{rollouts})
 }
 
 // Reconcile looks at one Deployment.
-func (s *scaling) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
-	object := s.kind.object()
-	if err := s.objects.Get(ctx, request.NamespacedName, object); err != nil {
+func (c *catchUp) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
+	object := c.kind.object()
+	if err := c.objects.Get(ctx, request.NamespacedName, object); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
-	sets, err := s.replicaSets(ctx, object)
+	sets, err := c.replicaSets(ctx, object)
 	if err == nil {
-		err = s.finishScaling(ctx, object, sets)
+		err = c.finishScaling(ctx, object, sets)
+	}
+	if err == nil && refusedRevision(object) != "" && hasTemplate(sets, templateHash(object)) {
+		// Kubernetes keeps the refusal until there is progress, and the policy would reject the next undo.
+		err = c.askAgain(ctx, object)
 	}
 	if isOutdated(err) {
 		return reconcile.Result{RequeueAfter: askEvery}, nil
@@ -70,7 +73,8 @@ func (s *scaling) Reconcile(ctx context.Context, request reconcile.Request) (rec
 	return reconcile.Result{}, err
 }
 
-// finishScaling corrects [desiredReplicas] if Kubernetes never will.
+// finishScaling corrects [desiredReplicas], which stays old if the only ReplicaSet with pods already has the new size. Kubernetes would see
+// scaling for ever, and start no version. A queued version makes this likely, because the surge pods of an interrupted rollout stay.
 func (r *rollouts) finishScaling(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
 	size := func(set unstructured.Unstructured) int64 { return numberIn(&set, 0, "spec", "replicas") }
 	active := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return size(set) == 0 })
