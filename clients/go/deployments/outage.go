@@ -16,6 +16,8 @@ const (
 	outagePrefix = "no rollout can begin, because "
 	unavailable  = outagePrefix + "Willow is unavailable; see the log of the controller"
 	denied       = outagePrefix + "Willow denies the controller access; see the log of the controller"
+	// waitsForTurn replaces a reason that no longer holds, until the reporter has a better one.
+	waitsForTurn = "waits for its turn"
 	// outageFailures is how many comparisons in a row must fail. An election in Willow is no outage.
 	outageFailures = 2
 )
@@ -83,7 +85,7 @@ func (o *outage) clean(ctx context.Context, r *rollouts) bool {
 	for key := range r.places.objects() {
 		object := r.kind.object()
 		if r.objects.Get(ctx, key, object) == nil && strings.HasPrefix(object.GetAnnotations()[Waiting], outagePrefix) {
-			isClean = r.annotate(ctx, object, "waits for its turn") == nil && isClean
+			isClean = r.annotate(ctx, object, waitsForTurn) == nil && isClean
 		}
 	}
 	return isClean

@@ -28,6 +28,8 @@ const (
 	// regainTime is how long nothing begins in a new queue. Within it, each start from the old one takes effect or fails, and the running
 	// rollouts of all replicas, kinds and clusters take their slots again.
 	regainTime = claimLife + compareEvery
+	// refusedAfter is enough rounds for another replica to take over an object, and add its item.
+	refusedAfter = 6
 	// runningPriority lets a rollout that runs already go before all others, also before repairs.
 	runningPriority = 2 * repairPriority
 )
@@ -168,14 +170,18 @@ func (p *places) regain() {
 	}
 }
 
+// notAccepted is the reason of an object that has had no item for [refusedAfter] rounds.
+const notAccepted = "is not queued, because Willow does not keep its item; see the log of the controller, and check that no other " +
+	"Kubernetes cluster has the same name"
+
 // errTooEarly says that an object has its turn, but a running rollout may have the right to its slot.
 var errTooEarly = errors.New("the queue is new or restored, and running rollouts take their slots first")
 
 // keeper compares Kubernetes and Willow. Each replica does this, because each adds only its own objects.
 type keeper struct {
 	*rollouts
-	// missed has the objects that had no item last time. Then it may have been on its way.
-	missed map[client.ObjectKey]bool
+	// missed counts for how many rounds objects have had no item. In the first, it may have been on its way.
+	missed map[client.ObjectKey]int
 	outage outage
 	// state is the last result of [rollouts.stateOfQueue], since stateSince. storedState is what the record is known to have.
 	state, storedState string
@@ -229,12 +235,19 @@ func (k *keeper) compare(ctx context.Context) error {
 		delete(missing, keyOf(item))
 	}
 	var failures []error
+	k.missed = map[client.ObjectKey]int{}
 	for key := range missing {
-		if _, wasMissed := missed[key]; wasMissed {
+		if k.missed[key] = missed[key] + 1; k.missed[key] > 1 {
 			failures = append(failures, k.lineUpAgain(ctx, key))
 		}
 	}
-	k.missed = missing
+	for key, rounds := range missed {
+		if object := k.kind.object(); rounds >= refusedAfter && k.missed[key] == 0 && k.objects.Get(ctx, key, object) == nil &&
+			object.GetAnnotations()[Waiting] == notAccepted {
+			// The reporter reaches only the first objects in the queue.
+			failures = append(failures, k.annotate(ctx, object, waitsForTurn))
+		}
+	}
 	return errors.Join(failures...)
 }
 
@@ -245,5 +258,11 @@ func (k *keeper) lineUpAgain(ctx context.Context, key client.ObjectKey) error {
 		return client.IgnoreNotFound(err)
 	}
 	k.places.add(key, priorityOf(k.kind, object))
-	return k.change(ctx, object, func(annotations map[string]string) { delete(annotations, Waiting) })
+	return k.change(ctx, object, func(annotations map[string]string) {
+		if k.missed[key] >= refusedAfter {
+			annotations[Waiting] = notAccepted
+		} else if annotations[Waiting] != notAccepted {
+			delete(annotations, Waiting)
+		}
+	})
 }

@@ -76,6 +76,19 @@ func TestAnObjectWhoseItemIsGoneGetsInLineAgain(t *testing.T) {
 	}
 }
 
+func TestAnObjectWhoseItemIsNotAcceptedSaysSo(t *testing.T) {
+	r, _ := withQueue(t, refused("2"), "")
+	keeper := &keeper{rollouts: r}
+	for range refusedAfter {
+		if err := keeper.compare(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if reason := r.get(t).GetAnnotations()[Waiting]; reason != notAccepted {
+		t.Error(reason)
+	}
+}
+
 func TestRunningRolloutsGoFirstInANewQueue(t *testing.T) {
 	for name, test := range map[string]struct {
 		object *unstructured.Unstructured

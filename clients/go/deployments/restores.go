@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	corev1 "k8s.io/api/core/v1"
@@ -57,6 +58,9 @@ var errNotAdmitted = errors.New("the rollout may not begin yet")
 type restores struct {
 	*rollouts
 	cluster, namespace string
+
+	// addsTaints is set if Willow can add and remove single taints. Both came in the release that names its cluster in the overview.
+	addsTaints atomic.Bool
 
 	mu sync.Mutex
 	// known is the origin that this replica has last compared with the record.
@@ -133,6 +137,7 @@ func (r *restores) check(ctx context.Context) error {
 		return err
 	}
 	current, asOf := originOf(overview)
+	r.addsTaints.Store(current.cluster != "")
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.known.covers(current) && (r.isStored || time.Since(r.compared) < compareEvery) {
@@ -258,14 +263,15 @@ func (r *restores) store(ctx context.Context, record *unstructured.Unstructured,
 
 func (r *restores) freeze(ctx context.Context, asOf string) error {
 	taint := willow.Taint{Key: RestoredTaint, Value: asOf, Effect: willow.TaintEffectNoSchedule}
-	if _, err := r.queue.Taint(ctx, willow.TaintChannelsRequest{Query: willow.Query(r.query()), Taints: []willow.Taint{taint}}); err != nil {
+	request := willow.TaintChannelsRequest{Query: willow.Query(r.query()), Taints: []willow.Taint{taint}, KeepOthers: r.addsTaints.Load()}
+	if _, err := r.queue.Taint(ctx, request); err != nil {
 		return fmt.Errorf("cannot freeze the rollouts after a restore of Willow: %w", err)
 	}
 	log.FromContext(ctx).Error(errRestored, "all rollouts are "+r.reason(taint))
 	return nil
 }
 
-// query selects all rollouts of this cluster. A taint replaces those of the same query, so this must be none that operators use.
+// query selects all rollouts of this cluster. It is an unusual one, because earlier releases of Willow replace all taints of a query.
 func (r *restores) query() string {
 	return "cluster = " + strconv.Quote(r.cluster) + " and kind exists"
 }
@@ -276,7 +282,11 @@ func (r *restores) reason(taint willow.Taint) string {
 	if taint.Value != "" {
 		cause = "Willow was restored as of " + taint.Value + "; repeat all later freezes"
 	}
-	return fmt.Sprintf("frozen, because %s, then run: willow queue taint %s --query '%s' --none", cause, r.queue.Name(), r.query())
+	removal := "--none"
+	if r.addsTaints.Load() {
+		removal = "--remove " + RestoredTaint
+	}
+	return fmt.Sprintf("frozen, because %s, then run: willow queue taint %s --query '%s' %s", cause, r.queue.Name(), r.query(), removal)
 }
 
 // explain is [Explain], but names the cure if a restore holds an item back.

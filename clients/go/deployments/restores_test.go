@@ -56,7 +56,7 @@ func TestARestoreFreezesRolloutsUntilAnOperatorReleasesThem(t *testing.T) {
 	// Each restore counts, also a second one of the same backup.
 	for range 2 {
 		restored := willowtest.Start(t, "--restore", backup)
-		shell(t, restored, `willow queue taint deployments --query 'cluster = "main"' --with own`)
+		shell(t, restored, `willow queue taint deployments --query 'cluster = "main" and kind exists' --with own`)
 		// The second replica finds the record up to date, but has got its item before the taint.
 		for range 2 {
 			r := replicaOf(t, restored, objects)

@@ -27,7 +27,7 @@ import (
 // Deployment, and so the policy willow-queue-undo recognizes it.
 const supersededBy = "willow.dev/superseded-by"
 
-// undoGuard writes [supersededBy] before a version is queued, so that the policy works while no controller runs.
+// undoGuard prepares ReplicaSets for `kubectl rollout undo`. It does so early, so that this holds while no controller runs.
 type undoGuard struct{ *rollouts }
 
 func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
@@ -37,11 +37,12 @@ func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	mayBeDue := predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool {
 			object, isUnstructured := e.Object.(*unstructured.Unstructured)
-			return isUnstructured && isQueued(object) && !isNotedComplete(object)
+			return isUnstructured && isQueued(object) && (!isNotedComplete(object) || hasTolerate(object))
 		},
 		UpdateFunc: func(e event.UpdateEvent) bool {
 			isNew := revisionNumber(e.ObjectOld) != revisionNumber(e.ObjectNew) || lastRefused(e.ObjectOld) != lastRefused(e.ObjectNew)
-			return isQueued(e.ObjectNew) && (isNew || !isQueued(e.ObjectOld))
+			isNew = isNew || !isQueued(e.ObjectOld) || e.ObjectOld.GetAnnotations()[Tolerate] != e.ObjectNew.GetAnnotations()[Tolerate]
+			return isQueued(e.ObjectNew) && isNew || recreates(e.ObjectNew) && !recreates(e.ObjectOld)
 		},
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
@@ -54,18 +55,46 @@ func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
 // Reconcile annotates the ReplicaSets of one Deployment.
 func (u *undoGuard) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	object := u.kind.object()
-	// A first version has nothing before it.
-	if err := u.objects.Get(ctx, request.NamespacedName, object); err != nil || revisionNumber(object) == 1 {
+	if err := u.objects.Get(ctx, request.NamespacedName, object); err != nil {
 		return reconcile.Result{}, client.IgnoreNotFound(err)
 	}
 	sets, err := u.replicaSets(ctx, object)
 	if err == nil {
+		err = u.forgetSettings(ctx, object, sets)
+	}
+	if err == nil && isQueued(object) {
 		err = u.markSuperseded(ctx, object, sets)
 	}
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{}, nil
 	}
 	return reconcile.Result{}, err
+}
+
+func hasTolerate(object client.Object) bool {
+	_, has := object.GetAnnotations()[Tolerate]
+	return has
+}
+
+// recreates reports whether a Deployment has the strategy with which it cannot be queued.
+func recreates(object client.Object) bool {
+	strategy, _, _ := unstructured.NestedString(object.(*unstructured.Unstructured).Object, "spec", "strategy", "type")
+	return strategy == "Recreate"
+}
+
+// forgetSettings updates the annotations that an undo would bring back from a ReplicaSet. An old toleration would let the next version
+// pass a freeze, and the policy rejects [Queue] together with the strategy Recreate.
+func (r *rollouts) forgetSettings(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
+	var failures []error
+	for i := range sets {
+		if tolerate := object.GetAnnotations()[Tolerate]; hasTolerate(&sets[i]) && sets[i].GetAnnotations()[Tolerate] != tolerate {
+			failures = append(failures, r.annotateSet(ctx, &sets[i], Tolerate, &tolerate))
+		}
+		if recreates(object) && !isQueued(object) && isQueued(&sets[i]) {
+			failures = append(failures, r.annotateSet(ctx, &sets[i], Queue, nil))
+		}
+	}
+	return errors.Join(failures...)
 }
 
 // markSuperseded brings [supersededBy] up to date.
@@ -84,20 +113,21 @@ func (r *rollouts) markSuperseded(ctx context.Context, object *unstructured.Unst
 		by, _ := strconv.Atoi(number)
 		switch wanted := fmt.Sprintf("%d/%s", newest, object.GetUID()); {
 		case i == 1 && mark != wanted:
-			failures = append(failures, r.setSuperseded(ctx, &sets[i], &wanted))
+			failures = append(failures, r.annotateSet(ctx, &sets[i], supersededBy, &wanted))
 		case i == 0 && mark != "" && by >= newest:
 			// Its successor was deleted.
-			failures = append(failures, r.setSuperseded(ctx, &sets[i], nil))
+			failures = append(failures, r.annotateSet(ctx, &sets[i], supersededBy, nil))
 		}
 	}
 	return errors.Join(failures...)
 }
 
-func (r *rollouts) setSuperseded(ctx context.Context, set *unstructured.Unstructured, mark *string) error {
+// annotateSet removes the annotation if the value is nil.
+func (r *rollouts) annotateSet(ctx context.Context, set *unstructured.Unstructured, name string, value *string) error {
 	// These maps always have an encoding.
-	patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]*string{supersededBy: mark}}})
+	patch, _ := json.Marshal(map[string]any{"metadata": map[string]any{"annotations": map[string]*string{name: value}}})
 	if err := r.objects.Patch(ctx, set.DeepCopy(), client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("cannot annotate the ReplicaSet %s, so `kubectl rollout undo` may go back too far: %w", set.GetName(), err)
+		return fmt.Errorf("cannot annotate the ReplicaSet %s, so `kubectl rollout undo` may go back too far, or bring back old settings: %w", set.GetName(), err)
 	}
 	return nil
 }

@@ -122,6 +122,11 @@ spec:
       'willow.dev/queue' in oldObject.metadata.?annotations.orValue({}) &&
       (oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing' && c.reason == 'ReplicaSetCreateError') ||
       'willow.dev/turn' in oldObject.metadata.annotations && !oldObject.status.?conditions.orValue([]).exists(c, c.type == 'Progressing'))
+  # After a revert, Kubernetes keeps the refusal until there is progress. Without a controller, nobody removes it.
+  - name: not-reverted
+    expression: >-
+      oldObject.status.?observedGeneration.orValue(0) < oldObject.metadata.generation || oldObject.status.?updatedReplicas.orValue(0) == 0 ||
+      'willow.dev/waiting' in oldObject.metadata.?annotations.orValue({})
   - name: other-version
     expression: object.spec.template != oldObject.spec.template
   variables:

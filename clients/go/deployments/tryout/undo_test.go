@@ -114,3 +114,40 @@ func rollbackWithoutSurge(s *stage) string {
 	}
 	return "it bypasses the queue, and its turn names the right ReplicaSet"
 }
+
+func undoOfOldSettings(s *stage) string {
+	s.running("web")
+	s.kubectl("annotate deployment web willow.dev/tolerate=frozen")
+	s.setImage("web", good+"-2")
+	s.untilDone("web", good+"-2")
+	noSetHas := func(text string) func() bool {
+		return func() bool { return !strings.Contains(s.kubectl("get replicasets --output yaml"), text) }
+	}
+	s.kubectl("annotate deployment web willow.dev/tolerate-")
+	s.until("no ReplicaSet has the toleration", noSetHas("tolerate: frozen"))
+	s.kubectl(`patch deployment web --type merge --patch '{"metadata": {"annotations": {"willow.dev/queue": null}},
+		"spec": {"strategy": {"type": "Recreate", "rollingUpdate": null}}}'`)
+	s.until("no ReplicaSet is queued", noSetHas(deployments.Queue+":"))
+	s.kubectl("rollout undo deployment/web")
+	if annotations := s.get("web").Annotations; annotations[deployments.Tolerate]+annotations[deployments.Queue] != "" {
+		s.fail("it has old settings: %v", annotations)
+	}
+	return "it works, and brings back neither annotation"
+}
+
+func twoUndosWithoutController(s *stage) string {
+	s.running("web")
+	s.setImage("web", bad)
+	s.until("its rollout has begun", func() bool {
+		return s.get("web").Annotations["willow.dev/turn-used-by"] != "" && s.versions("web") == 2
+	})
+	s.killControllers()
+	defer s.restartController()
+	s.setImage("web", good+"-3")
+	s.untilHeld("web")
+	s.kubectl("rollout undo deployment/web --to-revision=2")
+	s.until("Kubernetes has seen it", func() bool { web := s.get("web"); return web.Status.ObservedGeneration == web.Generation })
+	s.kubectl("rollout undo deployment/web --to-revision=1")
+	s.untilDone("web", good)
+	return "both steps work"
+}
