@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/priorityqueue"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -129,5 +130,33 @@ func TestARunningRolloutChangesToItsNewItem(t *testing.T) {
 	r.places.regain()
 	if mustEnd(t, ended); line["web"] != runningPriority {
 		t.Error("it is not in line", line)
+	}
+}
+
+func TestEachObjectOfALongQueueSaysThatItWaits(t *testing.T) {
+	r := newRollouts(t, refused("2"))
+	var objects []*unstructured.Unstructured
+	for i := range mostCounted + 1 {
+		object := refused("2")
+		object.SetName(fmt.Sprint("web-", i))
+		object.SetAnnotations(map[string]string{Queue: "yes"})
+		if err := r.objects.Create(t.Context(), object); err != nil {
+			t.Fatal(err)
+		}
+		object.Object["status"] = refused("2").Object["status"]
+		if err := r.objects.Status().Update(t.Context(), object); err != nil {
+			t.Fatal(err)
+		}
+		r.places.noteAll(Deployment).Create(event.CreateEvent{Object: object})
+		objects = append(objects, object)
+	}
+	reporter := &reporter{rollouts: r}
+	for range 2 {
+		reporter.reportOthers(t.Context(), nil)
+	}
+	for _, object := range objects {
+		if err := r.objects.Get(t.Context(), client.ObjectKeyFromObject(object), object); err != nil || object.GetAnnotations()[Waiting] == "" {
+			t.Error(object.GetName(), err)
+		}
 	}
 }

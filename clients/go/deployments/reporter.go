@@ -22,7 +22,7 @@ import (
 const (
 	// reportEvery is how often objects are told why they wait.
 	reportEvery = 5 * time.Second
-	// mostReported is how many objects are told. With more in the queue, the others have to wait for long anyway.
+	// mostReported is how many objects are told why. With more in the queue, the others have to wait for long anyway.
 	mostReported = 200
 	// electionWait is how long a replica waits for its turn to report, before it tries again. Servers of all versions allow this.
 	electionWait = 5 * time.Minute
@@ -38,6 +38,8 @@ type reporter struct {
 	starts starts
 	// round counts the reports.
 	round int
+	// lastOther is the object after which [reporter.reportOthers] goes on.
+	lastOther string
 }
 
 // NeedLeaderElection is false, because a lock in Willow elects the replica.
@@ -137,7 +139,34 @@ func (r *reporter) report(ctx context.Context) error {
 		}
 	}
 	r.round++
+	if len(page.Items) == mostReported {
+		r.reportOthers(ctx, page.Items)
+	}
 	return nil
+}
+
+// reportOthers counts the pods of the next few objects that are further back in the queue, and says that they wait.
+func (r *reporter) reportOthers(ctx context.Context, reported []willow.ItemInfo) {
+	others := r.places.objects()
+	for _, item := range reported {
+		delete(others, keyOf(item))
+	}
+	maps.DeleteFunc(others, func(key client.ObjectKey, isRunning bool) bool { return isRunning || key.String() <= r.lastOther })
+	keys := slices.SortedFunc(maps.Keys(others), func(a, b client.ObjectKey) int { return strings.Compare(a.String(), b.String()) })
+	if r.lastOther = ""; len(keys) > mostCounted {
+		keys = keys[:mostCounted]
+		r.lastOther = keys[mostCounted-1].String()
+	}
+	for _, key := range keys {
+		object := r.kind.object()
+		if r.objects.Get(ctx, key, object) != nil || !isHeld(r.kind, object) {
+			continue
+		}
+		if object.GetAnnotations()[Waiting] == "" {
+			processRefusals.say(ctx, r.annotate(ctx, object, waitsForTurn))
+		}
+		processRefusals.say(ctx, r.count(ctx, object))
+	}
 }
 
 // isFrozen reports whether a taint or a pause holds an item back.
