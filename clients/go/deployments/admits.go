@@ -80,6 +80,10 @@ func (r *rollouts) correctTurn(ctx context.Context, object *unstructured.Unstruc
 
 // askForName lets Kubernetes name the ReplicaSet of the current template. If the API server refuses this, the turn admits any name.
 func (r *rollouts) askForName(ctx context.Context, object *unstructured.Unstructured) error {
+	if missesItsTurn(object) {
+		// The status has the answer. Another change would conflict with [rollouts.correctTurn], each time if a webhook slows that down.
+		return nil
+	}
 	err := r.askAgain(ctx, object)
 	processRefusals.say(ctx, err)
 	if !isRefusal(err) || isOutdated(err) || apierrors.IsTooManyRequests(err) || admittedHash(object) != templateHash(object) {

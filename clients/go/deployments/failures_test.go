@@ -124,6 +124,16 @@ func TestATurnAdmitsAnyNameIfTheStatusCannotBeChanged(t *testing.T) {
 	}
 }
 
+func TestATurnThatNeedsACorrectionIsLeftAlone(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token", Revision: "2", turnAdmits: "2/web-earlier/" + templateHash(object)})
+	r := newRollouts(t, object)
+	version := r.get(t).GetResourceVersion()
+	if err := r.askForName(t.Context(), r.get(t)); err != nil || r.get(t).GetResourceVersion() != version {
+		t.Error("a slow correction would always conflict", err)
+	}
+}
+
 func TestAnAnnotationCausesNoRolloutOfAnIdleDeployment(t *testing.T) {
 	object := runs()
 	object.SetAnnotations(map[string]string{Queue: "yes", Revision: "1", revisionOf: "1"})

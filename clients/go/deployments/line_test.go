@@ -200,6 +200,9 @@ func counted(t *testing.T, sets ...client.Object) *unstructured.Unstructured {
 	if err := objects.Get(t.Context(), client.ObjectKeyFromObject(object), after); err != nil {
 		t.Fatal(err)
 	}
+	if before.GetResourceVersion() != after.GetResourceVersion() {
+		t.Error("the reporter's next change would conflict")
+	}
 	return after
 }
 

@@ -21,7 +21,7 @@ const mostCounted = 20
 const revisionOf = "deployment.kubernetes.io/revision"
 
 // count brings the numbers of pods in the status of a Deployment up to date, because Kubernetes does not do so while it cannot create a
-// ReplicaSet. Otherwise, people and alerts would see neither that a pod is down, nor that scaling has worked.
+// ReplicaSet. Otherwise, people and alerts would see neither that a pod is down, nor that scaling has worked. It updates the object.
 func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured) error {
 	if r.kind.GroupVersionKind != Deployment.GroupVersionKind {
 		return nil
@@ -51,6 +51,7 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 	if err := r.objects.Status().Patch(ctx, changed, patch); err != nil {
 		return fmt.Errorf("cannot write how many pods %s has: %w", object.GetName(), err)
 	}
+	object.Object = changed.Object
 	return nil
 }
 
