@@ -69,6 +69,8 @@ type restores struct {
 	isStored bool
 	// compared is when a check has last come to a result.
 	compared time.Time
+	// complained is when the log has last said that the record cannot be written.
+	complained time.Time
 	// frozen is the origin for which this replica has last tainted the queue.
 	frozen origin
 	// refusedSince is when the API server began to refuse the record. It is zero after any other response.
@@ -168,8 +170,9 @@ func (r *restores) check(ctx context.Context) error {
 			r.compared = time.Time{}
 			return errRecordChanged
 		}
-		if r.isStored = err == nil; err != nil && !processRefusals.say(ctx, err) {
-			log.FromContext(ctx).Info("cannot write the ConfigMap "+recordName+" now", "error", err.Error())
+		if r.isStored = err == nil; err != nil && !processRefusals.say(ctx, err) && time.Since(r.complained) >= time.Minute {
+			r.complained = time.Now()
+			log.FromContext(ctx).Error(err, "cannot write the ConfigMap "+recordName+", so a loss of Willow's data is noticed only while the controller runs")
 		}
 	}
 	if err == nil {
