@@ -8,9 +8,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -44,10 +42,7 @@ func addCatchUp(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		},
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
-	return ctrl.NewControllerManagedBy(manager).Named(name+"-catch-up").
-		For(rollouts.kind.object(), builder.WithPredicates(isObserved)).
-		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
-		Complete(&catchUp{rollouts})
+	return rollouts.addHelper(manager, name+"-catch-up", isObserved, 4, &catchUp{rollouts})
 }
 
 // Reconcile looks at one Deployment.

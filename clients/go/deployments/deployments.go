@@ -83,6 +83,14 @@ type Options struct {
 // helpers add the controllers that look after objects outside of their turns.
 var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addCatchUp}
 
+// addHelper adds one of the [helpers]. It runs on every replica, for the events that pass the filter.
+func (r *rollouts) addHelper(manager ctrl.Manager, name string, filter predicate.Predicate, workers int, helper reconcile.Reconciler) error {
+	return ctrl.NewControllerManagedBy(manager).Named(name).
+		For(r.kind.object(), builder.WithPredicates(filter)).
+		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: workers}).
+		Complete(helper)
+}
+
 // Add adds a controller to a manager. All replicas of the manager work, so it needs no leader.
 func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	if options.Queue == "" {

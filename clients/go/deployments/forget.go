@@ -53,10 +53,15 @@ func (r *rollouts) dismiss(ctx context.Context, item willow.ItemInfo) error {
 	if err := r.live.Get(ctx, keyOf(item), object); err != nil || !r.needsNoTurn(object) {
 		return client.IgnoreNotFound(err)
 	}
+	_, err := r.queue.Purge(ctx, willow.RemoveItemsRequest{Query: r.ifUnchanged(item)})
+	return err
+}
+
+// ifUnchanged selects an item, unless it has changed since it was read.
+func (r *rollouts) ifUnchanged(item willow.ItemInfo) *willow.Search {
 	where := r.whereObject(keyOf(item))
 	where["_willow_revision"] = willow.Tests{Eq: int64(item.Revision)}
-	_, err := r.queue.Purge(ctx, willow.RemoveItemsRequest{Query: &willow.Search{Where: where}})
-	return err
+	return &willow.Search{Where: where}
 }
 
 // needsNoTurn reports whether the newest version of an object runs already. A paused one keeps its position.

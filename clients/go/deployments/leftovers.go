@@ -6,9 +6,7 @@ import (
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
@@ -28,10 +26,7 @@ func addLeftovers(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	isLeftover := func(object client.Object) bool {
 		return isLeftover(kind, object) || lacksOwner(object) || lacksCompletion(object)
 	}
-	return ctrl.NewControllerManagedBy(manager).Named(name+"-leftovers").
-		For(kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isLeftover))).
-		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
-		Complete(&leftovers{rollouts})
+	return rollouts.addHelper(manager, name+"-leftovers", predicate.NewPredicateFuncs(isLeftover), 4, &leftovers{rollouts})
 }
 
 func isLeftover(kind Kind, object client.Object) bool {

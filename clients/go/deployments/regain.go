@@ -188,8 +188,6 @@ func (r *rollouts) correctPriority(ctx context.Context, item willow.ItemInfo, ob
 	if item.Priority != runningPriority && item.Priority != handler.LowPriority {
 		return nil
 	}
-	where := r.whereObject(keyOf(item))
-	where["_willow_revision"] = willow.Tests{Eq: int64(item.Revision)}
-	_, err := r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: &willow.Search{Where: where}, Priority: new(int32(priorityOf(r.kind, object)))})
+	_, err := r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: r.ifUnchanged(item), Priority: new(int32(priorityOf(r.kind, object)))})
 	return err
 }

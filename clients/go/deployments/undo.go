@@ -13,9 +13,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -46,10 +44,7 @@ func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		},
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
-	return ctrl.NewControllerManagedBy(manager).Named(name+"-undo").
-		For(rollouts.kind.object(), builder.WithPredicates(mayBeDue)).
-		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 4}).
-		Complete(&undoGuard{rollouts})
+	return rollouts.addHelper(manager, name+"-undo", mayBeDue, 4, &undoGuard{rollouts})
 }
 
 // Reconcile annotates the ReplicaSets of one Deployment.

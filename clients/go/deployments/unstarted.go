@@ -10,9 +10,7 @@ import (
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	ctrl "sigs.k8s.io/controller-runtime"
-	"sigs.k8s.io/controller-runtime/pkg/builder"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-	"sigs.k8s.io/controller-runtime/pkg/controller"
 	"sigs.k8s.io/controller-runtime/pkg/log"
 	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
@@ -76,10 +74,7 @@ func addUnstarted(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		return binding(object) != "" || hasOldHash(object) || missesItsTurn(object) || hasUnusedTurn(object) || lacksReplicaSet(object) ||
 			mayRunUnseen(object)
 	}
-	return ctrl.NewControllerManagedBy(manager).Named(name+"-unstarted").
-		For(rollouts.kind.object(), builder.WithPredicates(predicate.NewPredicateFuncs(isUnstarted))).
-		WithOptions(controller.Options{NeedLeaderElection: new(false), MaxConcurrentReconciles: 16}).
-		Complete(&unstarted{rollouts})
+	return rollouts.addHelper(manager, name+"-unstarted", predicate.NewPredicateFuncs(isUnstarted), 16, &unstarted{rollouts})
 }
 
 // Reconcile repeats itself until the object runs, or waits in the queue.

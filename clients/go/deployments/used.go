@@ -72,12 +72,12 @@ var errWouldRestart = errors.New("an annotation would cause a rollout")
 // bind lets the last turn of an object admit no other version, and notes the template that has used it.
 func (r *rollouts) bind(ctx context.Context, object *unstructured.Unstructured) error {
 	value := binding(object)
-	// The hash may be that of a cancelled turn, or of an earlier version.
 	if value == "" && own(object, Revision) == object.GetAnnotations()[revisionOf] && openRevision(object) == "" {
 		// Only the hash is due. A rollback may have used the number of a turn, so check the name, too.
 		value = own(object, usedBy)
 	}
 	revision, name, _ := strings.Cut(value, "/")
+	// The hash may be that of a cancelled turn, or of an earlier version.
 	needsHash := hasOldHash(object) || value != "" && (revision != own(object, Revision) || mayBeBoundToOther(object, name))
 	if needsHash {
 		// Kubernetes keeps the condition of the version before when it scales, and in a rollback that leaves no old pods.
