@@ -3105,7 +3105,7 @@ type Overview struct {
 	Causes []Cause `json:"causes,omitzero"`
 	// The requests that wait for each other, as GET /v1/deadlocks lists them.
 	Deadlocks *Deadlocks `json:"deadlocks,omitzero"`
-	// The last restore of the space from a backup. Absent if there was none.
+	// The last restore of the space from a backup, or restart of its group with data loss. Absent if there was none.
 	Restored *Restored `json:"restored,omitzero"`
 	// The id of the cluster. A server that starts without its data has a new one. Earlier releases leave it out.
 	ClusterID ID `json:"cluster_id,omitzero"`
@@ -3575,6 +3575,9 @@ type QueueInfo struct {
 	Records *QueueRecords `json:"records,omitzero"`
 	// What is enqueued when an item becomes a dead letter, unless the item or its task has a handler.
 	OnFailure *FailureHandler `json:"on_failure,omitzero"`
+	// For an isolated queue: its last restore from a backup, or restart of its group with data loss. Only in the
+	// response to GET on a single queue. The overview has this for the other queues.
+	Restored *Restored `json:"restored,omitzero"`
 }
 
 // QueueOfCause items of a queue that wait.

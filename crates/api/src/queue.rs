@@ -9,6 +9,7 @@ use crate::{
     limiter::Limit,
     object::present,
     options::with_item_options,
+    overview::Restored,
     page::QueryInput,
     taint::QueryTaints,
 };
@@ -374,6 +375,11 @@ pub struct Queue {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub on_failure: Option<FailureHandler>,
+    /// For an isolated queue: its last restore from a backup, or restart of its group with data loss. Only in the response
+    /// to `GET` on a single queue. The overview has this for the other queues.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schema(nullable = false))]
+    pub restored: Option<Restored>,
 }
 
 /// What the records of a queue hold.

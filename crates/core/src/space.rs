@@ -82,18 +82,25 @@ pub struct SpaceView {
     /// See [`Space::window_bytes`].
     #[serde(rename = "+17 window_bytes")]
     pub window_bytes: u64,
-    /// Its last restore from a backup.
+    /// Its last restore.
     #[serde(rename = "+22 restored")]
     pub restored: Option<Restored>,
 }
 
-/// A restore of a space from a backup.
+/// A restore of a space from a backup, or from one replica of its group.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Restored {
     /// The revision with which the space continued.
     pub revision: Revision,
     /// The time of the space in the backup, in ms since the Unix epoch.
     pub as_of_ms: u64,
+}
+
+impl Restored {
+    /// `None` if a log of this version cannot store it.
+    pub(crate) fn mark(revision: Revision, as_of_ms: u64, version: crate::LogVersion) -> Option<Self> {
+        version.has(Feature::RestoreMarks).then_some(Self { revision, as_of_ms })
+    }
 }
 
 impl Answer for GetSpace {
@@ -482,7 +489,6 @@ pub(crate) struct SpaceHeader {
 impl SpaceHeader {
     /// The header of a space of a backup that continues with `revision`, in a log of this version.
     pub(crate) fn after_restore(self, revision: Revision, version: crate::LogVersion) -> Self {
-        let restored = version.has(Feature::RestoreMarks).then_some(Restored { revision, as_of_ms: self.now_ms });
-        Self { revision: revision.0, restored, ..self }
+        Self { revision: revision.0, restored: Restored::mark(revision, self.now_ms, version), ..self }
     }
 }

@@ -28,6 +28,7 @@ use willow_core::{
     limiter::{CheckHold, GetCounter, GetRule, NamedBucket, Selector},
     locker::{CheckSession, GetLock},
     queue::{FindHolders, GetChannel, GetItem, Holder, HolderKind},
+    space::{GetSpace, Restored},
     space_list::{DEFAULT_NAME, SpaceRecord},
 };
 use willow_model::{KeyValues, ValueRef, reserved};
@@ -239,6 +240,20 @@ impl InSpace {
         let spaces = self.with_isolated(consistency).await?;
         let found = spaces.queues().iter().find(|(name, _)| id_of(&Selector::Name(name.clone())) == id_of(queue));
         Ok(Self { isolated: found.map(|(_, space)| *space), ..self.clone() })
+    }
+
+    /// The last restore of a queue that has a space of its own.
+    pub(crate) async fn restore_of_isolated(
+        &self,
+        queue: &Selector,
+        consistency: Consistency,
+    ) -> Result<Option<Restored>, Failure> {
+        // An isolated queue serves without a leader of this space.
+        let at = self.at_queue(queue, Consistency::Stale).await?;
+        match at.isolated {
+            Some(_) => Ok(at.read_any(GetSpace, consistency).await?.restored),
+            None => Ok(None),
+        }
     }
 
     /// For reads of the limits of these key values. They are here, unless the key values name an isolated queue.

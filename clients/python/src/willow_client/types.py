@@ -4360,7 +4360,7 @@ class Overview(TypedDict):
     """The sums of all queues. Absent if you may not see any."""
 
     restored: NotRequired[Restored]
-    """The last restore of the space from a backup. Absent if there was none."""
+    """The last restore of the space from a backup, or restart of its group with data loss. Absent if there was none."""
 
 
 class ParseQueryReply(TypedDict):
@@ -4975,6 +4975,11 @@ class QueueInfo(TypedDict):
 
     records: NotRequired[QueueRecords]
     """What its records hold."""
+
+    restored: NotRequired[Restored]
+    """For an isolated queue: its last restore from a backup, or restart of its group with data loss. Only in the
+    response to `GET` on a single queue. The overview has this for the other queues.
+    """
 
     revision: int
     """Revision of its last change; also the `ETag`."""

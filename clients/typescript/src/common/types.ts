@@ -3500,7 +3500,9 @@ export interface Overview {
   oldest_waiting: WaitingChannel[];
   /** The sums of all queues. Absent if you may not see any. */
   queues?: QueueTotals;
-  /** The last restore of the space from a backup. Absent if there was none. */
+  /**
+   * The last restore of the space from a backup, or restart of its group with data loss. Absent if there was none.
+   */
   restored?: Restored;
 }
 
@@ -3989,6 +3991,11 @@ export interface QueueInfo {
   query_taints?: QueryTaints[];
   /** What its records hold. */
   records?: QueueRecords;
+  /**
+   * For an isolated queue: its last restore from a backup, or restart of its group with data loss. Only in the
+   * response to `GET` on a single queue. The overview has this for the other queues.
+   */
+  restored?: Restored;
   /** Revision of its last change; also the `ETag`. */
   revision: number;
   /**

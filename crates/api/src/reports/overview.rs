@@ -65,7 +65,7 @@ pub struct Overview {
     /// Whether you may see only a part of the space. Absent if you may see all.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restricted: bool,
-    /// The last restore of the space from a backup. Absent if there was none.
+    /// The last restore of the space from a backup, or restart of its group with data loss. Absent if there was none.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(nullable = false))]
     pub restored: Option<Restored>,

@@ -119,6 +119,22 @@ fn two_of_five_nodes_lose_their_logs() {
 }
 
 #[test]
+fn an_isolated_queue_says_that_its_group_was_restarted() {
+    let mut cluster = Cluster::with(PROGRAM, ClusterOptions::default()).expect("three nodes");
+    let (url, ids) = (cluster.url(0), [1, 2].map(|at| cluster.id(at).expect("an id")));
+    until(|| willow(&url, "space create shop"));
+    until(|| willow(&url, "queue create orders"));
+    until(|| willow(&url, &format!("queue isolate orders --nodes {},{}", ids[0], ids[1])));
+    until(|| willow(&url, "item enqueue orders tenant=t0 --idempotency-key t0"));
+    let group = until(|| willow(&url, "space get orders"))["group"].clone();
+    assert!(until(|| willow(&url, "queue get orders"))["restored"].is_null());
+
+    cluster.node(2).kill().expect("it runs");
+    until(|| willow(&url, &format!("cluster restart-group {group} --accept-data-loss")));
+    assert!(until(|| willow(&url, "queue get orders"))["restored"]["revision"].is_u64());
+}
+
+#[test]
 fn a_partitioned_space_works_after_an_accepted_loss_that_takes_a_partition() {
     let mut server = Server::willow(PROGRAM).expect("it starts");
     let (url, log) = (server.url(), server.dir().join("data/log"));

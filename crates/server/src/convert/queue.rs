@@ -262,6 +262,7 @@ pub(crate) fn queue(view: core::QueueView, now_ms: u64) -> Queue {
         startable: None,
         runnable: None,
         startable_is_estimate: false,
+        restored: None,
         consumers_waiting: view.consumers_waiting,
     }
 }

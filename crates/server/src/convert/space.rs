@@ -24,3 +24,7 @@ pub(crate) fn space(record: SpaceRecord, all: &[SpaceRecord]) -> space::Space {
         queue: made_for.map(|queue| queue.queue.into()),
     }
 }
+
+pub(crate) fn restored(restored: willow_core::space::Restored) -> willow_api::overview::Restored {
+    willow_api::overview::Restored { revision: restored.revision.0, as_of_ms: restored.as_of_ms }
+}

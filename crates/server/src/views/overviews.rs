@@ -15,7 +15,7 @@ use willow_api::{
     Consistency,
     cause::{Cause, CauseKind},
     limiter::Bucket,
-    overview::{LockTotals, Overview, QueueTotals, Restored, WaitingChannel},
+    overview::{LockTotals, Overview, QueueTotals, WaitingChannel},
 };
 use willow_core::{
     access::Permission,
@@ -101,7 +101,7 @@ async fn read(
     let restored = App::read(app, app.number(), GetSpace, consistency).await?.restored;
     Ok(Overview {
         cluster_id: Some(app.backend.node().cluster_id()),
-        restored: restored.map(|it| Restored { revision: it.revision.0, as_of_ms: it.as_of_ms }),
+        restored: restored.map(convert::space::restored),
         queues: (!queues.is_restricted() || sum.queues.queues > 0).then(|| totals(&sum.queues)),
         locks: (!locks.is_restricted()).then_some(LockTotals { held: sum.locks, waiting: sum.waiting_acquires }),
         minutes: sum.minutes.iter().map(minute).collect(),

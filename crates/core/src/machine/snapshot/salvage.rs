@@ -47,11 +47,12 @@ pub fn with_partitioning(chunk: Vec<u8>, state: &Partitioning) -> Result<Vec<u8>
 
 impl Machine {
     /// Makes a replica that may lack the last entries of its group the first state of the new group `group`. Its spaces continue
-    /// after `revision`.
+    /// after `revision`, and count as restored.
     pub fn restart_as(&mut self, group: u32, revision: Revision) {
         self.shared.last_waiter = self.shared.last_waiter.max(self.without_spaces(group).shared.last_waiter);
+        let version = self.shared.version;
         for number in self.others.keys().copied().collect::<Vec<_>>() {
-            self.in_space(number, move |space: &mut Space| space.continue_after_loss(revision));
+            self.in_space(number, move |space: &mut Space| space.continue_after_loss(revision, version));
         }
         // These are positions in the log of the old group.
         self.changes = Changes::default();

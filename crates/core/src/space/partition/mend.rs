@@ -13,9 +13,10 @@ use super::{
     home::{LastStep, Partitioning},
 };
 use crate::{
-    Space, SpaceNumber,
+    LogVersion, Space, SpaceNumber,
     command::partition::{LostPartition, PartitionCommand, Transfer},
     partition_map::{HOME, HashRange, MappedPartition, Owners, PartitionIndex, ValueHash},
+    space::Restored,
     types::transfer::RowPosition,
 };
 
@@ -271,8 +272,9 @@ impl Space {
     }
 
     /// Continues after `revision`, although the last entries of its log may be lost. They may have recalled loans.
-    pub(crate) fn continue_after_loss(&mut self, revision: Revision) {
+    pub(crate) fn continue_after_loss(&mut self, revision: Revision, version: LogVersion) {
         self.cx.revision = self.cx.revision.max(revision.0);
+        self.restored = Restored::mark(Revision(self.cx.revision), self.cx.now_ms, version);
         if self.is_partitioned() {
             self.home.ceilings.retain(|_| false);
             self.void_loans();

@@ -46,6 +46,13 @@ impl Inner {
         let parent = self.change_spaces(create, None).await?;
         let (mut parts, mut numbers) = (Vec::new(), Renumbering::default());
         let mut notes: Vec<String> = contents.loss_warning().into_iter().collect();
+        notes.extend(old_parent.made_for.as_ref().map(|of| {
+            format!(
+                "{name} held the isolated queue {queue} of another space, which does not get it back: clients must use the space \
+                 {name}. To have the queue in its old space, restore that space, or only the items with `--queue {queue}`",
+                queue = of.queue
+            )
+        }));
         if is_same_cluster {
             numbers.nodes.extend(placer.usable.iter().map(|record| (record.node, record.node)));
         }

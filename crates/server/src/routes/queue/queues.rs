@@ -3,7 +3,7 @@
 use axum::response::Response;
 use http::StatusCode;
 use willow_api::{
-    Consistency, QueryInput,
+    Consistency, ErrorCode, QueryInput,
     queue::{
         CreateQueueRequest, DeletingReply, DoneReply, PatchQueueRequest, PauseReply, Queue, QueueActionRequest,
         QueueState, UpdateQueueRequest,
@@ -13,7 +13,7 @@ use willow_core::{
     limiter::Selector,
     queue::{
         ConfigureQueue, DeleteQueue, FindUnknownKeys, GetActivity, GetQueryTaints, GetQueue, Pause, PauseKind,
-        QueryConsumers, QueryDeadLetters, QueueChange, QueueView, Resume, UpdateQueue,
+        QueryConsumers, QueryDeadLetters, QueryTaints, QueueChange, QueueView, Resume, UpdateQueue,
     },
 };
 use willow_model::fields;
@@ -25,28 +25,40 @@ use crate::{
     caller::Caller,
     convert::{self, queue as to},
     extract::{Args, Body, IfMatch, Named, Parameters},
-    reply::{self, HandlerResult},
+    reply::{self, Failure, HandlerResult},
     routes::{ReadParams, paging},
     space::{InSpace, InSpaces},
     views::{queue_lists, startable::Backlog},
 };
 
-/// The size of its history, its taints and its startable items are not in the view of a queue, so they have to be read.
-async fn queue_reply(app: &InSpace, status: StatusCode, view: QueueView, consistency: Consistency) -> Response {
-    let queue = Selector::Id(view.id);
-    let taints = app.read(GetQueryTaints { queue: queue.clone(), within: Filter::all() }, consistency).await;
-    let query_taints = taints.unwrap_or_default().into_iter().map(to::query_taints).collect();
-    let activity = app.read(GetActivity { queue }, consistency).await.ok();
+/// The size of its history and its startable items are not in the view of a queue, so they have to be read.
+async fn describe(app: &InSpace, view: QueueView, taints: Vec<QueryTaints>, consistency: Consistency) -> Queue {
+    let query_taints = taints.into_iter().map(to::query_taints).collect();
+    let activity = app.read(GetActivity { queue: Selector::Id(view.id) }, consistency).await.ok();
     let history_bytes = activity.as_ref().map(|activity| activity.history_bytes);
     let runnable = Backlog::of(app.number(), &view).runnable(app, consistency, activity.as_ref()).await;
-    let queue = Queue {
+    Queue {
         history_bytes,
         query_taints,
         startable: runnable.map(|it| it.startable),
         runnable: runnable.map(|it| it.total),
         startable_is_estimate: runnable.is_some_and(|it| it.is_estimate),
         ..to::queue(view, app.backend.log_time_ms())
-    };
+    }
+}
+
+async fn taints_of(app: &InSpace, view: &QueueView, consistency: Consistency) -> Result<Vec<QueryTaints>, Failure> {
+    match app.read(GetQueryTaints { queue: Selector::Id(view.id), within: Filter::all() }, consistency).await {
+        // During an upgrade, the node that has the space may not know this read.
+        Err(failure) if failure.0.code == ErrorCode::ChangePending => Ok(Vec::new()),
+        taints => taints,
+    }
+}
+
+/// The response to a change, which must not fail because of a later read.
+async fn changed_reply(app: &InSpace, status: StatusCode, view: QueueView) -> Response {
+    let taints = taints_of(app, &view, Consistency::Linearizable).await.unwrap_or_default();
+    let queue = describe(app, view, taints, Consistency::Linearizable).await;
     reply::json_at(status, queue.revision, &queue)
 }
 
@@ -60,7 +72,7 @@ async fn configure(app: &InSpace, change: QueueChange, history_bytes: Option<u64
         (None, QueueChange::Update(update)) => app.propose(update, caller).await,
         (None, QueueChange::Patch(patch)) => app.propose(patch, caller).await,
     };
-    Ok(queue_reply(app, status, after_write(app, view?).await, Consistency::Linearizable).await)
+    Ok(changed_reply(app, status, after_write(app, view?).await).await)
 }
 
 /// The response comes from a read after the write, because the replicated outcome shows only what every version of the log computes.
@@ -101,8 +113,11 @@ pub(crate) async fn get_queue(
     Args(Named(queue)): Args<Named>,
     Parameters(params): Parameters<ReadParams>,
 ) -> HandlerResult {
-    let view = app.read(GetQueue { queue }, params.consistency).await?;
-    Ok(queue_reply(&app, StatusCode::OK, view, params.consistency).await)
+    let view = app.read(GetQueue { queue: queue.clone() }, params.consistency).await?;
+    let taints = taints_of(&app, &view, params.consistency).await?;
+    let restored = app.restore_of_isolated(&queue, params.consistency).await?.map(convert::space::restored);
+    let queue = Queue { restored, ..describe(&app, view, taints, params.consistency).await };
+    Ok(reply::json_at(StatusCode::OK, queue.revision, &queue))
 }
 
 pub(crate) async fn update_queue(

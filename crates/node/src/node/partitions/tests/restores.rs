@@ -204,6 +204,9 @@ fn a_space_is_restored_with_its_isolated_queue() {
         let (mut shop, node) = (with_isolated_queue(&cluster).await, cluster.node(1));
         let file = back_up(node, &folder).await;
         assert_eq!(drain(&shop).await.len(), 20);
+        let alone = node.restore_space(file.clone(), "builds".to_owned(), "alone".to_owned()).await.unwrap();
+        assert!(alone.notes[0].starts_with("alone held the isolated queue builds"), "{:?}", alone.notes);
+        node.delete_space("alone", None).await.unwrap();
         for (name, of_queue) in [("old", "old.builds"), ("shop", "builds")] {
             let restored = restore_shop(node, &file, name).await;
             shop.space = restored.record.space;

@@ -10,6 +10,7 @@ use willow_core::limiter::Limit;
 use willow_core::partition::{GetPartition, PlanChange, ValueHash};
 use willow_core::queue::{Dequeue, GetQueue};
 use willow_core::snapshot::backup::space_start;
+use willow_core::space::GetSpace;
 use willow_storage::log;
 use willow_storage::vfs::{FaultVfs, OpenMode, Vfs};
 
@@ -374,6 +375,7 @@ fn old_members_that_have_elected_a_leader_yield_to_the_restarted_group() {
             shop.crash(&mut cluster, id).await;
         }
         let new = cluster.node(3).restart_group(group).await.unwrap().group;
+        assert!(shop.read(GetSpace).await.restored.is_some(), "clients cannot see that changes may be lost");
         add_items(&shop, 48..60).await;
         for id in 1..=3 {
             shop.crash(&mut cluster, id).await;
