@@ -1,6 +1,7 @@
 package controller
 
 import (
+	"context"
 	"encoding"
 	"encoding/json"
 	"maps"
@@ -40,15 +41,16 @@ type options struct {
 	// program is the main package of this program. Different controllers can have the same name.
 	program string
 	// isShared is set if the queue was named on purpose.
-	isShared   bool
-	keys       willow.KV
-	findKeys   func(key any) willow.KV
-	lease      time.Duration
-	remembered int
-	anyReplica bool
-	request    willow.DequeueRequest
-	log        logr.Logger
-	afterLoss  func()
+	isShared     bool
+	keys         willow.KV
+	findKeys     func(key any) willow.KV
+	lease        time.Duration
+	remembered   int
+	anyReplica   bool
+	request      willow.DequeueRequest
+	log          logr.Logger
+	afterLoss    func()
+	aroundCreate func(ctx context.Context, create func(context.Context) error) error
 }
 
 // QueueName names the queue in Willow. The default is the name of the controller. If another program has a controller with the same
@@ -100,6 +102,12 @@ func Logger(log logr.Logger) Option { return func(o *options) { o.log = log } }
 // AfterLoss sets a function that is called if the queue in Willow was deleted or restored: when there is a queue again, and before this
 // replica takes items from it. The items that workers have at this time may be gone, and no longer count under limits. It must not block.
 func AfterLoss(call func()) Option { return func(o *options) { o.afterLoss = call } }
+
+// AroundCreate wraps the call that creates the queue if there is none. A replica makes it each time before it joins the others, and after
+// a loss of the queue. Until the wrapper succeeds, the replica gets no more keys, and tries again. Calls can be concurrent.
+func AroundCreate(wrap func(ctx context.Context, create func(context.Context) error) error) Option {
+	return func(o *options) { o.aroundCreate = wrap }
+}
 
 // NewQueue returns a function for the option NewQueue of a controller. See the example of the package.
 //

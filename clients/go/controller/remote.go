@@ -46,6 +46,13 @@ type remote struct {
 const programKey = "program"
 
 func (r *remote) Prepare(ctx context.Context) error {
+	if r.options.aroundCreate != nil {
+		return r.options.aroundCreate(ctx, r.create)
+	}
+	return r.create(ctx)
+}
+
+func (r *remote) create(ctx context.Context) error {
 	// If a replica crashes, Willow counts a failure. If the crashes go on, this keeps the replicas from crashing in turn.
 	backoff := willow.Backoff{Initial: new(willow.Millis(100)), Factor: new(2.0), Max: new(willow.MillisOf(time.Minute))}
 	labels := willow.KV{}

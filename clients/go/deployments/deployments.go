@@ -63,7 +63,8 @@ const (
 
 // Options are those of a controller for one kind of objects.
 type Options struct {
-	// The name of this Kubernetes cluster. Rules can count several clusters together, or each of them.
+	// The name of this Kubernetes cluster. Rules can count several clusters together, or each of them. The manager stops with an error if
+	// another cluster has the name.
 	Cluster string
 	// The name of the queue in Willow. The default is deployments. All kinds and clusters can share it.
 	Queue string
@@ -121,7 +122,7 @@ func Add(manager ctrl.Manager, servers *willow.Client, options Options) error {
 	allKinds.Store(rollouts, true)
 	queue := append([]willowqueue.Option{
 		willowqueue.QueueName(options.Queue), willowqueue.Keys(keys), willowqueue.Lease(lease), willowqueue.AfterLoss(rollouts.places.regain),
-		willowqueue.Tolerate(options.Tolerations...),
+		willowqueue.Tolerate(options.Tolerations...), willowqueue.AroundCreate(rollouts.restores.prepare),
 	}, options.QueueOptions...)
 	return ctrl.NewControllerManagedBy(manager).Named(name).
 		Watches(options.Kind.object(), rollouts.inLine(), builder.WithPredicates(rollouts.places.noteAll(options.Kind), newVersions(options.Kind))).
@@ -177,6 +178,7 @@ type rollouts struct {
 	// tolerations are those of all objects.
 	tolerations []willow.Toleration
 	restores    *restores
+	name        clusterName
 	// doubtTime is how long a start without a clear response may still take effect.
 	doubtTime time.Duration
 	// slowFailure is how long a start may hold its slot before it fails, and still keep its position in the queue.

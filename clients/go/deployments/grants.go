@@ -81,6 +81,10 @@ func cureOf(err error) string {
 		return "so that a restore of Willow is always noticed, install the chart of this controller again, or let a Role in its " +
 			"namespace create, get and update the ConfigMap " + recordName
 	}
+	if call[2] == "namespaces" {
+		return "so that another cluster with the same name is noticed, install the chart of this controller again, or let its ClusterRole " +
+			"get the namespace kube-system"
+	}
 	rule := fmt.Sprintf("{apiGroups: ['%s'], resources: [%s], verbs: [%s]}", call[3], call[2], call[1])
 	return "install the chart of this controller again, or add this rule to its ClusterRole: " + rule
 }

@@ -1,6 +1,8 @@
 package deployments
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -21,13 +23,35 @@ type origin struct {
 	cluster willow.ID
 }
 
-// originOf also returns the time that the backup showed.
-func originOf(overview *willow.Overview) (_ origin, asOf string) {
-	if overview.Restored == nil {
-		return origin{restore: notRestored, cluster: overview.ClusterID}, ""
+// state is what Willow says about the data of the queue.
+type state struct {
+	origin
+	// asOf is the time that the backup showed.
+	asOf string
+	// queue is nil if there is none.
+	queue *willow.QueueInfo
+}
+
+func (r *rollouts) readState(ctx context.Context) (state, error) {
+	overview, err := r.servers.Overview(ctx)
+	if err != nil {
+		return state{}, err
 	}
-	asOf = time.UnixMilli(int64(overview.Restored.AsOf)).UTC().Format(time.RFC3339)
-	return origin{restore: fmt.Sprintf("restored at revision %d", overview.Restored.Revision), cluster: overview.ClusterID}, asOf
+	r.restores.addsTaints.Store(overview.ClusterID != "")
+	queue, err := r.queue.Get(ctx)
+	if err != nil && !errors.Is(err, willow.ErrQueueNotFound) {
+		return state{}, err
+	}
+	found, restored := state{origin: origin{restore: notRestored, cluster: overview.ClusterID}, queue: queue}, overview.Restored
+	// An isolated queue can lose data by itself.
+	if queue != nil && queue.Restored != nil && (restored == nil || queue.Restored.Revision > restored.Revision) {
+		restored = queue.Restored
+	}
+	if restored != nil {
+		found.restore = fmt.Sprintf("restored at revision %d", restored.Revision)
+		found.asOf = time.UnixMilli(int64(restored.AsOf)).UTC().Format(time.RFC3339)
+	}
+	return found, nil
 }
 
 // replaces reports whether this is known to be other data than the last.

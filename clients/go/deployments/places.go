@@ -171,8 +171,7 @@ func (p *places) regain() {
 }
 
 // notAccepted is the reason of an object that has had no item for [refusedAfter] rounds.
-const notAccepted = "is not queued, because Willow does not keep its item; see the log of the controller, and check that no other " +
-	"Kubernetes cluster has the same name"
+const notAccepted = "is not queued, because Willow does not keep its item; see the log of the controller"
 
 // errTooEarly says that an object has its turn, but a running rollout may have the right to its slot.
 var errTooEarly = errors.New("the queue is new or restored, and running rollouts take their slots first")
@@ -196,27 +195,35 @@ func (k *keeper) Start(ctx context.Context) error {
 	defer allKinds.Delete(k.rollouts)
 	go k.surveyUntilDone(ctx)
 	for ctx.Err() == nil {
-		k.look(ctx)
+		if err := k.look(ctx); err != nil {
+			k.sayNameTaken(ctx)
+			return err
+		}
 		wait.For(ctx.Done(), compareEvery)
 	}
 	return nil
 }
 
-// look does one round. The work queue logs it if Willow cannot be reached, or has no queue.
-func (k *keeper) look(ctx context.Context) {
+// look does one round. The work queue logs it if Willow cannot be reached, or has no queue. It fails only with [errNameTaken].
+func (k *keeper) look(ctx context.Context) error {
 	short, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
 	taints, err := k.queue.Taints(short)
 	if k.outage.note(ctx, k.rollouts, err); err != nil {
 		k.missed = nil
-		return
+		return nil
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.noteSettled(round), k.compare(round), k.regainSlots(round, taints.QueryTaints))
-	if err != nil {
+	if err = k.reserveName(round); errors.Is(err, errNameTaken) {
+		return err
+	} else if err == nil {
+		err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.noteSettled(round))
+	}
+	if err = errors.Join(err, k.compare(round), k.regainSlots(round, taints.QueryTaints)); err != nil {
 		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
 	}
+	return nil
 }
 
 // compare puts the waiting objects in the queue again that have had no item twice in a row.

@@ -50,8 +50,11 @@ func (r *reporter) Start(ctx context.Context) error {
 	r.sayMissingGrants(ctx)
 	lock, isSaid := r.reporterLock(r.keys), false
 	for ctx.Err() == nil {
-		// If others report, this waits for its turn.
-		err := r.servers.WithLock(ctx, lock, r.reportAll, willow.Wait(electionWait), willow.Lease(10*time.Second))
+		err := r.reserveName(ctx)
+		if err == nil {
+			// If others report, this waits for its turn.
+			err = r.servers.WithLock(ctx, lock, r.reportAll, willow.Wait(electionWait), willow.Lease(10*time.Second))
+		}
 		if errors.Is(err, willow.ErrLockHeld) {
 			// Another replica does this.
 			continue

@@ -61,6 +61,8 @@ type restores struct {
 
 	// addsTaints is set if Willow can add and remove single taints. Both came in the release that names its cluster in the overview.
 	addsTaints atomic.Bool
+	// owesFreeze is set from when [restores.seemsEmpty] until the new queue has its taint.
+	owesFreeze atomic.Bool
 
 	mu sync.Mutex
 	// known is the origin that this replica has last compared with the record.
@@ -134,12 +136,11 @@ func (r *restores) isFrozen(taints []willow.QueryTaints, tolerations []willow.To
 
 // check taints the queue if Willow was restored since the last check of any replica.
 func (r *restores) check(ctx context.Context) error {
-	overview, err := r.servers.Overview(ctx)
+	found, err := r.readState(ctx)
 	if err != nil {
 		return err
 	}
-	current, asOf := originOf(overview)
-	r.addsTaints.Store(current.cluster != "")
+	current := found.origin
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.known.covers(current) && (r.isStored || time.Since(r.compared) < compareEvery) {
@@ -151,12 +152,14 @@ func (r *restores) check(ctx context.Context) error {
 	}
 	stored := originIn(record, r.key())
 	last := cmp.Or(stored, r.known)
-	if last == (origin{}) && record != nil && current.restore != notRestored && r.hasHadTurns(ctx) {
-		// This is no first installation, so the record was lost, perhaps together with Willow.
-		last.restore = notRestored
+	if last == (origin{}) && record != nil && current.restore != notRestored {
+		if hadTurns, unknown := r.hasHadTurns(ctx, compareEvery/2); hadTurns || unknown != nil {
+			// This is no first installation, so the record was lost, perhaps together with Willow.
+			last.restore = notRestored
+		}
 	}
 	if current.replaces(last) && (r.known != current || r.frozen != current) {
-		if err := r.freeze(ctx, asOf); err != nil {
+		if err := r.freeze(ctx, found.asOf); err != nil {
 			return err
 		}
 		r.frozen, r.noticed, r.noticedOf = current, time.Now(), current
@@ -181,14 +184,19 @@ func (r *restores) check(ctx context.Context) error {
 	return err
 }
 
-// hasHadTurns reports whether an object of any kind has had a turn. If a kind cannot be listed, it may have.
-func (r *restores) hasHadTurns(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, compareEvery/2)
+// hasHadTurns reports whether an object of any kind has had a turn. It fails if it finds none, and cannot list a kind.
+func (r *restores) hasHadTurns(ctx context.Context, patience time.Duration) (bool, error) {
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	return slices.ContainsFunc(r.kinds(), func(kind *rollouts) bool {
+	var failures []error
+	for _, kind := range r.kinds() {
 		objects, err := kind.cached(ctx)
-		return err != nil || slices.ContainsFunc(objects, func(object unstructured.Unstructured) bool { return own(&object, Turn) != "" })
-	})
+		if slices.ContainsFunc(objects, func(object unstructured.Unstructured) bool { return own(&object, Turn) != "" }) {
+			return true, nil
+		}
+		failures = append(failures, err)
+	}
+	return false, errors.Join(failures...)
 }
 
 func (r *restores) key() string { return notInKey.ReplaceAllString(r.queue.Name()+"."+r.cluster, "_") }

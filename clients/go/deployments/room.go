@@ -56,11 +56,7 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	keys["_willow_queue_name"] = r.queue.Name()
 	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys})
 	if errors.Is(err, willow.ErrForbidden) || err == nil && explanation.Truncated {
-		if at := slices.IndexFunc(running, r.isLocal); at >= 0 {
-			return fmt.Errorf("%w: %s, whose limits the controller cannot read", errNotRegained, keyOf(running[at]))
-		}
-		// One rollout must not stop all clusters.
-		return nil
+		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read", errNotRegained, r.nameOf(running[0]))
 	} else if err != nil {
 		return err
 	}

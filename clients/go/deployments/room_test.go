@@ -105,6 +105,18 @@ func TestAStartLeavesRoomIfItCannotReadItsLimits(t *testing.T) {
 		if err := tryStart(t, r, "other"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "cannot read") {
 			t.Error(status, err)
 		}
+		// The rollout is in another cluster, whose controller runs.
+		other := willow.KV{"cluster": "eu", "kind": "Deployment", "namespace": "shop", "name": "web"}
+		if _, err := r.queue.Enqueue(t.Context(), willow.EnqueueRequest{KeyValues: other, Priority: new(int32(runningPriority))}); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := r.servers.Lock(t.Context(), r.reporterLock(willow.KV{"cluster": "eu", "kind": "Deployment"})); err != nil {
+			t.Fatal(err)
+		}
+		r.places.setWithoutSlots(nil, time.Now())
+		if err := tryStart(t, r, "other"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "the cluster eu") {
+			t.Error(status, err)
+		}
 	}
 }
 

@@ -2,15 +2,12 @@ package deployments
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
-
-	willow "github.com/willow-project/willow/clients/go"
 )
 
 // The rollouts of other clusters need all of [regainTime], even if this controller starts within it. So the record has the last state of
@@ -23,18 +20,11 @@ func (r *restores) settledKey() string { return "_settled." + r.key() }
 
 // stateOfQueue changes with each restore and each new queue. The id of a queue does not, and its revision also changes with its settings.
 func (r *rollouts) stateOfQueue(ctx context.Context) (string, error) {
-	queue, err := r.queue.Get(ctx)
-	if errors.Is(err, willow.ErrQueueNotFound) {
-		return "no queue", nil
-	} else if err != nil {
-		return "", err
+	current, err := r.readState(ctx)
+	if err != nil || current.queue == nil {
+		return "no queue", err
 	}
-	overview, err := r.servers.Overview(ctx)
-	if err != nil {
-		return "", err
-	}
-	origin, _ := originOf(overview)
-	return fmt.Sprintf("revision %d, %s", queue.Revision, origin.restore), nil
+	return fmt.Sprintf("revision %d, %s", current.queue.Revision, current.restore), nil
 }
 
 // noticeEarlierLoss lets a controller that starts act as if it had seen the loss of the queue.

@@ -17,6 +17,8 @@ rules:
 - { apiGroups: [apps], resources: [replicasets], verbs: [list, patch] }
 - { apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, patch] }
 - { apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch] }
+# Its uid tells this cluster from another one with the same name.
+- { apiGroups: [""], resources: [namespaces], resourceNames: [kube-system], verbs: [get] }
 # For limits as objects.
 - { apiGroups: [willow.dev], resources: [limits], verbs: [get, list, watch] }
 - { apiGroups: [willow.dev], resources: [limits/status], verbs: [patch] }
