@@ -47,7 +47,8 @@ func (t *term) apply(ctx context.Context, object *unstructured.Unstructured, rul
 	now := entryOf(rule, overrides, entry.WasThere)
 	if len(differences) > 0 {
 		text := strings.Join(differences[:min(len(differences), mostSaid)], ", ")
-		if now.WasThere && now != entry {
+		// Only a restore from a backup lowers a revision.
+		if now.WasThere && now != entry && now.Revision >= entry.Revision {
 			return notReady("RuleExists", "others have made the rule %s in Willow, and it is different: %s; "+
 				"correct this object or the rule, or delete the rule", name, text), nil
 		}

@@ -256,6 +256,26 @@ func TestRulesOfOthersAreTheirs(t *testing.T) {
 	}
 }
 
+func TestAnAdoptedRuleFollowsItsObjectAfterARestore(t *testing.T) {
+	// The second server has only the first change, as a backup would.
+	original, restored := willowtest.Start(t).Client(t), willowtest.Start(t).Client(t)
+	for _, servers := range []*willow.Client{original, restored} {
+		if _, err := servers.Rules().Create(t.Context(), willow.CreateRuleRequest{Name: "a", KeyValues: willow.KV{"a": willow.Any}, Limit: 3}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	w := newCluster(t, original)
+	w.apply("a", "{keys: a=*, limit: 3}")
+	w.apply("a", "{keys: a=*, limit: 1}")
+	w.servers = restored
+	w.restart()
+	w.look(true)
+	w.expect("a", "True", "will stay")
+	if rule := ruleOf(t, restored, "a"); rule.Limit != 1 {
+		t.Errorf("it has the limit of the backup: %+v", rule)
+	}
+}
+
 func TestTwoClustersDoNotFight(t *testing.T) {
 	servers := willowtest.Start(t).Client(t)
 	first, second := newCluster(t, servers), newCluster(t, servers)
