@@ -39,7 +39,13 @@ spec:
     expression: >-
       size(variables.usedBy) == 2 && variables.usedBy[0] == object.metadata.annotations['deployment.kubernetes.io/revision'] &&
       variables.usedBy[1] != object.metadata.name
-  # Until then, a later version would get the same number.
+  # It gets a lower number if the ReplicaSet before it is gone, too.
+  - name: comesBack
+    expression: >-
+      size(variables.usedBy) == 2 && variables.usedBy[1] == object.metadata.name && !variables.isCopy &&
+      variables.usedBy[0].matches('^[0-9]{1,18}$') &&
+      int(object.metadata.annotations['deployment.kubernetes.io/revision']) < int(variables.usedBy[0])
+  # Until a turn is used, a later version would get the same number.
   - name: admits
     expression: object.metadata.annotations[?'willow.dev/turn-admits'].orValue('').split('/')
   - name: isOther
@@ -52,7 +58,7 @@ spec:
       request.userInfo.username in ['system:serviceaccount:kube-system:deployment-controller', 'system:kube-controller-manager']
   validations:
   - expression: >-
-      object.metadata.annotations[?'willow.dev/revision'].orValue('') ==
+      variables.comesBack || object.metadata.annotations[?'willow.dev/revision'].orValue('') ==
       object.metadata.annotations['deployment.kubernetes.io/revision'] &&
       !((variables.isCopy || variables.isUsed || variables.isOther) && variables.byKubernetes)
     # The controller reads this text.

@@ -69,6 +69,21 @@ func restored(s *stage) string {
 	return "it runs without a turn"
 }
 
+func replicaSetsDeleted(s *stage) string {
+	s.twoVersions()
+	s.until("the turn is bound", func() bool { return strings.HasPrefix(s.get("web").Annotations["willow.dev/turn-used-by"], "2/web") })
+	free := s.fill()
+	s.kubectl("delete replicasets --selector app=web")
+	s.until("it has a new ReplicaSet", func() bool { return s.get("web").Annotations["willow.dev/turn-used-by"][0] == '1' })
+	s.untilDone("web", good+"-2")
+	// This version gets the number of the last turn.
+	s.setImage("web", good+"-3")
+	s.untilHeld("web")
+	free()
+	s.untilDone("web", good+"-3")
+	return "the running version needs no turn"
+}
+
 func turnOfOlderController(s *stage) string {
 	s.killControllers()
 	s.deploy("web", good)

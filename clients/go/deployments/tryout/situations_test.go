@@ -64,6 +64,7 @@ var situations = []situation{
 	{"a rollback with one replica and `maxSurge: 0`", "bypasses the queue", rollbackWithoutSurge, false},
 	{"a Deployment and a Job are copied with their annotations", "each waits for its own turn", copied, false},
 	{"a Deployment and its ReplicaSet are restored from a backup", "it runs without being queued", restored, false},
+	{"all ReplicaSets of a Deployment are deleted", "the version of the last turn comes back without another", replicaSetsDeleted, false},
 	{"`willow item cancel` on a queued Deployment and a queued Job", "they are requeued", itemCancelled, false},
 	{"Pod Security `restricted` in the controller's namespace", "admits the controller's pods", podSecurity, false},
 	{"a cluster-wide limit is reached, and then changed", "concurrency follows the limit", clusterLimit, true},
