@@ -169,7 +169,8 @@ func missingKubernetesGrant(s *stage) string {
 	what := "add this rule to its ClusterRole: "
 	s.until("an error has the rule", func() bool { return strings.Contains(reader.text(), what) })
 	time.Sleep(aWhile)
-	if lines := strings.Count(reader.text(), `"level":"error"`); lines > 3 {
+	// The account lacks four permissions, and each has its own error.
+	if lines := strings.Count(reader.text(), `"level":"error"`); lines > 4 {
 		s.fail("%d errors in %s", lines, aWhile)
 	}
 	s.kubectl("create clusterrole patcher --verb patch --resource deployments.apps")
