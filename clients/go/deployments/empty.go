@@ -2,11 +2,11 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"strings"
+	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"sigs.k8s.io/controller-runtime/pkg/client"
 
 	willow "github.com/willow-project/willow/clients/go"
 )
@@ -14,27 +14,59 @@ import (
 // A record of an earlier release has no id of Willow's cluster, and a record can be lost or unwritable. The only sign of an empty Willow is
 // then that the queue is missing, so the controller looks before it creates the queue.
 
+// owedLease is how long a lock remembers a freeze if no controller runs.
+const owedLease = 30 * 24 * time.Hour
+
 // prepare wraps each creation of the queue. No replica takes items before it has succeeded.
+//
+//	no queue ─► acquire a lock that says that a freeze is owed ─► create the queue ─► taint it ─► release the lock
+//
+// Any replica can do the last steps, so such a lock has its session as a key.
 func (r *restores) prepare(ctx context.Context, create func(context.Context) error) error {
 	if err := r.reserveName(ctx); err != nil {
 		return err
 	}
-	// Other replicas must not find the queue without its taint.
-	return r.servers.WithLock(ctx, r.clusterLock("create the queue"), func(ctx context.Context, _ *willow.Lock) error {
-		if !r.owesFreeze.Load() {
-			isEmpty, err := r.seemsEmpty(ctx)
-			if err != nil {
-				return err
-			}
-			r.owesFreeze.Store(isEmpty)
-		}
-		if err := create(ctx); err != nil || !r.owesFreeze.Load() {
+	isEmpty, err := r.seemsEmpty(ctx)
+	if isEmpty {
+		err = r.oweFreeze(ctx)
+	}
+	if err != nil {
+		return err
+	}
+	if err := create(ctx); err != nil {
+		return err
+	}
+	return r.freezeIfOwed(ctx)
+}
+
+func (r *restores) oweFreeze(ctx context.Context) error {
+	session, err := r.servers.Sessions().Create(ctx, willow.CreateSessionRequest{})
+	if err != nil {
+		return err
+	}
+	lock := r.clusterLock("freeze")
+	lock["session"] = string(session.Session)
+	_, err = r.servers.Locks().Acquire(ctx, willow.AcquireRequest{KeyValues: lock, Session: session.Session, TTL: willow.MillisOf(owedLease)})
+	return err
+}
+
+func (r *restores) freezeIfOwed(ctx context.Context) error {
+	owed, err := r.servers.Locks().Query(ctx, &willow.Search{Where: whereEqual(r.clusterLock("freeze")), Limit: mostSettled})
+	if err != nil || len(owed.Items) == 0 {
+		return err
+	}
+	r.addsTaints.Store(true)
+	if err := r.freeze(ctx, ""); err != nil {
+		return err
+	}
+	for _, lock := range owed.Items {
+		session, _ := lock.KeyValues["session"].(string)
+		// Another replica may have been faster.
+		if _, err := r.servers.Sessions().End(ctx, willow.SessionID(session)); err != nil && !errors.Is(err, willow.ErrSessionExpired) {
 			return err
 		}
-		err := r.freeze(ctx, "")
-		r.owesFreeze.Store(err != nil)
-		return err
-	}, willow.Wait(roundTimeout), willow.Lease(lease))
+	}
+	return nil
 }
 
 // seemsEmpty reports whether Willow may have lost its data, although [restores.check] cannot tell.
@@ -49,8 +81,8 @@ func (r *restores) seemsEmpty(ctx context.Context) (bool, error) {
 	if err != nil || current.queue != nil || current.cluster == "" {
 		return false, err
 	}
-	record, err := r.fetch(ctx)
-	if client.IgnoreNotFound(err) != nil && !isRefusal(err) && !meta.IsNoMatchError(err) {
+	record, err := r.fetchIfPossible(ctx)
+	if err != nil {
 		return false, err
 	}
 	stored := originIn(record, r.key())

@@ -36,7 +36,7 @@ func TestAMissingQueueFreezesRolloutsUnlessTheRecordKnowsWillow(t *testing.T) {
 		record.Namespace, record.Name = "willow-system", recordName
 		objects := fake.NewClientBuilder().WithObjects(object, record).Build()
 		r := replicaOf(t, server, objects)
-		// The first try loses its response.
+		// The first replica crashes before the taint.
 		lost := errors.New("lost")
 		create := func(ctx context.Context) error {
 			_, err := r.queue.Create(ctx, willow.CreateQueueRequest{})
@@ -45,12 +45,27 @@ func TestAMissingQueueFreezesRolloutsUnlessTheRecordKnowsWillow(t *testing.T) {
 		if err := r.restores.prepare(t.Context(), create); !errors.Is(err, lost) {
 			t.Fatal(name, err)
 		}
-		if err := r.restores.prepare(t.Context(), func(context.Context) error { return nil }); err != nil {
+		if err := replicaOf(t, server, objects).restores.prepare(t.Context(), func(context.Context) error { return nil }); err != nil {
 			t.Fatal(name, err)
 		}
 		if err := replicaOf(t, server, objects).restores.admit(t.Context(), object); !errors.Is(err, test.want) {
 			t.Error(name, err)
 		}
 		shell(t, server, "willow queue delete deployments")
+	}
+}
+
+func TestOnlyAControllerThatHasReachedWillowLeavesATraceOfIt(t *testing.T) {
+	server, _ := backedUp(t)
+	object := runs()
+	object.SetAnnotations(map[string]string{Queue: "yes"})
+	r := replicaOf(t, server, fake.NewClientBuilder().WithObjects(object).WithStatusSubresource(object).Build())
+	for _, isDue := range []bool{false, true} {
+		if _, err := (&leftovers{r}).Reconcile(t.Context(), request); err != nil || hasUsedWillow(*r.get(t)) != isDue {
+			t.Fatal(isDue, err)
+		}
+		if err := r.restores.check(t.Context()); err != nil {
+			t.Fatal(err)
+		}
 	}
 }

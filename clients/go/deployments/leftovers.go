@@ -52,6 +52,9 @@ func (l *leftovers) Reconcile(ctx context.Context, request reconcile.Request) (r
 		err = letGo(ctx, l.objects, l.kind, object, nil)
 	case lacksOwner(object):
 		err = l.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = string(object.GetUID()) })
+	case lacksCompletion(object) && own(object, Turn) == "" && !l.restores.hasChecked.Load():
+		// A first installation must not leave what [hasUsedWillow] looks for.
+		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	case lacksCompletion(object):
 		err = l.throttled(object, rolledOut, "", func() error { return l.noteCompletion(ctx, object) })
 	}

@@ -233,6 +233,7 @@ func TestAPodThatFailsAfterTheRolloutTakesNoSlot(t *testing.T) {
 	object := runs()
 	object.SetAnnotations(map[string]string{Queue: "yes", revisionOf: "2"})
 	r := newRollouts(t, object)
+	r.restores.hasChecked.Store(true)
 	if _, err := (&leftovers{r}).Reconcile(t.Context(), request); err != nil {
 		t.Fatal(err)
 	}

@@ -45,3 +45,25 @@ func TestASecondClusterWithTheSameNameStops(t *testing.T) {
 		t.Error("both have the name", err)
 	}
 }
+
+func TestAClusterGetsItsNameBackAfterWillowHasLostItsData(t *testing.T) {
+	original, _ := backedUp(t)
+	first, twin := replicaIn(t, original, "one"), replicaIn(t, original, "two")
+	if err := errors.Join(first.reserveName(t.Context()), first.restores.check(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	// In the second round, both have a record.
+	for range 2 {
+		empty, _ := backedUp(t)
+		first, twin = replicaOf(t, empty, first.objects), replicaOf(t, empty, twin.objects)
+		for _, r := range []*rollouts{twin, first} {
+			if err := errors.Join(r.reserveName(t.Context()), r.restores.check(t.Context())); err != nil {
+				t.Fatal(err)
+			}
+		}
+		twin.surveyed = make(chan struct{})
+		if err := (&keeper{rollouts: twin}).Start(t.Context()); !errors.Is(err, errNameTaken) {
+			t.Fatal("the faster one keeps the name", err)
+		}
+	}
+}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -61,8 +62,8 @@ type restores struct {
 
 	// addsTaints is set if Willow can add and remove single taints. Both came in the release that names its cluster in the overview.
 	addsTaints atomic.Bool
-	// owesFreeze is set from when [restores.seemsEmpty] until the new queue has its taint.
-	owesFreeze atomic.Bool
+	// hasChecked is set once [restores.check] has come to a result.
+	hasChecked atomic.Bool
 
 	mu sync.Mutex
 	// known is the origin that this replica has last compared with the record.
@@ -180,18 +181,26 @@ func (r *restores) check(ctx context.Context) error {
 	}
 	if err == nil {
 		r.compared = time.Now()
+		r.hasChecked.Store(true)
 	}
 	return err
 }
 
-// hasHadTurns reports whether an object of any kind has had a turn. It fails if it finds none, and cannot list a kind.
+// hasUsedWillow reports whether an object was in a queue before. `kubectl replace` keeps only the condition.
+func hasUsedWillow(object unstructured.Unstructured) bool {
+	reason := own(&object, Waiting)
+	return own(&object, Turn) != "" || reason != "" && !strings.HasPrefix(reason, outagePrefix) ||
+		isQueued(&object) && conditionOf(&object, rolledOut) != nil
+}
+
+// hasHadTurns reports whether [hasUsedWillow] is true of an object of any kind. It fails if it finds none, and cannot list a kind.
 func (r *restores) hasHadTurns(ctx context.Context, patience time.Duration) (bool, error) {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	var failures []error
 	for _, kind := range r.kinds() {
 		objects, err := kind.cached(ctx)
-		if slices.ContainsFunc(objects, func(object unstructured.Unstructured) bool { return own(&object, Turn) != "" }) {
+		if slices.ContainsFunc(objects, hasUsedWillow) {
 			return true, nil
 		}
 		failures = append(failures, err)
@@ -232,6 +241,15 @@ func (r *restores) fetch(ctx context.Context) (*unstructured.Unstructured, error
 	record.SetNamespace(r.namespace)
 	record.SetName(recordName)
 	return record, r.live.Get(ctx, client.ObjectKeyFromObject(record), record)
+}
+
+// fetchIfPossible returns an empty record if there is none, or the API server refuses it.
+func (r *restores) fetchIfPossible(ctx context.Context) (*unstructured.Unstructured, error) {
+	record, err := r.fetch(ctx)
+	if isRefusal(err) && !apierrors.IsTooManyRequests(err) || meta.IsNoMatchError(err) {
+		return record, nil
+	}
+	return record, err
 }
 
 // load returns the record, which is empty if it does not exist yet. Without ConfigMaps or the permission, it returns nil: a replica

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"k8s.io/apimachinery/pkg/api/meta"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
@@ -31,10 +30,8 @@ func (r *rollouts) stateOfQueue(ctx context.Context) (string, error) {
 func (r *rollouts) noticeEarlierLoss(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
-	record, err := r.restores.fetch(ctx)
-	if isRefusal(err) || meta.IsNoMatchError(err) {
-		return nil
-	} else if err != nil {
+	record, err := r.restores.fetchIfPossible(ctx)
+	if err != nil {
 		return err
 	}
 	settled, _, _ := unstructured.NestedString(record.Object, "data", r.restores.settledKey())

@@ -306,6 +306,11 @@ func uninstall(s *stage) string {
 			}
 		}
 	}
+	for _, condition := range s.get("web").Status.Conditions {
+		if strings.HasPrefix(string(condition.Type), "willow.dev/") {
+			s.fail("%s is left", condition.Type)
+		}
+	}
 	s.setImage("web", good+"-3")
 	s.untilDone("web", good+"-3")
 	return "what has waited goes on, and later changes, too; no annotation is left"
