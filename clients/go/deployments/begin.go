@@ -190,6 +190,18 @@ func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured,
 	return nil
 }
 
+// followLease adopts the next lease of a watched rollout. After an expiry or a preemption, the work queue gives that to the same worker.
+func (r *rollouts) followLease(ctx context.Context, object *unstructured.Unstructured, known willow.Delivered) willow.Delivered {
+	item, hasIt := r.items.Item(reconcile.Request{NamespacedName: client.ObjectKeyFromObject(object)})
+	if !hasIt || item.LeaseToken == known.LeaseToken {
+		return known
+	}
+	if err := r.adopt(ctx, object, item); err != nil && !isRefusedByWillow(err) {
+		return known
+	}
+	return item
+}
+
 // letGo ends the pause of an object if the queue has paused it, removes what the queue has written into it, and adds annotations.
 func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstructured.Unstructured, add map[string]string) error {
 	before := object.DeepCopy()

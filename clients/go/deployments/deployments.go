@@ -275,10 +275,11 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 	var lastRunning, lastUnseen time.Time
 	began, lastAsked := time.Now(), time.Now()
-	admitted, stalled := admissionOf(released), &stall{}
+	admitted, key := admissionOf(released), client.ObjectKeyFromObject(released)
+	item, _ := r.items.Item(reconcile.Request{NamespacedName: key})
 	for hasWaited, isErrorOld := false, lacksReplicaSet(released); ; {
 		object := r.kind.object()
-		if err := r.objects.Get(ctx, client.ObjectKeyFromObject(released), object); err != nil {
+		if err := r.objects.Get(ctx, key, object); err != nil {
 			return client.IgnoreNotFound(err)
 		}
 		// A new object with the same name waits in the queue itself, and counts its generations from 1.
@@ -322,10 +323,8 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 				return err
 			}
 		}
-		if stalled.begins(object, time.Now()) {
-			r.warnOfStall(object)
-		}
-		if key := client.ObjectKeyFromObject(object); !r.places.lastReplaced().Equal(replaced) || r.places.hasLostSlot(key, began) {
+		item = r.followLease(ctx, object, item)
+		if !r.places.lastReplaced().Equal(replaced) || r.places.hasLostSlot(key, began) {
 			r.places.add(key, runningPriority)
 			return nil
 		}

@@ -15,8 +15,8 @@ import (
 	"github.com/willow-project/willow/clients/go/internal/wait"
 )
 
-// A backup has no slots for the rollouts that began after it, and a new queue has none at all. A lease expires in a long outage, a
-// failed rollout can recover, and a controller that starts does not know what has happened before. In each case, rollouts that run
+// A backup has no slots for the rollouts that began after it, and a new queue has none at all. A lease expires in a long outage, a share
+// preempts, a failed rollout can recover, and a controller that starts does not know what has happened before. In each case, rollouts that run
 // without a slot get items with [runningPriority], which tolerate every taint.
 
 // isRegaining reports whether Willow's data or the queue was replaced within [regainTime].
@@ -158,18 +158,32 @@ func (r *rollouts) addReturned(ctx context.Context, running, to map[client.Objec
 	if len(running) == 0 {
 		return nil
 	}
-	where := r.where()
-	where["_willow_attempts"] = willow.Tests{Gt: int64(0)}
 	returned := willow.InStates(willow.ItemStateWaiting, willow.ItemStateDelayed)
-	for item, err := range r.queue.Items(ctx, &willow.Search{Where: where, Limit: mostSettled}, returned) {
-		if err != nil {
-			return err
-		}
-		if running[keyOf(item)] {
-			to[keyOf(item)] = true
+	for field, test := range map[string]willow.Tests{"_willow_attempts": {Gt: int64(0)}, "_willow_priority": {Eq: int64(runningPriority)}} {
+		where := r.where()
+		where[field] = test
+		for item, err := range r.queue.Items(ctx, &willow.Search{Where: where, Limit: mostSettled}, returned) {
+			if err != nil {
+				return err
+			}
+			if running[keyOf(item)] {
+				to[keyOf(item)] = true
+			}
 		}
 	}
 	return nil
+}
+
+// expectPreemption adds the item with which a rollout regains its slot. A share is about to take that, but cannot stop the rollout.
+// The owner of the share gets its turn in the same step, and must then find this item, whichever cluster it is in.
+func (r *rollouts) expectPreemption(ctx context.Context, id willow.ID) error {
+	item, err := r.queue.GetItem(ctx, id)
+	if err == nil {
+		_, err = r.queue.Enqueue(ctx, willow.EnqueueRequest{
+			KeyValues: item.KeyValues, Data: item.Data, Updatable: new(true), MaxAttempts: item.MaxAttempts, Priority: new(int32(runningPriority)),
+		})
+	}
+	return err
 }
 
 // waitingForSlots returns the waiting items that were added for running rollouts.

@@ -65,6 +65,9 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 			if rule.Mode == willow.RuleModeShadow || limit.Per != nil || limit.Each != "" {
 				continue
 			}
+			if limit.Adaptive != nil {
+				limit.Limit = willow.Limit(limit.Adaptive.Limit)
+			}
 			// The usage includes the start.
 			sharing := slices.DeleteFunc(slices.Clone(running), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
 			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {

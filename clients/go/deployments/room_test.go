@@ -316,3 +316,26 @@ func TestAStallIsReportedOnceAfterTheDeadline(t *testing.T) {
 		}
 	}
 }
+
+func TestAStartLeavesRoomUnderTheCurrentValueOfAnAdaptiveLimit(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow rule create two 'namespace=*' --limit 2 --adaptive")
+	if err := tryStart(t, r, "shop"); err != nil {
+		t.Fatal("there is room for both", err)
+	}
+	shell(t, server, "willow queue create other && willow item enqueue other namespace=shop && willow item enqueue other namespace=shop n=2")
+	other := r.servers.Queue("other")
+	reply, err := other.Dequeue(t.Context(), willow.DequeueRequest{MaxItems: 2})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, item := range reply.Items {
+		overloaded := willow.Settlement{Item: item.Item, LeaseToken: item.LeaseToken, Action: willow.SettleActionAck, Signal: willow.SignalOverloaded}
+		if _, err := other.Settle(t.Context(), willow.SettleRequest{Items: []willow.Settlement{overloaded}}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+		t.Error("it leaves room only under the ceiling", err)
+	}
+}

@@ -43,6 +43,7 @@ type turn struct {
 	overSince time.Time
 	// isRefusalOld is whether [isRefusalOld] was so when the controller last looked.
 	isRefusalOld bool
+	stall        stall
 }
 
 // turnOf returns the value of the annotation Turn.
@@ -76,7 +77,7 @@ func (r *rollouts) endTurn(ctx context.Context, deleted client.Object) {
 	}
 }
 
-// look renews the leases of rollouts that no replica renews, and ends the turns that no replica ends.
+// look renews the leases of rollouts, and ends the turns that no replica ends.
 func (t *turns) look(ctx context.Context) error {
 	var settlements []willow.Settlement
 	known := map[willow.ID]turn{}
@@ -97,13 +98,20 @@ func (t *turns) look(ctx context.Context) error {
 		}
 	}
 	t.known = known
+	var failures []error
 	for batch := range slices.Chunk(settlements, mostSettled) {
 		// If a turn has ended meanwhile, Willow refuses this, as it should.
-		if _, err := t.queue.Settle(ctx, willow.SettleRequest{Items: batch}); err != nil {
+		reply, err := t.queue.Settle(ctx, willow.SettleRequest{Items: batch})
+		if err != nil {
 			return err
 		}
+		for i, result := range reply.Results {
+			if result.WantedBack {
+				failures = append(failures, t.expectPreemption(ctx, batch[i].Item))
+			}
+		}
 	}
-	return nil
+	return errors.Join(failures...)
 }
 
 // lookAt says what to do with an item in flight, if there is something to do.
@@ -132,7 +140,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	}
 	if token != "" {
 		if turn.token != token {
-			turn.overSince = time.Time{}
+			turn.overSince, turn.stall = time.Time{}, stall{}
 		}
 		turn.token, turn.uid = token, object.GetUID()
 	}
@@ -163,9 +171,10 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		return turn, nil, nil
 	case runs || !isOver || hasTurn && t.kind.isPausedMidway(object):
 		turn.overSince = time.Time{}
-		if item.LeaseExpiresIn == nil || item.LeaseExpiresIn.Duration() > turnLease/2 {
-			return turn, nil, nil
+		if turn.stall.begins(object, time.Now()) {
+			t.warnOfStall(object)
 		}
+		// Only a renewal tells of a cancellation or a preemption.
 		settlement.Action, settlement.Lease = willow.SettleActionExtend, willow.MillisOf(turnLease)
 	case turn.overSince.IsZero():
 		turn.overSince = time.Now()
@@ -184,8 +193,12 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		if withdrawnRevision(object) != "" && !t.mayHaveReplicaSet(ctx, object, admittedHash(object)) {
 			settlement.Used = map[string]uint64{"weight": 0}
 		}
+		t.report(object, failure)
 	default:
 		settlement.Action = willow.SettleActionAck
+		if isDone, _ := t.kind.Progress(object); hasTurn && isDone {
+			t.report(object, nil)
+		}
 	}
 	return turn, settlement, nil
 }

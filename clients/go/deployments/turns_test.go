@@ -88,7 +88,7 @@ func TestTurnsWithoutAReplicaAreRenewedAndEnded(t *testing.T) {
 		overFor time.Duration
 		want    willow.SettleAction
 	}{
-		"its replica renews the lease":       {running, turnLease, 0, ""},
+		"its replica renews the lease":       {running, turnLease, 0, willow.SettleActionExtend},
 		"nobody renews the lease":            {running, time.Minute, 0, willow.SettleActionExtend},
 		"its replica may still end the turn": {done, turnLease, time.Second, ""},
 		"nobody ends the turn":               {done, turnLease, time.Minute, willow.SettleActionAck},
