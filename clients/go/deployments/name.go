@@ -5,8 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
+	"strconv"
 	"sync"
 	"time"
 
@@ -23,21 +22,26 @@ import (
 // errNameTaken stops the controller.
 var errNameTaken = errors.New("another Kubernetes cluster has the same name")
 
-// earlierOwner follows the uid of a cluster that had the name before Willow lost data.
-const earlierOwner = " (had the name before)"
+// errNameMayReturn says that the name is free, but perhaps only because Willow was down or has lost data.
+var errNameMayReturn = errors.New("another Kubernetes cluster has had the same name, and has a minute to take it again")
+
+// returnTime is how long a cluster that was refused leaves a free name to its last owner.
+const returnTime = time.Minute
 
 // clusterName reserves the name of this Kubernetes cluster in Willow. Clusters with one name would remove each other's items.
 //
-// All replicas share a lock, with the uid of the namespace kube-system as its owner. The name belongs to the oldest holder's cluster, but
-// an [earlierOwner] goes first. Nobody releases the lock, so that a cluster keeps its name for [turnLease] while its controller restarts.
+// All replicas share a lock, with the uid of the namespace kube-system as its owner. The name belongs to the oldest holder's cluster.
+// Nobody releases the lock, so that a cluster keeps its name for [turnLease] while its controller restarts.
 type clusterName struct {
 	mu  sync.Mutex
 	uid string
 	// unreadable is when the uid could last not be read.
 	unreadable time.Time
-	lock       willow.ID
-	session    willow.SessionID
-	renewed    time.Time
+	// freeSince is when a replica without a session began to find the name free.
+	freeSince time.Time
+	lock      willow.ID
+	session   willow.SessionID
+	renewed   time.Time
 }
 
 // clusterLock returns the key values of a lock of all kinds in this cluster.
@@ -45,7 +49,8 @@ func (r *rollouts) clusterLock(purpose string) willow.KV {
 	return willow.KV{"controller": r.queue.Name(), "cluster": r.restores.cluster, "purpose": purpose}
 }
 
-// reserveName fails unless this cluster may change the items with its name. Without a uid, it may.
+// reserveName fails unless this cluster may change the items with its name. Without a uid, it may. Once it has succeeded, it no longer
+// needs Kubernetes.
 func (r *rollouts) reserveName(ctx context.Context) error {
 	name := &r.name
 	name.mu.Lock()
@@ -56,23 +61,36 @@ func (r *rollouts) reserveName(ctx context.Context) error {
 		return err
 	}
 	owner, err := r.ownerOfName(ctx)
-	if err != nil || owner == name.uid && time.Since(name.renewed) < turnLease/10 {
-		return err
+	if err != nil || owner != "" || name.freeSince.IsZero() {
+		name.freeSince = time.Now()
 	}
-	if err := r.holdName(ctx); err != nil {
-		return err
+	isFirst := name.session == ""
+	if err == nil && owner == "" && isFirst && time.Since(name.freeSince) < returnTime && r.wasRefused(ctx) {
+		return errNameMayReturn
 	}
-	if owner, err = r.ownerOfName(ctx); err != nil || owner == name.uid {
-		return err
+	if err == nil && (owner == "" || owner == name.uid && time.Since(name.renewed) >= turnLease/10) {
+		if err = r.holdName(ctx); err == nil {
+			owner, err = r.ownerOfName(ctx)
+		}
 	}
-	// If this fails, the other holders still go first.
-	_, _ = r.servers.Sessions().End(ctx, name.session)
-	name.session = ""
-	if owner == "" {
+	switch {
+	case err != nil:
+		return err
+	case owner == "":
 		return willow.ErrLockNotFound
+	case owner == name.uid:
+		if isFirst {
+			r.noteRefusal(ctx, false)
+		}
+		return nil
 	}
-	return fmt.Errorf("%w %q in Willow: its namespace kube-system has the uid %s, and not %s. Set another `cluster` for the one that was added last. "+
-		"If the other is gone, wait ten minutes, or run: willow lock force-release %s", errNameTaken, r.restores.cluster, owner, name.uid, name.lock)
+	if name.session != "" {
+		// If this fails, the older holders still go first.
+		_, _ = r.servers.Sessions().End(ctx, name.session)
+	}
+	r.noteRefusal(ctx, true)
+	return fmt.Errorf("%w %q in Willow: its namespace kube-system has the uid %s, and not %s. Set another `cluster` for the one that was added "+
+		"last. If the other is gone, wait ten minutes, or run: willow lock force-release %s", errNameTaken, r.restores.cluster, owner, name.uid, name.lock)
 }
 
 // ownerOfName returns a uid, or nothing if the name is free.
@@ -81,16 +99,14 @@ func (r *rollouts) ownerOfName(ctx context.Context) (string, error) {
 	if err != nil || len(page.Items) == 0 || len(page.Items[0].Holders) == 0 {
 		return "", err
 	}
-	holders := page.Items[0].Holders
-	at := slices.IndexFunc(holders, func(holder willow.Holder) bool { return strings.HasSuffix(holder.Owner, earlierOwner) })
-	return strings.TrimSuffix(holders[max(0, at)].Owner, earlierOwner), nil
+	r.name.lock = page.Items[0].ID
+	return page.Items[0].Holders[0].Owner, nil
 }
 
 // holdName acquires the lock, or renews it.
 func (r *rollouts) holdName(ctx context.Context) error {
-	name, owner := &r.name, r.name.uid
+	name := &r.name
 	if name.session != "" {
-		// A forced release leaves the session.
 		_, err := r.servers.Locks().Heartbeat(ctx, name.lock, willow.HeldLockRequest{Session: name.session})
 		if err == nil {
 			name.renewed = time.Now()
@@ -99,12 +115,7 @@ func (r *rollouts) holdName(ctx context.Context) error {
 			return err
 		}
 	}
-	if isEarlier, err := r.restores.hadNameBefore(ctx); err != nil {
-		return err
-	} else if isEarlier {
-		owner += earlierOwner
-	}
-	request := willow.AcquireRequest{KeyValues: r.clusterLock("name"), Mode: willow.LockModeShared, Owner: owner, TTL: willow.MillisOf(turnLease)}
+	request := willow.AcquireRequest{KeyValues: r.clusterLock("name"), Mode: willow.LockModeShared, Owner: name.uid, TTL: willow.MillisOf(turnLease)}
 	reply, err := r.servers.Locks().Acquire(ctx, request)
 	if err != nil {
 		return err
@@ -113,21 +124,32 @@ func (r *rollouts) holdName(ctx context.Context) error {
 	return nil
 }
 
-// refusedKey has the origin in the record at the time when another cluster had the name.
+// refusedKey is in the record while another cluster is the last known owner of the name.
 func (r *restores) refusedKey() string { return "_refused." + r.key() }
 
-// hadNameBefore reports whether this cluster has last worked with other data than Willow has now.
-func (r *restores) hadNameBefore(ctx context.Context) (bool, error) {
-	current, err := r.readState(ctx)
-	if err != nil {
-		return false, err
+// wasRefused is false if the record cannot be read, because rollouts must be able to regain their slots without it.
+func (r *rollouts) wasRefused(ctx context.Context) bool {
+	record, _ := r.restores.fetchSoon(ctx)
+	return r.restores.saysRefused(record)
+}
+
+func (r *restores) saysRefused(record *unstructured.Unstructured) bool {
+	text, _, _ := unstructured.NestedString(record.Object, "data", r.refusedKey())
+	return text == "true"
+}
+
+// fetchSoon leaves time for the requests that follow it.
+func (r *restores) fetchSoon(ctx context.Context) (*unstructured.Unstructured, error) {
+	ctx, cancel := context.WithTimeout(ctx, compareEvery/2)
+	defer cancel()
+	return r.fetch(ctx)
+}
+
+// noteRefusal updates the record if it can. The next start tries again.
+func (r *rollouts) noteRefusal(ctx context.Context, isRefused bool) {
+	if record, err := r.restores.fetchSoon(ctx); client.IgnoreNotFound(err) == nil && r.restores.saysRefused(record) != isRefused {
+		_ = r.restores.store(ctx, record, map[string]string{r.restores.refusedKey(): strconv.FormatBool(isRefused)})
 	}
-	record, err := r.fetchIfPossible(ctx)
-	refused, _, _ := unstructured.NestedString(record.Object, "data", r.refusedKey())
-	stored := originIn(record, r.key())
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return current.replaces(r.known) || current.replaces(stored) && refused != stored.String(), err
 }
 
 // isRefusedByWillow reports whether a retry would get the same response.
@@ -153,15 +175,11 @@ func (n *clusterName) identify(ctx context.Context, live client.Reader) error {
 	return err
 }
 
-// sayNameTaken tells the record and the queued objects, because the controller is about to stop.
+// sayNameTaken tells the queued objects, because the controller is about to stop.
 func (r *rollouts) sayNameTaken(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
 	// The log has the cause in any case.
-	record, _ := r.restores.fetch(ctx)
-	if stored := originIn(record, r.restores.key()); stored != (origin{}) {
-		_ = r.restores.store(ctx, record, map[string]string{r.restores.refusedKey(): stored.String()})
-	}
 	objects, _ := r.cached(ctx)
 	for i := range objects {
 		if isHeld(r.kind, &objects[i]) {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"time"
 
 	corev1 "k8s.io/api/core/v1"
 	metav1 "k8s.io/apimachinery/pkg/apis/meta/v1"
@@ -38,7 +39,8 @@ func TestASecondClusterWithTheSameNameStops(t *testing.T) {
 
 	_, cure, _ := strings.Cut(err.Error(), "or run: ")
 	shell(t, server, cure)
-	if err := twin.reserveName(t.Context()); err != nil {
+	twin.name.freeSince = time.Now().Add(-returnTime)
+	if err := twin.reserveName(t.Context()); err != nil || twin.wasRefused(t.Context()) {
 		t.Error("the name is not free", err)
 	}
 	if err := first.reserveName(t.Context()); !errors.Is(err, errNameTaken) {
@@ -46,24 +48,23 @@ func TestASecondClusterWithTheSameNameStops(t *testing.T) {
 	}
 }
 
-func TestAClusterGetsItsNameBackAfterWillowHasLostItsData(t *testing.T) {
+func TestARefusedClusterLeavesAFreeNameToItsLastOwner(t *testing.T) {
 	original, _ := backedUp(t)
 	first, twin := replicaIn(t, original, "one"), replicaIn(t, original, "two")
-	if err := errors.Join(first.reserveName(t.Context()), first.restores.check(t.Context())); err != nil {
+	if err := errors.Join(first.reserveName(t.Context()), twin.reserveName(t.Context())); !errors.Is(err, errNameTaken) {
 		t.Fatal(err)
 	}
-	// In the second round, both have a record.
-	for range 2 {
-		empty, _ := backedUp(t)
-		first, twin = replicaOf(t, empty, first.objects), replicaOf(t, empty, twin.objects)
-		for _, r := range []*rollouts{twin, first} {
-			if err := errors.Join(r.reserveName(t.Context()), r.restores.check(t.Context())); err != nil {
-				t.Fatal(err)
-			}
-		}
-		twin.surveyed = make(chan struct{})
-		if err := (&keeper{rollouts: twin}).Start(t.Context()); !errors.Is(err, errNameTaken) {
-			t.Fatal("the faster one keeps the name", err)
-		}
+	empty, _ := backedUp(t)
+	twin = replicaOf(t, empty, twin.objects)
+	if err := twin.reserveName(t.Context()); !errors.Is(err, errNameMayReturn) {
+		t.Fatal("the faster one gets the name", err)
+	}
+	// Its rollouts must regain their slots, even while its API server is down.
+	first.servers, first.live = empty.Client(t), unreadable(errors.New("timeout"))
+	if err := first.reserveName(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if err := twin.reserveName(t.Context()); !errors.Is(err, errNameTaken) {
+		t.Error("both have the name", err)
 	}
 }

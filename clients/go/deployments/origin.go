@@ -83,7 +83,5 @@ func originIn(record *unstructured.Unstructured, key string) origin {
 
 // fields are what [originIn] reads.
 func (o origin) fields(key string) map[string]string {
-	return map[string]string{key: o.restore, clusterKey(key): o.String()}
+	return map[string]string{key: o.restore, clusterKey(key): o.restore + ", " + string(o.cluster)}
 }
-
-func (o origin) String() string { return o.restore + ", " + string(o.cluster) }

@@ -209,15 +209,23 @@ func (k *keeper) look(ctx context.Context) error {
 	short, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
 	taints, err := k.queue.Taints(short)
+	var unnamed error
+	if err == nil {
+		unnamed = k.reserveName(ctx)
+	}
+	if errors.Is(unnamed, errNameTaken) {
+		return unnamed
+	} else if errors.Is(unnamed, willow.ErrForbidden) {
+		// Without locks, no replica takes items.
+		err = unnamed
+	}
 	if k.outage.note(ctx, k.rollouts, err); err != nil {
 		k.missed = nil
 		return nil
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err = k.reserveName(round); errors.Is(err, errNameTaken) {
-		return err
-	} else if err == nil {
+	if err = unnamed; err == nil {
 		err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.noteSettled(round))
 	}
 	if err = errors.Join(err, k.compare(round), k.regainSlots(round, taints.QueryTaints)); err != nil {
