@@ -213,6 +213,9 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	annotations := maps.Clone(object.GetAnnotations())
 	delete(annotations, Held)
 	delete(annotations, Waiting)
+	if add[TurnFor] != "" {
+		takeOver(object, annotations)
+	}
 	// The binding of an earlier revision stays, because the policy recognizes the running version by it.
 	if strings.HasPrefix(annotations[usedBy], add[Revision]+"/") {
 		delete(annotations, usedBy)

@@ -30,7 +30,7 @@ func addCatchUp(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	}
 	// Kubernetes observes no generation whose ReplicaSet it cannot create, so a new one means scaling or a revert.
 	lacksItsVersion := func(object client.Object) bool {
-		return lastRefused(object) != "" || lacksReplicaSet(object) || hasUnusedTurn(object)
+		return lastRefused(object) != "" || lacksReplicaSet(object) || hasUnusedTurn(object) || hasOnlyOldPods(object)
 	}
 	isObserved := predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool {
@@ -43,6 +43,15 @@ func addCatchUp(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
 	return rollouts.addHelper(manager, name+"-catch-up", isObserved, 4, &catchUp{rollouts})
+}
+
+// hasOnlyOldPods reports whether the current version of a Deployment that is or was queued has no pods. A pause or the removal of [Queue]
+// hides that it has no ReplicaSet.
+func hasOnlyOldPods(object client.Object) bool {
+	typed := object.(*unstructured.Unstructured)
+	message, _ := conditionOf(typed, "Progressing")["message"].(string)
+	wasQueued := isQueued(object) || own(object, Turn) != "" || conditionOf(typed, rolledOut) != nil || refusal.MatchString(message)
+	return wasQueued && numberIn(typed, 0, "status", "updatedReplicas") == 0 && numberIn(typed, 0, "status", "replicas") > 0
 }
 
 // Reconcile looks at one Deployment.

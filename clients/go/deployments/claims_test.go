@@ -96,3 +96,16 @@ func TestAReplacedRolloutGetsItsTokenBack(t *testing.T) {
 		t.Error("it loses its slot", err)
 	}
 }
+
+func TestTheTurnOfACopyDropsTheBindingOfItsOriginal(t *testing.T) {
+	object := refused("1")
+	object.SetUID("copy")
+	object.SetAnnotations(map[string]string{Queue: "yes", TurnFor: "original", usedBy: "2/web-hash"})
+	r := newRollouts(t, object)
+	if err := r.release(t.Context(), r.get(t), willow.Delivered{Item: "item", LeaseToken: "1-token"}, &claim{sent: time.Now()}); err != nil {
+		t.Fatal(err)
+	}
+	if bound := own(r.get(t), usedBy); bound != "" {
+		t.Error("it can start without a turn, as", bound)
+	}
+}

@@ -78,8 +78,7 @@ func mayRunUnseen(object client.Object) bool {
 	if refused := refusedRevision(object); refused != "" {
 		return refused == object.GetAnnotations()[revisionOf]
 	}
-	hasOnlyOldPods := numberIn(typed, 0, "status", "updatedReplicas") == 0 && numberIn(typed, 0, "status", "replicas") > 0
-	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods && !resumesWithoutTurn(typed) || mayLackOldPods(typed)
+	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods(object) && !resumesWithoutTurn(typed) || mayLackOldPods(typed)
 }
 
 // reveal reports whether such a ReplicaSet exists, and then changes the object so that it shows this, if it can.

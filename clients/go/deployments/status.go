@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"maps"
+	"slices"
+	"strconv"
 	"time"
 
 	apps "k8s.io/api/apps/v1"
@@ -34,6 +36,10 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 	_, _ = r.markSuperseded(ctx, object, sets), r.finishScaling(ctx, object, sets)
 	if hasTemplate(sets, templateHash(object)) {
 		// It was changed back to a rollout that makes no progress, so Kubernetes has not replaced the refusal.
+		return r.askAgain(ctx, object)
+	}
+	if slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return strconv.Itoa(revisionNumber(&set)) == lastRefused(object) }) {
+		// The refused version has got its ReplicaSet just before the next one came, which has another number.
 		return r.askAgain(ctx, object)
 	}
 	changed := object.DeepCopy()

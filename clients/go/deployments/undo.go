@@ -78,12 +78,16 @@ func recreates(object client.Object) bool {
 }
 
 // forgetSettings updates the annotations that an undo would bring back from a ReplicaSet. An old toleration would let the next version
-// pass a freeze, and the policy rejects [Queue] together with the strategy Recreate.
+// pass a freeze. The policies reject the unused turn of a later version, and [Queue] together with the strategy Recreate.
 func (r *rollouts) forgetSettings(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
 	var failures []error
 	for i := range sets {
 		if tolerate := object.GetAnnotations()[Tolerate]; hasTolerate(&sets[i]) && sets[i].GetAnnotations()[Tolerate] != tolerate {
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Tolerate, &tolerate))
+		}
+		admitted, _ := strconv.Atoi(sets[i].GetAnnotations()[Revision])
+		if admitted > revisionNumber(&sets[i]) && templateHash(&sets[i]) != templateHash(object) {
+			failures = append(failures, r.annotateSet(ctx, &sets[i], Revision, new(withdrawn+strconv.Itoa(admitted))))
 		}
 		if recreates(object) && !isQueued(object) && isQueued(&sets[i]) {
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Queue, nil))

@@ -38,3 +38,18 @@ func TestOnlyTheSecondNewestReplicaSetIsSupersededByTheNewest(t *testing.T) {
 		t.Error(marks)
 	}
 }
+
+func TestAnUndoBringsNoUnusedTurnBack(t *testing.T) {
+	object, set := refused("3"), unstructured.Unstructured{}
+	object.Object["spec"] = map[string]any{"template": map[string]any{"spec": "queued"}}
+	set.SetGroupVersionKind(Deployment.GroupVersion().WithKind("ReplicaSet"))
+	set.SetName("running")
+	set.SetAnnotations(map[string]string{revisionOf: "2", Revision: "3"})
+	r := newRollouts(t, &set)
+	if err := r.forgetSettings(t.Context(), object, []unstructured.Unstructured{set}); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.objects.Get(t.Context(), client.ObjectKeyFromObject(&set), &set); err != nil || set.GetAnnotations()[Revision] != withdrawn+"3" {
+		t.Error("the policy rejects an undo to it", set.GetAnnotations(), err)
+	}
+}

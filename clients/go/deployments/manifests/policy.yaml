@@ -42,8 +42,8 @@ spec:
   # It gets a lower number if the ReplicaSet before it is gone, too.
   - name: comesBack
     expression: >-
-      size(variables.usedBy) == 2 && variables.usedBy[1] == object.metadata.name && !variables.isCopy &&
-      variables.usedBy[0].matches('^[0-9]{1,18}$') &&
+      size(variables.usedBy) == 2 && variables.usedBy[1] == object.metadata.name &&
+      'willow.dev/turn-for' in object.metadata.annotations && !variables.isCopy && variables.usedBy[0].matches('^[0-9]{1,18}$') &&
       int(object.metadata.annotations['deployment.kubernetes.io/revision']) < int(variables.usedBy[0])
   # Until a turn is used, a later version would get the same number.
   - name: admits
@@ -145,11 +145,16 @@ spec:
     expression: >-
       oldObject.status.?conditions.orValue([]).map(c, c.?message.orValue('').find('revision [0-9]+ waits').find('[0-9]+')).join()
   # Manifests and "kubectl replace" change the annotations, so the status comes first.
-  - name: running
+  - name: known
     expression: >-
       variables.refused != '' ? int(variables.refused) - 1 :
       ['deployment.kubernetes.io/revision', 'willow.dev/turn-used-by', 'willow.dev/revision'].map(name,
       int('0' + variables.before[?name].orValue('').find('[0-9]+')) - (name == 'willow.dev/revision' ? 1 : 0)).max()
+  # After a replace, only the last complete rollout may be known.
+  - name: running
+    expression: >-
+      variables.known > 0 || variables.refused != '' ? variables.known : int('0' +
+      oldObject.status.?conditions.orValue([]).filter(c, c.type == 'willow.dev/RolledOut').map(c, c.?message.orValue('').find('[0-9]+')).join())
   # The controller marks the second newest ReplicaSet. After a rollback, the running one has an older mark.
   - name: mark
     expression: variables.now[?'willow.dev/superseded-by'].orValue('')

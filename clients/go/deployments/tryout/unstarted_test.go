@@ -89,7 +89,8 @@ func exportOfEndedTurn(s *stage) string {
 	return "rejected, and its fix works"
 }
 
-func scaledTwiceAfterInterruption(s *stage) string {
+// withSurgePod leaves web frozen, with one replica and two pods in its only active ReplicaSet.
+func (s *stage) withSurgePod() {
 	s.running("web", func(deployment *apps.Deployment) {
 		deployment.Spec.Replicas = new(int32(4))
 		deployment.Spec.Strategy.RollingUpdate = &apps.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt(1)), MaxUnavailable: new(intstr.FromInt(0))}
@@ -101,8 +102,29 @@ func scaledTwiceAfterInterruption(s *stage) string {
 	s.untilHeld("web")
 	s.kubectl("scale deployment web --replicas 1")
 	s.until("only two old pods are left", func() bool { return s.get("web").Status.Replicas == 2 })
+}
+
+func scaledTwiceAfterInterruption(s *stage) string {
+	s.withSurgePod()
 	s.kubectl("scale deployment web --replicas 2")
 	s.run(`willow queue taint deployments --query 'namespace = "%s"' --none`, s.namespace)
 	s.untilDone("web", good+"-3")
 	return "it starts at its turn"
+}
+
+func scaledWithBypass(s *stage) string {
+	s.withSurgePod()
+	s.kubectl(`patch deployment web --patch '{"metadata": {"annotations": {"willow.dev/queue": null}}, "spec": {"replicas": 2}}'`)
+	s.untilDone("web", good+"-3")
+	return "it starts at once"
+}
+
+func undoAfterFailedStart(s *stage) string {
+	s.rejectAfterTurn()
+	s.twoVersions()
+	s.setImage("web", rejected)
+	s.until("its turn is withdrawn", func() bool { return s.get("web").Annotations[deployments.Revision] == "withdrawn-3" })
+	s.kubectl("replace --filename %s", s.manifest("web", rejected))
+	s.onlyUndoTo(2, good+"-2")
+	return undoGuarded
 }
