@@ -38,6 +38,7 @@ pub mod query_text;
 pub mod queue;
 mod reports;
 pub mod request;
+mod restored;
 pub mod schedule;
 mod taint;
 

@@ -9,8 +9,8 @@ use crate::{
     limiter::Limit,
     object::present,
     options::with_item_options,
-    overview::Restored,
     page::QueryInput,
+    restored::Restored,
     taint::QueryTaints,
 };
 

@@ -12,6 +12,8 @@ use crate::{
     limiter::Bucket,
 };
 
+pub use crate::restored::Restored;
+
 /// The activity in a space. Everything that you may not see is left out.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
@@ -73,16 +75,6 @@ pub struct Overview {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[cfg_attr(feature = "schema", schema(value_type = Option<IdSchema>, nullable = false))]
     pub cluster_id: Option<Id>,
-}
-
-/// A restore of a space, or of its whole cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[cfg_attr(feature = "schema", derive(utoipa::ToSchema))]
-pub struct Restored {
-    /// The revision with which the space continued. Each restore has a greater one.
-    pub revision: u64,
-    /// The time of the space in the backup, in ms since the Unix epoch. Changes after it were lost.
-    pub as_of_ms: u64,
 }
 
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde passes a reference")]
