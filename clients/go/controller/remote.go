@@ -2,6 +2,7 @@ package controller
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
@@ -45,6 +46,9 @@ type remote struct {
 // programKey is a label of the queue. Its value is the program for which the queue was created.
 const programKey = "program"
 
+// InstanceKey is a label of the queue, with a random value. It tells the queue from an earlier one, which had the same id.
+const InstanceKey = "instance"
+
 func (r *remote) Prepare(ctx context.Context) error {
 	if r.options.aroundCreate != nil {
 		return r.options.aroundCreate(ctx, r.create)
@@ -55,7 +59,7 @@ func (r *remote) Prepare(ctx context.Context) error {
 func (r *remote) create(ctx context.Context) error {
 	// If a replica crashes, Willow counts a failure. If the crashes go on, this keeps the replicas from crashing in turn.
 	backoff := willow.Backoff{Initial: new(willow.Millis(100)), Factor: new(2.0), Max: new(willow.MillisOf(time.Minute))}
-	labels := willow.KV{}
+	labels := willow.KV{InstanceKey: rand.Text()}
 	if r.options.program != "" {
 		labels[programKey] = r.options.program
 	}
@@ -128,7 +132,7 @@ func (r *remote) Look(ctx context.Context) (identity string, waiting int, err er
 	if err != nil {
 		return "", 0, err
 	}
-	identity = string(queue.ID)
+	identity = fmt.Sprint(queue.ID, queue.KeyValues[InstanceKey])
 	cluster, err := r.client.Cluster().Get(ctx)
 	switch {
 	case err == nil:

@@ -190,6 +190,18 @@ func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured,
 	return nil
 }
 
+// afterRewind returns the current object if a restore of etcd has lowered its generation, and otherwise the released one.
+func (r *rollouts) afterRewind(ctx context.Context, released *unstructured.Unstructured) *unstructured.Unstructured {
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	current := r.kind.object()
+	if r.live.Get(ctx, client.ObjectKeyFromObject(released), current) != nil || current.GetUID() != released.GetUID() ||
+		current.GetGeneration() >= released.GetGeneration() {
+		return released
+	}
+	return current
+}
+
 // followLease adopts the next lease of a watched rollout. After an expiry or a preemption, the work queue gives that to the same worker.
 func (r *rollouts) followLease(ctx context.Context, object *unstructured.Unstructured, known willow.Delivered) willow.Delivered {
 	item, hasIt := r.items.Item(reconcile.Request{NamespacedName: client.ObjectKeyFromObject(object)})

@@ -286,6 +286,9 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 		if object.GetUID() != released.GetUID() || object.GetDeletionTimestamp() != nil {
 			return nil
 		}
+		if object.GetGeneration() < released.GetGeneration() && time.Since(lastAsked) >= compareEvery {
+			released, lastAsked = r.afterRewind(ctx, released), time.Now()
+		}
 		// The cache may be older than our own change.
 		if object.GetGeneration() >= released.GetGeneration() {
 			if wasRunning && isQueued(object) && (!r.kind.isStopped(object) || r.kind.isPausedMidway(object)) {

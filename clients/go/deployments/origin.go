@@ -10,6 +10,7 @@ import (
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 
 	willow "github.com/willow-project/willow/clients/go"
+	willowqueue "github.com/willow-project/willow/clients/go/controller"
 )
 
 // notRestored describes data that comes from no backup.
@@ -30,6 +31,12 @@ type state struct {
 	asOf string
 	// queue is nil if there is none.
 	queue *willow.QueueInfo
+}
+
+// instance differs for each queue that a controller of this release has created. It is empty for others.
+func (s state) instance() string {
+	instance, _ := s.queue.KeyValues[willowqueue.InstanceKey].(string)
+	return instance
 }
 
 func (r *rollouts) readState(ctx context.Context) (state, error) {

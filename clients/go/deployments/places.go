@@ -57,6 +57,8 @@ type places struct {
 	unplacedAsOf time.Time
 	// replaced is when this replica has last found a new queue in Willow.
 	replaced time.Time
+	// instance is the last known [state.instance].
+	instance *string
 }
 
 // noteAll sees all events, and lets all pass.
@@ -160,6 +162,15 @@ func (p *places) noteReplaced() {
 	p.replaced = time.Now()
 }
 
+// isOtherQueue is true once for each new instance.
+func (p *places) isOtherQueue(instance string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	last := p.instance
+	p.instance = &instance
+	return last != nil && *last != instance
+}
+
 // regain gets new items for all running rollouts, because Willow has a new queue.
 func (p *places) regain() {
 	p.noteReplaced()
@@ -215,7 +226,7 @@ func (k *keeper) look(ctx context.Context) error {
 	}
 	if errors.Is(unnamed, errNameTaken) {
 		return unnamed
-	} else if errors.Is(unnamed, willow.ErrForbidden) {
+	} else if errors.Is(unnamed, willow.ErrForbidden) || errors.Is(unnamed, willow.ErrMemoryFull) || errors.Is(unnamed, willow.ErrDiskFull) {
 		// Without locks, no replica takes items.
 		err = unnamed
 	}

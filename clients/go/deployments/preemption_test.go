@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -88,5 +89,36 @@ func TestAWatchedRolloutNamesItsNextLease(t *testing.T) {
 	turns.items = &nextItem{item: item}
 	if turns.followLease(t.Context(), turns.get(t), earlier); tokenOf(turns.get(t), item.Item) != item.LeaseToken {
 		t.Error("other replicas cannot renew it, and so miss the next preemption")
+	}
+}
+
+func TestARolloutRegainsASlotThatWasPurgedButNotOneThatWasCancelled(t *testing.T) {
+	for command, want := range map[string]bool{"willow queue purge deployments": true, "willow item cancel deployments ITEM": false} {
+		server, turns, item := unattended(t, "true")
+		release := willow.Settlement{Item: item.Item, LeaseToken: item.LeaseToken, Action: willow.SettleActionRelease}
+		if _, err := turns.queue.Settle(t.Context(), willow.SettleRequest{Items: []willow.Settlement{release}}); err != nil {
+			t.Fatal(err)
+		}
+		shell(t, server, strings.ReplaceAll(command, "ITEM", string(item.Item)))
+		if lacking, err := turns.lackingSlots(t.Context(), false); err != nil || lacking[request.NamespacedName] != want {
+			t.Error(command, lacking, err)
+		}
+	}
+}
+
+func TestAStartNoticesAQueueThatOthersHaveRecreated(t *testing.T) {
+	server, turns, _ := unattended(t, "true")
+	for _, step := range []struct {
+		command string
+		isNew   bool
+	}{
+		{"true", false},
+		{"willow queue update deployments --max-items 100", false},
+		{"willow queue delete deployments && until willow queue create deployments --label instance=other; do sleep 0.1; done", true},
+	} {
+		shell(t, server, step.command)
+		if err := turns.restores.check(t.Context()); err != nil || turns.isRegaining() != step.isNew {
+			t.Error(step.command, err)
+		}
 	}
 }

@@ -134,7 +134,7 @@ func (r *rollouts) lackingSlots(ctx context.Context, areAllLost bool) (map[clien
 	known, candidates := r.places.withoutSlots(), map[client.ObjectKey]bool{}
 	maps.Copy(candidates, r.places.objects())
 	maps.Copy(candidates, known)
-	lacking, others := map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
+	lacking, others, turns := map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}, map[client.ObjectKey]willow.ID{}
 	for key, mayRun := range candidates {
 		object := r.kind.object()
 		switch {
@@ -144,13 +144,30 @@ func (r *rollouts) lackingSlots(ctx context.Context, areAllLost bool) (map[clien
 			lacking[key] = true
 		// A failed rollout seems to run until Kubernetes has seen its last change.
 		case !hasMissedDeadline(object):
-			others[key] = true
+			others[key], turns[key] = true, itemOfTurn(object)
 		}
+	}
+	if err := r.dropInFlight(ctx, others); err != nil {
+		return nil, err
 	}
 	if err := r.addReturned(ctx, others, lacking); err != nil {
 		return nil, err
 	}
+	for key := range others {
+		if !lacking[key] && r.wasPurged(ctx, turns[key]) {
+			lacking[key] = true
+		}
+	}
 	return lacking, r.dropInFlight(ctx, lacking)
+}
+
+// wasPurged reports whether an item was removed while it waited. Unlike a cancellation, that is not meant to free a slot.
+func (r *rollouts) wasPurged(ctx context.Context, item willow.ID) bool {
+	if item == "" {
+		return false
+	}
+	job, err := r.queue.Jobs().Get(ctx, item)
+	return err == nil && job.State == willow.JobStatePurged
 }
 
 // addReturned finds the running objects whose items are back in the queue, for example because their leases have expired.

@@ -142,6 +142,10 @@ func (r *restores) check(ctx context.Context) error {
 		return err
 	}
 	current := found.origin
+	// The work queue may not have looked yet.
+	if found.queue != nil && r.places.isOtherQueue(found.instance()) && !r.isRegaining() {
+		r.places.regain()
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.known.covers(current) && (r.isStored || time.Since(r.compared) < compareEvery) {

@@ -17,11 +17,14 @@ const noticeTime = 15 * time.Second
 
 func (r *restores) settledKey() string { return "_settled." + r.key() }
 
-// stateOfQueue changes with each restore and each new queue. The id of a queue does not, and its revision also changes with its settings.
+// stateOfQueue changes with each restore and each new queue. The id of a queue does not. Without an instance, it also changes with the settings.
 func (r *rollouts) stateOfQueue(ctx context.Context) (string, error) {
 	current, err := r.readState(ctx)
 	if err != nil || current.queue == nil {
 		return "no queue", err
+	}
+	if instance := current.instance(); instance != "" {
+		return instance + ", " + current.restore, nil
 	}
 	return fmt.Sprintf("revision %d, %s", current.queue.Revision, current.restore), nil
 }

@@ -38,7 +38,9 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 		// It was changed back to a rollout that makes no progress, so Kubernetes has not replaced the refusal.
 		return r.askAgain(ctx, object)
 	}
-	if slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return strconv.Itoa(revisionNumber(&set)) == lastRefused(object) }) {
+	if slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool {
+		return strconv.Itoa(revisionNumber(&set)) == lastRefused(object)
+	}) {
 		// The refused version has got its ReplicaSet just before the next one came, which has another number.
 		return r.askAgain(ctx, object)
 	}

@@ -49,6 +49,12 @@ type turn struct {
 // turnOf returns the value of the annotation Turn.
 func turnOf(item willow.Delivered) string { return string(item.Item) + "/" + string(item.LeaseToken) }
 
+// itemOfTurn is empty if the object names no turn.
+func itemOfTurn(object client.Object) willow.ID {
+	id, _, _ := strings.Cut(own(object, Turn), "/")
+	return willow.ID(id)
+}
+
 // tokenOf returns the lease token of an item from the annotation of its object. It is empty if the annotation is about another item.
 func tokenOf(object client.Object, item willow.ID) willow.LeaseToken {
 	of, token, _ := strings.Cut(object.GetAnnotations()[Turn], "/")

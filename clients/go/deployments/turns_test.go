@@ -167,3 +167,13 @@ func TestADeletedRolloutWithoutAReplicaFreesItsPlace(t *testing.T) {
 		}
 	}
 }
+
+func TestAWatchEndsAfterARestoreOfEtcd(t *testing.T) {
+	r, released := newRollouts(t, runs()), runs()
+	released.SetGeneration(released.GetGeneration() + 30)
+	ctx, cancel := context.WithTimeout(t.Context(), patience+compareEvery)
+	defer cancel()
+	if err := r.watch(ctx, released, time.Time{}, time.Time{}); err != nil {
+		t.Error("it waits for a generation that is lost", err)
+	}
+}

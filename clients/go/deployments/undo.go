@@ -78,7 +78,7 @@ func recreates(object client.Object) bool {
 }
 
 // forgetSettings updates the annotations that an undo would bring back from a ReplicaSet. An old toleration would let the next version
-// pass a freeze. The policies reject the unused turn of a later version, and [Queue] together with the strategy Recreate.
+// pass a freeze. The policies reject the turn of another version, and [Queue] together with the strategy Recreate.
 func (r *rollouts) forgetSettings(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
 	var failures []error
 	for i := range sets {
@@ -86,8 +86,13 @@ func (r *rollouts) forgetSettings(ctx context.Context, object *unstructured.Unst
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Tolerate, &tolerate))
 		}
 		admitted, _ := strconv.Atoi(sets[i].GetAnnotations()[Revision])
-		if admitted > revisionNumber(&sets[i]) && templateHash(&sets[i]) != templateHash(object) {
+		switch revision := revisionNumber(&sets[i]); {
+		case admitted == 0 || admitted == revision || templateHash(&sets[i]) == templateHash(object):
+		case admitted > revision:
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Revision, new(withdrawn+strconv.Itoa(admitted))))
+		case strconv.Itoa(revision+1) == lastRefused(object):
+			// The running version has had no turn, and would look like an older one.
+			failures = append(failures, r.annotateSet(ctx, &sets[i], Revision, nil))
 		}
 		if recreates(object) && !isQueued(object) && isQueued(&sets[i]) {
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Queue, nil))

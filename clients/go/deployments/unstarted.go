@@ -112,8 +112,7 @@ func (u *unstarted) Reconcile(ctx context.Context, request reconcile.Request) (r
 func (u *unstarted) lacksSlot(ctx context.Context, object client.Object) bool {
 	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
-	id, _, _ := strings.Cut(own(object, Turn), "/")
-	item, err := u.queue.GetItem(ctx, willow.ID(id))
+	item, err := u.queue.GetItem(ctx, itemOfTurn(object))
 	if err != nil {
 		return lacksReplicaSet(object) || errors.Is(err, willow.ErrItemNotFound) || errors.Is(err, willow.ErrQueueNotFound)
 	}
