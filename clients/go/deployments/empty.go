@@ -89,8 +89,15 @@ func (r *restores) seemsEmpty(ctx context.Context) (bool, error) {
 	if stored.cluster != "" || namesCluster(record, current.cluster) {
 		return false, nil
 	}
-	hadTurns, _ := r.hasHadTurns(ctx, roundTimeout)
-	return stored != origin{} || hadTurns, nil
+	if stored != (origin{}) {
+		return true, nil
+	}
+	if hadTurns, _ := r.hasHadTurns(ctx, roundTimeout); !hadTurns {
+		return false, nil
+	}
+	// In a first installation, a faster replica may have given these turns.
+	current, err = r.readState(ctx)
+	return err == nil && current.queue == nil, err
 }
 
 // namesCluster reports whether the record has this id for any queue, for example from before the queue got another name.

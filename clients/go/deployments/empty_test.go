@@ -6,7 +6,9 @@ import (
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/fake"
+	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
 
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/willowtest"
@@ -67,5 +69,18 @@ func TestOnlyAControllerThatHasReachedWillowLeavesATraceOfIt(t *testing.T) {
 		if err := r.restores.check(t.Context()); err != nil {
 			t.Fatal(err)
 		}
+	}
+}
+
+func TestASlowReplicaDoesNotFreezeAFirstInstallation(t *testing.T) {
+	server, object := willowtest.Start(t), refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+	list := func(ctx context.Context, objects client.WithWatch, list client.ObjectList, options ...client.ListOption) error {
+		shell(t, server, "willow queue create deployments")
+		return objects.List(ctx, list, options...)
+	}
+	r := replicaOf(t, server, fake.NewClientBuilder().WithObjects(object).WithInterceptorFuncs(interceptor.Funcs{List: list}).Build())
+	if isEmpty, err := r.restores.seemsEmpty(t.Context()); isEmpty || err != nil {
+		t.Error("it takes the turn of another replica for that of an earlier Willow", err)
 	}
 }

@@ -50,7 +50,7 @@ type places struct {
 	active map[client.ObjectKey]bool
 	// regaining has the running objects that tolerate every taint.
 	regaining map[client.ObjectKey]bool
-	// recovered has the running objects that make progress again after a missed deadline, which has freed their slots.
+	// recovered has the running objects whose slots were freed: after a missed deadline, or before a restore of etcd.
 	recovered map[client.ObjectKey]bool
 	// unplaced has the running objects that have yet to regain their slots.
 	unplaced     map[client.ObjectKey]bool
@@ -63,7 +63,7 @@ type places struct {
 
 // noteAll sees all events, and lets all pass.
 func (p *places) noteAll(kind Kind) predicate.Predicate {
-	note := func(object client.Object, exists, hadFailed bool) bool {
+	note := func(object client.Object, exists, hadEnded bool) bool {
 		typed, isUnstructured := object.(*unstructured.Unstructured)
 		isRunning := isUnstructured && kind.needsSlot(typed)
 		p.mu.Lock()
@@ -80,7 +80,7 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		if !p.active[key] {
 			delete(p.regaining, key)
 			delete(p.recovered, key)
-		} else if hadFailed && !hasMissedDeadline(object) {
+		} else if hadEnded && !hasMissedDeadline(object) {
 			p.recovered[key] = true
 		}
 		if p.tolerator != nil && !p.regaining[key] {
@@ -90,9 +90,21 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 	}
 	return predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool { return note(e.Object, true, false) },
-		UpdateFunc: func(e event.UpdateEvent) bool { return note(e.ObjectNew, true, hasMissedDeadline(e.ObjectOld)) },
+		UpdateFunc: func(e event.UpdateEvent) bool {
+			return note(e.ObjectNew, true, hasMissedDeadline(e.ObjectOld) || isRewound(kind, e.ObjectOld, e.ObjectNew))
+		},
 		DeleteFunc: func(e event.DeleteEvent) bool { return note(e.Object, false, false) },
 	}
+}
+
+// isRewound reports whether an object that runs again may come from a restore of etcd.
+func isRewound(kind Kind, before, after client.Object) bool {
+	old, isUnstructured := before.(*unstructured.Unstructured)
+	if !isUnstructured || before.GetUID() != after.GetUID() || after.GetGeneration() > before.GetGeneration() {
+		return false
+	}
+	wasDone, _ := kind.Progress(old)
+	return wasDone || after.GetGeneration() < before.GetGeneration()
 }
 
 // add puts an object in the queue.

@@ -158,8 +158,9 @@ func (r *restores) check(ctx context.Context) error {
 	stored := originIn(record, r.key())
 	last := cmp.Or(stored, r.known)
 	if last == (origin{}) && record != nil && current.restore != notRestored {
-		if hadTurns, unknown := r.hasHadTurns(ctx, compareEvery/2); hadTurns || unknown != nil {
-			// This is no first installation, so the record was lost, perhaps together with Willow.
+		if isLost, err := r.isRecordLost(ctx); err != nil {
+			return err
+		} else if isLost {
 			last.restore = notRestored
 		}
 	}
@@ -188,6 +189,20 @@ func (r *restores) check(ctx context.Context) error {
 		r.hasChecked.Store(true)
 	}
 	return err
+}
+
+// isRecordLost tells a record that was lost, perhaps together with Willow, from a first installation.
+func (r *restores) isRecordLost(ctx context.Context) (bool, error) {
+	hadTurns, unknown := r.hasHadTurns(ctx, compareEvery/2)
+	if !hadTurns && (unknown == nil || time.Since(r.added) < roundTimeout) {
+		return false, unknown
+	}
+	// A faster replica writes the record before it gives a turn.
+	record, err := r.fetchIfPossible(ctx)
+	if err == nil && originIn(record, r.key()) != (origin{}) {
+		err = errRecordChanged
+	}
+	return true, err
 }
 
 // hasUsedWillow reports whether an object was in a queue before. `kubectl replace` keeps only the condition.

@@ -122,3 +122,20 @@ func TestAStartNoticesAQueueThatOthersHaveRecreated(t *testing.T) {
 		}
 	}
 }
+
+func TestARolloutThatARestoreOfEtcdRevivesRegainsItsSlot(t *testing.T) {
+	for isRollback, want := range map[bool]bool{false: true, true: false} {
+		_, r, _ := withoutSlot(t)
+		before, after := runs(), r.get(t)
+		before.SetGeneration(after.GetGeneration())
+		progress(true, "NewReplicaSetAvailable")(before)
+		if isRollback {
+			// Kubernetes has yet to see its new template.
+			before.Object["status"].(map[string]any)["observedGeneration"] = before.GetGeneration() - 1
+		}
+		r.places.noteAll(Deployment).Update(event.UpdateEvent{ObjectOld: before, ObjectNew: after})
+		if r.places.hasRecovered(request.NamespacedName) != want {
+			t.Error("is it a rollback:", isRollback)
+		}
+	}
+}
