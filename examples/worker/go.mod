@@ -2,6 +2,6 @@ module github.com/willow-project/willow/examples/worker
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270102080849-5dd2f57b8d91
+require github.com/willow-project/willow/clients/go v0.0.0-20270102093849-2cebb07920c2
 
 replace github.com/willow-project/willow/clients/go => ../../clients/go
