@@ -4,6 +4,7 @@ import (
 	"strings"
 	"time"
 
+	apps "k8s.io/api/apps/v1"
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -70,7 +71,8 @@ func restored(s *stage) string {
 }
 
 func replicaSetsDeleted(s *stage) string {
-	s.twoVersions()
+	s.twoVersions(func(web *apps.Deployment) { web.Spec.RevisionHistoryLimit = new(int32(0)) })
+	s.until("the old ReplicaSet is gone", func() bool { return s.versions("web") == 1 })
 	s.until("the turn is bound", func() bool { return strings.HasPrefix(s.get("web").Annotations["willow.dev/turn-used-by"], "2/web") })
 	free := s.fill()
 	s.kubectl("delete replicasets --selector app=web")
