@@ -96,6 +96,14 @@ impl fmt::Display for Selector {
 }
 
 impl Archive {
+    /// The ids of all clusters that have written to this location, in hexadecimal.
+    ///
+    /// # Errors
+    /// If the storage fails.
+    pub fn clusters(&self) -> Result<Vec<String>, Error> {
+        Ok(self.store.list("")?.into_iter().filter(|name| is_cluster(name)).collect())
+    }
+
     /// The backups of one cluster or of all, oldest first.
     ///
     /// # Errors
@@ -103,7 +111,7 @@ impl Archive {
     pub fn list(&self, cluster: Option<&str>) -> Result<Vec<Entry>, Error> {
         let clusters = match cluster {
             Some(cluster) => vec![cluster.to_owned()],
-            None => self.store.list("")?.into_iter().filter(|name| is_cluster(name)).collect(),
+            None => self.clusters()?,
         };
         let mut entries = Vec::new();
         for cluster in clusters {
@@ -155,7 +163,7 @@ impl Archive {
     /// # Errors
     /// If the storage fails.
     pub fn unrelated_cluster(&self, cluster: &str) -> Result<Option<String>, Error> {
-        Ok(self.store.list("")?.into_iter().find(|other| is_cluster(other) && !are_related(other, cluster)))
+        Ok(self.clusters()?.into_iter().find(|other| !are_related(other, cluster)))
     }
 
     fn not_found(&self, selector: &Selector, all: &[Entry]) -> Error {

@@ -191,7 +191,7 @@ struct Peers {
     #[arg(long, help_heading = PEERS, value_name = "HOST:PORT", value_delimiter = ',', env = "WILLOW_SERVER_FENCE")]
     #[serde(skip_serializing_if = "Vec::is_empty")]
     fence: Vec<String>,
-    /// Lift the fence that this restored cluster has set on all nodes; stop that cluster first
+    /// Lift the fence that this restored cluster has set on all nodes, or replace it with --restore; stop that cluster first
     #[arg(long, help_heading = PEERS, value_name = "CLUSTER_ID", env = "WILLOW_SERVER_UNFENCE")]
     #[serde(skip_serializing_if = "Option::is_none")]
     unfence: Option<String>,

@@ -49,8 +49,10 @@ pub struct Config {
     pub election_timeout_ms: Option<u64>,
     /// If this cluster was restored: the peer addresses of nodes of the cluster that it replaces. It calls them, which fences them.
     pub fence: Vec<String>,
-    /// A restored cluster that is given up. Neither it nor an earlier one fences this cluster any more.
+    /// A restored cluster that is given up. Neither it nor an earlier one fences this cluster any more, and a restore replaces it.
     pub unfence: Option<willow_model::Id>,
+    /// Clusters that existed before a restore. It replaces those that are its relatives, whatever their clocks have said.
+    pub earlier_clusters: Vec<willow_model::Id>,
     /// The async runtime.
     pub runtime: RuntimeKind,
     /// The most commands in one log entry.
@@ -112,6 +114,7 @@ impl Config {
             election_timeout_ms: None,
             fence: Vec::new(),
             unfence: None,
+            earlier_clusters: Vec::new(),
             runtime: RuntimeKind::default(),
             batch_commands: 512,
             batch_work: 1000,

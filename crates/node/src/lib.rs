@@ -72,6 +72,7 @@ pub use cluster::{
 pub use config::{COMMAND_BYTES, Config, ELECTION_TIMEOUT_MS, ELECTION_TIMEOUTS_MS, Peering, REBUILD_AFTER_MS, Start};
 pub use disk::identity::is_member;
 pub use error::{BackupError, PayloadError, ProposeError, ReadError, SnapshotError, StartError, Unavailable};
+pub use lineage::restore_time_ms;
 pub use membership::join::finds_cluster;
 pub use net::transport::{Lane, Peer, Service, ServiceHandle, Transport, TransportError};
 pub use net::wire::SpaceRead;

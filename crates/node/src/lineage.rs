@@ -18,8 +18,7 @@ const LAST_MS: u128 = (1 << (FAMILY_SHIFT - TIME_SHIFT)) - 1;
 /// The id of a cluster that is restored from a backup of `predecessor`, and begins with this revision. Restores are ordered like their
 /// revisions, so the cluster with the greater fencing tokens prevails.
 pub(crate) fn successor(predecessor: u128, first_revision: u64, random: u128) -> u128 {
-    let earliest_ms =
-        if is_restored(Id::from_u128(predecessor)) { (predecessor >> TIME_SHIFT & LAST_MS) + 1 } else { 1 };
+    let earliest_ms = u128::from(restore_time_ms(Id::from_u128(predecessor)).unwrap_or(0)) + 1;
     let time_ms = u128::from(first_revision / 1000).max(earliest_ms).min(LAST_MS);
     let random = random % (1 << (TIME_SHIFT - CHECKSUM_BITS));
     sealed(predecessor >> FAMILY_SHIFT << FAMILY_SHIFT | time_ms << TIME_SHIFT | random << CHECKSUM_BITS)
@@ -28,6 +27,18 @@ pub(crate) fn successor(predecessor: u128, first_revision: u64, random: u128) ->
 /// Whether this is the id of a cluster that was restored from a backup.
 pub(crate) fn is_restored(cluster: Id) -> bool {
     sealed(cluster.to_u128()) == cluster.to_u128()
+}
+
+/// When the cluster with this id was restored, by the clock of that restore, in ms since the Unix epoch. `None` if it never was.
+#[must_use]
+pub fn restore_time_ms(cluster: Id) -> Option<u64> {
+    u64::try_from(cluster.to_u128() >> TIME_SHIFT & LAST_MS).ok().filter(|_| is_restored(cluster))
+}
+
+/// The revision that a restore from a backup of `predecessor` must exceed to replace all of its relatives among `others`.
+pub(crate) fn revision_to_exceed(predecessor: u128, others: impl IntoIterator<Item = Id>) -> u64 {
+    let relatives = others.into_iter().filter(|other| other.to_u128() >> FAMILY_SHIFT == predecessor >> FAMILY_SHIFT);
+    relatives.filter_map(restore_time_ms).max().map_or(0, |time_ms| (time_ms + 1) * 1000)
 }
 
 /// Whether `newer` has taken the place of `older`.
@@ -76,6 +87,7 @@ mod tests {
         for id in [ORIGINAL, successor(ORIGINAL, NOW_US, 0)].map(Id::from_u128) {
             assert!(!replaces(stranger, id) && !replaces(id, stranger));
         }
+        assert_eq!(revision_to_exceed(ORIGINAL, [stranger, Id::from_u128(ORIGINAL)]), 0);
     }
 
     /// Data directories and backups have such ids, so their format must stay.

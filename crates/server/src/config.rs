@@ -104,7 +104,7 @@ pub struct Config {
     /// If this cluster was restored: peer addresses of nodes of the cluster that it replaces. They stop serving.
     #[serde(deserialize_with = "values::list")]
     pub fence: Vec<String>,
-    /// The id of a restored cluster that is given up, so that it no longer fences this one.
+    /// The id of a restored cluster that is given up, so that it no longer fences this one. A restore replaces it.
     pub unfence: Option<String>,
     /// The folder with `ca.pem`, `node.pem` and `node.key`, by which nodes identify each other.
     pub peer_certs: Option<PathBuf>,
@@ -453,10 +453,10 @@ impl Config {
         if self.restore.is_none() && !self.restore_space.is_empty() {
             return refuse("restore_space", "it chooses spaces of a backup: set restore, too");
         }
-        if self.unfence.as_ref().is_some_and(|id| id.parse::<willow_model::Id>().is_err()) {
+        if self.unfence.as_ref().is_some_and(|id| id.parse().ok().and_then(willow_node::restore_time_ms).is_none()) {
             return refuse(
                 "unfence",
-                "it is not a cluster id; copy the id from `willow cluster status` on a fenced node",
+                "it is not the id of a restored cluster; copy the id from the error CLUSTER_REPLACED",
             );
         }
         if !self.fence.iter().all(|addr| is_host_and_port(addr)) {

@@ -27,7 +27,7 @@ use crate::payloads::Payloads;
 use crate::payloads::stream::PayloadReceiver;
 use crate::record::{self, EntryId, Members, SnapshotHead};
 use crate::runtime::clock::secret;
-use crate::{Config, GroupId, small_file, snapshots};
+use crate::{Config, GroupId, lineage, small_file, snapshots};
 
 /// How much greater than the last known revision new ones must be, if there may have been others since. No cluster has made four
 /// billion changes.
@@ -57,11 +57,12 @@ pub fn restore(
     let interrupted = is_interrupted(vfs, dir)?;
     // The backup is read twice. First, this checks that it is complete and valid. Then it is written.
     let contents = choose(read_all(backup)?.0, only)?;
-    let revision = first_revision(contents.revision, config.clock.now_ms());
-    let revision = revision.ok_or_else(|| bad("its revisions are used up"))?;
     let predecessor = u128::from_str_radix(&contents.cluster, 16).map_err(|_| bad("its cluster id is not valid"))?;
+    let replaced = config.earlier_clusters.iter().copied().chain(config.unfence);
+    let last = contents.revision.max(lineage::revision_to_exceed(predecessor, replaced));
+    let revision = first_revision(last, config.clock.now_ms()).ok_or_else(|| bad("its revisions are used up"))?;
     let mut identity = Identity::new(config.entropy.draw().max(1));
-    identity.cluster = crate::lineage::successor(predecessor, revision, config.entropy.draw());
+    identity.cluster = lineage::successor(predecessor, revision, config.entropy.draw());
     identity.node = FIRST.node;
     let to = Initialize { cluster: identity.cluster, secret: secret(config.entropy.as_ref()) };
     let log_version = LogVersion(contents.log_version);
@@ -86,7 +87,7 @@ pub fn restore(
 
 /// The first revision after `last`, if later ones may have been lost: for a restore, or when the nodes of a space are gone.
 ///
-/// Other clusters may have been restored since, even from the same backup. Only the clock orders them: no cluster makes a thousand
+/// Unknown clusters may have been restored since, even from the same backup. Only the clock orders those: no cluster makes a thousand
 /// changes in each millisecond, so its revisions stay behind the time in µs. If the clock is too far behind, `last` is all that is known.
 pub(crate) fn first_revision(last: u64, now_ms: u64) -> Option<u64> {
     let by_clock = now_ms.saturating_mul(1000);

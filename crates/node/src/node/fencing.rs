@@ -84,6 +84,8 @@ impl Inner {
             Some(id) if !is_restored(id) => Err(StartError::Config(format!(
                 "unfence: {id} is not the id of a restored cluster; copy the id from `willow cluster status` on a fenced node"
             ))),
+            // It was set for the restore of this cluster.
+            Some(id) if replaces(self.peers.fence.cluster, id) => Ok(None),
             Some(id) if !replaces(id, self.peers.fence.cluster) => {
                 tracing::warn!("--unfence is ignored, because cluster {id} does not replace this one");
                 Ok(None)

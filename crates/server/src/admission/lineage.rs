@@ -8,7 +8,7 @@
 use axum::response::Response;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use willow_api::{ErrorCode, Id, Problem, cluster::CLUSTER_HEADER};
-use willow_node::Node;
+use willow_node::{Node, restore_time_ms};
 
 use crate::reply::Failure;
 
@@ -25,9 +25,13 @@ pub(super) fn check(node: &Node, headers: &HeaderMap) -> Result<(), Failure> {
     if !node.is_replaced_by(seen) {
         return Ok(());
     }
+    let is_ahead = restore_time_ms(seen).is_some_and(|time_ms| time_ms > node.wall_clock_ms());
+    let clock =
+        if is_ahead { " Its restore time is in the future, so its clock or that of this server is wrong." } else { "" };
     let detail = format!(
-        "this client has used cluster {seen}, which was restored from a backup and replaces the cluster of this server. Use the \
-         servers of the new cluster. If that restore was only a trial, restart the client without its addresses"
+        "this client has used cluster {seen}, which was restored from a backup and replaces the cluster of this server.{clock} Use \
+         its servers. If it was only a trial, restart the client without its addresses. If this cluster was meant to replace it, \
+         restore again with --unfence {seen}, so that fencing tokens keep increasing"
     );
     Err(Problem::new(ErrorCode::ClusterReplaced, detail).into())
 }

@@ -6,7 +6,7 @@ use willow_node::{BackupContents, Node, RestoreError, StartError};
 
 use super::peering::{PeeringError, Peers};
 use super::{RunError, administrator};
-use crate::Config;
+use crate::{Config, restores::download};
 
 /// A node that runs.
 pub(super) struct Started {
@@ -63,12 +63,13 @@ async fn restore(config: &Config, node: &willow_node::Config) -> Result<Option<B
         return Ok(None);
     }
     let peer_addr = node.peering.as_ref().map_or("", |peering| &peering.peer_addr).to_owned();
-    let (node, only, replaces_missing) = (node.clone(), config.restore_space.clone(), config.empty_missing_partitions);
-    let files: Vec<_> = [&backup].into_iter().chain(&config.restore_also).cloned().collect();
+    let (mut node, only) = (node.clone(), config.restore_space.clone());
+    let sources: Vec<_> = [&backup].into_iter().chain(&config.restore_also).cloned().collect();
     let config = config.clone();
     let restoring = move || {
-        let (files, _downloads) = crate::restores::download::files_of(&config, &files)?;
-        willow_node::restore_combined(&node, &files, &peer_addr, &only, replaces_missing)
+        let (files, _downloads) = download::files_of(&config, &sources)?;
+        node.earlier_clusters = download::earlier_clusters(&config, &sources);
+        willow_node::restore_combined(&node, &files, &peer_addr, &only, config.empty_missing_partitions)
     };
     let restoring = tokio::task::spawn_blocking(restoring);
     let restored = restoring.await.map_err(|error| RestoreError::Write(error.to_string()))??;

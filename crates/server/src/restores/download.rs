@@ -6,7 +6,7 @@ use std::{
 };
 
 use tokio::{fs::File, io::AsyncWriteExt as _, task::spawn_blocking};
-use willow_api::{ErrorCode, Problem};
+use willow_api::{ErrorCode, Id, Problem};
 use willow_archive::{Archive, Entry, Location, Selector};
 use willow_node::RestoreError;
 
@@ -135,4 +135,17 @@ pub(crate) fn files_of(config: &Config, sources: &[PathBuf]) -> Result<(Vec<Path
         folders.push(folder);
     }
     Ok((files, folders))
+}
+
+/// The clusters that have written to the storages among `sources`, or to that of this server. Blocks the thread.
+pub(crate) fn earlier_clusters(config: &Config, sources: &[PathBuf]) -> Vec<Id> {
+    let storages = sources.iter().filter(|it| is_location(it)).filter_map(|it| it.to_string_lossy().parse().ok());
+    let names = storages.chain(config.backup_to.clone()).flat_map(|location: Location| {
+        // A storage that is lost, too, must not prevent a restore from a file.
+        Archive::open(&location, None).and_then(|archive| archive.clusters()).unwrap_or_else(|error| {
+            tracing::warn!(%location, %error, "cannot look for earlier restores, so only the clock orders this one");
+            Vec::new()
+        })
+    });
+    names.filter_map(|name| u128::from_str_radix(&name, 16).ok()).map(Id::from_u128).collect()
 }

@@ -3,10 +3,11 @@
 use std::{path::Path, time::Instant};
 
 use serde_json::json;
+use willow_api::Id;
 use willow_archive::{Archive, Location, Selector};
 
 use super::harness::{EPOCH_MS, Harness, PATIENCE, POLL_INTERVAL};
-use crate::{Config, backups};
+use crate::{Config, backups, restores::download::earlier_clusters};
 
 const LAST_COMPLETE: &str = "willow_backup_last_complete_timestamp_seconds";
 const UPLOADED: &str = "willow_backup_uploaded_bytes_total";
@@ -81,6 +82,22 @@ async fn a_payload_is_uploaded_once_and_every_backup_restores_it() {
     (restored.log.segment_bytes, restored.log.reserve_bytes) = (24 << 20, 1 << 20);
     let contents = willow_node::restore(&restored, &file, "", &[]).unwrap();
     assert!(contents.missing.is_empty() && contents.spaces[0].time_ms > EPOCH_MS, "{contents:?}");
+}
+
+#[test]
+fn a_restore_knows_the_clusters_of_both_storages() {
+    let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (sources, mut config) = ([source.path().to_owned(), "a-file".into()], Config::default());
+    for (storage, name) in
+        [(&source, format!("{:032x}", 1)), (&target, format!("{:032x}", 2)), (&target, "lost+found".into())]
+    {
+        std::fs::create_dir(storage.path().join(name)).unwrap();
+    }
+    config.backup_to = Some(Location::Directory(target.path().to_owned()));
+    assert_eq!(earlier_clusters(&config, &sources), [1, 2].map(Id::from_u128));
+    std::fs::write(target.path().join("file"), "").unwrap();
+    config.backup_to = Some(Location::Directory(target.path().join("file")));
+    assert_eq!(earlier_clusters(&config, &sources), [Id::from_u128(1)], "a broken storage prevents nothing");
 }
 
 #[tokio::test]

@@ -7,6 +7,7 @@ use openraft_rt_sim::SimRuntime;
 use willow_core::space::GetSpace;
 
 use super::*;
+use crate::runtime::clock::skewed;
 use crate::testing::commands::{grant, holds, take_lock};
 use crate::testing::{Cluster, Computer, sleep_ms, until, within};
 use crate::{Config, Health, ProposeError, ReadError, Start, Unavailable, finds_cluster, offline_backup, restore};
@@ -162,6 +163,24 @@ fn one_node_lifts_the_fence_of_all_until_the_next_restore() {
         assert_eq!(site.old.node(1).outage(), None);
         let new = site.restore_at(9, fence).await;
         site.until_fenced(new.id).await;
+    });
+}
+
+#[test]
+fn a_restore_replaces_a_known_sibling_whose_clock_was_ahead() {
+    SimRuntime::with_seed(5).block_on(async {
+        let site = Site::of(1).await;
+        skewed::set_forward(24 * skewed::HOUR_MS);
+        let ahead = site.restore_at(7, skewed::no_skew).await;
+        let token = grant(&ahead.node.propose(take_lock("deploy"), None).await.unwrap()).1;
+        let stored = site.restore_at(8, |config| config.earlier_clusters = vec![ahead.id]).await;
+        let named = site.restore_at(9, |config| config.unfence = Some(ahead.id)).await;
+        for later in [stored, named] {
+            assert!(ahead.node.is_replaced_by(later.id) && !later.node.is_replaced_by(ahead.id));
+            assert!(grant(&later.node.propose(take_lock("deploy"), None).await.unwrap()).1 > token);
+        }
+        // This one has lower fencing tokens, so it must not serve those who have seen the others.
+        assert!(site.restore_at(6, |_| ()).await.node.is_replaced_by(ahead.id));
     });
 }
 
