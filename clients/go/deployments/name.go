@@ -25,6 +25,9 @@ var errNameTaken = errors.New("another Kubernetes cluster has the same name")
 // errNameMayReturn says that the name is free, but perhaps only because Willow was down or has lost data.
 var errNameMayReturn = errors.New("another Kubernetes cluster has had the same name, and has a minute to take it again")
 
+// errNoIdentity says that the controller cannot find out which Kubernetes cluster it is in.
+var errNoIdentity = errors.New("the API server fails to return the namespace kube-system")
+
 // returnTime is how long a cluster that was refused leaves a free name to its last owner.
 const returnTime = time.Minute
 
@@ -171,8 +174,11 @@ func (n *clusterName) identify(ctx context.Context, live client.Reader) error {
 		n.unreadable = time.Now()
 		return nil
 	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errNoIdentity, err)
+	}
 	n.uid = string(namespace.GetUID())
-	return err
+	return nil
 }
 
 // sayNameTaken tells the queued objects, because the controller is about to stop.

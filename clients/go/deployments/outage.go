@@ -16,6 +16,7 @@ const (
 	outagePrefix = "no rollout can begin, because "
 	unavailable  = outagePrefix + "Willow is unavailable; see the log of the controller"
 	denied       = outagePrefix + "Willow denies the controller access; see the log of the controller"
+	outdated     = outagePrefix + "the controller has used another restore of Willow, which replaces this one; see the event WillowUnavailable"
 	// waitsForTurn replaces a reason that no longer holds, until the reporter has a better one.
 	waitsForTurn = "waits for its turn"
 	// outageFailures is how many comparisons in a row must fail. An election in Willow is no outage.
@@ -33,8 +34,7 @@ type outage struct {
 
 // note takes the result of a request to Willow.
 func (o *outage) note(ctx context.Context, r *rollouts, failure error) {
-	// There is no queue before the first rollout.
-	if failure == nil || errors.Is(failure, willow.ErrQueueNotFound) || errors.Is(failure, willow.ErrQueueDeleting) {
+	if failure == nil || lacksQueue(failure) {
 		o.failures, o.told = 0, nil
 		o.isClean = o.isClean || o.clean(ctx, r)
 		return
@@ -45,11 +45,7 @@ func (o *outage) note(ctx context.Context, r *rollouts, failure error) {
 	if o.told == nil {
 		o.told, o.isClean = map[client.ObjectKey]string{}, false
 	}
-	text := unavailable
-	if errors.Is(failure, willow.ErrUnauthenticated) || errors.Is(failure, willow.ErrForbidden) {
-		text = denied
-	}
-	left := mostReported
+	text, left := reasonOf(failure), mostReported
 	for key, isRunning := range r.places.objects() {
 		if isRunning || o.told[key] == text {
 			continue
@@ -63,6 +59,26 @@ func (o *outage) note(ctx context.Context, r *rollouts, failure error) {
 	}
 }
 
+// lacksQueue is true before the first rollout, and after a deletion.
+func lacksQueue(err error) bool {
+	return errors.Is(err, willow.ErrQueueNotFound) || errors.Is(err, willow.ErrQueueDeleting)
+}
+
+// reasonOf returns what waiting objects say about a failure.
+func reasonOf(failure error) string {
+	switch {
+	case errors.Is(failure, willow.ErrUnauthenticated) || errors.Is(failure, willow.ErrForbidden):
+		return denied
+	case errors.Is(failure, willow.ErrClusterReplaced):
+		return outdated
+	case errors.Is(failure, errNameMayReturn):
+		return outagePrefix + errNameMayReturn.Error()
+	case errors.Is(failure, errNoIdentity):
+		return outagePrefix + errNoIdentity.Error() + "; see the log of the controller"
+	}
+	return unavailable
+}
+
 func (o *outage) tell(ctx context.Context, r *rollouts, key client.ObjectKey, text string, failure error) error {
 	object := r.kind.object()
 	if err := r.objects.Get(ctx, key, object); err != nil || !isHeld(r.kind, object) {
@@ -72,7 +88,7 @@ func (o *outage) tell(ctx context.Context, r *rollouts, key client.ObjectKey, te
 		if err := r.annotate(ctx, object, text); err != nil {
 			return err
 		}
-		r.events.Eventf(object, nil, "Warning", "WillowUnavailable", "Wait", "its turn cannot come: %.512s", failure.Error())
+		r.events.Eventf(object, nil, "Warning", "WillowUnavailable", "Wait", "its turn cannot come: %.900s", failure.Error())
 	}
 	o.told[key] = text
 	return nil

@@ -22,6 +22,8 @@ func TestAWaitingObjectNamesAnOutage(t *testing.T) {
 		{context.DeadlineExceeded, "2 before it"},
 		{context.DeadlineExceeded, unavailable},
 		{willow.ErrUnauthenticated, denied},
+		{willow.ErrClusterReplaced, outdated},
+		{errNoIdentity, outagePrefix + errNoIdentity.Error() + "; see the log of the controller"},
 		{willow.ErrQueueNotFound, "waits for its turn"},
 	} {
 		outage.note(t.Context(), r, test.failure)
@@ -29,7 +31,7 @@ func TestAWaitingObjectNamesAnOutage(t *testing.T) {
 			t.Errorf("after step %d, it says %q", step, reason)
 		}
 	}
-	if recorded := r.events.(*events.FakeRecorder).Events; len(recorded) != 2 || !strings.Contains(<-recorded, "deadline exceeded") {
+	if recorded := r.events.(*events.FakeRecorder).Events; len(recorded) != 4 || !strings.Contains(<-recorded, "deadline exceeded") {
 		t.Error("the events do not name each cause once")
 	}
 }

@@ -232,26 +232,24 @@ func (k *keeper) look(ctx context.Context) error {
 	short, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
 	taints, err := k.queue.Taints(short)
-	var unnamed error
-	if err == nil {
-		unnamed = k.reserveName(ctx)
+	hasQueue := err == nil
+	if hasQueue || lacksQueue(err) {
+		// Without its name, no replica takes items.
+		err = k.reserveName(ctx)
 	}
-	if errors.Is(unnamed, errNameTaken) {
-		return unnamed
-	} else if errors.Is(unnamed, willow.ErrForbidden) || errors.Is(unnamed, willow.ErrMemoryFull) || errors.Is(unnamed, willow.ErrDiskFull) {
-		// Without locks, no replica takes items.
-		err = unnamed
+	if errors.Is(err, errNameTaken) {
+		return err
 	}
-	if k.outage.note(ctx, k.rollouts, err); err != nil {
+	if k.outage.note(ctx, k.rollouts, err); !hasQueue {
 		k.missed = nil
 		return nil
 	}
 	round, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
-	if err = unnamed; err == nil {
-		err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.noteSettled(round))
+	if err == nil {
+		err = errors.Join(k.restores.check(round), k.restores.keepRecord(round), k.noteSettled(round), k.compare(round))
 	}
-	if err = errors.Join(err, k.compare(round), k.regainSlots(round, taints.QueryTaints)); err != nil {
+	if err = errors.Join(err, k.regainSlots(round, taints.QueryTaints)); err != nil {
 		log.FromContext(ctx).V(1).Info("cannot compare Willow with Kubernetes", "error", err.Error())
 	}
 	return nil

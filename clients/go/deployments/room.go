@@ -55,10 +55,13 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	keys := maps.Clone(start.KeyValues)
 	keys["_willow_queue_name"] = r.queue.Name()
 	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys})
-	if errors.Is(err, willow.ErrForbidden) || err == nil && explanation.Truncated {
+	switch {
+	case errors.Is(err, willow.ErrForbidden):
 		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read", errNotRegained, r.nameOf(running[0]))
-	} else if err != nil {
+	case err != nil:
 		return err
+	case explanation.Truncated:
+		return fmt.Errorf("%w: %s, and too many rules apply to tell which they share", errNotRegained, r.nameOf(running[0]))
 	}
 	for _, rule := range explanation.Rules {
 		for _, limit := range rule.Limits {

@@ -102,7 +102,8 @@ func TestAStartLeavesRoomIfItCannotReadItsLimits(t *testing.T) {
 		if r.servers, err = willow.New(proxy.URL); err != nil {
 			t.Fatal(err)
 		}
-		if err := tryStart(t, r, "other"); !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "cannot read") {
+		lacksGrant := status == http.StatusForbidden
+		if err := tryStart(t, r, "other"); !errors.Is(err, errNotRegained) || strings.Contains(err.Error(), "limits.read") != lacksGrant {
 			t.Error(status, err)
 		}
 		// The rollout is in another cluster, whose controller runs.
