@@ -51,7 +51,7 @@ func (r *rollouts) begin(
 				err = r.adopt(ctx, object, item)
 			}
 			// If Willow refuses, the lease is lost.
-			if lost := (*willow.Error)(nil); err != nil && !errors.As(err, &lost) {
+			if err != nil && !isRefusedByWillow(err) {
 				wait.For(ctx.Done(), time.Second)
 				continue
 			}

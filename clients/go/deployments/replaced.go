@@ -39,13 +39,24 @@ func (r *rollouts) liveToken(
 			continue
 		}
 		// Willow refuses the token of an earlier attempt.
-		lease, refused := willow.Delivered{Item: id, LeaseToken: token}, (*willow.Error)(nil)
+		lease := willow.Delivered{Item: id, LeaseToken: token}
 		if err := extend(ctx, r.queue, lease); err == nil {
 			r.nameLease(ctx, object, lease)
 			return token, nil
-		} else if !errors.As(err, &refused) {
+		} else if !isRefusedByWillow(err) {
 			return "", err
 		}
+	}
+	return named, nil
+}
+
+// validToken returns the token that an object names after its rollout, unless an undo has brought that back and the known one still holds.
+func (r *rollouts) validToken(ctx context.Context, id willow.ID, known, named willow.LeaseToken) (willow.LeaseToken, error) {
+	if known == "" || named == "" || named == known {
+		return named, nil
+	}
+	if err := extend(ctx, r.queue, willow.Delivered{Item: id, LeaseToken: known}); !isRefusedByWillow(err) {
+		return known, err
 	}
 	return named, nil
 }

@@ -82,6 +82,21 @@ func TestAnnotationsDoNotDecideWhoKeepsASlot(t *testing.T) {
 	}
 }
 
+func TestAnUndoBringsBackNoOldTokenOfAFinishedRollout(t *testing.T) {
+	r, item, _ := claimed(t)
+	object, set := replacedIn("NewReplicaSetAvailable", map[string]string{Turn: string(item.Item) + "/1-00000000", TurnFor: "mine"})
+	progress(true, "NewReplicaSetAvailable")(object)
+	r.objects = asStored(object, set, false)
+	r.live = r.objects
+	over := turn{token: item.LeaseToken, uid: "mine", overSince: time.Now().Add(-orphanedAfter)}
+	if err := (&turns{rollouts: r, known: map[willow.ID]turn{item.Item: over}}).look(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := r.queue.GetItem(t.Context(), item.Item); !errors.Is(err, willow.ErrItemNotFound) {
+		t.Error("it keeps its slot", err)
+	}
+}
+
 func TestAPausedTemplateWithoutAReplicaSetDoesNotRun(t *testing.T) {
 	object, _ := replacedIn("DeploymentPaused", nil)
 	r := newRollouts(t, object)

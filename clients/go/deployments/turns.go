@@ -130,9 +130,12 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	exists := err == nil
 	runs, token := exists && (t.kind.isRunning(object) || t.runsUnseen(ctx, object)), tokenOf(object, item.ID)
 	if runs {
-		if token, err = t.liveToken(ctx, object, item.ID, turn.token); err != nil {
-			return turn, nil, err
-		}
+		token, err = t.liveToken(ctx, object, item.ID, turn.token)
+	} else {
+		token, err = t.validToken(ctx, item.ID, turn.token, token)
+	}
+	if err != nil {
+		return turn, nil, err
 	}
 	if hasExpiredClaim(item) && !runs {
 		token, err := t.abandonedToken(ctx, item.ID)
