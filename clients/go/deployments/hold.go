@@ -57,6 +57,12 @@ func isQueued(object client.Object) bool {
 	return isQueued
 }
 
+// isSelected reports whether an object has the annotation, or the label of earlier releases.
+func isSelected(object client.Object) bool {
+	_, isLabelled := object.GetLabels()[Label]
+	return isLabelled || isQueued(object)
+}
+
 // isMarked reports whether a policy has paused an object, perhaps some time ago.
 func isMarked(object client.Object) bool {
 	_, isMarked := object.GetAnnotations()[Held]

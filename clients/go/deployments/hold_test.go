@@ -112,6 +112,26 @@ func TestJobsThatBeginSuspendedWait(t *testing.T) {
 	}
 }
 
+func TestAStoppedJobCanReturnToTheQueue(t *testing.T) {
+	job := Job.object()
+	job.SetNamespace(request.Namespace)
+	job.SetName(request.Name)
+	job.SetAnnotations(map[string]string{Turn: "item/1-token"})
+	job.Object["spec"] = map[string]any{"suspend": true}
+	r := newRollouts(t, job)
+	r.kind = Job
+	if _, err := (&leftovers{r}).Reconcile(t.Context(), request); err != nil {
+		t.Fatal(err)
+	}
+	if err := r.objects.Get(t.Context(), request.NamespacedName, job); err != nil || !Job.isStopped(job) {
+		t.Fatal("it does not stay stopped", err)
+	}
+	job.SetAnnotations(map[string]string{Queue: "yes", Turn: job.GetAnnotations()[Turn]})
+	if !isHeld(Job, job) {
+		t.Error("it gets no other turn")
+	}
+}
+
 func TestACopyHasNoTurn(t *testing.T) {
 	for owner, waits := range map[string]bool{"original": true, "copy": false, "": false} {
 		deployment, job := refused("1"), Job.object()

@@ -17,6 +17,7 @@ import (
 //   - Otherwise, they would still say why they wait.
 //   - If a resumed object kept its annotation, a later pause by a person would look like one by the policy.
 //   - An object without the label would be paused for ever, because it never gets a turn.
+//   - A Job that was stopped outside of the queue could not return to it, because it names a turn.
 //
 // It also adds [TurnFor] to the turns of earlier releases. Otherwise, copies of these objects would not wait. And it writes [rolledOut].
 type leftovers struct{ *rollouts }
@@ -24,7 +25,7 @@ type leftovers struct{ *rollouts }
 func addLeftovers(manager ctrl.Manager, rollouts *rollouts, name string) error {
 	kind := rollouts.kind
 	isLeftover := func(object client.Object) bool {
-		return isLeftover(kind, object) || lacksOwner(object) || lacksCompletion(object)
+		return isLeftover(kind, object) || hasLeftItsTurn(kind, object) || lacksOwner(object) || lacksCompletion(object)
 	}
 	return rollouts.addHelper(manager, name+"-leftovers", predicate.NewPredicateFuncs(isLeftover), 4, &leftovers{rollouts})
 }
@@ -32,6 +33,11 @@ func addLeftovers(manager ctrl.Manager, rollouts *rollouts, name string) error {
 func isLeftover(kind Kind, object client.Object) bool {
 	_, isExplained := object.GetAnnotations()[Waiting]
 	return (isMarked(object) || isExplained) && !isHeld(kind, object)
+}
+
+// hasLeftItsTurn reports whether a Job was taken out of the queue and stopped.
+func hasLeftItsTurn(kind Kind, object client.Object) bool {
+	return kind.beginsStopped() && kind.isStopped(object) && !isSelected(object) && own(object, Turn) != ""
 }
 
 // lacksOwner reports whether an object has a turn that does not say whose it is.
@@ -50,6 +56,8 @@ func (l *leftovers) Reconcile(ctx context.Context, request reconcile.Request) (r
 	switch {
 	case isLeftover(l.kind, object):
 		err = letGo(ctx, l.objects, l.kind, object, nil)
+	case hasLeftItsTurn(l.kind, object):
+		err = l.change(ctx, object, func(annotations map[string]string) { delete(annotations, Turn) })
 	case lacksOwner(object):
 		err = l.change(ctx, object, func(annotations map[string]string) { annotations[TurnFor] = string(object.GetUID()) })
 	case lacksCompletion(object) && own(object, Turn) == "" && !l.restores.hasChecked.Load():

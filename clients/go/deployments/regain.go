@@ -26,8 +26,7 @@ func (r *rollouts) isRegaining() bool {
 
 // mayRegain reports whether an object needs a slot, and has not left the queue. One that has left keeps the annotations of its last turn.
 func (r *rollouts) mayRegain(object *unstructured.Unstructured) bool {
-	_, isLabelled := object.GetLabels()[Label]
-	return (isQueued(object) || isLabelled) && r.kind.needsSlot(object)
+	return isSelected(object) && r.kind.needsSlot(object)
 }
 
 // surveyUntilDone finds the rollouts that run without a slot when the controller starts.
