@@ -74,6 +74,9 @@ func (c *Client) Space(name string) *Client {
 	return &other
 }
 
+// SpaceName returns the name of the space that this client uses. It is empty for the default one.
+func (c *Client) SpaceName() string { return c.space }
+
 // Stale returns a client whose reads may be out of date, with the same connections. They never wait for other nodes.
 func (c *Client) Stale() *Client {
 	other := *c

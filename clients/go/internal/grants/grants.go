@@ -2,6 +2,7 @@
 package grants
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -23,6 +24,7 @@ func LockNeed(lock willow.KV) Need {
 // Cure says what to do about the first of these needs that is not allowed. It is empty if all are.
 func Cure(ctx context.Context, servers *willow.Client, needs ...Need) (string, error) {
 	for _, need := range needs {
+		need.Space = cmp.Or(need.Space, servers.SpaceName())
 		reply, err := servers.Access().Can(ctx, need.CanRequest)
 		if err != nil {
 			return "", err
