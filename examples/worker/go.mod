@@ -2,6 +2,6 @@ module github.com/willow-project/willow/examples/worker
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270102093849-2cebb07920c2
+require github.com/willow-project/willow/clients/go v0.0.0-20270102120132-3b50893a505d
 
 replace github.com/willow-project/willow/clients/go => ../../clients/go

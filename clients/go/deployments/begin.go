@@ -48,7 +48,7 @@ func (r *rollouts) begin(
 		item, hasIt := r.items.Item(request)
 		if !isHeld(r.kind, object) {
 			if hasIt && ctx.Err() == nil {
-				err = r.adopt(ctx, object, item)
+				err = r.adoptAs(ctx, object, item, slot.version)
 			}
 			// If Willow refuses, the lease is lost.
 			if err != nil && !isRefusedByWillow(err) {
@@ -59,6 +59,10 @@ func (r *rollouts) begin(
 		}
 		if !hasIt {
 			return nil, oldFailure, fmt.Errorf("the turn of %s has ended already", request)
+		}
+		if doubts > 0 && waitingVersion(r.kind, object) != slot.version {
+			// The start has taken effect, and the next version needs a turn of its own.
+			return object, oldFailure, nil
 		}
 		if failure != nil {
 			return nil, oldFailure, failure
@@ -106,6 +110,7 @@ func (r *rollouts) admit(ctx context.Context, object client.Object, item willow.
 	if err := r.checkRoom(ctx, item.Item); err != nil {
 		return err
 	}
+	slot.version = waitingVersion(r.kind, object)
 	return slot.renew(ctx, r.queue, item)
 }
 
@@ -179,11 +184,16 @@ func (r *rollouts) release(ctx context.Context, object *unstructured.Unstructure
 
 // adopt lets a running rollout name its lease, if it has a new one.
 func (r *rollouts) adopt(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered) error {
+	return r.adoptAs(ctx, object, item, "")
+}
+
+// adoptAs is [rollouts.adopt] for a lease that may have started this [waitingVersion].
+func (r *rollouts) adoptAs(ctx context.Context, object *unstructured.Unstructured, item willow.Delivered, version string) error {
 	if !r.kind.needsSlot(object) || tokenOf(object, item.Item) == item.LeaseToken {
 		return nil
 	}
 	// This comes first, so that a replica which has lost its lease does not replace the token of another one.
-	if err := (&claim{began: time.Now()}).renew(ctx, r.queue, item); err != nil {
+	if err := (&claim{began: time.Now(), version: version}).renew(ctx, r.queue, item); err != nil {
 		return err
 	}
 	r.nameLease(ctx, object, item)

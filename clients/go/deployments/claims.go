@@ -1,9 +1,11 @@
 package deployments
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
+	"strconv"
 	"time"
 
 	"sigs.k8s.io/controller-runtime/pkg/client"
@@ -27,12 +29,41 @@ const (
 // errStartTooLate says that the [startWindow] has passed. So no start is sent while another replica releases the item.
 var errStartTooLate = errors.New("the start has taken too long")
 
+// checkpoint is what a claim stores in its item.
+type checkpoint struct {
+	Token willow.LeaseToken `json:"token"`
+	// Version is the [waitingVersion] that is about to start. It is empty if the rollout runs already.
+	Version string `json:"version,omitempty"`
+}
+
+// isRegained reports whether the delivery with this token has only given a running rollout its slot back.
+func (c checkpoint) isRegained() bool { return c.Token != "" && c.Version == "" }
+
+// checkpointOf is zero for the items of earlier releases.
+func checkpointOf(item *willow.ItemInfo) checkpoint {
+	var stored checkpoint
+	_ = json.Unmarshal(item.Checkpoint, &stored)
+	return stored
+}
+
+// waitingVersion stays the same for as long as a held object has not started. Only this proves that a start has had no effect: the
+// annotations of a turn can be lost, and the next version is held, too.
+func waitingVersion(kind Kind, object client.Object) string {
+	if !isHeld(kind, object) {
+		return ""
+	}
+	number := cmp.Or(refusedRevision(object), object.GetAnnotations()[revisionOf], strconv.FormatInt(object.GetGeneration(), 10))
+	return string(object.GetUID()) + "/" + number
+}
+
 // claim tracks the long lease of one turn.
 type claim struct {
 	// began is when the turn began.
 	began time.Time
 	// sent is when the last successful claim was sent.
 	sent time.Time
+	// version is the [waitingVersion] of the last start.
+	version string
 }
 
 // renew succeeds if a start may be sent now.
@@ -42,7 +73,7 @@ func (c *claim) renew(ctx context.Context, queue *willow.Queue, item willow.Deli
 	defer cancel()
 	reply, err := queue.Settle(ctx, willow.SettleRequest{Items: []willow.Settlement{{
 		Item: item.Item, LeaseToken: item.LeaseToken, Action: willow.SettleActionExtend, Lease: willow.MillisOf(turnLease),
-		Checkpoint: item.LeaseToken,
+		Checkpoint: checkpoint{Token: item.LeaseToken, Version: c.version},
 	}}})
 	if err != nil || len(reply.Results) != 1 || reply.Results[0].Status != willow.SettleStatusExtended {
 		// An old or full server stores no checkpoint. For any other cause, this fails, too.
@@ -70,22 +101,27 @@ func extend(ctx context.Context, queue *willow.Queue, item willow.Delivered) err
 
 // hasExpiredClaim reports whether an item has the long lease, and nobody has renewed it for [claimLife].
 func hasExpiredClaim(item willow.ItemInfo) bool {
+	if item.MaxRuntime != nil && item.Worked != nil && item.Worked.Duration() < startWindow+claimLife {
+		// A maximum runtime shortens even a fresh lease.
+		return false
+	}
 	left := item.LeaseExpiresIn
 	return left != nil && left.Duration() > lease && left.Duration() < turnLease-claimLife
 }
 
-// abandonedToken returns the lease token of an item if its replica has claimed the slot, and certainly started nothing.
-func (r *rollouts) abandonedToken(ctx context.Context, id willow.ID) (willow.LeaseToken, error) {
+// abandoned returns the release of an item if its replica has claimed the slot, and nothing runs with it. Rate limits get a refund only
+// if it has certainly started nothing.
+func (r *rollouts) abandoned(ctx context.Context, id willow.ID) (*willow.Settlement, error) {
 	item, err := r.queue.GetItem(ctx, id)
-	var token willow.LeaseToken
-	if err != nil || !hasExpiredClaim(*item) || json.Unmarshal(item.Checkpoint, &token) != nil {
-		return "", err
+	if err != nil || !hasExpiredClaim(*item) {
+		return nil, err
 	}
 	// The cache may not have the start yet.
-	object := r.kind.object()
+	object, claimed := r.kind.object(), checkpointOf(item)
 	err = client.IgnoreNotFound(r.live.Get(ctx, keyOf(*item), object))
-	if err != nil || tokenOf(object, id) == token || r.kind.isRunning(object) {
-		return "", err
+	if err != nil || claimed.Token == "" || tokenOf(object, id) == claimed.Token || r.kind.isRunning(object) {
+		return nil, err
 	}
-	return token, nil
+	isUnstarted := claimed.isRegained() || claimed.Version == waitingVersion(r.kind, object)
+	return &willow.Settlement{Item: id, LeaseToken: claimed.Token, Action: willow.SettleActionRelease, Unstarted: isUnstarted}, nil
 }

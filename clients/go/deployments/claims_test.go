@@ -5,6 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+
 	willow "github.com/willow-project/willow/clients/go"
 	"github.com/willow-project/willow/clients/go/willowtest"
 )
@@ -59,6 +61,22 @@ func TestAClaimIsReleasedOnlyIfItHasStartedNothing(t *testing.T) {
 				t.Error("an outage of Willow would free the slot after", left.Duration())
 			}
 		})
+	}
+}
+
+func TestAnAbandonedClaimIsRefundedOnlyWhileItsVersionWaits(t *testing.T) {
+	finished, deleted := refused("2"), refused("2")
+	progress(true, "NewReplicaSetAvailable")(finished)
+	deleted.SetName("other")
+	r, item, _ := claimed(t)
+	if _, err := r.queue.Extend(t.Context(), item.Item, willow.ExtendRequest{LeaseToken: item.LeaseToken, Lease: willow.MillisOf(turnLease / 2)}); err != nil {
+		t.Fatal(err)
+	}
+	for object, isRefunded := range map[*unstructured.Unstructured]bool{refused("2"): true, refused("3"): false, finished: false, deleted: false} {
+		r.live = newRollouts(t, object).objects
+		if release, err := r.abandoned(t.Context(), item.Item); err != nil || release == nil || release.Unstarted != isRefunded {
+			t.Error(object, release, err)
+		}
 	}
 }
 

@@ -16,6 +16,7 @@ import (
 	"maps"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"k8s.io/apimachinery/pkg/api/equality"
@@ -186,6 +187,8 @@ type rollouts struct {
 	// added is when [Add] was called. surveyed is closed once [rollouts.survey] has succeeded.
 	added    time.Time
 	surveyed chan struct{}
+	// isLossUnknown is set while [rollouts.noticeEarlierLoss] fails.
+	isLossUnknown atomic.Bool
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places

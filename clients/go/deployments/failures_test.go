@@ -83,6 +83,21 @@ func TestARefusalDoesNotEndAnEarlierDoubt(t *testing.T) {
 	}
 }
 
+func TestAStartInDoubtCountsIfTheNextVersionWaits(t *testing.T) {
+	r, patches := newRollouts(t, refused("2")), 0
+	r.live = newRollouts(t, refused("3")).objects
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{
+		Patch: func(context.Context, client.WithWatch, client.Object, client.Patch, ...client.PatchOption) error {
+			patches++
+			return apierrors.NewTimeoutError("the response is lost", 0)
+		},
+	})
+	slot := &claim{began: time.Now()}
+	if object, _, err := r.begin(t.Context(), request, slot); err != nil || patches != 1 || !r.hasStarted(t.Context(), object, slot) {
+		t.Error("one turn starts two versions, or is refunded", err, patches)
+	}
+}
+
 func TestARefusalAfterAHiddenRetryLeavesAStartInDoubt(t *testing.T) {
 	for _, statuses := range [][]int{{http.StatusForbidden}, {http.StatusGatewayTimeout, http.StatusForbidden}} {
 		left := statuses

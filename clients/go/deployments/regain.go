@@ -31,17 +31,24 @@ func (r *rollouts) mayRegain(object *unstructured.Unstructured) bool {
 
 // surveyUntilDone finds the rollouts that run without a slot when the controller starts.
 func (r *rollouts) surveyUntilDone(ctx context.Context) {
-	for ctx.Err() == nil {
-		err := r.noticeEarlierLoss(ctx)
-		if err == nil {
-			err = r.survey(ctx)
+	for isKnown, isDone := false, false; ctx.Err() == nil; wait.For(ctx.Done(), time.Second) {
+		var unknown, failure error
+		if !isKnown {
+			unknown = r.noticeEarlierLoss(ctx)
+			isKnown = unknown == nil
+			r.isLossUnknown.Store(!isKnown)
 		}
-		if err == nil {
-			close(r.surveyed)
+		// Running rollouts must not wait for the record, because other clusters do not.
+		if !isDone {
+			failure = r.survey(ctx)
+			if isDone = failure == nil; isDone {
+				close(r.surveyed)
+			}
+		}
+		if isKnown && isDone {
 			return
 		}
-		log.FromContext(ctx).V(1).Info("cannot find out whether the running rollouts have their slots", "error", err.Error())
-		wait.For(ctx.Done(), time.Second)
+		log.FromContext(ctx).V(1).Info("cannot find out whether the running rollouts have their slots", "error", errors.Join(unknown, failure).Error())
 	}
 }
 
@@ -124,7 +131,7 @@ func (k *keeper) regainSlots(ctx context.Context, taints []willow.QueryTaints) e
 		k.places.tolerateAll(key)
 		k.places.add(key, runningPriority)
 	}
-	return nil
+	return k.announceRefused(ctx, running)
 }
 
 // lackingSlots returns the running objects that must regain a slot. Others may run without one, because they have bypassed the queue.
@@ -188,28 +195,6 @@ func (r *rollouts) addReturned(ctx context.Context, running, to map[client.Objec
 		}
 	}
 	return nil
-}
-
-// expectPreemption adds the item with which a rollout regains its slot. A share is about to take that, but cannot stop the rollout.
-// The owner of the share gets its turn in the same step, and must then find this item, whichever cluster it is in.
-func (r *rollouts) expectPreemption(ctx context.Context, id willow.ID) error {
-	item, err := r.queue.GetItem(ctx, id)
-	if err == nil {
-		_, err = r.queue.Enqueue(ctx, willow.EnqueueRequest{
-			KeyValues: item.KeyValues, Data: item.Data, Updatable: new(true), MaxAttempts: item.MaxAttempts, Priority: new(int32(runningPriority)),
-		})
-	}
-	return err
-}
-
-// waitingForSlots returns the waiting items that were added for running rollouts.
-func (r *rollouts) waitingForSlots(ctx context.Context) ([]willow.ItemInfo, error) {
-	where := map[string]willow.Tests{"_willow_priority": {Eq: int64(runningPriority)}}
-	page, err := r.queue.Query(ctx, &willow.Search{Where: where, Limit: mostSettled}, willow.InStates(willow.ItemStateWaiting))
-	if err != nil {
-		return nil, err
-	}
-	return page.Items, nil
 }
 
 // correctPriority takes [runningPriority] from the item of a rollout that no longer runs, because other clusters would leave room for it.

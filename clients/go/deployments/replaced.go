@@ -2,7 +2,6 @@ package deployments
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"strings"
 	"time"
@@ -31,10 +30,7 @@ func (r *rollouts) liveToken(
 	} else if err != nil {
 		return "", err
 	}
-	var claimed willow.LeaseToken
-	// Controllers of earlier releases store no checkpoint.
-	_ = json.Unmarshal(item.Checkpoint, &claimed)
-	for _, token := range []willow.LeaseToken{claimed, known} {
+	for _, token := range []willow.LeaseToken{checkpointOf(item).Token, known} {
 		if token == "" || token == named {
 			continue
 		}

@@ -40,7 +40,8 @@ func (r *rollouts) kinds() []*rollouts {
 func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	for _, kind := range r.kinds() {
 		// A kind that cannot list its objects must not stop the others for ever.
-		if !kind.isSurveyed(ctx, compareEvery) && time.Since(kind.added) < roundTimeout || kind.isRegaining() {
+		isReady := kind.isSurveyed(ctx, compareEvery) && !kind.isLossUnknown.Load()
+		if !isReady && time.Since(kind.added) < roundTimeout || kind.isRegaining() {
 			return errTooEarly
 		}
 	}
@@ -54,10 +55,16 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	}
 	keys := maps.Clone(start.KeyValues)
 	keys["_willow_queue_name"] = r.queue.Name()
-	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys})
+	// With a narrower grant, an explanation leaves out rules that apply all the same.
+	grant, err := r.servers.Access().Can(ctx, willow.CanRequest{Permission: "limits.read", Space: r.servers.SpaceName()})
+	if err != nil {
+		return err
+	}
+	// All items have the weight and the costs of their queue.
+	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys, Amount: uint64(start.Weight), Costs: start.Costs})
 	switch {
-	case errors.Is(err, willow.ErrForbidden):
-		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read", errNotRegained, r.nameOf(running[0]))
+	case !grant.Allowed || errors.Is(err, willow.ErrForbidden):
+		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameOf(running[0]))
 	case err != nil:
 		return err
 	case explanation.Truncated:
@@ -154,6 +161,9 @@ func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo, controlled 
 	keys := willow.KV{"cluster": item.KeyValues["cluster"], "kind": item.KeyValues["kind"]}
 	if keys["cluster"] == nil || keys["kind"] == nil {
 		return false
+	}
+	if hasJustExpired(item) {
+		return true
 	}
 	name := fmt.Sprint(keys)
 	if _, isKnown := controlled[name]; !isKnown {

@@ -3,6 +3,7 @@ package deployments
 import (
 	"context"
 	"errors"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -198,6 +199,113 @@ func TestAStartLeavesRoomForAnotherClusterWhileItsControllerRuns(t *testing.T) {
 	})
 	if !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "shared/web in the cluster eu") {
 		t.Error("a start takes its slot", err)
+	}
+}
+
+func TestAStartLeavesRoomForAnotherClusterAfterALongOutage(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && "+
+		"willow item enqueue deployments cluster=eu kind=Deployment namespace=shared name=web")
+	reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{Lease: willow.MillisOf(time.Second)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for began := time.Now(); time.Since(began) < patience; time.Sleep(lookEvery) {
+		if item, err := r.queue.GetItem(t.Context(), reply.Items[0].Item); err != nil || item.State != willow.ItemStateInFlight {
+			break
+		}
+	}
+	if err := tryStart(t, r, "shared"); !errors.Is(err, errNotRegained) {
+		t.Error("it is faster than the controller of that cluster", err)
+	}
+}
+
+func TestARolloutIsAnnouncedToOtherClustersDespiteAFullQueue(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	// The work queue of this test adds nothing, as if Willow refused it.
+	if err := (&keeper{rollouts: r}).regainSlots(t.Context(), nil); err != nil {
+		t.Fatal(err)
+	}
+	announced, err := replicaOf(t, server, r.objects).waitingForSlots(t.Context())
+	want := willow.KV{"cluster": "main", "kind": "Deployment", "namespace": "shop", "name": "web"}
+	if err != nil || len(announced) != 1 || !maps.Equal(announced[0].KeyValues, want) {
+		t.Error("others take its slot", announced, err)
+	}
+}
+
+func TestARolloutIsAnnouncedBeforeItsMaximumRuntimeEnds(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web --max-runtime 19s")
+	reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{Lease: willow.MillisOf(turnLease)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if item, err := r.queue.GetItem(t.Context(), reply.Items[0].Item); err != nil || hasExpiredClaim(*item) {
+		t.Fatal("a start loses its slot while it is sent", err)
+	}
+	known := map[willow.ID]turn{reply.Items[0].Item: {token: reply.Items[0].LeaseToken}}
+	if err := (&turns{rollouts: r, known: known}).look(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if announced, err := r.waitingForSlots(t.Context()); err != nil || len(announced) != 1 {
+		t.Error("others take its slot", announced, err)
+	}
+}
+
+func TestARegainedSlotDoesNotCountUnderRateLimitsIfNoReplicaEndsIt(t *testing.T) {
+	for name, options := range map[string]string{"its lease ends": "--max-runtime 19s", "its rollout ends": ""} {
+		server, r, _ := withoutSlot(t)
+		shell(t, server, "willow rule create hourly 'namespace=*' --limit 1 --per 1h && "+
+			"willow item enqueue deployments cluster=main kind=Deployment namespace=shop name=web "+options)
+		reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{Lease: willow.MillisOf(turnLease)})
+		if err != nil {
+			t.Fatal(err)
+		}
+		item, object := willow.Delivered{Item: reply.Items[0].Item, LeaseToken: reply.Items[0].LeaseToken}, r.get(t)
+		if err := r.adopt(t.Context(), object, item); err != nil {
+			t.Fatal(err)
+		}
+		if options == "" {
+			progress(true, "NewReplicaSetAvailable")(object)
+			r.objects = newRollouts(t, object).objects
+		}
+		known := map[willow.ID]turn{item.Item: {token: item.LeaseToken, overSince: time.Now().Add(-orphanedAfter)}}
+		looking := (&turns{rollouts: r, known: known}).look(t.Context())
+		next, err := r.servers.Rules().Explain(t.Context(), willow.ExplainRequest{KeyValues: willow.KV{"namespace": "shop"}})
+		if err := errors.Join(looking, err); err != nil || !next.Allowed {
+			t.Error("it counts as a start after", name, err)
+		}
+	}
+}
+
+func TestAStartLeavesRoomForTheWeightOfARollout(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow queue update deployments --weight 2 && willow rule create three 'namespace=*' --limit 3")
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+		t.Error("both count 4 of 3", err)
+	}
+}
+
+func TestAStartLeavesRoomIfRulesAreHidden(t *testing.T) {
+	server, r, _ := withoutSlot(t)
+	shell(t, server, "willow rule create one 'namespace=*' --limit 1")
+	identity := func(servers *willow.Client, name string, grants ...willow.Grant) *willow.Client {
+		created, err := servers.Access().CreateIdentity(t.Context(), willow.CreateIdentityRequest{Name: name, Grants: grants})
+		if err != nil {
+			t.Fatal(err)
+		}
+		with, err := willow.New(server.URL, willow.WithToken(created.Token))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return with
+	}
+	r.servers = identity(identity(r.servers, "admin", willow.Grant{Allow: []string{"admin"}}), "controller",
+		willow.Grant{Allow: []string{"worker", "producer", "queues.manage", "locks.read"}},
+		willow.Grant{Allow: []string{"limits.read"}, Where: `cluster = "main"`})
+	r.queue = r.servers.Queue("deployments")
+	if err := tryStart(t, r, "shop"); !errors.Is(err, errNotRegained) {
+		t.Error("a hidden rule counts as none", err)
 	}
 }
 

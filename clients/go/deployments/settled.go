@@ -50,7 +50,7 @@ func (r *rollouts) noticeEarlierLoss(ctx context.Context) error {
 
 // noteSettled brings the record up to date.
 func (k *keeper) noteSettled(ctx context.Context) error {
-	if !k.restores.hasRecord() || !k.isSurveyed(ctx, 0) {
+	if !k.restores.hasRecord() || !k.isSurveyed(ctx, 0) || k.isLossUnknown.Load() {
 		return nil
 	}
 	state, err := k.stateOfQueue(ctx)

@@ -100,6 +100,7 @@ func (t *turns) look(ctx context.Context) error {
 			known[item.ID] = turn
 		}
 		if settlement != nil {
+			t.refundIfRegained(ctx, settlement)
 			settlements = append(settlements, *settlement)
 		}
 	}
@@ -111,13 +112,21 @@ func (t *turns) look(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		for i, result := range reply.Results {
-			if result.WantedBack {
-				failures = append(failures, t.expectPreemption(ctx, batch[i].Item))
-			}
+		for _, result := range reply.Results {
+			failures = append(failures, t.expectLoss(ctx, result))
 		}
 	}
 	return errors.Join(failures...)
+}
+
+// refundIfRegained does for the end of an orphaned turn what [rollouts.Reconcile] does for its own. In doubt, the turn counts.
+func (t *turns) refundIfRegained(ctx context.Context, end *willow.Settlement) {
+	if end.Action != willow.SettleActionAck && end.Action != willow.SettleActionNack {
+		return
+	}
+	if item, err := t.queue.GetItem(ctx, end.Item); err == nil && checkpointOf(item) == (checkpoint{Token: end.LeaseToken}) {
+		end.Used = map[string]uint64{"weight": 0}
+	}
 }
 
 // lookAt says what to do with an item in flight, if there is something to do.
@@ -138,13 +147,13 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		return turn, nil, err
 	}
 	if hasExpiredClaim(item) && !runs {
-		token, err := t.abandonedToken(ctx, item.ID)
+		release, err := t.abandoned(ctx, item.ID)
 		if err != nil && !errors.Is(err, willow.ErrItemNotFound) {
 			log.FromContext(ctx).Error(err, "a start that has not happened may keep its slot for some minutes")
 		}
 		// A known token was in the object, so that start has happened.
-		if token != "" && token != turn.token {
-			return turn, &willow.Settlement{Item: item.ID, LeaseToken: token, Action: willow.SettleActionRelease, Unstarted: true}, nil
+		if release != nil && release.LeaseToken != turn.token {
+			return turn, release, nil
 		}
 	}
 	if token != "" {

@@ -256,6 +256,21 @@ func TestRulesOfOthersAreTheirs(t *testing.T) {
 	}
 }
 
+func TestARuleThatARestoreBringsBackIsStillItsOwn(t *testing.T) {
+	original, empty := willowtest.Start(t).Client(t), willowtest.Start(t).Client(t)
+	w := newCluster(t, original)
+	w.apply("a", "{keys: a=*, limit: 5}")
+	w.servers = empty
+	w.restart()
+	w.apply("a", "{keys: a=*, limit: 1}")
+	w.servers = original
+	w.restart()
+	w.look(true)
+	if rule := ruleOf(t, original, "a"); rule.Limit != 1 {
+		t.Errorf("it has the limit of the backup: %+v", rule)
+	}
+}
+
 func TestAnAdoptedRuleFollowsItsObjectAfterARestore(t *testing.T) {
 	// The second server has only the first change, as a backup would.
 	original, restored := willowtest.Start(t).Client(t), willowtest.Start(t).Client(t)
