@@ -27,8 +27,10 @@ type origin struct {
 // state is what Willow says about the data of the queue.
 type state struct {
 	origin
-	// asOf is the time that the backup showed.
+	// asOf is the time that the backup showed. It is empty if the backup may lack the queue, and so all its freezes.
 	asOf string
+	// restoredAt is the time of the restore, if its clock was right.
+	restoredAt time.Time
 	// queue is nil if there is none.
 	queue *willow.QueueInfo
 }
@@ -56,7 +58,10 @@ func (r *rollouts) readState(ctx context.Context) (state, error) {
 	}
 	if restored != nil {
 		found.restore = fmt.Sprintf("restored at revision %d", restored.Revision)
-		found.asOf = time.UnixMilli(int64(restored.AsOf)).UTC().Format(time.RFC3339)
+		found.restoredAt = time.UnixMicro(int64(restored.Revision))
+		if queue != nil && queue.Revision < restored.Revision {
+			found.asOf = time.UnixMilli(int64(restored.AsOf)).UTC().Format(time.RFC3339)
+		}
 	}
 	return found, nil
 }

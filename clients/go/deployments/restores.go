@@ -1,7 +1,6 @@
 package deployments
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,6 +69,8 @@ type restores struct {
 	known origin
 	// isStored is whether the record is known to have it. Until then, the record is read again every [compareEvery].
 	isStored bool
+	// hasRead is whether this replica has ever compared with the record.
+	hasRead bool
 	// compared is when a check has last come to a result.
 	compared time.Time
 	// complained is when the log has last said that the record cannot be written.
@@ -129,10 +130,18 @@ func (r *restores) isRecent() bool {
 
 // isFrozen reports whether the taint of a restore holds back the rollouts with these tolerations.
 func (r *restores) isFrozen(taints []willow.QueryTaints, tolerations []willow.Toleration) bool {
-	holds := func(taint willow.Taint) bool { return taint.Key == RestoredTaint && !tolerates(tolerations, taint) }
-	return slices.ContainsFunc(taints, func(set willow.QueryTaints) bool {
-		return set.Query != nil && set.Query.Where["cluster"].Eq == r.cluster && slices.ContainsFunc(set.Taints, holds)
-	})
+	return slices.ContainsFunc(r.ownTaints(taints), func(taint willow.Taint) bool { return !tolerates(tolerations, taint) })
+}
+
+// ownTaints returns the taints of a restore on this cluster.
+func (r *restores) ownTaints(taints []willow.QueryTaints) []willow.Taint {
+	var own []willow.Taint
+	for _, set := range taints {
+		if set.Query != nil && set.Query.Where["cluster"].Eq == r.cluster {
+			own = append(own, set.Taints...)
+		}
+	}
+	return slices.DeleteFunc(own, func(taint willow.Taint) bool { return taint.Key != RestoredTaint })
 }
 
 // check taints the queue if Willow was restored since the last check of any replica.
@@ -156,21 +165,17 @@ func (r *restores) check(ctx context.Context) error {
 		return err
 	}
 	stored := originIn(record, r.key())
-	last := cmp.Or(stored, r.known)
-	if last == (origin{}) && record != nil && current.restore != notRestored {
-		if isLost, err := r.isRecordLost(ctx); err != nil {
-			return err
-		} else if isLost {
-			last.restore = notRestored
-		}
+	isNew, unknown := r.isNew(ctx, found, record)
+	if unknown != nil {
+		return unknown
 	}
-	if current.replaces(last) && (r.known != current || r.frozen != current) {
+	if isNew && (r.known != current || r.frozen != current) {
 		if err := r.freeze(ctx, found.asOf); err != nil {
 			return err
 		}
 		r.frozen, r.noticed, r.noticedOf = current, time.Now(), current
 	}
-	r.known, r.isStored = current, stored.covers(current)
+	r.known, r.isStored, r.hasRead = current, stored.covers(current), r.hasRead || record != nil
 	if record != nil && !r.isStored {
 		// After a failure, a later check tries again. Meanwhile, the taint is in place.
 		err := r.store(ctx, record, current.fields(r.key()))
@@ -189,6 +194,24 @@ func (r *restores) check(ctx context.Context) error {
 		r.hasChecked.Store(true)
 	}
 	return err
+}
+
+// isNew reports whether Willow may have other data than when a replica last looked. The record is nil if it cannot be read.
+func (r *restores) isNew(ctx context.Context, found state, record *unstructured.Unstructured) (bool, error) {
+	stored := originIn(record, r.key())
+	switch {
+	case stored != origin{}:
+		// If it has what this replica knows, another one may have dealt with the change since.
+		return found.replaces(stored) || !r.isStored && found.replaces(r.known), nil
+	case found.replaces(r.known):
+		return true, nil
+	case found.restore == notRestored || r.hasRead:
+		return false, nil
+	case record != nil:
+		return r.isRecordLost(ctx)
+	}
+	// This replica has started while Willow was down.
+	return r.known == origin{} && !r.added.IsZero() && found.restoredAt.After(r.added), nil
 }
 
 // isRecordLost tells a record that was lost, perhaps together with Willow, from a first installation.
@@ -310,6 +333,14 @@ func (r *restores) store(ctx context.Context, record *unstructured.Unstructured,
 }
 
 func (r *restores) freeze(ctx context.Context, asOf string) error {
+	// The freezes that an earlier restore has lost are still missing while its taint is there. No time is the earliest of all.
+	reply, err := r.queue.Taints(ctx)
+	if err != nil {
+		return fmt.Errorf("cannot freeze the rollouts after a restore of Willow: %w", err)
+	}
+	for _, earlier := range r.ownTaints(reply.QueryTaints) {
+		asOf = min(asOf, earlier.Value)
+	}
 	taint := willow.Taint{Key: RestoredTaint, Value: asOf, Effect: willow.TaintEffectNoSchedule}
 	request := willow.TaintChannelsRequest{Query: willow.Query(r.query()), Taints: []willow.Taint{taint}, KeepOthers: r.addsTaints.Load()}
 	if _, err := r.queue.Taint(ctx, request); err != nil {

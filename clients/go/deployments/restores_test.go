@@ -82,7 +82,7 @@ func TestARestoreFreezesRolloutsUntilAnOperatorReleasesThem(t *testing.T) {
 
 func TestAReplicaWithoutItsRecordStillNoticesARestore(t *testing.T) {
 	for name, refusal := range map[string]error{
-		"no permission": apierrors.NewForbidden(corev1.Resource("configmaps"), recordName, errors.New(`cannot get resource "configmaps" in API group ""`)),
+		"no permission": noPermission,
 		"no ConfigMaps": &meta.NoKindMatchError{GroupKind: corev1.SchemeGroupVersion.WithKind("ConfigMap").GroupKind()},
 	} {
 		t.Run(name, func(t *testing.T) { checkRestoreWithoutRecord(t, refusal) })
@@ -133,6 +133,83 @@ func checkRestoreWithoutRecord(t *testing.T, refusal error) {
 	r.queue = r.servers.Queue("deployments")
 	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
 		t.Error("the rollout begins", err)
+	}
+}
+
+var noPermission = apierrors.NewForbidden(corev1.Resource("configmaps"), recordName, errors.New(`cannot get resource "configmaps" in API group ""`))
+
+func TestAMomentWithoutPermissionDoesNotHideALostRecord(t *testing.T) {
+	_, backup := backedUp(t)
+	used := refused("2")
+	used.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+	r := replicaOf(t, willowtest.Start(t, "--restore", backup), newRollouts(t, used).objects)
+	r.live = unreadable(noPermission)
+	if err := r.restores.admit(t.Context(), used); !errors.Is(err, errRecordRefused) {
+		t.Fatal(err)
+	}
+	if r.live = r.objects; !errors.Is(r.restores.admit(t.Context(), used), errRestored) {
+		t.Error("the rollout begins")
+	}
+}
+
+func TestAReplicaWithoutItsRecordNoticesARestoreBeforeItsFirstContact(t *testing.T) {
+	_, backup := backedUp(t)
+	added := time.Now().Add(-time.Second)
+	r := replicaOf(t, willowtest.Start(t, "--restore", backup), unreadable(noPermission))
+	r.added, r.restores.refusedSince = added, added.Add(-refusalGrace)
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
+		t.Error("the rollout begins", err)
+	}
+}
+
+func TestAnOutdatedRecordDoesNotHideAReturnToItsData(t *testing.T) {
+	original, _ := backedUp(t)
+	r := replicaOf(t, original, newRollouts(t, refused("2")).objects)
+	if err := r.restores.admit(t.Context(), refused("2")); err != nil {
+		t.Fatal(err)
+	}
+	// Meanwhile, it has used other data, which it could not note.
+	r.restores.known, r.restores.isStored = origin{restore: notRestored, cluster: "other"}, false
+	if err := r.restores.admit(t.Context(), refused("2")); !errors.Is(err, errRestored) {
+		t.Error("the rollout begins", err)
+	}
+}
+
+func TestASecondRestoreKeepsTheTimeOfTheFirst(t *testing.T) {
+	original, _ := backedUp(t)
+	r, first := replicaOf(t, original, nil), "2026-03-01T12:00:00Z"
+	err := errors.Join(r.restores.freeze(t.Context(), first), r.restores.freeze(t.Context(), "2026-03-01T13:00:00Z"))
+	reply, reading := r.queue.Taints(t.Context())
+	if err := errors.Join(err, reading); err != nil {
+		t.Fatal(err)
+	}
+	if taints := r.restores.ownTaints(reply.QueryTaints); len(taints) != 1 || taints[0].Value != first {
+		t.Error("nobody repeats the freezes in between", taints)
+	}
+}
+
+func TestABackupWithoutTheQueueNamesNoTime(t *testing.T) {
+	_, backup := backedUp(t)
+	server := willowtest.Start(t, "--restore", backup)
+	r := replicaOf(t, server, nil)
+	if found, err := r.readState(t.Context()); err != nil || found.asOf == "" {
+		t.Error("a backup with the queue names no time", err)
+	}
+	shell(t, server, "willow queue create other")
+	r.queue = r.servers.Queue("other")
+	if found, err := r.readState(t.Context()); err != nil || found.asOf != "" {
+		t.Error("nobody repeats the earlier freezes", err)
+	}
+}
+
+func TestRunningRolloutsDoNotWaitForTheRecord(t *testing.T) {
+	_, r, _ := withoutSlot(t)
+	r.live, r.surveyed, r.added = unreadable(apierrors.NewInternalError(errors.New("etcd fails"))), make(chan struct{}), time.Now()
+	ctx, stop := context.WithCancel(t.Context())
+	defer stop()
+	go r.surveyUntilDone(ctx)
+	if !r.isSurveyed(ctx, patience) || !errors.Is(r.checkRoom(ctx, "item"), errTooEarly) {
+		t.Error("they do not regain their slots, or others start too early")
 	}
 }
 
