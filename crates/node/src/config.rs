@@ -51,8 +51,9 @@ pub struct Config {
     pub fence: Vec<String>,
     /// A restored cluster that is given up. Neither it nor an earlier one fences this cluster any more, and a restore replaces it.
     pub unfence: Option<willow_model::Id>,
-    /// Clusters that existed before a restore. It replaces those that are its relatives, whatever their clocks have said.
-    pub earlier_clusters: Vec<willow_model::Id>,
+    /// Clusters that existed before a restore, each with its highest known revision. The restore replaces those that are its
+    /// relatives, whatever their clocks have said.
+    pub earlier_clusters: std::collections::BTreeMap<willow_model::Id, u64>,
     /// The async runtime.
     pub runtime: RuntimeKind,
     /// The most commands in one log entry.
@@ -114,7 +115,7 @@ impl Config {
             election_timeout_ms: None,
             fence: Vec::new(),
             unfence: None,
-            earlier_clusters: Vec::new(),
+            earlier_clusters: std::collections::BTreeMap::new(),
             runtime: RuntimeKind::default(),
             batch_commands: 512,
             batch_work: 1000,

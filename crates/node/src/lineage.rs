@@ -35,10 +35,12 @@ pub fn restore_time_ms(cluster: Id) -> Option<u64> {
     u64::try_from(cluster.to_u128() >> TIME_SHIFT & LAST_MS).ok().filter(|_| is_restored(cluster))
 }
 
-/// The revision that a restore from a backup of `predecessor` must exceed to replace all of its relatives among `others`.
-pub(crate) fn revision_to_exceed(predecessor: u128, others: impl IntoIterator<Item = Id>) -> u64 {
-    let relatives = others.into_iter().filter(|other| other.to_u128() >> FAMILY_SHIFT == predecessor >> FAMILY_SHIFT);
-    relatives.filter_map(restore_time_ms).max().map_or(0, |time_ms| (time_ms + 1) * 1000)
+/// The revision that a restore from a backup of `predecessor` must exceed to replace its relatives among `others`. Each of those comes
+/// with a revision that it is known to have reached.
+pub(crate) fn revision_to_exceed(predecessor: u128, others: impl IntoIterator<Item = (Id, u64)>) -> u64 {
+    let relatives = others.into_iter().filter(|(id, _)| id.to_u128() >> FAMILY_SHIFT == predecessor >> FAMILY_SHIFT);
+    let above_first = |id| restore_time_ms(id).map_or(0, |time_ms| (time_ms + 1) * 1000);
+    relatives.map(|(id, revision)| revision.max(above_first(id))).max().unwrap_or(0)
 }
 
 /// Whether `newer` has taken the place of `older`.
@@ -87,7 +89,7 @@ mod tests {
         for id in [ORIGINAL, successor(ORIGINAL, NOW_US, 0)].map(Id::from_u128) {
             assert!(!replaces(stranger, id) && !replaces(id, stranger));
         }
-        assert_eq!(revision_to_exceed(ORIGINAL, [stranger, Id::from_u128(ORIGINAL)]), 0);
+        assert_eq!(revision_to_exceed(ORIGINAL, [(stranger, 9), (Id::from_u128(ORIGINAL), 7)]), 7);
     }
 
     /// Data directories and backups have such ids, so their format must stay.

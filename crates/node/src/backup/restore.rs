@@ -58,7 +58,7 @@ pub fn restore(
     // The backup is read twice. First, this checks that it is complete and valid. Then it is written.
     let contents = choose(read_all(backup)?.0, only)?;
     let predecessor = u128::from_str_radix(&contents.cluster, 16).map_err(|_| bad("its cluster id is not valid"))?;
-    let replaced = config.earlier_clusters.iter().copied().chain(config.unfence);
+    let replaced = config.earlier_clusters.clone().into_iter().chain(config.unfence.map(|id| (id, 0)));
     let last = contents.revision.max(lineage::revision_to_exceed(predecessor, replaced));
     let revision = first_revision(last, config.clock.now_ms()).ok_or_else(|| bad("its revisions are used up"))?;
     let mut identity = Identity::new(config.entropy.draw().max(1));
@@ -88,10 +88,15 @@ pub fn restore(
 /// The first revision after `last`, if later ones may have been lost: for a restore, or when the nodes of a space are gone.
 ///
 /// Unknown clusters may have been restored since, even from the same backup. Only the clock orders those: no cluster makes a thousand
-/// changes in each millisecond, so its revisions stay behind the time in µs. If the clock is too far behind, `last` is all that is known.
+/// changes in each millisecond, so its revisions stay behind the time in µs. If the clock is behind `last`, the result keeps its low
+/// bits, so that two such restores are still far apart, and the one that prevails has the greater fencing tokens.
 pub(crate) fn first_revision(last: u64, now_ms: u64) -> Option<u64> {
     let by_clock = now_ms.saturating_mul(1000);
-    if by_clock > last.max(UNKNOWN_REVISIONS * 2) { Some(by_clock) } else { last.checked_add(UNKNOWN_REVISIONS) }
+    if by_clock > last.max(UNKNOWN_REVISIONS * 2) {
+        return Some(by_clock);
+    }
+    let least = last.checked_add(UNKNOWN_REVISIONS)?;
+    least.checked_add(by_clock.wrapping_sub(least) % UNKNOWN_REVISIONS)
 }
 
 /// Like [`restore`], but replaces the data of a stopped node.
@@ -311,7 +316,10 @@ mod tests {
 
     #[test]
     fn a_clock_that_is_behind_does_not_lower_revisions() {
-        assert_eq!(first_revision(400, 5), Some(400 + UNKNOWN_REVISIONS));
-        assert_eq!(first_revision(NOW_MS * 1000, NOW_MS - 1), Some(NOW_MS * 1000 + UNKNOWN_REVISIONS));
+        for (last, now_ms) in [(400, 5), (NOW_MS * 1000, NOW_MS - 5000)] {
+            let [first, sibling] = [now_ms, now_ms + 1000].map(|now_ms| first_revision(last, now_ms).unwrap());
+            assert!((UNKNOWN_REVISIONS..2 * UNKNOWN_REVISIONS).contains(&(first - last)));
+            assert_eq!(sibling - first, 1_000_000);
+        }
     }
 }

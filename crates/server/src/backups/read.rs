@@ -224,7 +224,7 @@ fn describe(entry: Entry, manifest: Result<Manifest, Error>) -> api::StoredBacku
     }
 }
 
-fn contents_of(id: &str, manifest: &Manifest) -> Result<BackupContents, Error> {
+pub(crate) fn contents_of(id: &str, manifest: &Manifest) -> Result<BackupContents, Error> {
     serde_json::from_slice(&manifest.contents).map_err(|error| undecodable(id, error))
 }
 

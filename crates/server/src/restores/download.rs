@@ -1,6 +1,7 @@
 //! Gets a backup onto the disk of this node: for the restore of a space, or for a new cluster.
 
 use std::{
+    collections::BTreeMap,
     io,
     path::{Path, PathBuf},
 };
@@ -15,7 +16,7 @@ use crate::{
     Config,
     app::App,
     backups::{
-        read::{StoredBackup, fetch, is_location},
+        read::{StoredBackup, contents_of, fetch, is_location},
         routes::{archive, failure},
     },
     reply::Failure,
@@ -137,15 +138,31 @@ pub(crate) fn files_of(config: &Config, sources: &[PathBuf]) -> Result<(Vec<Path
     Ok((files, folders))
 }
 
-/// The clusters that have written to the storages among `sources`, or to that of this server. Blocks the thread.
-pub(crate) fn earlier_clusters(config: &Config, sources: &[PathBuf]) -> Vec<Id> {
+/// The clusters that have written to the storages among `sources`, or to that of this server, each with the highest revision of its
+/// backups. Blocks the thread.
+pub(crate) fn earlier_clusters(config: &Config, sources: &[PathBuf]) -> BTreeMap<Id, u64> {
     let storages = sources.iter().filter(|it| is_location(it)).filter_map(|it| it.to_string_lossy().parse().ok());
-    let names = storages.chain(config.backup_to.clone()).flat_map(|location: Location| {
+    let mut storages: Vec<Location> = storages.chain(config.backup_to.clone()).collect();
+    storages.dedup();
+    let mut clusters = BTreeMap::new();
+    for location in storages {
+        let archive = Archive::open(&location, config.backup_key_file.as_deref());
         // A storage that is lost, too, must not prevent a restore from a file.
-        Archive::open(&location, None).and_then(|archive| archive.clusters()).unwrap_or_else(|error| {
+        if let Err(error) = archive.and_then(|archive| add_clusters(&archive, &mut clusters)) {
             tracing::warn!(%location, %error, "cannot look for earlier restores, so only the clock orders this one");
-            Vec::new()
-        })
-    });
-    names.filter_map(|name| u128::from_str_radix(&name, 16).ok()).map(Id::from_u128).collect()
+        }
+    }
+    clusters
+}
+
+fn add_clusters(archive: &Archive, clusters: &mut BTreeMap<Id, u64>) -> Result<(), willow_archive::Error> {
+    for name in archive.clusters()? {
+        let Ok(id) = u128::from_str_radix(&name, 16) else { continue };
+        let highest = clusters.entry(Id::from_u128(id)).or_default();
+        // If a clock was wrong, the last name need not be that of the newest backup.
+        let manifests = archive.manifests(&archive.list(Some(&name))?)?;
+        let contents = manifests.iter().flatten().filter_map(|manifest| contents_of(&name, manifest).ok());
+        *highest = contents.map(|contents| contents.revision).fold(*highest, u64::max);
+    }
+    Ok(())
 }

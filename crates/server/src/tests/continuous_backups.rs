@@ -84,20 +84,24 @@ async fn a_payload_is_uploaded_once_and_every_backup_restores_it() {
     assert!(contents.missing.is_empty() && contents.spaces[0].time_ms > EPOCH_MS, "{contents:?}");
 }
 
-#[test]
-fn a_restore_knows_the_clusters_of_both_storages() {
+#[tokio::test]
+async fn a_restore_knows_the_clusters_of_both_storages() {
     let (source, target) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let (sources, mut config) = ([source.path().to_owned(), "a-file".into()], Config::default());
-    for (storage, name) in
-        [(&source, format!("{:032x}", 1)), (&target, format!("{:032x}", 2)), (&target, "lost+found".into())]
-    {
-        std::fs::create_dir(storage.path().join(name)).unwrap();
+    let server = backing_up_to(source.path()).await;
+    next_backup(&server).await;
+    let revision = server.post("/v1/queues", &json!({"name": "builds"})).await.ok(201)["revision"].as_u64().unwrap();
+    next_backup(&server).await;
+    for name in [&format!("{:032x}", 2), "lost+found"] {
+        std::fs::create_dir(target.path().join(name)).unwrap();
     }
-    config.backup_to = Some(Location::Directory(target.path().to_owned()));
-    assert_eq!(earlier_clusters(&config, &sources), [1, 2].map(Id::from_u128));
+    let (sources, writer) = ([source.path().to_owned(), "a-file".into()], server.faults.node.cluster_id());
+    let known_with = |target: &Path| {
+        earlier_clusters(&Config { backup_to: Some(Location::Directory(target.into())), ..Config::default() }, &sources)
+    };
+    let known = known_with(target.path());
+    assert!(known.len() == 2 && known[&writer] >= revision && known[&Id::from_u128(2)] == 0, "{known:?}");
     std::fs::write(target.path().join("file"), "").unwrap();
-    config.backup_to = Some(Location::Directory(target.path().join("file")));
-    assert_eq!(earlier_clusters(&config, &sources), [Id::from_u128(1)], "a broken storage prevents nothing");
+    assert!(known_with(&target.path().join("file")).keys().eq([&writer]), "a broken storage prevents nothing");
 }
 
 #[tokio::test]

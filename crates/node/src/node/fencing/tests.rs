@@ -173,9 +173,11 @@ fn a_restore_replaces_a_known_sibling_whose_clock_was_ahead() {
         skewed::set_forward(24 * skewed::HOUR_MS);
         let ahead = site.restore_at(7, skewed::no_skew).await;
         let token = grant(&ahead.node.propose(take_lock("deploy"), None).await.unwrap()).1;
-        let stored = site.restore_at(8, |config| config.earlier_clusters = vec![ahead.id]).await;
+        // Each restore of a space has raised its tokens further.
+        let highest = willow_model::Revision(token.0 + (5 << 32));
+        let stored = site.restore_at(8, |config| config.earlier_clusters = [(ahead.id, highest.0)].into()).await;
         let named = site.restore_at(9, |config| config.unfence = Some(ahead.id)).await;
-        for later in [stored, named] {
+        for (later, token) in [(stored, highest), (named, token)] {
             assert!(ahead.node.is_replaced_by(later.id) && !later.node.is_replaced_by(ahead.id));
             assert!(grant(&later.node.propose(take_lock("deploy"), None).await.unwrap()).1 > token);
         }
