@@ -2,6 +2,8 @@ package deployments
 
 import (
 	"context"
+	"fmt"
+	"strconv"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/workqueue"
@@ -14,6 +16,9 @@ import (
 
 // repairPriority lets the next version of a broken object go before all others.
 const repairPriority = 100
+
+// mostRepairs is how many repairs in a row go first. Otherwise, an object that changes faster than it rolls out would starve the others.
+const mostRepairs = 3
 
 // inLine adds objects to the queue, and removes deleted ones. Repairs go first.
 func (r *rollouts) inLine() handler.EventHandler {
@@ -42,10 +47,23 @@ func priorityOf(kind Kind, object client.Object) int {
 	if typed, isUnstructured := object.(*unstructured.Unstructured); isUnstructured && kind.isPausedMidway(typed) {
 		return runningPriority
 	}
-	if isBroken(kind, object) {
+	if isBroken(kind, object) && incompleteRollouts(object.(*unstructured.Unstructured)) <= mostRepairs {
 		return repairPriority
 	}
 	return 0
+}
+
+// incompleteRollouts counts the versions that have started since the last complete one. It is 0 if that is unknown.
+func incompleteRollouts(object *unstructured.Unstructured) int {
+	message, isNoted := conditionOf(object, rolledOut)["message"].(string)
+	// Earlier releases write neither.
+	if !isNoted && own(object, turnGeneration) == "" {
+		return 0
+	}
+	var complete int
+	_, _ = fmt.Sscanf(message, "revision %d", &complete)
+	refused, _ := strconv.Atoi(refusedRevision(object))
+	return max(refused-1, revisionNumber(object)) - complete
 }
 
 // isBroken reports whether an object lacks pods that work, or has pods of two versions: its last rollout has failed, or was
@@ -63,6 +81,6 @@ func isBroken(kind Kind, object client.Object) bool {
 	}
 	// The status is older than the spec. So who scales a waiting object does not get before others.
 	replicas, updated := numberIn(typed, 0, "status", "replicas"), numberIn(typed, 0, "status", "updatedReplicas")
-	lacksPods := replicas == 0 || numberIn(typed, 0, "status", "unavailableReplicas") > 0
+	lacksPods := replicas == 0 && numberIn(typed, 1, "spec", "replicas") > 0 || numberIn(typed, 0, "status", "unavailableReplicas") > 0
 	return lacksPods || numberIn(typed, 0, "status", "availableReplicas") < replicas || 0 < updated && updated < replicas
 }

@@ -24,8 +24,11 @@ spec:
   # A ReplicaSet without an owner is no new version. It comes from a backup, for example.
   - name: owned
     expression: object.metadata.?ownerReferences.orValue([]).size() > 0
+  # A version without pods needs no turn. But one that is queued must not get out by scaling to zero and back.
   - name: with-pods
-    expression: object.metadata.annotations[?'deployment.kubernetes.io/desired-replicas'].orValue('') != '0'
+    expression: >-
+      object.metadata.annotations[?'deployment.kubernetes.io/desired-replicas'].orValue('') != '0' ||
+      'willow.dev/waiting' in object.metadata.annotations
   variables:
   # A copy of a Deployment has the annotations of the original, but another uid. Turns of earlier releases name no uid.
   - name: isCopy
@@ -90,6 +93,9 @@ spec:
   matchConditions:
   - name: queued
     expression: "'willow.dev/queue' in object.metadata.?annotations.orValue({})"
+  # Its finalizers must be removable, even if it is older than this policy.
+  - name: not-deleted
+    expression: "!has(object.metadata.deletionTimestamp)"
   validations:
   - expression: object.spec.strategy.type != 'Recreate'
     message: >-
@@ -302,7 +308,7 @@ spec:
       (request.kind.kind == 'CronJob' || dyn(object.spec).template == dyn(oldObject.spec).template)
     messageExpression: >-
       'only Deployments and Jobs can wait in the queue of Willow, so this ' + request.kind.kind + ' would ignore limits and freezes; ' +
-      (request.kind.kind == 'CronJob' ? 'move the annotation willow.dev/queue to its jobTemplate' : 'remove the annotation willow.dev/queue')
+      (request.kind.kind == 'CronJob' ? 'move the annotation willow.dev/queue to its jobTemplate, with `suspend: true` in the spec there' : 'remove the annotation willow.dev/queue')
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

@@ -197,6 +197,20 @@ func zeroReplicas(s *stage) string {
 	return "need not wait"
 }
 
+func scaledToZeroWhileHeld(s *stage) string {
+	free := s.held("web", good+"-2")
+	s.untilSays("web", "limited")
+	s.kubectl("scale deployment/web --replicas 0")
+	s.until("it has no pods", func() bool { return s.images("web") == "" })
+	s.never("it leaves the queue", func() bool { return s.versions("web") > 1 })
+	s.kubectl("scale deployment/web --replicas 2")
+	s.until("the old version is back", func() bool { return s.images("web") != "" })
+	s.never("it leaves the queue", func() bool { return s.versions("web") > 1 })
+	free()
+	s.untilDone("web", good+"-2")
+	return "stays queued"
+}
+
 func firstCreation(s *stage) string {
 	free := s.fill()
 	s.deploy("web", good, replicas(3))

@@ -13,7 +13,7 @@ rules:
 # While a version waits, the controller brings the numbers of pods up to date.
 - { apiGroups: [apps], resources: [deployments/status], verbs: [patch] }
 # ReplicaSets have these numbers, and show whether a paused rollout has begun. Their annotations guard "kubectl rollout undo",
-# and tell Kubernetes that scaling is complete.
+# and tell Kubernetes that scaling is complete. While a version is queued, the controller also scales the last one up from zero.
 - { apiGroups: [apps], resources: [replicasets], verbs: [list, patch] }
 - { apiGroups: [batch], resources: [jobs], verbs: [get, list, watch, patch] }
 - { apiGroups: ["", events.k8s.io], resources: [events], verbs: [create, patch] }
