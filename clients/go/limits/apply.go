@@ -61,10 +61,10 @@ func (t *term) apply(ctx context.Context, object *unstructured.Unstructured, rul
 		err := have.become(ctx, want)
 		// If something was refused, the rest is as it was changed.
 		t.record.entries[name] = entryOf(have.rule, have.overrides, now.WasThere)
-		return verdictOf(have.rule, now.WasThere), err
+		return want.verdictOf(have.rule, now.WasThere), err
 	}
 	t.record.entries[name] = now
-	return verdictOf(rule, now.WasThere), nil
+	return want.verdictOf(rule, now.WasThere), nil
 }
 
 // find returns the rule of an object, if there is one, and what this cluster knows of it.

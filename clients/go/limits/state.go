@@ -72,6 +72,9 @@ func (s *state) putAll(ctx context.Context, want *wanted, areShares bool) error 
 
 // put creates or changes an override. Its keys say which one it is, because they never change.
 func (s *state) put(ctx context.Context, request willow.CreateOverrideRequest) error {
+	if err := s.freeName(ctx, request); err != nil {
+		return err
+	}
 	calls := s.rules.Overrides(string(s.rule.ID))
 	i := slices.IndexFunc(s.overrides, func(override willow.Override) bool { return hasKeysOf(request, override) })
 	if i >= 0 {
@@ -88,7 +91,7 @@ func (s *state) put(ctx context.Context, request willow.CreateOverrideRequest) e
 		return nil
 	}
 	for _, override := range slices.Clone(s.overrides) {
-		if override.Name == request.Name || reflect.DeepEqual(override.KeyValues, request.KeyValues) {
+		if reflect.DeepEqual(override.KeyValues, request.KeyValues) {
 			if err := s.remove(ctx, override); err != nil {
 				return err
 			}
@@ -99,6 +102,21 @@ func (s *state) put(ctx context.Context, request willow.CreateOverrideRequest) e
 		return fmt.Errorf("%s: %w", request.Name, err)
 	}
 	s.overrides = append(s.overrides, *created)
+	return nil
+}
+
+// freeName renames the override that has the name of a request, but other keys. It stays in force until it gets its own name, or is removed.
+func (s *state) freeName(ctx context.Context, request willow.CreateOverrideRequest) error {
+	i := slices.IndexFunc(s.overrides, func(other willow.Override) bool { return other.Name == request.Name && !hasKeysOf(request, other) })
+	if i < 0 {
+		return nil
+	}
+	id := string(s.overrides[i].ID)
+	renamed, err := s.rules.Overrides(string(s.rule.ID)).Update(ctx, id, willow.UpdateOverrideRequest{Name: "was-" + id})
+	if err != nil {
+		return fmt.Errorf("%s: %w", request.Name, err)
+	}
+	s.overrides[i] = *renamed
 	return nil
 }
 

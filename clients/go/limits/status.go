@@ -3,6 +3,8 @@ package limits
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -45,7 +47,7 @@ func notReady(reason, format string, arguments ...any) verdict {
 	return verdict{reason: reason, message: fmt.Sprintf(format, arguments...)}
 }
 
-func verdictOf(rule *willow.Rule, wasThere bool) verdict {
+func (w *wanted) verdictOf(rule *willow.Rule, wasThere bool) verdict {
 	if rule.State != willow.RuleStateActive {
 		return notReady("Counting", "Willow is still counting what is in use; until then, nothing is refused")
 	}
@@ -56,7 +58,26 @@ func verdictOf(rule *willow.Rule, wasThere bool) verdict {
 	if wasThere {
 		verdict.message += "; the rule was there before this object, and will stay when it goes"
 	}
+	verdict.message += warningAbout(w.rule.KeyValues)
+	for _, name := range slices.Sorted(maps.Keys(w.overrides)) {
+		if warning := warningAbout(w.overrides[name].KeyValues); !strings.Contains(verdict.message, noRollout) {
+			verdict.message += warning
+		}
+	}
 	return verdict
+}
+
+const noRollout = "matches no rollout"
+
+// warningAbout says so if a name of Kubernetes, such as 701, is read as another type. Other work may have such keys, so they are not refused.
+func warningAbout(keys willow.KV) string {
+	for _, key := range []string{"cluster", "namespace", "name"} {
+		switch value := keys[key].(type) {
+		case int64, float64, bool:
+			return fmt.Sprintf(`; %s=%v %s, because those have text there: write %[1]s="%[2]v"`, key, value, noRollout)
+		}
+	}
+	return ""
 }
 
 // refusedBy explains what Willow has refused. Its advice names fields of the API, and objects have others.
