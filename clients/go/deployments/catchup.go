@@ -1,9 +1,7 @@
 package deployments
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -45,13 +43,6 @@ func addCatchUp(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
 	return rollouts.addHelper(manager, name+"-catch-up", isObserved, 4, &catchUp{rollouts})
-}
-
-// mayBeScaledFromZero reports whether a Deployment with a queued version wants pods, but has just wanted none, or has none.
-func mayBeScaledFromZero(before, after client.Object) bool {
-	old, object := before.(*unstructured.Unstructured), after.(*unstructured.Unstructured)
-	hadNone := numberIn(old, 1, "spec", "replicas") == 0 || numberIn(object, 0, "status", "replicas") == 0
-	return hadNone && numberIn(object, 1, "spec", "replicas") > 0 && !slices.Contains([]string{"", "1"}, refusedRevision(object))
 }
 
 // hasOnlyOldPods reports whether the current version of a Deployment that is or was queued has no pods. A pause or the removal of [Queue]
@@ -101,26 +92,6 @@ func (r *rollouts) finishScaling(ctx context.Context, object *unstructured.Unstr
 	err := r.change(ctx, active[0].DeepCopy(), func(annotations map[string]string) { annotations[desiredReplicas] = strconv.FormatInt(wanted, 10) })
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("cannot annotate the ReplicaSet %s, so no version starts until %s is scaled again: %w", active[0].GetName(), object.GetName(), err)
-	}
-	return nil
-}
-
-// scaleFromZero gives the last version its pods while the next one is queued. Kubernetes scales only ReplicaSets that have pods, or the new one.
-func (r *rollouts) scaleFromZero(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
-	if len(sets) == 0 || refusedRevision(object) == "" || object.GetDeletionTimestamp() != nil || hasTemplate(sets, templateHash(object)) {
-		return nil
-	}
-	last := slices.MaxFunc(sets, func(a, b unstructured.Unstructured) int { return cmp.Compare(revisionNumber(&a), revisionNumber(&b)) })
-	scaled, wanted := last.DeepCopy(), numberIn(object, 1, "spec", "replicas")
-	err := errors.Join(
-		unstructured.SetNestedField(scaled.Object, wanted, "spec", "replicas"),
-		unstructured.SetNestedField(scaled.Object, strconv.FormatInt(wanted, 10), "metadata", "annotations", desiredReplicas),
-	)
-	if err == nil {
-		err = r.objects.Patch(ctx, scaled, client.MergeFromWithOptions(&last, client.MergeFromWithOptimisticLock{}))
-	}
-	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("cannot scale the ReplicaSet %s, so %s has no pods until its turn: %w", last.GetName(), object.GetName(), err)
 	}
 	return nil
 }

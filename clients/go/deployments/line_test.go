@@ -2,7 +2,6 @@ package deployments
 
 import (
 	"context"
-	"errors"
 	"io"
 	"maps"
 	"net/http"
@@ -260,19 +259,6 @@ func TestOnlyAFewRepairsInARowGoFirst(t *testing.T) {
 		if priority := priorityOf(Deployment, object); priority != want {
 			t.Errorf("revision %s has the priority %d", revision, priority)
 		}
-	}
-}
-
-func TestTheLastVersionIsScaledUpFromZero(t *testing.T) {
-	object, sets := refused("3"), []unstructured.Unstructured{*replicaSet("web-2", "2", "mine", 0, 0), *replicaSet("web-1", "1", "mine", 0, 0)}
-	object.Object["spec"] = map[string]any{"replicas": int64(2), "template": map[string]any{"metadata": map[string]any{"name": "third"}}}
-	sets[0].SetResourceVersion("1")
-	r := newRollouts(t, sets[0].DeepCopy())
-	if err := errors.Join(r.finishScaling(t.Context(), object, sets), r.objects.Get(t.Context(), client.ObjectKeyFromObject(&sets[0]), &sets[0])); err != nil {
-		t.Fatal(err)
-	}
-	if numberIn(&sets[0], 0, "spec", "replicas") != 2 || sets[0].GetAnnotations()[desiredReplicas] != "2" {
-		t.Error("it has no pods until its turn", sets[0])
 	}
 }
 

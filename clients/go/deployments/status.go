@@ -33,7 +33,7 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 		return err
 	}
 	// Somebody may have deleted a ReplicaSet, or an earlier list was old. Their own controllers report failures.
-	_, _ = r.markSuperseded(ctx, object, sets), r.finishScaling(ctx, object, sets)
+	_, _, _ = r.markSuperseded(ctx, object, sets), r.markRunning(ctx, object, sets), r.finishScaling(ctx, object, sets)
 	if hasTemplate(sets, templateHash(object)) {
 		// It was changed back to a rollout that makes no progress, so Kubernetes has not replaced the refusal.
 		return r.askAgain(ctx, object)

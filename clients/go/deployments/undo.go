@@ -58,7 +58,7 @@ func (u *undoGuard) Reconcile(ctx context.Context, request reconcile.Request) (r
 		err = u.forgetSettings(ctx, object, sets)
 	}
 	if err == nil && isQueued(object) {
-		err = u.markSuperseded(ctx, object, sets)
+		err = errors.Join(u.markSuperseded(ctx, object, sets), u.markRunning(ctx, object, sets))
 	}
 	if processRefusals.say(ctx, err) {
 		return reconcile.Result{}, nil
