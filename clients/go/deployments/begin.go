@@ -39,11 +39,9 @@ func (r *rollouts) begin(
 	var failure error
 	for doubts, hasAsked := 0, false; ; {
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
-		if err != nil {
+		if err != nil || object.GetDeletionTimestamp() != nil {
+			slot.isInDoubt = doubts > 0
 			return nil, oldFailure, client.IgnoreNotFound(err)
-		}
-		if object.GetDeletionTimestamp() != nil {
-			return nil, oldFailure, nil
 		}
 		item, hasIt := r.items.Item(request)
 		if !isHeld(r.kind, object) {

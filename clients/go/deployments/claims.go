@@ -64,6 +64,10 @@ type claim struct {
 	sent time.Time
 	// version is the [waitingVersion] of the last start.
 	version string
+	// token is that of the last successful claim.
+	token willow.LeaseToken
+	// isInDoubt is set if the object was deleted before a read could show whether the start has taken effect.
+	isInDoubt bool
 }
 
 // renew succeeds if a start may be sent now.
@@ -84,7 +88,7 @@ func (c *claim) renew(ctx context.Context, queue *willow.Queue, item willow.Deli
 	if c.isLate() {
 		return errStartTooLate
 	}
-	c.sent = sent
+	c.sent, c.token = sent, item.LeaseToken
 	return nil
 }
 

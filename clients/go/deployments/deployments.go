@@ -254,6 +254,10 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructured, slot *claim) bool {
 	if begun == nil || slot.sent.IsZero() {
 		// If it runs, an earlier turn has started it.
+		return slot.isInDoubt
+	}
+	if item, hasIt := r.items.Item(reconcile.Request{NamespacedName: client.ObjectKeyFromObject(begun)}); hasIt && item.LeaseToken != slot.token {
+		// The lease of the start is lost, and counts. This one has only regained the slot.
 		return false
 	}
 	object := r.kind.object()

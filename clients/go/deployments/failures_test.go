@@ -17,6 +17,8 @@ import (
 	"k8s.io/client-go/tools/events"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/client/interceptor"
+
+	willow "github.com/willow-project/willow/clients/go"
 )
 
 func TestARefusedStartHasAReasonAndAnEvent(t *testing.T) {
@@ -95,6 +97,29 @@ func TestAStartInDoubtCountsIfTheNextVersionWaits(t *testing.T) {
 	slot := &claim{began: time.Now()}
 	if object, _, err := r.begin(t.Context(), request, slot); err != nil || patches != 1 || !r.hasStarted(t.Context(), object, slot) {
 		t.Error("one turn starts two versions, or is refunded", err, patches)
+	}
+}
+
+func TestAStartInDoubtCountsIfItsObjectIsGone(t *testing.T) {
+	r := newRollouts(t, refused("2"))
+	r.objects = interceptor.NewClient(r.objects.(client.WithWatch), interceptor.Funcs{
+		Patch: func(ctx context.Context, objects client.WithWatch, object client.Object, _ client.Patch, _ ...client.PatchOption) error {
+			return errors.Join(errors.New("the response is lost"), objects.Delete(ctx, object))
+		},
+	})
+	slot := &claim{began: time.Now()}
+	if object, _, err := r.begin(t.Context(), request, slot); err != nil || !r.hasStarted(t.Context(), object, slot) {
+		t.Error("a Job that has run is refunded", err)
+	}
+}
+
+func TestOnlyTheLeaseOfAStartCounts(t *testing.T) {
+	r := newRollouts(t, runs())
+	item, _ := r.items.Item(request)
+	for token, counts := range map[willow.LeaseToken]bool{item.LeaseToken: true, "0-lost": false} {
+		if r.hasStarted(t.Context(), runs(), &claim{sent: time.Now(), token: token}) != counts {
+			t.Error("it should count:", token, counts)
+		}
 	}
 }
 

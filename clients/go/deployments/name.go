@@ -44,7 +44,15 @@ type clusterName struct {
 	freeSince time.Time
 	lock      willow.ID
 	session   willow.SessionID
-	renewed   time.Time
+	// acquired is when this replica has last got the lock anew.
+	acquired, renewed time.Time
+}
+
+// mayHaveLapsed reports whether a long outage may have ended the locks of all names, and other clusters may not have returned yet.
+func (n *clusterName) mayHaveLapsed() bool {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.uid != "" && (time.Since(n.acquired) < regainTime || time.Since(n.renewed) > turnLease/2)
 }
 
 // clusterLock returns the key values of a lock of all kinds in this cluster.
@@ -123,7 +131,7 @@ func (r *rollouts) holdName(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	name.lock, name.session, name.renewed = reply.Locks[0].Lock, reply.Session, time.Now()
+	name.lock, name.session, name.acquired, name.renewed = reply.Locks[0].Lock, reply.Session, time.Now(), time.Now()
 	return nil
 }
 

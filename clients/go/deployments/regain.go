@@ -199,8 +199,10 @@ func (r *rollouts) addReturned(ctx context.Context, running, to map[client.Objec
 
 // correctPriority takes [runningPriority] from the item of a rollout that no longer runs, because other clusters would leave room for it.
 // It also raises an item that the work queue has brought back after a loss, which all later versions would overtake.
-func (r *rollouts) correctPriority(ctx context.Context, item willow.ItemInfo, object client.Object) error {
-	if item.Priority != runningPriority && item.Priority != handler.LowPriority {
+func (r *rollouts) correctPriority(ctx context.Context, item willow.ItemInfo, object *unstructured.Unstructured) error {
+	// The retry of a failed repair keeps its priority through later versions.
+	isUsedUp := item.Priority == repairPriority && incompleteRollouts(object) > mostRepairs
+	if item.Priority != runningPriority && item.Priority != handler.LowPriority && !isUsedUp {
 		return nil
 	}
 	_, err := r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: r.ifUnchanged(item), Priority: new(int32(priorityOf(r.kind, object)))})

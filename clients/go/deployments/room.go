@@ -150,7 +150,7 @@ func mayCountIn(bucket willow.KV, item willow.ItemInfo) bool {
 }
 
 // mayRun reports whether the object of an item may be rolling out. If another process controls it, its item counts for as long as that
-// process is there to remove it. `controlled` caches this.
+// process may be there to remove it. `controlled` caches this.
 func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo, controlled map[string]bool) bool {
 	for _, kind := range r.kinds() {
 		if r.isLocal(item) && kind.kind.Kind == item.KeyValues["kind"] {
@@ -162,13 +162,20 @@ func (r *rollouts) mayRun(ctx context.Context, item willow.ItemInfo, controlled 
 	if keys["cluster"] == nil || keys["kind"] == nil {
 		return false
 	}
-	if hasJustExpired(item) {
+	if hasJustExpired(item) || r.name.mayHaveLapsed() {
 		return true
 	}
 	name := fmt.Sprint(keys)
 	if _, isKnown := controlled[name]; !isKnown {
-		locks, err := r.servers.Locks().Query(ctx, &willow.Search{Where: whereEqual(r.reporterLock(keys)), Limit: 1})
-		controlled[name] = err != nil || len(locks.Items) > 0
+		// The lock of the name outlasts a short outage, but not every cluster has one.
+		ofName := r.clusterLock("name")
+		ofName["cluster"] = keys["cluster"]
+		controlled[name] = r.mayBeHeld(ctx, ofName) || r.mayBeHeld(ctx, r.reporterLock(keys))
 	}
 	return controlled[name]
+}
+
+func (r *rollouts) mayBeHeld(ctx context.Context, lock willow.KV) bool {
+	locks, err := r.servers.Locks().Query(ctx, &willow.Search{Where: whereEqual(lock), Limit: 1})
+	return err != nil || len(locks.Items) > 0
 }

@@ -200,6 +200,16 @@ func TestAStartLeavesRoomForAnotherClusterWhileItsControllerRuns(t *testing.T) {
 	if !errors.Is(err, errNotRegained) || !strings.Contains(err.Error(), "shared/web in the cluster eu") {
 		t.Error("a start takes its slot", err)
 	}
+	// After a short outage, only the lock of its name is left.
+	ofName := willow.KV{"controller": "deployments", "cluster": "eu", "purpose": "name"}
+	err = r.servers.WithLock(t.Context(), ofName, func(context.Context, *willow.Lock) error { return tryStart(t, r, "shared") })
+	if !errors.Is(err, errNotRegained) {
+		t.Error("a start takes its slot after an outage", err)
+	}
+	r.name.uid, r.name.acquired, r.name.renewed = "mine", time.Now(), time.Now()
+	if !r.mayRun(t.Context(), willow.ItemInfo{KeyValues: willow.KV{"cluster": "eu", "kind": "Job"}}, map[string]bool{}) {
+		t.Error("the cluster that returns first takes its slot")
+	}
 }
 
 func TestAStartLeavesRoomForAnotherClusterAfterALongOutage(t *testing.T) {

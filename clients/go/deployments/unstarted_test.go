@@ -120,7 +120,7 @@ func TestOnlyATurnThatStartsARolloutCounts(t *testing.T) {
 		}
 		r, slot := newRollouts(t, object), &claim{}
 		if r.live = asStored(object, set, false); test.isSent {
-			slot.sent = time.Now()
+			slot.sent, slot.token = time.Now(), "1-token"
 		}
 		if r.hasStarted(t.Context(), begun, slot) != test.want {
 			t.Error(name)
