@@ -5,6 +5,7 @@ import (
 	"errors"
 	"maps"
 	"slices"
+	"strings"
 
 	"sigs.k8s.io/controller-runtime/pkg/client"
 
@@ -101,20 +102,24 @@ func (r *rollouts) waitingForSlots(ctx context.Context) ([]willow.ItemInfo, erro
 		return nil, err
 	}
 	returned := willow.InStates(willow.ItemStateWaiting, willow.ItemStateDelayed)
-	expired, err := r.queue.Query(ctx, &willow.Search{Where: whereEqual(willow.KV{"_willow_reason": leaseExpired}), Limit: mostSettled}, returned)
-	if err != nil {
-		return nil, err
+	for _, reason := range expiries {
+		where := map[string]willow.Tests{"_willow_reason": {Prefix: &reason}}
+		expired, err := r.queue.Query(ctx, &willow.Search{Where: where, Limit: mostSettled}, returned)
+		if err != nil {
+			return nil, err
+		}
+		announced = append(announced, slices.DeleteFunc(expired.Items, func(item willow.ItemInfo) bool { return !hasJustExpired(item) })...)
 	}
-	announced = append(announced, slices.DeleteFunc(expired.Items, func(item willow.ItemInfo) bool { return !hasJustExpired(item) })...)
 	items, err := r.regainingItems(ctx, map[string]willow.Tests{})
 	return append(announced, items...), err
 }
 
-// leaseExpired is the reason that Willow gives such an item.
-const leaseExpired = "the lease expired"
+// expiries begin the reasons of items whose lease Willow has ended.
+var expiries = []string{"the lease expired", "timed out: "}
 
 // hasJustExpired reports whether the controller of an item may not have had time to announce it. A single server lets leases expire
 // while it is down, and then all controllers return at about the same time.
 func hasJustExpired(item willow.ItemInfo) bool {
-	return item.Reason == leaseExpired && (item.Waited == nil || item.Waited.Duration() < regainTime)
+	isExpiry := slices.ContainsFunc(expiries, func(reason string) bool { return strings.HasPrefix(item.Reason, reason) })
+	return isExpiry && (item.Waited == nil || item.Waited.Duration() < regainTime)
 }

@@ -213,9 +213,14 @@ func TestAStartLeavesRoomForAnotherClusterWhileItsControllerRuns(t *testing.T) {
 }
 
 func TestAStartLeavesRoomForAnotherClusterAfterALongOutage(t *testing.T) {
+	t.Run("lease", func(t *testing.T) { checkRoomAfterExpiry(t, "") })
+	t.Run("maximum runtime", func(t *testing.T) { checkRoomAfterExpiry(t, "--max-runtime 1s") })
+}
+
+func checkRoomAfterExpiry(t *testing.T, options string) {
 	server, r, _ := withoutSlot(t)
 	shell(t, server, "willow rule create one 'namespace=*' --limit 1 && "+
-		"willow item enqueue deployments cluster=eu kind=Deployment namespace=shared name=web")
+		"willow item enqueue deployments cluster=eu kind=Deployment namespace=shared name=web "+options)
 	reply, err := r.queue.Dequeue(t.Context(), willow.DequeueRequest{Lease: willow.MillisOf(time.Second)})
 	if err != nil {
 		t.Fatal(err)
