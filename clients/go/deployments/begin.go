@@ -39,7 +39,7 @@ func (r *rollouts) begin(
 	var failure error
 	for doubts, hasAsked := 0, false; ; {
 		object, err := r.read(ctx, request.NamespacedName, doubts > 0)
-		if err != nil || object.GetDeletionTimestamp() != nil {
+		if err != nil || r.kind.isGone(object) {
 			slot.isInDoubt = doubts > 0
 			return nil, oldFailure, client.IgnoreNotFound(err)
 		}
@@ -144,7 +144,7 @@ func (r *rollouts) read(ctx context.Context, key client.ObjectKey, isInDoubt boo
 // isRefusal reports whether the API server has certainly changed nothing.
 func isRefusal(err error) bool {
 	var status apierrors.APIStatus
-	return errors.Is(err, errPausedAgain) || errors.Is(err, errTemplateChanges) || errors.Is(err, errNotAdmitted) ||
+	return errors.Is(err, errPausedAgain) || errors.Is(err, errStoppedAgain) || errors.Is(err, errTemplateChanges) || errors.Is(err, errNotAdmitted) ||
 		!errors.Is(err, errRepeated) && errors.As(err, &status) && (status.Status().Code < http.StatusInternalServerError || byWebhook.MatchString(err.Error()))
 }
 
@@ -244,7 +244,7 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 	object.SetAnnotations(annotations)
 	patch := client.MergeFromWithOptions(before, client.MergeFromWithOptimisticLock{})
 	isRetry := add[Revision] != "" && strings.HasPrefix(own(before, Revision), withdrawn)
-	if isMarked(before) || isRetry {
+	if isMarked(before) || isStoppedByQueue(kind, before) || isRetry {
 		// If admission undid or extended the change, the object would look like a new version, and get one turn after the other.
 		result := object.DeepCopy()
 		if err := objects.Patch(ctx, result, patch, client.DryRunAll); err != nil {
@@ -252,6 +252,9 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 		}
 		if isMarked(result) {
 			return errPausedAgain
+		}
+		if isStoppedByQueue(kind, before) && kind.isStopped(result) {
+			return errStoppedAgain
 		}
 		if isRetry && templateHash(result) != templateHash(before) {
 			return errTemplateChanges
@@ -268,6 +271,9 @@ func letGo(ctx context.Context, objects client.Client, kind Kind, object *unstru
 // errTemplateChanges says that no turn can be for the current version. The withdrawal of the last turn has applied an idempotent webhook.
 var errTemplateChanges = errors.New("a mutating webhook changes the pod template at each write, so each turn makes a new version; " +
 	"let the webhook skip updates that keep the template, or remove the annotation " + Queue)
+
+// errStoppedAgain says that a start would be stored without an effect.
+var errStoppedAgain = errors.New("a mutating webhook stops it again at its start; let the webhook skip updates, or remove the annotation " + Queue)
 
 // errRepeated says that client-go has retried a request by itself. It returns only the last response.
 var errRepeated = errors.New("after an earlier try with an unknown result")

@@ -227,7 +227,9 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if err == nil && object != nil {
-		err = r.watch(ctx, object, oldFailure, replaced)
+		if err = r.watch(ctx, object, oldFailure, replaced); err == nil {
+			r.letOthersPass(ctx, request.NamespacedName)
+		}
 	}
 	if err != nil && ctx.Err() != nil && !isRefusal(err) {
 		// The rollout goes on in Kubernetes. Another replica looks after it.
@@ -281,6 +283,7 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 	defer ticks.Stop()
 	wasRunning := !r.kind.isStopped(released) || r.kind.isRunning(released)
 	var lastRunning, lastUnseen time.Time
+	var rollbacks rollbacks
 	began, lastAsked := time.Now(), time.Now()
 	admitted, key := admissionOf(released), client.ObjectKeyFromObject(released)
 	item, _ := r.items.Item(reconcile.Request{NamespacedName: key})
@@ -290,7 +293,7 @@ func (r *rollouts) watch(ctx context.Context, released *unstructured.Unstructure
 			return client.IgnoreNotFound(err)
 		}
 		// A new object with the same name waits in the queue itself, and counts its generations from 1.
-		if object.GetUID() != released.GetUID() || object.GetDeletionTimestamp() != nil {
+		if object.GetUID() != released.GetUID() || r.kind.isGone(object) || rollbacks.areTooMany(object) {
 			return nil
 		}
 		if object.GetGeneration() < released.GetGeneration() && time.Since(lastAsked) >= compareEvery {

@@ -113,6 +113,20 @@ func TestAStartInDoubtCountsIfItsObjectIsGone(t *testing.T) {
 	}
 }
 
+func TestAJobThatAWebhookSuspendsAgainIsNotDone(t *testing.T) {
+	job := Job.object()
+	job.SetAnnotations(map[string]string{Queue: "yes"})
+	job.Object["spec"] = map[string]any{"suspend": true}
+	objects := interceptor.NewClient(newRollouts(t, runs()).objects.(client.WithWatch), interceptor.Funcs{
+		Patch: func(_ context.Context, _ client.WithWatch, object client.Object, _ client.Patch, _ ...client.PatchOption) error {
+			return unstructured.SetNestedField(object.(*unstructured.Unstructured).Object, true, "spec", "suspend")
+		},
+	})
+	if err := letGo(t.Context(), objects, Job, job, map[string]string{Turn: "item/1-token"}); !errors.Is(err, errStoppedAgain) || !isRefusal(err) {
+		t.Error("it stays suspended without a word", err)
+	}
+}
+
 func TestOnlyTheLeaseOfAStartCounts(t *testing.T) {
 	r := newRollouts(t, runs())
 	item, _ := r.items.Item(request)

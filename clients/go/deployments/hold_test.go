@@ -132,6 +132,17 @@ func TestAStoppedJobCanReturnToTheQueue(t *testing.T) {
 	}
 }
 
+func TestADeletedJobRunsWhileItHasPods(t *testing.T) {
+	for active, runs := range map[int64]bool{1: true, 0: false} {
+		job := Job.object()
+		job.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+		job.Object["metadata"].(map[string]any)["deletionTimestamp"] = "2026-03-01T12:00:00Z"
+		if job.Object["status"] = map[string]any{"active": active}; Job.isRunning(job) != runs {
+			t.Errorf("with %d pods, it should keep its slot: %v", active, runs)
+		}
+	}
+}
+
 func TestACopyHasNoTurn(t *testing.T) {
 	for owner, waits := range map[string]bool{"original": true, "copy": false, "": false} {
 		deployment, job := refused("1"), Job.object()

@@ -56,13 +56,20 @@ func (k Kind) resume(object *unstructured.Unstructured) error {
 	return unstructured.SetNestedField(object.Object, false, "spec", k.StopField)
 }
 
+// isGone reports whether an object is being deleted. A finalizer can keep the pods of such a Job running.
+func (k Kind) isGone(object client.Object) bool {
+	typed, isUnstructured := object.(*unstructured.Unstructured)
+	hasPods := isUnstructured && k.beginsStopped() && numberIn(typed, 0, "status", "active") > 0
+	return object.GetDeletionTimestamp() != nil && !hasPods
+}
+
 // isOver reports whether a rollout runs no longer, and why it has failed.
 func (k Kind) isOver(object *unstructured.Unstructured) (isOver bool, failure error) {
 	if k.isPausedMidway(object) && resumesWithoutTurn(object) {
 		return false, nil
 	}
 	// If there is a newer version, it waits in the queue already.
-	if object.GetDeletionTimestamp() != nil || k.isStopped(object) || isHeld(k, object) {
+	if k.isGone(object) || k.isStopped(object) || isHeld(k, object) {
 		return true, nil
 	}
 	isDone, err := k.Progress(object)

@@ -28,6 +28,8 @@ type outage struct {
 	failures int
 	// told has what objects were told in this outage. Each is told once: if only this replica is cut off, the reporter corrects it.
 	told map[client.ObjectKey]string
+	// lastCounted is the object after which [outage.countSome] goes on.
+	lastCounted string
 	// isClean is set if no object names an outage. At the start, those of an earlier replica may.
 	isClean bool
 }
@@ -45,6 +47,7 @@ func (o *outage) note(ctx context.Context, r *rollouts, failure error) {
 	if o.told == nil {
 		o.told, o.isClean = map[client.ObjectKey]string{}, false
 	}
+	defer o.countSome(ctx, r)
 	text, left := reasonOf(failure), mostReported
 	for key, isRunning := range r.places.objects() {
 		if isRunning || o.told[key] == text {
@@ -56,6 +59,13 @@ func (o *outage) note(ctx context.Context, r *rollouts, failure error) {
 		if err := o.tell(ctx, r, key, text, failure); err != nil && !processRefusals.say(ctx, err) {
 			log.FromContext(ctx).V(1).Info(err.Error())
 		}
+	}
+}
+
+// countSome keeps the numbers of pods up to date in place of the reporter.
+func (o *outage) countSome(ctx context.Context, r *rollouts) {
+	for _, object := range r.nextHeld(ctx, r.places.objects(), &o.lastCounted) {
+		processRefusals.say(ctx, r.count(ctx, object))
 	}
 }
 

@@ -36,6 +36,17 @@ func TestAWaitingObjectNamesAnOutage(t *testing.T) {
 	}
 }
 
+func TestPodsAreCountedInAnOutage(t *testing.T) {
+	object := refused("2")
+	object.Object["status"].(map[string]any)["availableReplicas"] = int64(2)
+	r, _ := withQueue(t, object, "")
+	r.live = asStored(object, replicaSet("web-1", "1", "other", 2, 0), false)
+	(&outage{failures: outageFailures}).note(t.Context(), r, context.DeadlineExceeded)
+	if available := numberIn(r.get(t), 0, "status", "availableReplicas"); available != 0 {
+		t.Error("it hides that its pods are down", available)
+	}
+}
+
 func TestAReplicaThatIsCutOffDoesNotFightTheReporter(t *testing.T) {
 	r, _ := withQueue(t, refused("2"), "")
 	outage := outage{failures: outageFailures}

@@ -72,7 +72,7 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 			p.active, p.regaining, p.recovered = map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
 		}
 		key, tolerations := client.ObjectKeyFromObject(object), []willow.Toleration(nil)
-		if exists && object.GetDeletionTimestamp() == nil && (isRunning || isHeld(kind, object)) {
+		if exists && !kind.isGone(object) && (isRunning || isHeld(kind, object)) {
 			p.active[key], tolerations = isRunning, tolerationsOf(object)
 		} else {
 			delete(p.active, key)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/workqueue"
@@ -12,6 +13,8 @@ import (
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
+
+	willow "github.com/willow-project/willow/clients/go"
 )
 
 // repairPriority lets the next version of a broken object go before all others.
@@ -51,6 +54,38 @@ func priorityOf(kind Kind, object client.Object) int {
 		return repairPriority
 	}
 	return 0
+}
+
+// rollbacks counts the changes of the template during a turn. They need no turn, and alternating ones would keep the slot for ever.
+type rollbacks struct {
+	generation int64
+	template   string
+	count      int
+}
+
+// areTooMany looks at the object once more.
+func (r *rollbacks) areTooMany(object *unstructured.Unstructured) bool {
+	if object.GetGeneration() != r.generation {
+		template := templateHash(object)
+		if r.template != "" && template != r.template {
+			r.count++
+		}
+		r.generation, r.template = object.GetGeneration(), template
+	}
+	return r.count > mostRepairs
+}
+
+// letOthersPass delays the next version of an object whose turn ends, unless that is a repair. Otherwise, Willow would hand it the slot in the
+// same step, before the waiting requests of other kinds and clusters.
+func (r *rollouts) letOthersPass(ctx context.Context, key client.ObjectKey) {
+	object := r.kind.object()
+	if r.objects.Get(ctx, key, object) != nil || !isHeld(r.kind, object) || priorityOf(r.kind, object) != 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	// After a failure, it goes first this once.
+	_, _ = r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: &willow.Search{Where: r.whereObject(key)}, Delay: new(willow.MillisOf(time.Second))})
 }
 
 // incompleteRollouts counts the versions that have started since the last complete one. It is 0 if that is unknown.

@@ -154,22 +154,29 @@ func (r *reporter) reportOthers(ctx context.Context, reported []willow.ItemInfo)
 	for _, item := range reported {
 		delete(others, keyOf(item))
 	}
-	maps.DeleteFunc(others, func(key client.ObjectKey, isRunning bool) bool { return isRunning || key.String() <= r.lastOther })
-	keys := slices.SortedFunc(maps.Keys(others), func(a, b client.ObjectKey) int { return strings.Compare(a.String(), b.String()) })
-	if r.lastOther = ""; len(keys) > mostCounted {
-		keys = keys[:mostCounted]
-		r.lastOther = keys[mostCounted-1].String()
-	}
-	for _, key := range keys {
-		object := r.kind.object()
-		if r.objects.Get(ctx, key, object) != nil || !isHeld(r.kind, object) {
-			continue
-		}
+	for _, object := range r.nextHeld(ctx, others, &r.lastOther) {
 		if object.GetAnnotations()[Waiting] == "" {
 			processRefusals.say(ctx, r.annotate(ctx, object, waitsForTurn))
 		}
 		processRefusals.say(ctx, r.count(ctx, object))
 	}
+}
+
+// nextHeld returns the next few waiting objects after the one named last, and advances that. It removes from `objects`.
+func (r *rollouts) nextHeld(ctx context.Context, objects map[client.ObjectKey]bool, last *string) []*unstructured.Unstructured {
+	maps.DeleteFunc(objects, func(key client.ObjectKey, isRunning bool) bool { return isRunning || key.String() <= *last })
+	keys := slices.SortedFunc(maps.Keys(objects), func(a, b client.ObjectKey) int { return strings.Compare(a.String(), b.String()) })
+	if *last = ""; len(keys) > mostCounted {
+		keys = keys[:mostCounted]
+		*last = keys[mostCounted-1].String()
+	}
+	var held []*unstructured.Unstructured
+	for _, key := range keys {
+		if object := r.kind.object(); r.objects.Get(ctx, key, object) == nil && isHeld(r.kind, object) {
+			held = append(held, object)
+		}
+	}
+	return held
 }
 
 // isFrozen reports whether a taint or a pause holds an item back.

@@ -44,6 +44,7 @@ type turn struct {
 	// isRefusalOld is whether [isRefusalOld] was so when the controller last looked.
 	isRefusalOld bool
 	stall        stall
+	rollbacks    rollbacks
 }
 
 // turnOf returns the value of the annotation Turn.
@@ -158,7 +159,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	}
 	if token != "" {
 		if turn.token != token {
-			turn.overSince, turn.stall = time.Time{}, stall{}
+			turn.overSince, turn.stall, turn.rollbacks = time.Time{}, stall{}, rollbacks{}
 		}
 		turn.token, turn.uid = token, object.GetUID()
 	}
@@ -187,6 +188,8 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 	case turn.token == "":
 		// Its replica has not let it go yet.
 		return turn, nil, nil
+	case hasTurn && runs && turn.rollbacks.areTooMany(object):
+		settlement.Action = willow.SettleActionAck
 	case runs || !isOver || hasTurn && t.kind.isPausedMidway(object):
 		turn.overSince = time.Time{}
 		if turn.stall.begins(object, time.Now()) {
