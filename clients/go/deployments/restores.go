@@ -133,6 +133,11 @@ func (r *restores) isFrozen(taints []willow.QueryTaints, tolerations []willow.To
 	return slices.ContainsFunc(r.ownTaints(taints), func(taint willow.Taint) bool { return !tolerates(tolerations, taint) })
 }
 
+func (r *restores) isFreezeOfOthers(set willow.QueryTaints) bool {
+	isOfRestore := func(taint willow.Taint) bool { return taint.Key == RestoredTaint }
+	return set.Query != nil && set.Query.Where["cluster"].Eq != r.cluster && slices.ContainsFunc(set.Taints, isOfRestore)
+}
+
 // ownTaints returns the taints of a restore on this cluster.
 func (r *restores) ownTaints(taints []willow.QueryTaints) []willow.Taint {
 	var own []willow.Taint
@@ -205,6 +210,13 @@ func (r *restores) isNew(ctx context.Context, found state, record *unstructured.
 		return found.replaces(stored) || !r.isStored && found.replaces(r.known), nil
 	case found.replaces(r.known):
 		return true, nil
+	case found.restore == notRestored && !r.hasChecked.Load() && found.queue != nil:
+		// Another cluster may have recreated the queue of an empty Willow, and so removed the only other sign.
+		reply, err := r.queue.Taints(ctx)
+		if err != nil || !slices.ContainsFunc(reply.QueryTaints, r.isFreezeOfOthers) {
+			return false, err
+		}
+		return r.isRecordLost(ctx)
 	case found.restore == notRestored || r.hasRead:
 		return false, nil
 	case record != nil:

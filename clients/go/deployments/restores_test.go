@@ -202,6 +202,15 @@ func TestABackupWithoutTheQueueNamesNoTime(t *testing.T) {
 	}
 }
 
+func TestAClusterWithoutItsRecordFollowsTheFreezeOfAnother(t *testing.T) {
+	server, used := willowtest.Start(t), refused("2")
+	used.SetAnnotations(map[string]string{Queue: "yes", Turn: "item/1-token"})
+	shell(t, server, `willow queue create deployments && willow queue taint deployments --query 'cluster = "eu"' --with willow-restored`)
+	if err := replicaOf(t, server, newRollouts(t, used).objects).restores.admit(t.Context(), used); !errors.Is(err, errRestored) {
+		t.Error("the rollout begins", err)
+	}
+}
+
 func TestRunningRolloutsDoNotWaitForTheRecord(t *testing.T) {
 	_, r, _ := withoutSlot(t)
 	r.live, r.surveyed, r.added = unreadable(apierrors.NewInternalError(errors.New("etcd fails"))), make(chan struct{}), time.Now()
