@@ -2,6 +2,6 @@ module github.com/willow-project/willow/examples/worker
 
 go 1.26
 
-require github.com/willow-project/willow/clients/go v0.0.0-20270102120132-3b50893a505d
+require github.com/willow-project/willow/clients/go v0.0.0-20270102130029-caef575311ee
 
 replace github.com/willow-project/willow/clients/go => ../../clients/go
