@@ -204,7 +204,9 @@ type keeper struct {
 	*rollouts
 	// missed counts for how many rounds objects have had no item. In the first, it may have been on its way.
 	missed map[client.ObjectKey]int
-	outage outage
+	// lastCounted is for [rollouts.nextHeld].
+	lastCounted string
+	outage      outage
 	// state is the last result of [rollouts.stateOfQueue], since stateSince. storedState is what the record is known to have.
 	state, storedState string
 	stateSince         time.Time
@@ -277,6 +279,11 @@ func (k *keeper) compare(ctx context.Context) error {
 			failures = append(failures, k.lineUpAgain(ctx, key))
 		}
 	}
+	// The reporter counts the pods only of objects with an item.
+	maps.DeleteFunc(missing, func(key client.ObjectKey, _ bool) bool { return k.missed[key] < 2 })
+	for _, object := range k.nextHeld(ctx, missing, &k.lastCounted) {
+		processRefusals.say(ctx, k.count(ctx, object))
+	}
 	for key, rounds := range missed {
 		if object := k.kind.object(); rounds >= refusedAfter && k.missed[key] == 0 && k.objects.Get(ctx, key, object) == nil &&
 			object.GetAnnotations()[Waiting] == notAccepted {
@@ -297,8 +304,9 @@ func (k *keeper) lineUpAgain(ctx context.Context, key client.ObjectKey) error {
 	return k.change(ctx, object, func(annotations map[string]string) {
 		if k.missed[key] >= refusedAfter {
 			annotations[Waiting] = notAccepted
-		} else if annotations[Waiting] != notAccepted {
-			delete(annotations, Waiting)
+		} else if annotations[Waiting] != "" && annotations[Waiting] != notAccepted {
+			// Without the annotation, the policy would admit the version at zero replicas.
+			annotations[Waiting] = waitsForTurn
 		}
 	})
 }

@@ -63,7 +63,7 @@ func TestAnObjectWhoseItemIsGoneGetsInLineAgain(t *testing.T) {
 		want         added
 	}{
 		"its item is there": {"web", "2 before it", added{}},
-		"its item is gone":  {"other", "", added{"web": 0}},
+		"its item is gone":  {"other", waitsForTurn, added{"web": 0}},
 	} {
 		r, line := withQueue(t, refused("2"), fmt.Sprintf(`{"key_values": {"namespace": "shop", "name": %q}}`, test.item))
 		keeper := &keeper{rollouts: r}

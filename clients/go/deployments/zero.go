@@ -9,6 +9,7 @@ import (
 	"strconv"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 )
 
@@ -16,34 +17,54 @@ import (
 // It does so only for a version that had pods when the next one was queued: one that was stopped before must stay so, for example
 // because its database has been migrated since.
 
-// runsUntil is the annotation of that version's ReplicaSet. It has the queued revision.
+// runsUntil is the label of that version's ReplicaSet, and names the queued version. `kubectl rollout undo` would spread an annotation.
 const runsUntil = "willow.dev/runs-until"
 
-func standsInFor(revision string) func(unstructured.Unstructured) bool {
+// queuedVersion is the value of [runsUntil]. It is empty if no version is queued.
+func queuedVersion(object *unstructured.Unstructured) string {
+	if refusedRevision(object) == "" {
+		return ""
+	}
+	return refusedRevision(object) + "-" + templateHash(object)
+}
+
+func standsInFor(version string) func(unstructured.Unstructured) bool {
 	return func(set unstructured.Unstructured) bool {
-		return revision != "" && set.GetAnnotations()[runsUntil] == revision
+		return version != "" && set.GetLabels()[runsUntil] == version
 	}
 }
 
 // markRunning brings [runsUntil] up to date. After an incomplete rollout, it chooses the version with the most available pods.
 func (r *rollouts) markRunning(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
-	queued := refusedRevision(object)
-	if queued == "" {
-		// After a revert, the next version gets the same number.
-		if at := slices.IndexFunc(sets, standsInFor(strconv.Itoa(revisionNumber(object)+1))); at >= 0 && hasTemplate(sets, templateHash(object)) {
-			return r.annotateSet(ctx, &sets[at], runsUntil, nil)
+	if hasTemplate(sets, templateHash(object)) {
+		// After a revert, the same version can be queued again, with the same number.
+		var failures []error
+		for i := range sets {
+			if sets[i].GetLabels()[runsUntil] != "" {
+				failures = append(failures, r.labelSet(ctx, &sets[i], "null"))
+			}
 		}
-		return nil
+		return errors.Join(failures...)
 	}
+	queued := queuedVersion(object)
 	active := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return numberIn(&set, 0, "spec", "replicas") == 0 })
-	if len(active) == 0 || slices.ContainsFunc(sets, standsInFor(queued)) {
+	if queued == "" || len(active) == 0 || slices.ContainsFunc(sets, standsInFor(queued)) {
 		return nil
 	}
 	available := func(set *unstructured.Unstructured) int64 { return numberIn(set, 0, "status", "availableReplicas") }
 	best := slices.MaxFunc(active, func(a, b unstructured.Unstructured) int {
 		return cmp.Or(cmp.Compare(available(&a), available(&b)), cmp.Compare(revisionNumber(&b), revisionNumber(&a)))
 	})
-	return r.annotateSet(ctx, &best, runsUntil, &queued)
+	return r.labelSet(ctx, &best, strconv.Quote(queued))
+}
+
+// labelSet sets [runsUntil] to a JSON value.
+func (r *rollouts) labelSet(ctx context.Context, set *unstructured.Unstructured, value string) error {
+	patch := fmt.Appendf(nil, `{"metadata": {"labels": {%q: %s}}}`, runsUntil, value)
+	if err := r.objects.Patch(ctx, set.DeepCopy(), client.RawPatch(types.MergePatchType, patch)); client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("cannot label the ReplicaSet %s, so scaling up from zero may go wrong: %w", set.GetName(), err)
+	}
+	return nil
 }
 
 // mayBeScaledFromZero reports whether a Deployment with a queued version wants pods, but has just wanted none, or has none.
@@ -55,7 +76,7 @@ func mayBeScaledFromZero(before, after client.Object) bool {
 
 // scaleFromZero gives the marked ReplicaSet its pods back.
 func (r *rollouts) scaleFromZero(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
-	at := slices.IndexFunc(sets, standsInFor(refusedRevision(object)))
+	at := slices.IndexFunc(sets, standsInFor(queuedVersion(object)))
 	if at < 0 || object.GetDeletionTimestamp() != nil || hasTemplate(sets, templateHash(object)) {
 		return nil
 	}

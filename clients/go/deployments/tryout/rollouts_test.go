@@ -211,6 +211,22 @@ func scaledToZeroWhileHeld(s *stage) string {
 	return "stays queued"
 }
 
+func stoppedAfterUndo(s *stage) string {
+	free := s.held("web", good+"-2")
+	s.untilSays("web", "limited")
+	s.kubectl("rollout undo deployment/web --to-revision=1")
+	s.untilDone("web", good)
+	s.kubectl("scale deployment/web --replicas 0")
+	s.until("it has no pods", func() bool { return s.images("web") == "" })
+	s.kubectl(`patch deployment web --type json --patch '[{"op": "replace", "path": "/spec/replicas", "value": 2}, `+
+		`{"op": "replace", "path": "/spec/template/spec/containers/0/image", "value": "%s-2"}]'`, good)
+	s.untilHeld("web")
+	s.never("the old version returns", func() bool { return s.images("web") != "" })
+	free()
+	s.untilDone("web", good+"-2")
+	return "no pods until its turn"
+}
+
 func firstCreation(s *stage) string {
 	free := s.fill()
 	s.deploy("web", good, replicas(3))

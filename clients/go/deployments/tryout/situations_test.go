@@ -41,6 +41,7 @@ var situations = []situation{
 	{"a Deployment is scaled down and up while a version is queued behind an interrupted rollout", "the version starts at its turn", scaledTwiceAfterInterruption, false},
 	{"the same, and the second scaling also removes the annotation", "the version starts immediately", scaledWithBypass, false},
 	{"a Deployment is scaled to zero and back while a version is queued", "the old version returns, and the new one stays queued", scaledToZeroWhileHeld, false},
+	{"a stopped Deployment gets replicas together with a version that was queued and undone before", "it has no pods until its turn", stoppedAfterUndo, false},
 	{"a new version of a Deployment with zero replicas", "is not queued, and scaling up later starts it", zeroReplicas, false},
 	{"a Deployment is created", "no pods until its turn, then all of them", firstCreation, false},
 	{"a Deployment is deleted while a version is queued", "it leaves the queue, and a new one joins at the back", deletionWhileHeld, false},
