@@ -75,11 +75,11 @@ func (r *rollbacks) areTooMany(object *unstructured.Unstructured) bool {
 	return r.count > mostRepairs
 }
 
-// letOthersPass delays the next version of an object whose turn ends, unless that is a repair. Otherwise, Willow would hand it the slot in the
-// same step, before the waiting requests of other kinds and clusters.
+// letOthersPass delays the next version of an object that has used up its repairs. Otherwise, Willow would hand it the slot in the
+// step that frees it, before the waiting requests of other kinds and clusters.
 func (r *rollouts) letOthersPass(ctx context.Context, key client.ObjectKey) {
 	object := r.kind.object()
-	if r.objects.Get(ctx, key, object) != nil || !isHeld(r.kind, object) || priorityOf(r.kind, object) != 0 {
+	if r.objects.Get(ctx, key, object) != nil || !isHeld(r.kind, object) || incompleteRollouts(object) <= mostRepairs {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, compareEvery)

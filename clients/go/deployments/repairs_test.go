@@ -13,8 +13,8 @@ func TestTheNextVersionDoesNotInheritTheSlot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	object := refused("2")
-	object.Object["spec"] = map[string]any{"replicas": int64(0)}
+	object := refused("9")
+	object.SetAnnotations(map[string]string{Queue: "yes", turnGeneration: "8"})
 	r.objects = newRollouts(t, object).objects
 	r.letOthersPass(t.Context(), request.NamespacedName)
 	// Its wait begins anew a second later, however long this takes.
