@@ -304,6 +304,8 @@ features! {
     CurrentJobs = 23,
     /// A space that is partitioned by `task` refuses failure handlers with another task.
     RoutedHandlers = 23,
+    /// Capacity goes to the best item, whichever waiting consumer wants it.
+    BestItemFirst = 23,
 }
 
 /// This build is too old for the log.

@@ -254,6 +254,8 @@ pub enum Bug {
     HandlerNotWithdrawn,
     /// Partitions: a failure handler stays in the partition of its job, although it has another value.
     HandlerSkipsRouting,
+    /// Queue: capacity goes to the worker that has waited longest, although another one wants a more urgent item.
+    OldestWorkerTakesCapacity,
 }
 
 impl Bug {

@@ -144,6 +144,7 @@ pub const fn finders(bug: Bug) -> &'static [&'static str] {
         | Bug::HandlerNotWithdrawn
         | Bug::MergeExceedsGrant
         | Bug::HandlerSkipsRouting
+        | Bug::OldestWorkerTakesCapacity
         | Bug::LearnerPromotedEarly => &[],
     }
 }

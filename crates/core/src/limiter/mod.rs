@@ -157,6 +157,11 @@ impl Limiter {
         self.counters.rows.len()
     }
 
+    /// Whether anything can be limited at all.
+    pub(crate) fn has_limits(&self) -> bool {
+        self.rule_set.shapes() > 0
+    }
+
     pub(crate) const fn window_bytes(&self) -> u64 {
         self.starts.bytes()
     }

@@ -3,6 +3,7 @@
 mod adaptive;
 mod backlog;
 mod behaviour;
+mod contention;
 mod costs;
 pub(crate) mod dependencies;
 mod deployments_model;

@@ -18,7 +18,7 @@ use crate::{
             batches::{give_items, reply_with_batch},
             consumers::{link_consumer, remove_consumer, return_later},
             serve::{serve_consumers, serve_returned},
-            take_items::{TakeRequest, Taken, take_items},
+            take_items::{Scope, TakeRequest, Taken, take_items},
         },
         state::rows::{Consumer, LostDeliveries, QueueRow},
         validate,
@@ -66,7 +66,7 @@ impl Dequeue {
         // If the search for others that want exactly the same is not complete, a new consumer waits behind them.
         if !is_searching(queues.queue_row(queue), queues.state(queue)) || is_searched_for_equals(queues) != Some(false)
         {
-            let request = TakeRequest { dequeue: &self, seed, offered: None, only: None, scan: None };
+            let request = TakeRequest { dequeue: &self, seed, scope: Scope::All, scan: None };
             taken = take_items(queues, queue, request, limiter, cx);
         }
         // If that search is complete, there is nothing. Otherwise the others would have got it.
@@ -180,7 +180,7 @@ pub(super) fn take_next(
     {
         return Vec::new();
     }
-    let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), offered: None, only: None, scan: None };
+    let request = TakeRequest { dequeue, seed: mix(cx.entropy, 0), scope: Scope::All, scan: None };
     take_items(queues, queue, request, limiter, cx).items
 }
 

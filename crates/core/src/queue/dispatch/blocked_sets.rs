@@ -76,6 +76,10 @@ impl BlockedSets {
         })
     }
 
+    pub(super) fn newly_open_queues(&self) -> impl Iterator<Item = Slot<QueueRow>> {
+        self.newly_open.iter().map(|(queue, _)| *queue)
+    }
+
     /// The next limit or pause whose sets have just been opened, with the queues of these sets.
     pub(super) fn take_newly_open(&mut self) -> Option<(BlockedBy, Vec<Slot<QueueRow>>)> {
         let (queue, blocked_by) = self.newly_open.pop_front()?;

@@ -97,6 +97,11 @@ impl Groups {
         self.waiting
     }
 
+    /// How many different things the consumers want.
+    pub(super) fn count(&self) -> usize {
+        self.groups.len()
+    }
+
     pub(in crate::queue) fn insert(&mut self, waiter: WaiterId, dequeue: &Dequeue, index: &Index) {
         let key = key(dequeue);
         let number = self.by_key.get(&key).copied().unwrap_or_else(|| {

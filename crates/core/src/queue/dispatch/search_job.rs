@@ -3,7 +3,9 @@
 use super::{
     background_search::{is_searching, search_in_background},
     consumers::end_wait,
-    serve::{Served, offer_channel, serve_consumer},
+    serve::offer_channel,
+    take_items::Scope,
+    takers::{Served, serve_consumer},
 };
 use crate::{
     Context, WaiterId,
@@ -62,7 +64,7 @@ fn continue_sweep(queues: &mut Queues, queue: Slot<QueueRow>, limiter: &mut Limi
     if queues.background_searches.has(waiter) {
         search_in_background(queues, waiter, None, sweep.open_set, cx);
     } else {
-        match serve_consumer(queues, waiter, None, None, limiter, cx) {
+        match serve_consumer(queues, waiter, Scope::All, None, limiter, cx) {
             Served::Items => {}
             Served::Later(scan) => search_in_background(queues, waiter, scan, sweep.open_set, cx),
             Served::Nothing if answer_without_wait(queues, queue, waiter, cx) => {}
@@ -104,7 +106,7 @@ fn continue_search(
         return;
     }
     let before = cx.work.left();
-    let served = serve_consumer(queues, waiter, None, scan, limiter, cx);
+    let served = serve_consumer(queues, waiter, Scope::All, scan, limiter, cx);
     let rows = before.saturating_sub(cx.work.left()).max(1) as u64;
     // If the consumer got items, the search was handed on. A batch may have started a new one.
     if matches!(served, Served::Items) {

@@ -5,55 +5,40 @@
 //!  a set of channels opened   ──► searched for each consumer, the longest waiting first  rest: see `background_search`
 //!  a pause of the queue ended ──►  "                                                      "
 //! ```
+//! Before that, [`super::contention`] serves consumers that compete for capacity in the order of their items.
+//!
 //! Mostly this is done at once. If the entry has no time left, the rest is stored, and the queue's job continues it. So
 //! no wake-up is lost: after each entry, a channel that a waiting consumer could have is in an offer that has not
 //! reached this consumer yet, or the consumer is still to be searched for.
 
-use std::{collections::VecDeque, sync::Arc};
+use std::collections::{BTreeSet, VecDeque};
 
 use willow_model::Id;
 
 use super::{
     background_search::{search_in_background, start_sweep},
-    batches::give_items,
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
-    crash_suspects::consumer_for,
+    contention::serve_in_order,
     heavy_items::reserve_after_request,
     oversized_items::start_oversized_rechecks,
-    take_items::{TakeRequest, take_items},
+    take_items::Scope,
+    takers::{Served, draw_like, find_taker, receiver, serve_consumer},
 };
 use crate::{
     Context, Feature, WaiterId,
     limiter::Limiter,
     limits,
-    paging::draw::mix,
     queue::{
-        PauseKind, QueueState, Queues,
+        QueueState, Queues,
         state::{
             queues::add_job,
-            rows::{BlockedBy, Channel, ChannelScan, Consumer, Offer, QueueRow},
+            rows::{BlockedBy, Channel, Offer, QueueRow},
             tables::QueueStates,
         },
     },
     table::{Slot, Table},
 };
-
-/// The oldest consumers among which a partition draws.
-const DRAWN_FROM: usize = 16;
-/// The oldest consumers with the same query among which one with a version is looked for.
-const ASKED_FOR_VERSION: usize = 1024;
-
-/// What a search brought a waiting consumer.
-#[derive(Debug)]
-pub(in crate::queue) enum Served {
-    /// Items, which ended its wait or joined its batch.
-    Items,
-    /// There is nothing for it.
-    Nothing,
-    /// The search is not done, and continues from here.
-    Later(Option<Box<ChannelScan>>),
-}
 
 /// What has become available while consumers wait.
 #[derive(Debug, Default)]
@@ -105,6 +90,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         start_oversized_rechecks(queues, limiter, cx);
     }
     let aside = cx.work.set_aside();
+    let mut has_new_capacity = true;
     loop {
         let mut is_done = true;
         for claim in queues.waiting_claims.take_cancelled() {
@@ -113,7 +99,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         }
         for (bucket, weight) in limiter.take_buckets_with_capacity(cx) {
             open_sets_of_bucket(queues, (bucket, weight), Slot::MIN, limiter, cx);
-            is_done = false;
+            (is_done, has_new_capacity) = (false, true);
         }
         for overtaken in limiter.take_overtaken_watches() {
             reserve_after_request(queues, overtaken, limiter, cx);
@@ -122,6 +108,10 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         for claim in limiter.take_ready_claims() {
             serve_ready_claim(queues, claim, limiter, cx);
             is_done = false;
+        }
+        if std::mem::take(&mut has_new_capacity) && limiter.has_limits() && cx.has(Feature::BestItemFirst) {
+            serve_in_order(queues, &queues_with_a_choice(queues), limiter, cx);
+            continue;
         }
         if let Some(channel) = queues.offers.channels.pop_front() {
             if has_stored_offers(&queues.channels, &queues.queue_states, channel) {
@@ -138,6 +128,16 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
         }
     }
     cx.work.give_back(aside);
+}
+
+/// The queues in which channels have just become available. Empty if that is only one channel.
+fn queues_with_a_choice(queues: &Queues) -> BTreeSet<Slot<QueueRow>> {
+    let Offers { channels, queues: whole, .. } = &queues.offers;
+    let mut changed: BTreeSet<_> = queues.blocked_sets.newly_open_queues().chain(whole.iter().copied()).collect();
+    if !changed.is_empty() || channels.len() > 1 {
+        changed.extend(channels.iter().filter_map(|channel| Some(queues.channels.get(*channel)?.queue)));
+    }
+    changed
 }
 
 /// Whether the queue's job is offering channels: then new offers come after them.
@@ -196,9 +196,8 @@ pub(super) fn offer_channel(
             Taker::Nobody => return,
             Taker::AskFrom(next) => return offer_later(queues, slot, next, cx),
             Taker::Consumer(oldest) => {
-                let drawn = draw_like(&queues.consumers, &queues.queue_states, oldest, limiter, cx);
-                let consumer = consumer_for(queues, slot, registered_if_needed(queues, slot, drawn, cx), cx);
-                match serve_consumer(queues, consumer, Some(slot), None, limiter, cx) {
+                let consumer = receiver(queues, slot, oldest, limiter, cx);
+                match serve_consumer(queues, consumer, Scope::Offered(slot), None, limiter, cx) {
                     Served::Items => from = oldest,
                     Served::Nothing => return,
                     Served::Later(_) => return offer_later(queues, slot, oldest, cx),
@@ -206,44 +205,6 @@ pub(super) fn offer_channel(
             }
         }
     }
-}
-
-/// `oldest`, or a consumer with a version if the next item is withheld from those without one. Otherwise, `oldest` would stay first
-/// in line, and delay that item each time it is due.
-fn registered_if_needed(queues: &Queues, slot: Slot<Channel>, oldest: WaiterId, cx: &mut Context) -> WaiterId {
-    let has_version =
-        |waiter: &WaiterId| queues.consumers.by_key(waiter).is_some_and(|it| it.dequeue.version.is_some());
-    if queues.newer_field(slot).is_none() || has_version(&oldest) {
-        return oldest;
-    }
-    let mut from = WaiterId(0);
-    while !cx.work.is_spent()
-        && let Taker::Consumer(first) = find_taker(queues, slot, false, from, cx)
-    {
-        let alike = queues.consumers.by_key(&first).map(|it| queues.state(it.queue).groups.all_like(&it.dequeue));
-        let mut alike = alike.into_iter().flatten().take(ASKED_FOR_VERSION).inspect(|_| cx.work.spend(1));
-        if let Some(found) = alike.find(has_version) {
-            return found;
-        }
-        from = WaiterId(first.0 + 1);
-    }
-    oldest
-}
-
-/// Finds the consumer that waits longest for a channel, starting at `from`. If the channel is blocked, there is
-/// none, unless its waiting claim is ready.
-fn find_taker(queues: &Queues, slot: Slot<Channel>, is_claim_ready: bool, from: WaiterId, cx: &mut Context) -> Taker {
-    let Some(channel) = queues.channels.get(slot).filter(|channel| channel.state.pool_entry.is_some()) else {
-        return Taker::Nobody;
-    };
-    let (row, state) = (queues.queue_row(channel.queue), queues.state(channel.queue));
-    let is_searched = channel.blocked_by.is_none_or(|blocked_by| state.pools.is_open(blocked_by));
-    if !(is_claim_ready || is_searched) || row.deleting || row.paused_whole(PauseKind::Dequeue) {
-        return Taker::Nobody;
-    }
-    cx.work.spend(state.rows_of_query_taints());
-    let taints = state.taints_of(slot, channel);
-    state.groups.first_taker(slot, (channel, &taints), &state.index, from, &mut cx.work)
 }
 
 /// Leaves an offer to the queue's job, which starts at the consumer `next`.
@@ -292,7 +253,7 @@ fn serve_all_waiting(
             return;
         }
         let drawn = draw_like(&queues.consumers, &queues.queue_states, consumer, limiter, cx);
-        match serve_consumer(queues, drawn, None, None, limiter, cx) {
+        match serve_consumer(queues, drawn, Scope::All, None, limiter, cx) {
             Served::Items if drawn != consumer => continue,
             Served::Later(scan) => {
                 search_in_background(queues, consumer, scan.filter(|_| drawn == consumer), open_set, cx)
@@ -303,76 +264,11 @@ fn serve_all_waiting(
     }
 }
 
-/// The consumer to serve: `oldest`, or any that wants the same if they wait in other partitions, too. If all partitions served the
-/// oldest, those that do so at the same time would take their items back, and their loans would be idle meanwhile.
-fn draw_like(
-    consumers: &Table<Consumer>,
-    states: &QueueStates,
-    oldest: WaiterId,
-    limiter: &Limiter,
-    cx: &mut Context,
-) -> WaiterId {
-    if !limiter.has_loans() || !cx.has(Feature::SpreadWaiters) {
-        return oldest;
-    }
-    let copy = |waiter| consumers.by_key(&waiter).filter(|it| it.is_copy && it.dequeue.batch.is_none());
-    let Some(first) = copy(oldest) else { return oldest };
-    let alike = states[first.queue].groups.all_like(&first.dequeue).take(DRAWN_FROM);
-    let alike: Vec<_> = alike.filter(|waiter| copy(*waiter).is_some()).collect();
-    cx.work.spend(alike.len());
-    alike.into_iter().min_by_key(|waiter| mix(cx.entropy, waiter.0)).unwrap_or(oldest)
-}
-
-/// Gives a consumer this channel and no other; true if that ended its wait.
-fn serve_only(
-    queues: &mut Queues,
-    waiter: WaiterId,
-    slot: Slot<Channel>,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) -> bool {
-    let consumer = queues.consumers.by_key(&waiter).filter(|_| cx.callers.is_here(waiter));
-    let Some((queue, seed, dequeue)) =
-        consumer.map(|consumer| (consumer.queue, consumer.entropy, Arc::clone(&consumer.dequeue)))
-    else {
-        return false;
-    };
-    let request = TakeRequest { dequeue: &dequeue, seed, offered: None, only: Some(slot), scan: None };
-    let taken = take_items(queues, queue, request, limiter, cx);
-    let is_taken = !taken.items.is_empty();
-    if is_taken {
-        give_items(queues, waiter, taken.items, limiter, cx);
-    }
-    is_taken
-}
-
 /// Searches for a consumer whose caller is back: it may have missed something.
 pub(in crate::queue) fn serve_returned(queues: &mut Queues, waiter: WaiterId, limiter: &mut Limiter, cx: &mut Context) {
-    if let Served::Later(scan) = serve_consumer(queues, waiter, None, None, limiter, cx) {
+    if let Served::Later(scan) = serve_consumer(queues, waiter, Scope::All, None, limiter, cx) {
         search_in_background(queues, waiter, scan, None, cx);
     }
-}
-
-/// Searches for a waiting consumer, and ends its wait if there are items for it.
-pub(super) fn serve_consumer(
-    queues: &mut Queues,
-    waiter: WaiterId,
-    offered: Option<Slot<Channel>>,
-    scan: Option<Box<ChannelScan>>,
-    limiter: &mut Limiter,
-    cx: &mut Context,
-) -> Served {
-    let slot = queues.consumers.slot(&waiter).filter(|_| cx.callers.is_here(waiter));
-    let Some(slot) = slot else { return Served::Nothing };
-    let consumer = queues.consumers.get(slot).expect("its slot was just found");
-    let (queue, seed, dequeue) = (consumer.queue, consumer.entropy, Arc::clone(&consumer.dequeue));
-    let request = TakeRequest { dequeue: &dequeue, seed, offered, only: None, scan };
-    let taken = take_items(queues, queue, request, limiter, cx);
-    if !taken.items.is_empty() {
-        give_items(queues, waiter, taken.items, limiter, cx);
-        return Served::Items;
-    }
-    if taken.is_done { Served::Nothing } else { Served::Later(taken.scan) }
 }
 
 /// Nothing blocks this waiting claim any more: gives its channel to the consumer that waits longest for it.
@@ -380,7 +276,9 @@ fn serve_ready_claim(queues: &mut Queues, claim: WaiterId, limiter: &mut Limiter
     let Some(slot) = queues.waiting_claims.channel_of(claim) else { return limiter.cancel_claim(claim, cx) };
     cx.work.allow_at_least(limits::COMMAND_ROWS_MIN);
     let is_taken = match find_taker(queues, slot, true, WaiterId(0), cx) {
-        Taker::Consumer(consumer) => serve_only(queues, consumer, slot, limiter, cx),
+        Taker::Consumer(consumer) => {
+            matches!(serve_consumer(queues, consumer, Scope::Only(slot), None, limiter, cx), Served::Items)
+        }
         Taker::Nobody | Taker::AskFrom(_) => false,
     };
     if !is_taken {

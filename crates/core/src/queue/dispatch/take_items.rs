@@ -56,12 +56,22 @@ pub(in crate::queue) struct TakeRequest<'a> {
     pub(in crate::queue) dequeue: &'a Dequeue,
     /// Random bits of the consumer.
     pub(in crate::queue) seed: u64,
-    /// A channel that matches. It is taken if nothing better is found soon.
-    pub(in crate::queue) offered: Option<Slot<Channel>>,
-    /// Take from this channel, and from no other.
-    pub(in crate::queue) only: Option<Slot<Channel>>,
+    pub(in crate::queue) scope: Scope,
     /// Where an earlier search stopped.
     pub(in crate::queue) scan: Option<Box<ChannelScan>>,
+}
+
+/// The channels that a request tries.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::queue) enum Scope {
+    /// All that match, in the consumer's order.
+    All,
+    /// Like `All`. This channel matches, and is taken if nothing better is found soon.
+    Offered(Slot<Channel>),
+    /// Like `Offered`, but it stops after one try.
+    Best(Slot<Channel>),
+    /// This channel, and no other.
+    Only(Slot<Channel>),
 }
 
 /// The result of taking items.
@@ -102,7 +112,7 @@ pub(in crate::queue) fn take_items(
     limiter: &mut Limiter,
     cx: &mut Context,
 ) -> Taken {
-    let TakeRequest { dequeue, seed, offered, only, scan } = request;
+    let TakeRequest { dequeue, seed, scope, scan } = request;
     let mut taken = Taken { is_done: true, ..Taken::default() };
     let row = queues.queue_row(queue);
     if row.deleting || row.paused_whole(PauseKind::Dequeue) {
@@ -116,16 +126,16 @@ pub(in crate::queue) fn take_items(
     let cursors = cursor_names(&queues.queues, queue, dequeue, cx);
     picker.cursor = cursors.iter().find_map(|name| queues.cursors.last(name));
     picker.own_cursor = cursors.first().filter(|_| cx.has(crate::Feature::TurnsUnderLimits)).cloned();
-    picker.offered = offered;
+    picker.offered = if let Scope::Offered(channel) | Scope::Best(channel) = scope { Some(channel) } else { None };
     picker.scan = scan.map(|scan| *scan);
     let (mut bytes, mut tries) = (0, 0);
     let request = request_for_lease(dequeue, limiter, cx);
     while taken.items.len() < dequeue.items_at_once() && bytes < DEQUEUE_BYTES {
-        let pick = match only {
-            Some(_) if tries > 0 => Pick::Nothing,
-            Some(channel) => Pick::Channel(channel),
-            None if tries > 0 && cx.work.is_spent() => Pick::Later,
-            None => pick_channel(queues, &mut picker, cx),
+        let pick = match scope {
+            Scope::Only(_) if tries > 0 => Pick::Nothing,
+            Scope::Only(channel) => Pick::Channel(channel),
+            _ if tries > 0 && (cx.work.is_spent() || matches!(scope, Scope::Best(_))) => Pick::Later,
+            _ => pick_channel(queues, &mut picker, cx),
         };
         let channel = match pick {
             Pick::Channel(channel) => channel,
@@ -137,8 +147,11 @@ pub(in crate::queue) fn take_items(
         };
         tries += 1;
         let picked = channel;
-        let (channel, takes_turn) =
-            if only.is_some() { (picked, true) } else { instead_of(queues, picked, &picker, limiter, cx) };
+        let (channel, takes_turn) = if matches!(scope, Scope::Only(_)) {
+            (picked, true)
+        } else {
+            instead_of(queues, picked, &picker, limiter, cx)
+        };
         let (counter, windows) = match try_channel(queues, channel, dequeue, &mut picker, limiter, cx) {
             Claim::Granted(counter, windows) => (counter, windows),
             Claim::PickAgain => continue,

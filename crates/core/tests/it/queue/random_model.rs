@@ -3,6 +3,7 @@
 mod acts;
 mod backlog;
 mod check;
+mod deliveries;
 mod ops;
 mod settle;
 mod taints;
@@ -16,8 +17,8 @@ use willow_core::{
     Command, Feature, LogVersion, Outcome, Reply, RequestId, WaiterId,
     limiter::{CreateRule, Limit, RuleMode, Selector, UpdateRule},
     queue::{
-        self, Ack, Backoff, CreateQueue, Delivered, Delivery, Extend, ItemOptions, LeaseToken, Nack, Pause, PauseKind,
-        Period, Position, QueueConfig, Release, Resume,
+        self, Ack, Backoff, CreateQueue, Delivered, Extend, ItemOptions, LeaseToken, Nack, Pause, PauseKind, Period,
+        Position, QueueConfig, Release, Resume,
     },
 };
 use willow_model::{Id, Kind, Revision, Value, visits};
@@ -41,6 +42,7 @@ const QUERIES: [&str; 5] = [
 
 /// The orders: oldest, priority, longest idle, round robin, random, by branch, fair by branch.
 const ORDERS: usize = 7;
+const PRIORITY: usize = 1;
 const ROUND_ROBIN: usize = 3;
 const RANDOM: usize = 4;
 /// Dead letters that the queue keeps.
@@ -317,7 +319,7 @@ impl Run {
         let id = |item: &&&Item| channel_id(item.channel);
         let best = match by.order {
             0 => fitting.iter().min_by_key(|item| item.sequence),
-            1 => fitting.iter().min_by_key(|item| (-item.priority, item.sequence)),
+            PRIORITY => fitting.iter().min_by_key(|item| (-item.priority, item.sequence)),
             2 => fitting.iter().min_by_key(|item| (self.delivered.get(&item.channel).copied(), item.sequence)),
             ROUND_ROBIN => {
                 let own =
@@ -474,43 +476,6 @@ impl Run {
             let item = self.items[at].id;
             act(self, at, Delivered { item, token });
         }
-    }
-
-    /// Checks that the deliveries are exactly those that the naive queue would make, in the same order.
-    fn take(&mut self, deliveries: &[Delivery], by: &Waiting, request: RequestId) {
-        let now = self.now();
-        self.answered.push((request, deliveries.iter().map(|delivery| delivery.token).collect()));
-        for delivery in deliveries {
-            let best = self.best(by).map(|item| item.id);
-            let may = by.order == RANDOM && self.fitting(by).iter().any(|item| item.id == delivery.item);
-            assert!(may || Some(delivery.item) == best, "{:?} is not the best for {by:?}, {best:?} is", delivery.item);
-            let item = self.items.iter_mut().find(|item| item.id == delivery.item).expect("it is there");
-            item.attempts += 1;
-            assert_eq!((delivery.attempt, delivery.revision), (item.attempts, item.revision));
-            assert_eq!(*delivery.data, item.data.to_be_bytes(), "stale data");
-            item.state = State::InFlight(delivery.token, now + LEASE_MS);
-            self.places += 1;
-            self.delivered.insert(item.channel, self.places);
-            let item = item.clone();
-            self.outdate_letters_before(&item);
-            if by.order == ROUND_ROBIN {
-                self.cursors
-                    .extend([Some((by.query, by.tolerant)), None].map(|whose| (whose, channel_id(item.channel))));
-            }
-            if by.order == FAIR {
-                let branch = item.channel.0;
-                let left = match self.last_turn(by) {
-                    Some((last, left @ 1..)) if last == branch => left - 1,
-                    _ => u32::from(branch == WEIGHTED),
-                };
-                for whose in [Some((by.query, by.tolerant)), None] {
-                    self.turns.insert(whose, (branch, left));
-                }
-            }
-        }
-        assert!(deliveries.len() <= by.max_items as usize);
-        let left = self.best(by).filter(|_| deliveries.len() < by.max_items as usize);
-        assert!(left.is_none(), "left lying: {left:?}");
     }
 
     fn bury(&mut self, at: usize) {

@@ -1,8 +1,8 @@
 //! Time in the naive queue: handles deadlines in order, and delivers items right after they become available.
 
-use willow_core::{Outcome, WaiterId, queue};
+use willow_core::{Outcome, queue};
 
-use super::{Item, Run, State, Waiting};
+use super::{Item, Run, State};
 
 impl Run {
     /// Lets time pass one deadline at a time, so that the naive queue sees them in order.
@@ -59,29 +59,5 @@ impl Run {
     fn lowest(&self, of: impl Fn(&Item) -> bool) -> Option<usize> {
         let those = self.items.iter().enumerate().filter(|(_, item)| of(item));
         those.min_by_key(|(_, item)| item.row).map(|(at, _)| at)
-    }
-
-    /// Compares deliveries as long as a waiting consumer could get something now.
-    pub(crate) fn settle_now(&mut self) {
-        while let Some(could) = self.served_next() {
-            assert!(!self.logged.resolved.is_empty(), "a wake-up was lost: {could:?}");
-            let (waiter, reply) = self.logged.resolved.remove(0);
-            let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = &reply else { panic!("{reply:?}") };
-            assert!(!deliveries.is_empty(), "{could:?} was passed over");
-            let waiting = self.waiting.remove(&waiter).expect("who waits");
-            self.take(deliveries, &waiting, self.logged.waits[&waiter]);
-        }
-    }
-
-    fn served_next(&self) -> Option<(WaiterId, Waiting)> {
-        let mut waiting = self.waiting.iter();
-        waiting.find(|(_, waiting)| self.best(waiting).is_some()).map(|(waiter, waiting)| (*waiter, waiting.clone()))
-    }
-
-    /// Compares the deliveries after a command: all consumers that could be served must have been, and no others.
-    pub(crate) fn settle(&mut self) {
-        self.settle_now();
-        let rest = self.logged.take_resolved();
-        assert!(rest.is_empty(), "handed out what the naive queue would not: {rest:?}");
     }
 }

@@ -1,0 +1,184 @@
+//! Workers with different queries compete for the capacity of one limit.
+
+use std::collections::BTreeMap;
+
+use willow_core::{
+    Outcome, WaiterId,
+    limiter::Selector,
+    queue::{self, CreateQueue, Delivery, Dequeue, Enqueue, Order, PauseKind},
+};
+use willow_model::{
+    Key,
+    bugs::{self, Bug},
+};
+
+use crate::support::{
+    check_replay_and_restore,
+    queue::{Bench, config, data, dequeue, item, of, updatable, with},
+};
+
+/// Workers that wait again as soon as they have a reply.
+struct Workers {
+    bench: Bench,
+    waiting: BTreeMap<WaiterId, Dequeue>,
+    running: Vec<Delivery>,
+    starts: Vec<String>,
+}
+
+impl Workers {
+    fn new(mut bench: Bench, requests: impl IntoIterator<Item = Dequeue>) -> Self {
+        let waiting = requests.into_iter().map(|request| (bench.wait(request.clone()), request)).collect();
+        Self { bench, waiting, running: vec![], starts: vec![] }
+    }
+
+    /// Notes what the last command has started.
+    fn receive(&mut self) {
+        let (mut started, mut served) = (Vec::new(), Vec::new());
+        for (waiter, reply) in self.bench.logged.take_resolved() {
+            let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = reply else { panic!("{reply:?}") };
+            started.extend(deliveries);
+            served.extend(self.waiting.remove(&waiter));
+        }
+        started.sort_by_key(|delivery| delivery.token.revision);
+        self.starts.extend(started.iter().map(|delivery| data(delivery).to_owned()));
+        self.running.extend(started);
+        for request in served {
+            self.waiting.insert(self.bench.wait(request.clone()), request);
+        }
+    }
+}
+
+fn worker(query: &str, order: Order) -> Dequeue {
+    Dequeue { order, ..dequeue(query, 100, 60_000) }
+}
+
+fn limited_to(limit: u64) -> Bench {
+    let mut bench = Bench::new(config());
+    bench.rule("db", "pool=db", limit);
+    bench
+}
+
+/// The items that start in a random run, in which the workers with these queries divide the shards 0 to 2. Nobody wants shard 3.
+fn starts(seed: u64, queries: &[&str]) -> Vec<String> {
+    let mut state = seed;
+    let mut draw = |below: u64| {
+        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (state >> 33) % below
+    };
+    let mut bench = limited_to(1);
+    bench.rule("tenants", "tenant=*", 1 + draw(2));
+    let mut workers = Workers::new(bench, queries.iter().map(|query| worker(query, Order::Priority)));
+    let (channels, mut is_paused) = (1 + draw(4), false);
+    for step in 0..80 {
+        match draw(12) {
+            0..4 => {
+                let items = (0..=draw(3)).map(|number| {
+                    let keys = format!("pool=db tenant={} shard={} n={}", draw(3), draw(4), draw(channels));
+                    let new = if draw(2) == 0 { updatable } else { item };
+                    let priority = Some(i32::from(draw(4) == 0));
+                    with(new(&keys, &format!("{step}.{number}")), |options| options.priority = priority)
+                });
+                workers.bench.try_enqueue(items.collect());
+            }
+            4 => workers.bench.set_limit("db", draw(5)),
+            5 if std::mem::take(&mut is_paused) => workers.bench.resume(None),
+            5 if draw(2) == 0 => {
+                is_paused = true;
+                workers.bench.pause(None, PauseKind::Dequeue);
+            }
+            _ if !workers.running.is_empty() => {
+                let done = workers.running.remove(draw(workers.running.len() as u64) as usize);
+                workers.bench.ack(&done);
+            }
+            _ => {}
+        }
+        workers.receive();
+    }
+    if seed.is_multiple_of(20) {
+        check_replay_and_restore(&mut workers.bench.logged, seed);
+    }
+    workers.starts
+}
+
+const ONE: [&str; 1] = ["shard < 3"];
+const THREE: [&str; 3] = ["shard = 0", "shard = 1", "shard = 2"];
+
+#[test]
+fn items_start_in_the_same_order_however_workers_divide_them() {
+    for seed in 0..200 {
+        assert_eq!(starts(seed, &THREE), starts(seed, &ONE), "seed {seed}");
+    }
+}
+
+#[test]
+fn failure_167_the_comparison_catches_capacity_that_goes_to_the_oldest_worker() {
+    bugs::switch(Some(Bug::OldestWorkerTakesCapacity));
+    let is_caught = (0..200).any(|seed| starts(seed, &THREE) != starts(seed, &ONE));
+    bugs::switch(None);
+    assert!(is_caught);
+}
+
+fn fair() -> Order {
+    Order::fair(Key::new("tenant").expect("a key"), vec![])
+}
+
+#[test]
+fn an_item_that_is_updated_again_and_again_starves_no_other_worker() {
+    for (order, others) in [(Order::Priority, 1), (Order::Priority, 9), (fair(), 1), (fair(), 9)] {
+        let requests = ["kind = \"a\"", "kind = \"b\""].map(|query| worker(query, order.clone()));
+        let mut workers = Workers::new(limited_to(1), requests);
+        workers.bench.enqueue(updatable("pool=db kind=a", "a"));
+        workers.receive();
+        workers.bench.try_enqueue((0..others).map(|n| item(&format!("pool=db kind=b n={n}"), "b")).collect());
+        workers.bench.enqueue(updatable("pool=db kind=a", "a"));
+        workers.bench.ack(&workers.running[0].clone());
+        workers.receive();
+        assert_eq!(workers.starts, ["a", "b"], "{order:?} with {others} others");
+    }
+}
+
+#[test]
+fn an_urgent_item_goes_first_behind_thousands_that_nobody_wants() {
+    let mut workers = Workers::new(limited_to(0), THREE.map(|query| worker(query, Order::Priority)));
+    let urgent = |keys: &str, data: &str| with(item(keys, data), |options| options.priority = Some(1));
+    for batch in 0..5 {
+        workers.bench.try_enqueue((0..1000).map(|n| urgent(&format!("pool=db shard=3 n={batch}{n:03}"), "")).collect());
+    }
+    workers.bench.try_enqueue((0..9).map(|n| item(&format!("pool=db shard={} n={n}", n % 3), "late")).collect());
+    workers.bench.enqueue(urgent("pool=db shard=2", "urgent"));
+    workers.bench.set_limit("db", 1);
+    workers.receive();
+    assert_eq!(workers.starts, ["urgent"]);
+}
+
+/// The first six items that start under a limit of 1. Each of two workers has a backlog, and that of `a` is older and more urgent.
+fn starts_of_two(channels: u32, order: &Order, second_queue: &str) -> String {
+    let mut bench = limited_to(0);
+    bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
+    let kinds = [("a", "q"), ("b", second_queue)].map(|(kind, queue)| (kind, Selector::Name(queue.into())));
+    let requests =
+        kinds.clone().map(|(kind, queue)| Dequeue { queue, ..worker(&format!("kind = {kind:?}"), order.clone()) });
+    let mut workers = Workers::new(bench, requests);
+    for (kind, queue) in kinds {
+        let new = |n| item(&format!("pool=db kind={kind} n={}", n % channels), kind);
+        let items = (0..9).map(|n| with(new(n), |options| options.priority = Some((kind == "a").into()))).collect();
+        workers.bench.logged.call(Enqueue { queue, items });
+    }
+    workers.bench.set_limit("db", 1);
+    for _ in 0..6 {
+        workers.receive();
+        let done = workers.running.pop().expect("the slot is in use");
+        let queue = Selector::Name(if data(&done) == "a" { "q" } else { second_queue }.into());
+        workers.bench.logged.call(queue::Ack { queue, items: vec![of(&done)] });
+    }
+    workers.starts.concat()
+}
+
+#[test]
+fn queues_and_fair_workers_take_turns() {
+    for channels in [1, 9] {
+        assert_eq!(starts_of_two(channels, &Order::Priority, "q"), "aaaaaa");
+        assert_eq!(starts_of_two(channels, &Order::Priority, "other"), "ababab");
+        assert_eq!(starts_of_two(channels, &fair(), "q"), "ababab");
+    }
+}
