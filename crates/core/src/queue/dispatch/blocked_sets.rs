@@ -76,8 +76,8 @@ impl BlockedSets {
         })
     }
 
-    pub(super) fn newly_open_queues(&self) -> impl Iterator<Item = Slot<QueueRow>> {
-        self.newly_open.iter().map(|(queue, _)| *queue)
+    pub(super) fn newly_open(&self) -> impl Iterator<Item = (Slot<QueueRow>, BlockedBy)> {
+        self.newly_open.iter().copied()
     }
 
     /// The next limit or pause whose sets have just been opened, with the queues of these sets.

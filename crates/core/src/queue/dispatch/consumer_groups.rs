@@ -58,6 +58,8 @@ pub(in crate::queue) struct Groups {
     without_term: ByAge,
     next: u64,
     waiting: usize,
+    /// How many of them are [ranked](Dequeue::is_ranked).
+    ranked: usize,
     /// Consumers whose callers are away: they are in no group.
     pub(in crate::queue) away: BTreeSet<WaiterId>,
 }
@@ -92,9 +94,20 @@ pub(in crate::queue) fn rows_to_tolerate(taints: usize, tolerations: &[Toleratio
     taints * tolerations.len() / COMPARED_PER_ROW
 }
 
+impl Dequeue {
+    /// Whether its order says how its items compare with those of other dequeues.
+    pub(super) const fn is_ranked(&self) -> bool {
+        matches!(self.order, Order::Priority)
+    }
+}
+
 impl Groups {
     pub(in crate::queue) fn waiting(&self) -> usize {
         self.waiting
+    }
+
+    pub(super) fn ranked(&self) -> usize {
+        self.ranked
     }
 
     /// How many different things the consumers want.
@@ -116,6 +129,7 @@ impl Groups {
             self.next
         });
         self.waiting += 1;
+        self.ranked += usize::from(dequeue.is_ranked());
         self.update_group(number, |group| {
             group.waiters.insert(waiter);
             if dequeue.wait_ms == 0 {
@@ -133,6 +147,7 @@ impl Groups {
             return;
         }
         self.waiting -= 1;
+        self.ranked -= usize::from(dequeue.is_ranked());
         self.update_group(number, |group| {
             group.waiters.remove(&waiter);
             group.without_wait.remove(&waiter);

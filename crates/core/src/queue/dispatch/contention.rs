@@ -4,15 +4,13 @@
 //!  available channels   FIX ─ a ─ b ─ c     by priority and age
 //!  wanted by            w2    w1  w2  w1    a limit of 2 admits FIX and a, although w1 has waited longer
 //! ```
-//! So items start in the same order, however workers divide them. Two things take turns instead, and the consumer that has waited longest
-//! goes first: queues, whose priorities are unrelated, and consumers with another order, such as a fair one.
+//! So items start in the same order, however *ranked* consumers divide them: those that go by priority. Only a share comes before
+//! that. Two things take turns instead, and the consumer that has waited longest goes first: queues, whose priorities are unrelated, and
+//! consumers with another order, such as a fair one.
 //!
 //! This only puts deliveries in order, and its work is bounded. [`super::serve`] delivers whatever it leaves.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 use willow_model::bugs::{self, Bug};
 
@@ -20,6 +18,7 @@ use super::{
     batches::give_items,
     channel_order::{ChannelOrder, Rank},
     consumer_groups::Taker,
+    owners::owner_before,
     picker::{Pick, Picker},
     pool_search::first_in_order,
     take_items::{DEQUEUE_BYTES, Scope, TakeRequest, take_items},
@@ -31,25 +30,35 @@ use crate::{
     paging::draw::mix,
     queue::{
         PauseKind, Queues,
-        state::rows::{Channel, QueueRow},
+        state::rows::{BlockedBy, Channel, QueueRow},
     },
     table::Slot,
-    types::{
-        dequeue::{Dequeue, Order},
-        queue_outcome::Delivery,
-    },
+    types::queue_outcome::Delivery,
 };
 
 /// The most groups of consumers that are compared, and the most channels in a row that nobody wants.
 const COMPARED_MAX: usize = 256;
 
+const FIRST: Rank = (0, 0, Slot::MIN);
+
+/// Something that has just become available.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Opening {
+    Channel(Slot<Channel>),
+    Set(BlockedBy),
+    /// Any channel of the queue.
+    All,
+}
+
 /// How far the channels and the consumers of one queue have been served.
 #[derive(Debug)]
 struct Progress {
     queue: Slot<QueueRow>,
-    /// No waiting consumer wants a channel before this one.
+    /// When these are used up, nothing is left for those who wait.
+    openings: Vec<Opening>,
+    /// No ranked consumer wants a channel before this one.
     from: Rank,
-    /// Nothing is available for consumers before this one.
+    /// Nothing is available for consumers with other orders before this one.
     from_consumer: WaiterId,
 }
 
@@ -62,31 +71,60 @@ type Replies = BTreeMap<WaiterId, (Vec<Delivery>, usize)>;
 /// Serves the consumers of these queues, one item at a time.
 pub(super) fn serve_in_order(
     queues: &mut Queues,
-    slots: &BTreeSet<Slot<QueueRow>>,
+    openings: BTreeMap<Slot<QueueRow>, Vec<Opening>>,
     limiter: &mut Limiter,
     cx: &mut Context,
 ) {
-    let groups: usize = slots.iter().map(|queue| queues.state(*queue).groups.count()).sum();
+    let groups: usize = openings.keys().map(|queue| queues.state(*queue).groups.count()).sum();
     if groups < 2 || bugs::is_on(Bug::OldestWorkerTakesCapacity) {
         return;
     }
-    let start = |queue| Progress { queue, from: (0, 0, Slot::MIN), from_consumer: WaiterId(0) };
+    let start =
+        |(queue, openings)| ((None, queue), Progress { queue, openings, from: FIRST, from_consumer: WaiterId(0) });
     // By the consumer that is next in each queue, once that is known.
-    let mut by_age: BTreeMap<_, _> = slots.iter().map(|queue| ((None, *queue), start(*queue))).collect();
+    let mut by_age: BTreeMap<_, _> = openings.into_iter().map(start).collect();
     let mut replies = Replies::new();
     while !cx.work.is_spent()
         && let Some((_, mut progress)) = by_age.pop_first()
     {
         let Some((channel, oldest)) = progress.next(queues, cx) else { continue };
         let place = (Some(oldest), progress.queue);
-        let is_next = by_age.first_key_value().is_none_or(|(other, _)| place < *other);
-        if !is_next || serve(queues, (channel, oldest), &mut replies, limiter, cx) {
-            by_age.insert(place, progress);
+        if by_age.first_key_value().is_none_or(|(other, _)| place < *other) {
+            let (channel, oldest) = owner_instead(queues, channel, oldest, limiter, cx).unwrap_or((channel, oldest));
+            if !serve(queues, (channel, oldest), &mut replies, limiter, cx) {
+                continue;
+            }
         }
+        by_age.insert(place, progress);
     }
     for (waiter, (items, _)) in replies {
         give_items(queues, waiter, items, limiter, cx);
     }
+}
+
+/// Work of a share that goes before this channel, and that another consumer than `taker` wants.
+fn owner_instead(
+    queues: &mut Queues,
+    channel: Slot<Channel>,
+    taker: WaiterId,
+    limiter: &Limiter,
+    cx: &mut Context,
+) -> Option<Pair> {
+    if !limiter.has_shares()
+        || limiter.owners_before(&queues.counter_of(channel), &queues.demand_of(channel), cx).is_empty()
+    {
+        return None;
+    }
+    let (queue, mut next) = (queues.channel_row(channel).queue, WaiterId(0));
+    for _ in 0..COMPARED_MAX {
+        let other = queues.state(queue).groups.next(next).filter(|_| !cx.work.is_spent())?;
+        let dequeue = Arc::clone(&queues.consumers.by_key(&other)?.dequeue);
+        if let Some(owner) = owner_before(queues, queue, channel, &dequeue, limiter, cx) {
+            return Some((owner, other)).filter(|_| other != taker);
+        }
+        next = WaiterId(other.0 + 1);
+    }
+    None
 }
 
 /// Tries to deliver from a channel. False if another try would come to the same.
@@ -99,7 +137,9 @@ fn serve(
 ) -> bool {
     let waiter = receiver(queues, channel, oldest, limiter, cx);
     let Some(consumer) = queues.consumers.by_key(&waiter).filter(|_| cx.callers.is_here(waiter)) else { return false };
-    if !is_ranked(&consumer.dequeue) || consumer.dequeue.batch.is_some() {
+    // Otherwise, no other consumer can come between its items.
+    let goes_singly = consumer.dequeue.is_ranked() || limiter.has_shares();
+    if !goes_singly || consumer.dequeue.batch.is_some() {
         return match serve_consumer(queues, waiter, Scope::Offered(channel), None, limiter, cx) {
             Served::Items => true,
             Served::Nothing => find_taker(queues, channel, false, WaiterId(0), cx) == Taker::Nobody,
@@ -122,46 +162,60 @@ fn serve(
     has_tried
 }
 
-/// Whether the order of a dequeue says how its items compare with those of other dequeues.
-const fn is_ranked(dequeue: &Dequeue) -> bool {
-    matches!(dequeue.order, Order::Priority | Order::Oldest)
-}
-
 impl Progress {
-    /// Who is served next, and from which channel.
+    /// Who is served next, and from which channel. All ranked consumers together take turns with each of the others.
     fn next(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Pair> {
-        let row = queues.queue_row(self.queue);
-        if row.deleting || row.paused_whole(PauseKind::Dequeue) {
+        if !self.has_openings(queues) {
             return None;
         }
-        let (channel, taker) = self.best_wanted(queues, cx)?;
-        if is_ranked(&queues.consumers.by_key(&taker)?.dequeue) {
-            return Some((channel, taker));
+        let groups = &queues.state(self.queue).groups;
+        let (has_ranked, has_others) = (groups.ranked() > 0, groups.ranked() < groups.waiting());
+        if has_others && groups.count() > COMPARED_MAX {
+            return None;
         }
-        while let Some(older) = queues.state(self.queue).groups.next(self.from_consumer).filter(|older| *older < taker)
-        {
-            if cx.work.is_spent() || queues.state(self.queue).groups.count() > COMPARED_MAX {
+        let best = if has_ranked { self.best_ranked(queues, cx) } else { None };
+        let is_older = |other: &WaiterId| has_others && best.is_none_or(|(_, taker)| *other < taker);
+        while let Some(other) = queues.state(self.queue).groups.next(self.from_consumer).filter(is_older) {
+            if cx.work.is_spent() {
                 return None;
             }
-            if let Some((.., other)) = best_for(queues, older, cx) {
-                return Some((other, older));
+            cx.work.spend(1);
+            if !is_ranked(queues, other)
+                && let Some((.., channel)) = best_for(queues, other, cx)
+            {
+                // A ranked consumer may be next for the channels that this one leaves.
+                self.from = FIRST;
+                return Some((channel, other));
             }
-            self.from_consumer = WaiterId(older.0 + 1);
+            self.from_consumer = WaiterId(other.0 + 1);
         }
-        Some((channel, taker))
+        best
     }
 
-    /// The best channel that a waiting consumer wants. Mostly, it is one of the first. Otherwise, it is cheaper to ask each group,
+    fn has_openings(&mut self, queues: &Queues) -> bool {
+        let (row, pools) = (queues.queue_row(self.queue), &queues.state(self.queue).pools);
+        let is_used_up = |opening: &mut Opening| match *opening {
+            Opening::Channel(slot) => {
+                queues.channels.get(slot).is_none_or(|it| it.state.pool_entry.is_none() || it.blocked_by.is_some())
+            }
+            Opening::Set(blocked_by) => !pools.is_open(blocked_by),
+            Opening::All => false,
+        };
+        while self.openings.pop_if(is_used_up).is_some() {}
+        !(self.openings.is_empty() || row.deleting || row.paused_whole(PauseKind::Dequeue))
+    }
+
+    /// The best channel that a ranked consumer wants. Mostly, it is one of the first. Otherwise, it is cheaper to ask each group,
     /// because the match cache skips what a group does not want.
-    fn best_wanted(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Pair> {
+    fn best_ranked(&mut self, queues: &mut Queues, cx: &mut Context) -> Option<Pair> {
         let groups = queues.state(self.queue).groups.count();
         for _ in 0..groups.min(COMPARED_MAX) {
             let pools = queues.state(self.queue).pools.searched(true).inspect(|_| cx.work.spend(1));
             self.from =
                 *pools.filter_map(|(_, pool)| pool.in_order(ChannelOrder::Priority).range(self.from..).next()).min()?;
             match find_taker(queues, self.from.2, false, WaiterId(0), cx) {
-                Taker::Consumer(taker) => return Some((self.from.2, taker)),
-                Taker::Nobody => self.from.2 = Slot::of_doc(self.from.2.doc() + 1),
+                Taker::Consumer(taker) if is_ranked(queues, taker) => return Some((self.from.2, taker)),
+                Taker::Consumer(_) | Taker::Nobody => self.from.2 = Slot::of_doc(self.from.2.doc() + 1),
                 Taker::AskFrom(_) => return None,
             }
         }
@@ -170,13 +224,19 @@ impl Progress {
             if cx.work.is_spent() || groups > COMPARED_MAX {
                 return None;
             }
-            best = best.into_iter().chain(best_for(queues, oldest, cx).map(|rank| (rank, oldest))).min();
+            if is_ranked(queues, oldest) {
+                best = best.into_iter().chain(best_for(queues, oldest, cx).map(|rank| (rank, oldest))).min();
+            }
             next = WaiterId(oldest.0 + 1);
         }
         let (rank, taker) = best?;
         self.from = rank;
         Some((rank.2, taker))
     }
+}
+
+fn is_ranked(queues: &Queues, waiter: WaiterId) -> bool {
+    queues.consumers.by_key(&waiter).is_some_and(|consumer| consumer.dequeue.is_ranked())
 }
 
 /// The best available channel that a consumer wants, if it is found in time.

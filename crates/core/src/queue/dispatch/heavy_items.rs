@@ -5,7 +5,8 @@
 //!                                                 └─ yes ─► its claim joins the wait queue, so free capacity adds up for it
 //! ```
 //! It is ahead by priority if that is the consumer's order. In an order with turns, it is ahead if its turn comes
-//! first (see [`super::limit_turns`]), and otherwise if it is older.
+//! first (see [`super::limit_turns`]), and otherwise if it is older. Queues take turns, so in another queue it is ahead if its
+//! consumer has waited longer.
 //! Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
 
 use std::collections::BTreeSet;
@@ -123,13 +124,14 @@ fn overtaken_by(
         cx.work.spend(compared.len());
         compared.sort_by_cached_key(|other| turn_after(&queues.channels, picker, stop, *other));
     }
-    // Without turns, and between queues, only age or priority says who is overtaken.
+    // Without turns, only age or priority says who is overtaken.
     let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
     compared.into_iter().find(|other| {
         cx.work.spend(1);
         let row = queues.channel_row(*other);
         let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
             let by_turn = own_turn.and_then(|own| Some(turn_after(&queues.channels, picker, stop, *other)? < own));
+            let by_turn = by_turn.or_else(|| is_turn_of_other_queue(queues, *other, picker, cx));
             matches!(row.blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight > amount)
                 && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
         });
@@ -137,6 +139,18 @@ fn overtaken_by(
         let is_blocked = row.blocked_by.is_some_and(|by| queues.state(row.queue).pools.is_closed(by));
         is_ahead && is_blocked && entry_without_claim(queues, *other, cx).is_some()
     })
+}
+
+/// Whether a consumer has waited longer for a channel of another queue than this one. `None` if none waits for it.
+fn is_turn_of_other_queue(queues: &Queues, slot: Slot<Channel>, picker: &Picker<'_>, cx: &mut Context) -> Option<bool> {
+    let channel = queues.channel_row(slot);
+    if channel.queue == picker.queue || !cx.has(Feature::BestItemFirst) {
+        return None;
+    }
+    let state = queues.state(channel.queue);
+    let wanted = (channel, &*state.taints_of(slot, channel));
+    let (oldest, _) = *state.groups.that_wait_for(slot, wanted, &state.index, COMPARED, &mut cx.work).first()?;
+    Some(queues.state(picker.queue).groups.first_like(picker.dequeue).is_none_or(|own| oldest < own))
 }
 
 /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.

@@ -11,7 +11,7 @@
 //! no wake-up is lost: after each entry, a channel that a waiting consumer could have is in an offer that has not
 //! reached this consumer yet, or the consumer is still to be searched for.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use willow_model::Id;
 
@@ -19,7 +19,7 @@ use super::{
     background_search::{search_in_background, start_sweep},
     blocked_sets::open_blocked_set,
     consumer_groups::Taker,
-    contention::serve_in_order,
+    contention::{Opening, serve_in_order},
     heavy_items::reserve_after_request,
     oversized_items::start_oversized_rechecks,
     take_items::Scope,
@@ -110,7 +110,7 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
             is_done = false;
         }
         if std::mem::take(&mut has_new_capacity) && limiter.has_limits() && cx.has(Feature::BestItemFirst) {
-            serve_in_order(queues, &queues_with_a_choice(queues), limiter, cx);
+            serve_in_order(queues, openings(queues), limiter, cx);
             continue;
         }
         if let Some(channel) = queues.offers.channels.pop_front() {
@@ -130,14 +130,19 @@ pub(in crate::queue) fn serve_consumers(queues: &mut Queues, limiter: &mut Limit
     cx.work.give_back(aside);
 }
 
-/// The queues in which channels have just become available. Empty if that is only one channel.
-fn queues_with_a_choice(queues: &Queues) -> BTreeSet<Slot<QueueRow>> {
+/// What has just become available in each queue. Empty if that is only one channel.
+fn openings(queues: &Queues) -> BTreeMap<Slot<QueueRow>, Vec<Opening>> {
     let Offers { channels, queues: whole, .. } = &queues.offers;
-    let mut changed: BTreeSet<_> = queues.blocked_sets.newly_open_queues().chain(whole.iter().copied()).collect();
-    if !changed.is_empty() || channels.len() > 1 {
-        changed.extend(channels.iter().filter_map(|channel| Some(queues.channels.get(*channel)?.queue)));
+    let mut openings: BTreeMap<_, Vec<_>> = whole.iter().map(|queue| (*queue, vec![Opening::All])).collect();
+    for (queue, blocked_by) in queues.blocked_sets.newly_open() {
+        openings.entry(queue).or_default().push(Opening::Set(blocked_by));
     }
-    changed
+    if !openings.is_empty() || channels.len() > 1 {
+        for (slot, channel) in channels.iter().filter_map(|slot| Some((*slot, queues.channels.get(*slot)?))) {
+            openings.entry(channel.queue).or_default().push(Opening::Channel(slot));
+        }
+    }
+    openings
 }
 
 /// Whether the queue's job is offering channels: then new offers come after them.

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use willow_core::{
-    Outcome, WaiterId,
-    limiter::Selector,
+    Outcome, Reply, WaiterId,
+    limiter::{CreateOverride, Limit, Selector},
     queue::{self, CreateQueue, Delivery, Dequeue, Enqueue, Order, PauseKind},
 };
 use willow_model::{
@@ -13,7 +13,7 @@ use willow_model::{
 };
 
 use crate::support::{
-    check_replay_and_restore,
+    check_replay_and_restore, pattern,
     queue::{Bench, config, data, dequeue, item, of, updatable, with},
 };
 
@@ -35,17 +35,30 @@ impl Workers {
     fn receive(&mut self) {
         let (mut started, mut served) = (Vec::new(), Vec::new());
         for (waiter, reply) in self.bench.logged.take_resolved() {
-            let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = reply else { panic!("{reply:?}") };
-            started.extend(deliveries);
+            started.extend(deliveries_of(reply));
             served.extend(self.waiting.remove(&waiter));
         }
         started.sort_by_key(|delivery| delivery.token.revision);
-        self.starts.extend(started.iter().map(|delivery| data(delivery).to_owned()));
-        self.running.extend(started);
+        self.start(started);
         for request in served {
-            self.waiting.insert(self.bench.wait(request.clone()), request);
+            loop {
+                match self.bench.apply(request.clone()) {
+                    Ok(Outcome::Waiting(waiter)) => break drop(self.waiting.insert(waiter, request)),
+                    reply => self.start(deliveries_of(reply)),
+                }
+            }
         }
     }
+
+    fn start(&mut self, deliveries: Vec<Delivery>) {
+        self.starts.extend(deliveries.iter().map(|delivery| data(delivery).to_owned()));
+        self.running.extend(deliveries);
+    }
+}
+
+fn deliveries_of(reply: Reply) -> Vec<Delivery> {
+    let Ok(Outcome::Queue(queue::Outcome::Dequeued(deliveries))) = reply else { panic!("{reply:?}") };
+    deliveries
 }
 
 fn worker(query: &str, order: Order) -> Dequeue {
@@ -56,6 +69,20 @@ fn limited_to(limit: u64) -> Bench {
     let mut bench = Bench::new(config());
     bench.rule("db", "pool=db", limit);
     bench
+}
+
+/// Guarantees one slot to these key values.
+fn add_share(bench: &mut Bench, key_values: &str) {
+    let (rule, key_values) = (Selector::Name("db".into()), pattern(key_values));
+    let share = CreateOverride {
+        rule,
+        name: "own".into(),
+        key_values,
+        limit: Limit::Unlimited,
+        guarantee: Some(1),
+        anchor: None,
+    };
+    bench.apply(share).expect("a new share");
 }
 
 /// The items that start in a random run, in which the workers with these queries divide the shards 0 to 2. Nobody wants shard 3.
@@ -152,33 +179,103 @@ fn an_urgent_item_goes_first_behind_thousands_that_nobody_wants() {
 }
 
 /// The first six items that start under a limit of 1. Each of two workers has a backlog, and that of `a` is older and more urgent.
-fn starts_of_two(channels: u32, order: &Order, second_queue: &str) -> String {
+fn starts_of_two(channels: u32, orders: [Order; 2], second_queue: &str) -> String {
     let mut bench = limited_to(0);
     bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
-    let kinds = [("a", "q"), ("b", second_queue)].map(|(kind, queue)| (kind, Selector::Name(queue.into())));
-    let requests =
-        kinds.clone().map(|(kind, queue)| Dequeue { queue, ..worker(&format!("kind = {kind:?}"), order.clone()) });
-    let mut workers = Workers::new(bench, requests);
-    for (kind, queue) in kinds {
+    let queue_of = |kind: &str| Selector::Name(if kind == "a" { "q" } else { second_queue }.into());
+    let request = |(kind, order)| Dequeue { queue: queue_of(kind), ..worker(&format!("kind = {kind:?}"), order) };
+    let mut workers = Workers::new(bench, ["a", "b"].into_iter().zip(orders).map(request));
+    for kind in ["a", "b"] {
         let new = |n| item(&format!("pool=db kind={kind} n={}", n % channels), kind);
         let items = (0..9).map(|n| with(new(n), |options| options.priority = Some((kind == "a").into()))).collect();
-        workers.bench.logged.call(Enqueue { queue, items });
+        workers.bench.logged.call(Enqueue { queue: queue_of(kind), items });
     }
     workers.bench.set_limit("db", 1);
     for _ in 0..6 {
         workers.receive();
         let done = workers.running.pop().expect("the slot is in use");
-        let queue = Selector::Name(if data(&done) == "a" { "q" } else { second_queue }.into());
-        workers.bench.logged.call(queue::Ack { queue, items: vec![of(&done)] });
+        workers.bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
     }
     workers.starts.concat()
 }
 
+fn orders() -> [Order; 6] {
+    [
+        Order::Priority,
+        Order::Oldest,
+        fair(),
+        Order::RoundRobin { cursor: "c".into() },
+        Order::Random,
+        Order::LongestIdle,
+    ]
+}
+
 #[test]
-fn queues_and_fair_workers_take_turns() {
+fn only_workers_of_one_queue_that_go_by_priority_take_no_turns() {
     for channels in [1, 9] {
-        assert_eq!(starts_of_two(channels, &Order::Priority, "q"), "aaaaaa");
-        assert_eq!(starts_of_two(channels, &Order::Priority, "other"), "ababab");
-        assert_eq!(starts_of_two(channels, &fair(), "q"), "ababab");
+        for ((first, a), (second, b)) in
+            orders().into_iter().enumerate().flat_map(|a| orders().into_iter().enumerate().map(move |b| (a.clone(), b)))
+        {
+            let orders = [a, b];
+            let expected = if first + second == 0 { "aaaaaa" } else { "ababab" };
+            assert_eq!(starts_of_two(channels, orders.clone(), "q"), expected, "{orders:?}, {channels} channels");
+            assert_eq!(starts_of_two(channels, orders.clone(), "other"), "ababab", "{orders:?}, {channels} channels");
+        }
+    }
+}
+
+#[test]
+fn a_share_goes_before_the_urgent_items_of_another_worker() {
+    for (channels, order) in [1, 9].into_iter().flat_map(|channels| orders().map(|order| (channels, order))) {
+        let mut bench = limited_to(2);
+        add_share(&mut bench, "kind=own");
+        let requests = ["other", "own"].map(|kind| worker(&format!("kind = {kind:?}"), order.clone()));
+        let mut workers = Workers::new(bench, requests);
+        workers.bench.pause(None, PauseKind::Dequeue);
+        for kind in ["other", "own"] {
+            let new = |n| item(&format!("pool=db kind={kind} n={}", n % channels), kind);
+            let items = (0..20).map(|n| with(new(n), |options| options.priority = Some((kind == "other").into())));
+            workers.bench.try_enqueue(items.collect());
+        }
+        workers.bench.resume(None);
+        for step in 0..12 {
+            workers.receive();
+            assert!(
+                workers.running.iter().any(|it| data(it) == "own"),
+                "{order:?}, {channels} channels: {:?}",
+                workers.starts
+            );
+            let done = workers.running.remove(step % 3 % 2);
+            workers.bench.ack(&done);
+        }
+    }
+}
+
+#[test]
+fn heavy_and_light_items_of_two_queues_both_start() {
+    for (urgent, at_once) in [("light", 1), ("light", 100), ("heavy", 1), ("heavy", 100)] {
+        let mut bench = limited_to(0);
+        bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
+        let queue_of = |kind: &str| Selector::Name(if kind == "light" { "q" } else { "other" }.into());
+        let request = |kind| Dequeue { queue: queue_of(kind), max_items: at_once, ..worker("", Order::Priority) };
+        let mut workers = Workers::new(bench, ["light", "heavy"].map(request));
+        for (kind, weight) in [("light", 1), ("heavy", 3)] {
+            let new = |n| item(&format!("pool=db n={n}"), kind);
+            let change = |it: &mut queue::SomeItemOptions| {
+                (it.priority, it.weight) = (Some((kind == urgent).into()), Some(weight))
+            };
+            workers
+                .bench
+                .logged
+                .call(Enqueue { queue: queue_of(kind), items: (0..50).map(|n| with(new(n), change)).collect() });
+        }
+        workers.bench.set_limit("db", 3);
+        for _ in 0..40 {
+            workers.receive();
+            let done = workers.running.remove(0);
+            workers.bench.logged.call(queue::Ack { queue: queue_of(data(&done)), items: vec![of(&done)] });
+        }
+        let heavy = workers.starts.iter().filter(|kind| *kind == "heavy").count();
+        assert!((8..=32).contains(&heavy), "{urgent} is urgent, {at_once} at once: {:?}", workers.starts);
     }
 }

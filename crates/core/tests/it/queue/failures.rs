@@ -281,9 +281,9 @@ fn failure_04_capacity_under_a_contended_limit_reaches_the_consumer_that_can_use
     let second = bench.wait(dequeue("job = \"j7\"", 1, 60_000));
     let third = bench.wait(dequeue("job = \"j3\"", 1, 60_000));
     bench.logged.pass(LEASE_MS);
-    assert_eq!(bench.handed(), [(third, vec!["3".to_owned()])], "the lease of 13 ended; the older item is first");
+    assert_eq!(bench.handed(), [(second, vec!["7".to_owned()])], "the lease of 13 ended; who waits longest is first");
     bench.set_limit("r", 2);
-    assert_eq!(bench.handed(), [(second, vec!["7".to_owned()])]);
+    assert_eq!(bench.handed(), [(third, vec!["3".to_owned()])]);
     bench.set_limit("r", 100);
     let rest = bench.take(dequeue("", 100, 0));
     assert_eq!(rest.len(), 17, "{:?}", rest.iter().map(data).collect::<Vec<_>>());
