@@ -212,14 +212,14 @@ func (w *wanted) differences(rule *willow.Rule, overrides []willow.Override) []s
 		found[override.Name] = true
 		want, isWanted := w.overrides[override.Name]
 		if !isWanted {
-			differences = append(differences, "with "+override.Name)
+			differences = append(differences, "the extra override "+override.Name)
 		} else if !isSame(want, override) {
-			differences = append(differences, "another "+override.Name)
+			differences = append(differences, "a different override "+override.Name)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(w.overrides)) {
 		if !found[name] {
-			differences = append(differences, "without "+name)
+			differences = append(differences, "no override "+name)
 		}
 	}
 	return differences
