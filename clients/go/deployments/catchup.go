@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -38,7 +39,8 @@ func addCatchUp(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		},
 		UpdateFunc: func(e event.UpdateEvent) bool {
 			return (lacksItsVersion(e.ObjectOld) || lacksItsVersion(e.ObjectNew)) && observed(e.ObjectOld) != observed(e.ObjectNew) &&
-				revisionNumber(e.ObjectOld) >= revisionNumber(e.ObjectNew) || mayBeScaledFromZero(e.ObjectOld, e.ObjectNew)
+				revisionNumber(e.ObjectOld) >= revisionNumber(e.ObjectNew) || mayBeScaledFromZero(e.ObjectOld, e.ObjectNew) ||
+				refusedRevision(e.ObjectNew) != "" && Deployment.isRunning(e.ObjectOld.(*unstructured.Unstructured))
 		},
 		DeleteFunc: func(event.DeleteEvent) bool { return false },
 	}
@@ -80,18 +82,62 @@ func (c *catchUp) Reconcile(ctx context.Context, request reconcile.Request) (rec
 // finishScaling corrects [desiredReplicas], which stays old if the only ReplicaSet with pods already has the new size. Kubernetes would see
 // scaling for ever, and start no version. A queued version makes this likely, because the surge pods of an interrupted rollout stay.
 func (r *rollouts) finishScaling(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
-	size := func(set unstructured.Unstructured) int64 { return numberIn(&set, 0, "spec", "replicas") }
-	active := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return size(set) == 0 })
-	wanted := numberIn(object, 1, "spec", "replicas")
-	if len(active) == 0 && wanted > 0 {
-		return r.scaleFromZero(ctx, object, sets)
+	if set, missing := lackingPods(object, sets); set != nil {
+		return r.scaleUp(ctx, object, set, missing)
 	}
-	if len(active) != 1 || size(active[0]) != wanted || active[0].GetAnnotations()[desiredReplicas] == "" {
+	active, wanted := activeOf(sets), numberIn(object, 1, "spec", "replicas")
+	if len(active) != 1 || sizeOf(&active[0]) != wanted || active[0].GetAnnotations()[desiredReplicas] == "" {
 		return nil
 	}
 	err := r.change(ctx, active[0].DeepCopy(), func(annotations map[string]string) { annotations[desiredReplicas] = strconv.FormatInt(wanted, 10) })
 	if client.IgnoreNotFound(err) != nil {
 		return fmt.Errorf("cannot annotate the ReplicaSet %s, so no version starts until %s is scaled again: %w", active[0].GetName(), object.GetName(), err)
+	}
+	return nil
+}
+
+// lackingPods returns the ReplicaSet that gets the pods which a Deployment with a queued version lacks, and their number. Kubernetes
+// does not scale up from zero then. Without surge, it also scales down first, and the refusal of the next version stops it halfway.
+func lackingPods(object *unstructured.Unstructured, sets []unstructured.Unstructured) (*unstructured.Unstructured, int64) {
+	active, wanted := activeOf(sets), numberIn(object, 1, "spec", "replicas")
+	missing := wanted
+	for _, set := range active {
+		if set.GetAnnotations()[desiredReplicas] != strconv.FormatInt(wanted, 10) {
+			// Kubernetes is about to scale.
+			return nil, 0
+		}
+		missing -= sizeOf(&set)
+	}
+	if missing <= 0 || refusedRevision(object) == "" || object.GetDeletionTimestamp() != nil || hasTemplate(sets, templateHash(object)) {
+		return nil, 0
+	}
+	if marked := slices.IndexFunc(sets, isMarkedFor(queuedVersion(object))); len(active) == 0 && marked >= 0 {
+		return &sets[marked], missing
+	}
+	// The newest version has had its turn. If a person has stopped it, or the one that it was about to replace, Kubernetes has noted 0.
+	wasStopped := func(set *unstructured.Unstructured) bool {
+		return set != nil && slices.Contains([]string{"", "0"}, set.GetAnnotations()[desiredReplicas])
+	}
+	newest := newestOf(sets)
+	older := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return set.GetName() == newest.GetName() })
+	if len(active) == 0 && (wasStopped(newest) || wasStopped(newestOf(older))) {
+		return nil, 0
+	}
+	return newest, missing
+}
+
+// scaleUp fails if the ReplicaSet has changed meanwhile.
+func (r *rollouts) scaleUp(ctx context.Context, object, set *unstructured.Unstructured, by int64) error {
+	scaled, wanted := set.DeepCopy(), numberIn(object, 1, "spec", "replicas")
+	err := errors.Join(
+		unstructured.SetNestedField(scaled.Object, sizeOf(set)+by, "spec", "replicas"),
+		unstructured.SetNestedField(scaled.Object, strconv.FormatInt(wanted, 10), "metadata", "annotations", desiredReplicas),
+	)
+	if err == nil {
+		err = r.objects.Patch(ctx, scaled, client.MergeFromWithOptions(set, client.MergeFromWithOptimisticLock{}))
+	}
+	if client.IgnoreNotFound(err) != nil {
+		return fmt.Errorf("cannot scale the ReplicaSet %s, so %s lacks pods until its turn: %w", set.GetName(), object.GetName(), err)
 	}
 	return nil
 }

@@ -83,7 +83,7 @@ type Options struct {
 }
 
 // helpers add the controllers that look after objects outside of their turns.
-var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addCatchUp}
+var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addCatchUp, addRepaired}
 
 // addHelper adds one of the [helpers]. It runs on every replica, for the events that pass the filter.
 func (r *rollouts) addHelper(manager ctrl.Manager, name string, filter predicate.Predicate, workers int, helper reconcile.Reconciler) error {
@@ -227,9 +227,7 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{RequeueAfter: compareEvery}, nil
 	}
 	if err == nil && object != nil {
-		if err = r.watch(ctx, object, oldFailure, replaced); err == nil {
-			r.letOthersPass(ctx, request.NamespacedName)
-		}
+		err = r.watch(ctx, object, oldFailure, replaced)
 	}
 	if err != nil && ctx.Err() != nil && !isRefusal(err) {
 		// The rollout goes on in Kubernetes. Another replica looks after it.
@@ -237,11 +235,14 @@ func (r *rollouts) Reconcile(ctx context.Context, request reconcile.Request) (re
 		return reconcile.Result{}, nil
 	}
 	r.items.RecordFailure(request, err)
-	if !r.hasStarted(ctx, object, slot) {
+	hasStarted := r.hasStarted(ctx, object, slot)
+	if !hasStarted {
 		r.items.Refund(request)
-		if err != nil && !slot.sent.IsZero() && time.Since(slot.began) >= r.slowFailure {
-			r.items.Yield(request)
-		}
+	}
+	// A retry keeps its position, and so would each later version that replaces it.
+	isSlow := !slot.sent.IsZero() && time.Since(slot.began) >= r.slowFailure
+	if errors.Is(err, errDeadline) || err != nil && !hasStarted && isSlow {
+		r.items.Yield(request)
 	}
 	if errors.Is(err, errNotRegained) {
 		return reconcile.Result{RequeueAfter: compareEvery}, nil

@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 
@@ -30,6 +31,8 @@ const createError = "ReplicaSetCreateError"
 
 // deadlineExceeded is the reason in the status of a Deployment whose rollout has failed.
 const deadlineExceeded = "ProgressDeadlineExceeded"
+
+var errDeadline = errors.New("has exceeded its deadline")
 
 // namesBeforeCause matches the start of such an error. With long names, a reason would end before its cause.
 var namesBeforeCause = regexp.MustCompile(`^Failed to create new replica set "[^"]*": (replicasets\.apps "[^"]*" is forbidden: )?`)
@@ -106,7 +109,7 @@ func deploymentProgress(object *unstructured.Unstructured) (bool, error) {
 		return true, nil
 	}
 	if hasMissedDeadline(object) {
-		return false, fmt.Errorf("the rollout of %s has exceeded its deadline", object.GetName())
+		return false, fmt.Errorf("the rollout of %s %w", object.GetName(), errDeadline)
 	}
 	wanted, updated := numberIn(object, 1, "spec", "replicas"), numberIn(object, 0, "status", "updatedReplicas")
 	isDone := updated >= wanted && numberIn(object, 0, "status", "replicas") <= updated && numberIn(object, 0, "status", "availableReplicas") >= updated

@@ -16,7 +16,7 @@ const (
 	outagePrefix = "no rollout can begin, because "
 	unavailable  = outagePrefix + "Willow is unavailable; see the log of the controller"
 	denied       = outagePrefix + "Willow denies the controller access; see the log of the controller"
-	outdated     = outagePrefix + "the controller has used another restore of Willow, which replaces this one; see the event WillowUnavailable"
+	otherRestore = outagePrefix + "the controller has used another restore of Willow, which replaces this one; see the event WillowUnavailable"
 	// waitsForTurn replaces a reason that no longer holds, until the reporter has a better one.
 	waitsForTurn = "waits for its turn"
 	// outageFailures is how many comparisons in a row must fail. An election in Willow is no outage.
@@ -80,7 +80,7 @@ func reasonOf(failure error) string {
 	case errors.Is(failure, willow.ErrUnauthenticated) || errors.Is(failure, willow.ErrForbidden):
 		return denied
 	case errors.Is(failure, willow.ErrClusterReplaced):
-		return outdated
+		return otherRestore
 	case errors.Is(failure, errNameMayReturn):
 		return outagePrefix + errNameMayReturn.Error()
 	case errors.Is(failure, errNoIdentity):

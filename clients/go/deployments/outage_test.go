@@ -22,7 +22,7 @@ func TestAWaitingObjectNamesAnOutage(t *testing.T) {
 		{context.DeadlineExceeded, "2 before it"},
 		{context.DeadlineExceeded, unavailable},
 		{willow.ErrUnauthenticated, denied},
-		{willow.ErrClusterReplaced, outdated},
+		{willow.ErrClusterReplaced, otherRestore},
 		{errNoIdentity, outagePrefix + errNoIdentity.Error() + "; see the log of the controller"},
 		{willow.ErrQueueNotFound, "waits for its turn"},
 	} {

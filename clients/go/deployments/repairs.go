@@ -4,14 +4,15 @@ import (
 	"context"
 	"fmt"
 	"strconv"
-	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/client-go/util/workqueue"
+	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/controller/priorityqueue"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 	"sigs.k8s.io/controller-runtime/pkg/handler"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
 	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -23,10 +24,13 @@ const repairPriority = 100
 // mostRepairs is how many repairs in a row go first. Otherwise, an object that changes faster than it rolls out would starve the others.
 const mostRepairs = 3
 
+// mostRollbacks is how many rollbacks keep the slot of a rollout.
+const mostRollbacks = 3
+
 // inLine adds objects to the queue, and removes deleted ones. Repairs go first.
 func (r *rollouts) inLine() handler.EventHandler {
 	type queue = workqueue.TypedRateLimitingInterface[reconcile.Request]
-	add := func(object client.Object, to queue) {
+	add := func(object client.Object, priority int, to queue) {
 		request := reconcile.Request{NamespacedName: client.ObjectKeyFromObject(object)}
 		priorities, has := to.(priorityqueue.PriorityQueue[reconcile.Request])
 		if !has {
@@ -34,11 +38,15 @@ func (r *rollouts) inLine() handler.EventHandler {
 			return
 		}
 		// Without a priority, objects that have waited since before the controller started would go last.
-		priorities.AddWithOpts(priorityqueue.AddOpts{Priority: new(priorityOf(r.kind, object))}, request)
+		priorities.AddWithOpts(priorityqueue.AddOpts{Priority: &priority}, request)
 	}
 	return handler.Funcs{
-		CreateFunc: func(_ context.Context, e event.CreateEvent, to queue) { add(e.Object, to) },
-		UpdateFunc: func(_ context.Context, e event.UpdateEvent, to queue) { add(e.ObjectNew, to) },
+		CreateFunc: func(_ context.Context, e event.CreateEvent, to queue) {
+			add(e.Object, priorityOf(r.kind, e.Object), to)
+		},
+		UpdateFunc: func(_ context.Context, e event.UpdateEvent, to queue) {
+			add(e.ObjectNew, priorityAfter(r.kind, e.ObjectOld, e.ObjectNew), to)
+		},
 		DeleteFunc: func(ctx context.Context, e event.DeleteEvent, _ queue) {
 			// This context ends when the function returns.
 			go r.afterDeletion(context.WithoutCancel(ctx), e.Object)
@@ -54,6 +62,17 @@ func priorityOf(kind Kind, object client.Object) int {
 		return repairPriority
 	}
 	return 0
+}
+
+// priorityAfter also knows that a version has just interrupted a rollout. The slot is freed before the status shows the pods of that one.
+func priorityAfter(kind Kind, before, after client.Object) int {
+	old, isUnstructured := before.(*unstructured.Unstructured)
+	if isUnstructured && before.GetUID() == after.GetUID() && kind.isRunning(old) && refusedRevision(after) != "" {
+		if incomplete := incompleteRollouts(after.(*unstructured.Unstructured)); 0 < incomplete && incomplete <= mostRepairs {
+			return max(repairPriority, priorityOf(kind, after))
+		}
+	}
+	return priorityOf(kind, after)
 }
 
 // rollbacks counts the changes of the template during a turn. They need no turn, and alternating ones would keep the slot for ever.
@@ -72,20 +91,46 @@ func (r *rollbacks) areTooMany(object *unstructured.Unstructured) bool {
 		}
 		r.generation, r.template = object.GetGeneration(), template
 	}
-	return r.count > mostRepairs
+	return r.count > mostRollbacks
 }
 
-// letOthersPass delays the next version of an object that has used up its repairs. Otherwise, Willow would hand it the slot in the
-// step that frees it, before the waiting requests of other kinds and clusters.
-func (r *rollouts) letOthersPass(ctx context.Context, key client.ObjectKey) {
-	object := r.kind.object()
-	if r.objects.Get(ctx, key, object) != nil || !isHeld(r.kind, object) || incompleteRollouts(object) <= mostRepairs {
-		return
+// repaired takes [repairPriority] from the item of a waiting object at the moment when its pods are back. At other times, a person may
+// have set that priority.
+type repaired struct{ *rollouts }
+
+func addRepaired(manager ctrl.Manager, rollouts *rollouts, name string) error {
+	if rollouts.kind.GroupVersionKind != Deployment.GroupVersionKind {
+		return nil
 	}
+	heals := predicate.Funcs{
+		CreateFunc: func(event.CreateEvent) bool { return false },
+		UpdateFunc: func(e event.UpdateEvent) bool {
+			return isHeld(Deployment, e.ObjectOld) && isBroken(Deployment, e.ObjectOld) && !isBroken(Deployment, e.ObjectNew)
+		},
+		DeleteFunc: func(event.DeleteEvent) bool { return false },
+	}
+	return rollouts.addHelper(manager, name+"-repaired", heals, 4, &repaired{rollouts})
+}
+
+// Reconcile looks at one Deployment.
+func (r *repaired) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
 	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
-	// After a failure, it goes first this once.
-	_, _ = r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: &willow.Search{Where: r.whereObject(key)}, Delay: new(willow.MillisOf(time.Second))})
+	waiting := willow.InStates(willow.ItemStateWaiting, willow.ItemStateDelayed)
+	page, err := r.queue.Query(ctx, &willow.Search{Where: r.whereObject(request.NamespacedName)}, waiting)
+	// This comes second, so that the item is not newer than the object.
+	object := r.kind.object()
+	if r.objects.Get(ctx, request.NamespacedName, object) != nil || !isHeld(r.kind, object) || isBroken(r.kind, object) {
+		return reconcile.Result{}, nil
+	}
+	if err == nil && len(page.Items) > 0 && page.Items[0].Priority == repairPriority {
+		_, err = r.queue.ChangeItems(ctx, willow.ChangeItemsRequest{Query: r.ifUnchanged(page.Items[0]), Priority: new(int32(0))})
+	}
+	if err != nil {
+		// The keeper reports an outage.
+		return reconcile.Result{RequeueAfter: roundTimeout}, nil
+	}
+	return reconcile.Result{}, nil
 }
 
 // incompleteRollouts counts the versions that have started since the last complete one. It is 0 if that is unknown.
@@ -98,6 +143,10 @@ func incompleteRollouts(object *unstructured.Unstructured) int {
 	var complete int
 	_, _ = fmt.Sscanf(message, "revision %d", &complete)
 	refused, _ := strconv.Atoi(refusedRevision(object))
+	if refused > 0 && withdrawnRevision(object) == "" {
+		// The annotation of the revision may come from an exported manifest.
+		return refused - 1 - complete
+	}
 	return max(refused-1, revisionNumber(object)) - complete
 }
 

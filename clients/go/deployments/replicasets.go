@@ -64,6 +64,24 @@ func (r *rollouts) isReverted(ctx context.Context, object *unstructured.Unstruct
 	return name != ""
 }
 
+// newestOf returns the ReplicaSet with the highest revision, or nil.
+func newestOf(sets []unstructured.Unstructured) *unstructured.Unstructured {
+	var newest *unstructured.Unstructured
+	for i := range sets {
+		if newest == nil || revisionNumber(&sets[i]) > revisionNumber(newest) {
+			newest = &sets[i]
+		}
+	}
+	return newest
+}
+
+func sizeOf(set *unstructured.Unstructured) int64 { return numberIn(set, 0, "spec", "replicas") }
+
+// activeOf returns the ReplicaSets that should have pods.
+func activeOf(sets []unstructured.Unstructured) []unstructured.Unstructured {
+	return slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return sizeOf(&set) == 0 })
+}
+
 func hasTemplate(sets []unstructured.Unstructured, hash string) bool {
 	return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool { return templateHash(&set) == hash })
 }

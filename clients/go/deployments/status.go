@@ -50,6 +50,11 @@ func (r *rollouts) count(ctx context.Context, object *unstructured.Unstructured)
 			return err
 		}
 	}
+	if status, _ := changed.Object["status"].(map[string]any); numberIn(object, 1, "spec", "replicas") == 0 &&
+		numberIn(object, 0, "status", "observedGeneration") >= object.GetGeneration() {
+		// Scaling has made it current. Without pods, "kubectl rollout status" would say that the queued version runs.
+		status["observedGeneration"] = object.GetGeneration() - 1
+	}
 	renewRefusal(changed, time.Now())
 	updateAvailability(changed, time.Now())
 	if equality.Semantic.DeepEqual(object, changed) {
@@ -111,14 +116,14 @@ func editCondition(object *unstructured.Unstructured, name string, fields map[st
 // its rollout was interrupted: see isBroken.
 func podsOf(object *unstructured.Unstructured, sets []unstructured.Unstructured) map[string]int64 {
 	pods := map[string]int64{"replicas": 0, "updatedReplicas": 0, "readyReplicas": 0, "availableReplicas": 0, "unavailableReplicas": 0}
-	wanted := int64(0)
+	wanted, newest := int64(0), newestOf(sets)
 	for i := range sets {
 		set := &sets[i]
 		wanted += numberIn(set, 0, "spec", "replicas")
 		for _, field := range []string{"replicas", "readyReplicas", "availableReplicas"} {
 			pods[field] += numberIn(set, 0, "status", field)
 		}
-		if set.GetAnnotations()[revisionOf] == object.GetAnnotations()[revisionOf] {
+		if set == newest {
 			pods["updatedReplicas"] += numberIn(set, 0, "status", "replicas")
 		}
 	}

@@ -28,7 +28,7 @@ func queuedVersion(object *unstructured.Unstructured) string {
 	return refusedRevision(object) + "-" + templateHash(object)
 }
 
-func standsInFor(version string) func(unstructured.Unstructured) bool {
+func isMarkedFor(version string) func(unstructured.Unstructured) bool {
 	return func(set unstructured.Unstructured) bool {
 		return version != "" && set.GetLabels()[runsUntil] == version
 	}
@@ -47,8 +47,8 @@ func (r *rollouts) markRunning(ctx context.Context, object *unstructured.Unstruc
 		return errors.Join(failures...)
 	}
 	queued := queuedVersion(object)
-	active := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return numberIn(&set, 0, "spec", "replicas") == 0 })
-	if queued == "" || len(active) == 0 || slices.ContainsFunc(sets, standsInFor(queued)) {
+	active := activeOf(sets)
+	if queued == "" || len(active) == 0 || slices.ContainsFunc(sets, isMarkedFor(queued)) {
 		return nil
 	}
 	available := func(set *unstructured.Unstructured) int64 { return numberIn(set, 0, "status", "availableReplicas") }
@@ -72,25 +72,4 @@ func mayBeScaledFromZero(before, after client.Object) bool {
 	old, object := before.(*unstructured.Unstructured), after.(*unstructured.Unstructured)
 	hadNone := numberIn(old, 1, "spec", "replicas") == 0 || numberIn(object, 0, "status", "replicas") == 0
 	return hadNone && numberIn(object, 1, "spec", "replicas") > 0 && !slices.Contains([]string{"", "1"}, refusedRevision(object))
-}
-
-// scaleFromZero gives the marked ReplicaSet its pods back.
-func (r *rollouts) scaleFromZero(ctx context.Context, object *unstructured.Unstructured, sets []unstructured.Unstructured) error {
-	at := slices.IndexFunc(sets, standsInFor(queuedVersion(object)))
-	if at < 0 || object.GetDeletionTimestamp() != nil || hasTemplate(sets, templateHash(object)) {
-		return nil
-	}
-	last := sets[at]
-	scaled, wanted := last.DeepCopy(), numberIn(object, 1, "spec", "replicas")
-	err := errors.Join(
-		unstructured.SetNestedField(scaled.Object, wanted, "spec", "replicas"),
-		unstructured.SetNestedField(scaled.Object, strconv.FormatInt(wanted, 10), "metadata", "annotations", desiredReplicas),
-	)
-	if err == nil {
-		err = r.objects.Patch(ctx, scaled, client.MergeFromWithOptions(&last, client.MergeFromWithOptimisticLock{}))
-	}
-	if client.IgnoreNotFound(err) != nil {
-		return fmt.Errorf("cannot scale the ReplicaSet %s, so %s has no pods until its turn: %w", last.GetName(), object.GetName(), err)
-	}
-	return nil
 }

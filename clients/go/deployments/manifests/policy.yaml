@@ -268,6 +268,14 @@ spec:
     message: >-
       this Job has had its turn in the queue of Willow, and `suspend: true` would stop it; wait until it is done, or remove the annotation
       willow.dev/queue first
+  # With its old turn, a stopped Job would never be queued.
+  - expression: >-
+      oldObject == null || !object.spec.?suspend.orValue(false) || 'willow.dev/queue' in oldObject.metadata.?annotations.orValue({}) ||
+      !('willow.dev/turn' in object.metadata.annotations) ||
+      object.metadata.annotations[?'willow.dev/turn-for'].orValue(object.metadata.uid) != object.metadata.uid ||
+      oldObject.status.?conditions.orValue([]).exists(c, c.type in ['Complete', 'Failed'])
+    message: >-
+      this stopped Job still names its last turn in the queue of Willow; try again when the controller has removed the annotation willow.dev/turn
 ---
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicyBinding

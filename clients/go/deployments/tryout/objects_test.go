@@ -205,6 +205,23 @@ func jobAppliedAgain(s *stage) string {
 	return "refused while it runs, and it goes on; harmless later"
 }
 
+func jobStoppedUnseen(s *stage) string {
+	s.killControllers()
+	s.kubectl("apply -f %s", s.jobManifest("report", "suspend: true,"))
+	s.kubectl("annotate job report %s- %s=ended/turn", deployments.Queue, deployments.Turn)
+	annotate := func() error {
+		_, err := s.try("kubectl --namespace " + s.namespace + " annotate job report " + deployments.Queue + "=yes")
+		return err
+	}
+	if err := annotate(); err == nil || !strings.Contains(err.Error(), "still names its last turn") {
+		s.fail("it is not refused with a cure: %v", err)
+	}
+	s.restartController()
+	s.until("the annotation is accepted", func() bool { return annotate() == nil })
+	s.until("it is done", func() bool { return s.job("report").Status.Succeeded == 1 })
+	return "refused with a cure, and queued afterwards"
+}
+
 func frozen(s *stage) string {
 	s.running("web")
 	s.run(`willow queue taint deployments --query 'namespace = "%s"' --with frozen`, s.namespace)

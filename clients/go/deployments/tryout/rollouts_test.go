@@ -6,6 +6,7 @@ import (
 	"time"
 
 	apps "k8s.io/api/apps/v1"
+	"k8s.io/apimachinery/pkg/util/intstr"
 
 	"github.com/willow-project/willow/clients/go/deployments"
 )
@@ -202,6 +203,10 @@ func scaledToZeroWhileHeld(s *stage) string {
 	s.untilSays("web", "limited")
 	s.kubectl("scale deployment/web --replicas 0")
 	s.until("it has no pods", func() bool { return s.images("web") == "" })
+	s.until("the status has no pods", func() bool { return s.get("web").Status.Replicas == 0 })
+	s.until("`rollout status` waits", func() bool {
+		return !strings.Contains(s.kubectl("rollout status deployment/web --watch=false"), "successfully")
+	})
 	s.never("it leaves the queue", func() bool { return s.versions("web") > 1 })
 	s.kubectl("scale deployment/web --replicas 2")
 	s.until("the old version is back", func() bool { return s.images("web") != "" })
@@ -209,6 +214,21 @@ func scaledToZeroWhileHeld(s *stage) string {
 	free()
 	s.untilDone("web", good+"-2")
 	return "stays queued"
+}
+
+func changedTwiceWithoutSurge(s *stage) string {
+	s.running("web", replicas(1), func(deployment *apps.Deployment) {
+		deployment.Spec.Strategy.RollingUpdate = &apps.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt(0)), MaxUnavailable: new(intstr.FromInt(1))}
+	})
+	free := s.fill()
+	s.setImage("web", good+"-2")
+	s.untilHeld("web")
+	// Kubernetes leaves this state if the second change comes within milliseconds of a turn.
+	s.kubectl("scale replicasets --selector app=web --replicas 0")
+	s.until("the ReplicaSet has its size back", func() bool { return s.kubectl("get replicasets --selector app=web --output 'jsonpath={.items[*].spec.replicas}'") == "1" })
+	free()
+	s.untilDone("web", good+"-2")
+	return "they come back"
 }
 
 func stoppedAfterUndo(s *stage) string {
