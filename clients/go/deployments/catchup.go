@@ -114,13 +114,16 @@ func lackingPods(object *unstructured.Unstructured, sets []unstructured.Unstruct
 	if marked := slices.IndexFunc(sets, isMarkedFor(queuedVersion(object))); len(active) == 0 && marked >= 0 {
 		return &sets[marked], missing
 	}
-	// The newest version has had its turn. If a person has stopped it, or the one that it was about to replace, Kubernetes has noted 0.
-	wasStopped := func(set *unstructured.Unstructured) bool {
-		return set != nil && slices.Contains([]string{"", "0"}, set.GetAnnotations()[desiredReplicas])
-	}
+	// Otherwise, no rollout was interrupted, or its ReplicaSet is deleted. An older version may be unsafe by now.
 	newest := newestOf(sets)
-	older := slices.DeleteFunc(slices.Clone(sets), func(set unstructured.Unstructured) bool { return set.GetName() == newest.GetName() })
-	if len(active) == 0 && (wasStopped(newest) || wasStopped(newestOf(older))) {
+	if newest == nil || revisionNumber(newest) <= completeRevision(object) || revisionNumber(newest) < revisionNumber(object) {
+		return nil, 0
+	}
+	// If a person has stopped the Deployment, Kubernetes has noted 0 in the versions that had pods then.
+	wasStopped := func(set unstructured.Unstructured) bool {
+		return revisionNumber(&set) >= completeRevision(object) && slices.Contains([]string{"", "0"}, set.GetAnnotations()[desiredReplicas])
+	}
+	if len(active) == 0 && slices.ContainsFunc(sets, wasStopped) {
 		return nil, 0
 	}
 	return newest, missing

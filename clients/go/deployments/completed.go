@@ -2,6 +2,7 @@ package deployments
 
 import (
 	"context"
+	"fmt"
 	"strings"
 	"time"
 
@@ -15,6 +16,13 @@ const rolledOut = "willow.dev/RolledOut"
 
 func versionOf(object *unstructured.Unstructured) string {
 	return "revision " + object.GetAnnotations()[revisionOf] + ", template " + templateHash(object)
+}
+
+// completeRevision is the one that [rolledOut] names, or 0.
+func completeRevision(object *unstructured.Unstructured) (revision int) {
+	message, _ := conditionOf(object, rolledOut)["message"].(string)
+	_, _ = fmt.Sscanf(message, "revision %d", &revision)
+	return revision
 }
 
 // hasCompleted reports whether the current version was rolled out, even if it lacks pods by now.

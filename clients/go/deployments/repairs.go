@@ -2,7 +2,7 @@ package deployments
 
 import (
 	"context"
-	"fmt"
+
 	"strconv"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
@@ -135,13 +135,11 @@ func (r *repaired) Reconcile(ctx context.Context, request reconcile.Request) (re
 
 // incompleteRollouts counts the versions that have started since the last complete one. It is 0 if that is unknown.
 func incompleteRollouts(object *unstructured.Unstructured) int {
-	message, isNoted := conditionOf(object, rolledOut)["message"].(string)
 	// Earlier releases write neither.
-	if !isNoted && own(object, turnGeneration) == "" {
+	if conditionOf(object, rolledOut) == nil && own(object, turnGeneration) == "" {
 		return 0
 	}
-	var complete int
-	_, _ = fmt.Sscanf(message, "revision %d", &complete)
+	complete := completeRevision(object)
 	refused, _ := strconv.Atoi(refusedRevision(object))
 	if refused > 0 && withdrawnRevision(object) == "" {
 		// The annotation of the revision may come from an exported manifest.

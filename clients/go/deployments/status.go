@@ -131,7 +131,7 @@ func podsOf(object *unstructured.Unstructured, sets []unstructured.Unstructured)
 		// All have the version before. If they were called updated, "kubectl rollout status" would say that the new version runs.
 		pods["updatedReplicas"] = 0
 	}
-	pods["unavailableReplicas"] = max(0, wanted-pods["availableReplicas"])
+	pods["unavailableReplicas"] = max(0, max(wanted, numberIn(object, 1, "spec", "replicas"))-pods["availableReplicas"])
 	for field, count := range pods {
 		// Kubernetes leaves out what is 0.
 		if _, isSet, _ := unstructured.NestedFieldNoCopy(object.Object, "status", field); count == 0 && !isSet {

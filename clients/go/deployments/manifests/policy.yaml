@@ -263,10 +263,10 @@ spec:
   # Tools that apply a manifest again would stop the Job, and Kubernetes would delete its pods.
   - expression: >-
       oldObject == null || !object.spec.?suspend.orValue(false) || oldObject.spec.?suspend.orValue(false) ||
-      !('willow.dev/turn' in oldObject.metadata.?annotations.orValue({})) ||
+      !oldObject.metadata.?annotations.orValue({}).exists(name, name in ['willow.dev/turn', 'willow.dev/queue']) ||
       oldObject.status.?conditions.orValue([]).exists(c, c.type in ['Complete', 'Failed'])
     message: >-
-      this Job has had its turn in the queue of Willow, and `suspend: true` would stop it; wait until it is done, or remove the annotation
+      this Job has had its turn in the queue of Willow, or runs without one, and `suspend: true` would stop it; wait until it is done, or remove the annotation
       willow.dev/queue first
   # With its old turn, a stopped Job would never be queued.
   - expression: >-

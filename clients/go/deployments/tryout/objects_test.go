@@ -202,6 +202,13 @@ func jobAppliedAgain(s *stage) string {
 		s.fail("it was stopped, and began anew")
 	}
 	s.run("%s", apply)
+	defer s.fill()()
+	urgent := "kubectl --namespace " + s.namespace + " apply -f " + s.jobManifest("urgent", "suspend: true,")
+	s.run("%s", urgent)
+	s.kubectl(`patch job urgent --type merge --patch '{"spec": {"suspend": false}}'`)
+	if _, err := s.try(urgent); err == nil && s.job("urgent").Status.Succeeded == 0 {
+		s.fail("a Job that was started by hand is stopped")
+	}
 	return "refused while it runs, and it goes on; harmless later"
 }
 

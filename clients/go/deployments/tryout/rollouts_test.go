@@ -217,18 +217,24 @@ func scaledToZeroWhileHeld(s *stage) string {
 }
 
 func changedTwiceWithoutSurge(s *stage) string {
-	s.running("web", replicas(1), func(deployment *apps.Deployment) {
-		deployment.Spec.Strategy.RollingUpdate = &apps.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt(0)), MaxUnavailable: new(intstr.FromInt(1))}
+	s.running("web", replicas(2), func(deployment *apps.Deployment) {
+		deployment.Spec.Strategy.RollingUpdate = &apps.RollingUpdateDeployment{MaxSurge: new(intstr.FromInt(0)), MaxUnavailable: new(intstr.FromInt(2))}
 	})
-	free := s.fill()
+	s.setImage("web", bad)
+	s.until("the new version has all pods", func() bool { return s.images("web") == bad+" "+bad })
+	s.run(`willow queue taint deployments --query 'namespace = "%s"' --with frozen`, s.namespace)
 	s.setImage("web", good+"-2")
 	s.untilHeld("web")
-	// Kubernetes leaves this state if the second change comes within milliseconds of a turn.
-	s.kubectl("scale replicasets --selector app=web --replicas 0")
-	s.until("the ReplicaSet has its size back", func() bool { return s.kubectl("get replicasets --selector app=web --output 'jsonpath={.items[*].spec.replicas}'") == "1" })
-	free()
+	// Kubernetes leaves too few pods if the second change comes within milliseconds of a turn.
+	set := s.kubectl("get replicasets --output 'jsonpath={.items[?(@.spec.replicas==2)].metadata.name}'")
+	s.kubectl("scale replicaset %s --replicas 1", set)
+	s.until("it has its size back", func() bool { return s.kubectl("get replicaset %s --output 'jsonpath={.spec.replicas}'", set) == "2" })
+	s.kubectl("delete replicaset %s", set)
+	s.until("its pods are gone", func() bool { return s.images("web") == "" })
+	s.never("an older version takes its place", func() bool { return s.images("web") != "" })
+	s.run(`willow queue taint deployments --query 'namespace = "%s"' --none`, s.namespace)
 	s.untilDone("web", good+"-2")
-	return "they come back"
+	return "they come back, but not those of an older version"
 }
 
 func stoppedAfterUndo(s *stage) string {
