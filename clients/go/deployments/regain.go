@@ -201,7 +201,7 @@ func (r *rollouts) addReturned(ctx context.Context, running, to map[client.Objec
 // It also raises an item that the work queue has brought back after a loss, which all later versions would overtake.
 func (r *rollouts) correctPriority(ctx context.Context, item willow.ItemInfo, object *unstructured.Unstructured) error {
 	// The retry of a failed repair keeps its priority through later versions.
-	isUsedUp := item.Priority == repairPriority && incompleteRollouts(object) > mostRepairs
+	isUsedUp := item.Priority == repairPriority && !mayGoFirst(object)
 	if item.Priority != runningPriority && item.Priority != handler.LowPriority && !isUsedUp {
 		return nil
 	}

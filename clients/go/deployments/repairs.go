@@ -58,17 +58,22 @@ func priorityOf(kind Kind, object client.Object) int {
 	if typed, isUnstructured := object.(*unstructured.Unstructured); isUnstructured && kind.isPausedMidway(typed) {
 		return runningPriority
 	}
-	if isBroken(kind, object) && incompleteRollouts(object.(*unstructured.Unstructured)) <= mostRepairs {
+	if isBroken(kind, object) && mayGoFirst(object.(*unstructured.Unstructured)) {
 		return repairPriority
 	}
 	return 0
+}
+
+// mayGoFirst is false after too many repairs, and after a turn that has created no ReplicaSet, because such turns cannot be counted.
+func mayGoFirst(object *unstructured.Unstructured) bool {
+	return incompleteRollouts(object) <= mostRepairs && own(object, Revision) != withdrawn+refusedRevision(object)
 }
 
 // priorityAfter also knows that a version has just interrupted a rollout. The slot is freed before the status shows the pods of that one.
 func priorityAfter(kind Kind, before, after client.Object) int {
 	old, isUnstructured := before.(*unstructured.Unstructured)
 	if isUnstructured && before.GetUID() == after.GetUID() && kind.isRunning(old) && refusedRevision(after) != "" {
-		if incomplete := incompleteRollouts(after.(*unstructured.Unstructured)); 0 < incomplete && incomplete <= mostRepairs {
+		if object := after.(*unstructured.Unstructured); incompleteRollouts(object) > 0 && mayGoFirst(object) {
 			return max(repairPriority, priorityOf(kind, after))
 		}
 	}

@@ -24,6 +24,17 @@ func TestAVersionThatInterruptsARolloutIsARepairAtOnce(t *testing.T) {
 	}
 }
 
+func TestATurnWithoutAReplicaSetEndsTheRepairs(t *testing.T) {
+	for revision, want := range map[string]int{"2": repairPriority, withdrawn + "2": repairPriority, withdrawn + "3": 0} {
+		object := refused("3")
+		object.SetAnnotations(map[string]string{Queue: "yes", revisionOf: "2", Revision: revision})
+		object.Object["status"].(map[string]any)["availableReplicas"] = int64(0)
+		if priority := priorityOf(Deployment, object); priority != want {
+			t.Error("after the turn", revision, "it has the priority", priority)
+		}
+	}
+}
+
 func TestARepairEndsWhenThePodsAreBack(t *testing.T) {
 	for name, test := range map[string]struct {
 		available      int64

@@ -39,6 +39,7 @@ func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		},
 		UpdateFunc: func(e event.UpdateEvent) bool {
 			isNew := revisionNumber(e.ObjectOld) != revisionNumber(e.ObjectNew) || lastRefused(e.ObjectOld) != lastRefused(e.ObjectNew)
+			isNew = isNew || own(e.ObjectNew, Revision) == withdrawn+own(e.ObjectOld, Revision)
 			isNew = isNew || !isQueued(e.ObjectOld) || e.ObjectOld.GetAnnotations()[Tolerate] != e.ObjectNew.GetAnnotations()[Tolerate]
 			return isQueued(e.ObjectNew) && isNew || recreates(e.ObjectNew) && !recreates(e.ObjectOld)
 		},
@@ -87,10 +88,11 @@ func (r *rollouts) forgetSettings(ctx context.Context, object *unstructured.Unst
 		}
 		admitted, _ := strconv.Atoi(sets[i].GetAnnotations()[Revision])
 		switch revision := revisionNumber(&sets[i]); {
-		case admitted == 0 || admitted == revision || templateHash(&sets[i]) == templateHash(object):
-		case admitted > revision:
+		case admitted == 0 || templateHash(&sets[i]) == templateHash(object):
+		case admitted > revision || own(object, Revision) == withdrawn+strconv.Itoa(admitted):
+			// A turn can be withdrawn just as Kubernetes creates its ReplicaSet.
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Revision, new(withdrawn+strconv.Itoa(admitted))))
-		case strconv.Itoa(revision+1) == lastRefused(object):
+		case admitted < revision && strconv.Itoa(revision+1) == lastRefused(object):
 			// The running version has had no turn, and would look like an older one.
 			failures = append(failures, r.annotateSet(ctx, &sets[i], Revision, nil))
 		}

@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"errors"
 	"maps"
 	"testing"
 
@@ -51,5 +52,19 @@ func TestAnUndoBringsNoUnusedTurnBack(t *testing.T) {
 	}
 	if err := r.objects.Get(t.Context(), client.ObjectKeyFromObject(&set), &set); err != nil || set.GetAnnotations()[Revision] != withdrawn+"3" {
 		t.Error("the policy rejects an undo to it", set.GetAnnotations(), err)
+	}
+}
+
+func TestAnUndoDoesNotBringBackATurnThatWasWithdrawnTooLate(t *testing.T) {
+	for turn, want := range map[string]string{"3": "3", withdrawn + "3": withdrawn + "3"} {
+		object, set := refused("4"), replicaSet("web-3", "3", "mine", 1, 1)
+		object.SetAnnotations(map[string]string{Queue: "yes", Revision: turn})
+		object.Object["spec"] = map[string]any{"template": map[string]any{"metadata": map[string]any{"name": "fourth"}}}
+		set.SetAnnotations(map[string]string{revisionOf: "3", Revision: "3"})
+		r := newRollouts(t, set)
+		err := errors.Join(r.forgetSettings(t.Context(), object, []unstructured.Unstructured{*set}), r.objects.Get(t.Context(), client.ObjectKeyFromObject(set), set))
+		if got := set.GetAnnotations()[Revision]; err != nil || got != want {
+			t.Error(turn, got, err)
+		}
 	}
 }
