@@ -117,11 +117,11 @@ impl Limiter {
         if self.first_blocking(&target, NEWCOMER).is_some() {
             return Vec::new();
         }
-        let watched = |applied: &AppliedLimit| {
-            let slot = applied.bucket.filter(|slot| applied.requested > 0 && self.is_watched(*slot))?;
-            Some((self.buckets.get(slot).line.as_ref()?.bucket_id?, applied.requested))
+        let watched = |(slot, amount)| {
+            let line = self.buckets.get(slot).line.as_ref().filter(|_| self.is_watched(slot))?;
+            Some((line.bucket_id?, amount))
         };
-        target.limits.iter().filter_map(watched).collect()
+        self.competing_in(target.limits.iter(), cx).into_iter().filter_map(watched).collect()
     }
 
     /// Takes back the claim of an item that is no longer in flight, then serves those who wait for the capacity.

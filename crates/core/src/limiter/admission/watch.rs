@@ -102,14 +102,36 @@ impl Limiter {
     /// reserve capacity for a heavier item. A calendar period frees everything at once, and under a concurrency limit, a reservation
     /// would deadlock running items that take holds.
     pub(in crate::limiter) fn note_overtaken_watches(&mut self, limits: &[AppliedLimit], cx: &Context) {
-        for applied in limits.iter().filter(|applied| applied.begun.is_some() && applied.requested > 0) {
-            if let Some(bucket) = applied.bucket.and_then(|slot| self.buckets.get(slot).line.as_ref()?.bucket_id)
-                && self.rule_set.terms(applied.limit).limit.calendar().is_none()
-                && cx.has(Feature::HeavyItemsInWindows)
-            {
-                self.overtaken_watches.push((bucket, applied.requested));
+        if self.known_buckets.is_empty() || !cx.has(Feature::HeavyItemsInWindows) {
+            return;
+        }
+        let is_sliding = |applied: &&AppliedLimit| {
+            applied.begun.is_some() && self.rule_set.terms(applied.limit).limit.calendar().is_none()
+        };
+        for (slot, amount) in self.competing_in(limits.iter().filter(is_sliding), cx) {
+            let bucket = self.buckets.get(slot).line.as_ref().and_then(|line| line.bucket_id);
+            self.overtaken_watches.extend(bucket.map(|bucket| (bucket, amount)));
+        }
+    }
+
+    /// The buckets whose watchers compete with a request under these limits, each with its amount. The items of a share watch the
+    /// bucket of that share, also if its rule blocks them.
+    pub(super) fn competing_in<'a>(
+        &self,
+        limits: impl Iterator<Item = &'a AppliedLimit>,
+        cx: &Context,
+    ) -> Vec<(Slot<Bucket>, u64)> {
+        let mut buckets = Vec::new();
+        for (slot, amount) in limits.filter_map(|it| Some((it.bucket?, it.requested))).filter(|(_, amount)| *amount > 0)
+        {
+            let shares = self.share_buckets(self.buckets.get(slot)).filter(|_| cx.has(Feature::BestItemFirst));
+            for bucket in std::iter::once(slot).chain(shares) {
+                if !buckets.contains(&(bucket, amount)) {
+                    buckets.push((bucket, amount));
+                }
             }
         }
+        buckets
     }
 
     pub(crate) fn take_overtaken_watches(&mut self) -> Vec<(BucketId, u64)> {

@@ -5,8 +5,8 @@
 //!                                                 └─ yes ─► its claim joins the wait queue, so free capacity adds up for it
 //! ```
 //! It is ahead by priority if that is the consumer's order. In an order with turns, it is ahead if its turn comes
-//! first (see [`super::limit_turns`]), and otherwise if it is older. Queues take turns, so in another queue it is ahead if its
-//! consumer has waited longer.
+//! first (see [`super::limit_turns`]), and otherwise if it is older. If its consumer [takes turns](super::contention) with that of the light
+//! item, it is ahead once that one has waited longer.
 //! Only being overtaken causes a reservation. So items of equal weight are always delivered in the order of their consumers.
 
 use std::collections::BTreeSet;
@@ -131,7 +131,7 @@ fn overtaken_by(
         let row = queues.channel_row(*other);
         let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
             let by_turn = own_turn.and_then(|own| Some(turn_after(&queues.channels, picker, stop, *other)? < own));
-            let by_turn = by_turn.or_else(|| is_turn_of_other_queue(queues, *other, picker, cx));
+            let by_turn = by_turn.or_else(|| is_turn_of_other(queues, *other, picker, cx));
             matches!(row.blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight > amount)
                 && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
         });
@@ -141,16 +141,22 @@ fn overtaken_by(
     })
 }
 
-/// Whether a consumer has waited longer for a channel of another queue than this one. `None` if none waits for it.
-fn is_turn_of_other_queue(queues: &Queues, slot: Slot<Channel>, picker: &Picker<'_>, cx: &mut Context) -> Option<bool> {
-    let channel = queues.channel_row(slot);
-    if channel.queue == picker.queue || !cx.has(Feature::BestItemFirst) {
+/// Whether it is the turn of a consumer that waits for a heavy channel, if that one takes turns with this one. Within a queue, the heavy
+/// channel can also be ahead in this consumer's own order.
+fn is_turn_of_other(queues: &Queues, slot: Slot<Channel>, picker: &Picker<'_>, cx: &mut Context) -> Option<bool> {
+    if !cx.has(Feature::BestItemFirst) {
         return None;
     }
+    let channel = queues.channel_row(slot);
     let state = queues.state(channel.queue);
     let wanted = (channel, &*state.taints_of(slot, channel));
-    let (oldest, _) = *state.groups.that_wait_for(slot, wanted, &state.index, COMPARED, &mut cx.work).first()?;
-    Some(queues.state(picker.queue).groups.first_like(picker.dequeue).is_none_or(|own| oldest < own))
+    let (other, _) = *state.groups.that_wait_for(slot, wanted, &state.index, COMPARED, &mut cx.work).first()?;
+    let is_older = queues.state(picker.queue).groups.first_like(picker.dequeue).is_none_or(|own| other < own);
+    if channel.queue != picker.queue {
+        return Some(is_older);
+    }
+    let are_ranked = picker.dequeue.is_ranked() && queues.consumers.by_key(&other)?.dequeue.is_ranked();
+    (is_older && !are_ranked).then_some(true)
 }
 
 /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.

@@ -279,3 +279,33 @@ fn heavy_and_light_items_of_two_queues_both_start() {
         assert!((8..=32).contains(&heavy), "{urgent} is urgent, {at_once} at once: {:?}", workers.starts);
     }
 }
+
+#[test]
+fn a_heavy_item_starts_whatever_the_order_of_its_worker_and_the_share_of_its_tenant() {
+    for (order, share) in orders()
+        .into_iter()
+        .flat_map(|order| [None, Some("kind=heavy"), Some("kind=light")].map(|it| (order.clone(), it)))
+    {
+        let mut bench = limited_to(3);
+        share.into_iter().for_each(|key_values| add_share(&mut bench, key_values));
+        // A higher priority goes first among workers that all go by it.
+        let priority = Some((order != Order::Priority).into());
+        let light =
+            |n: u32| with(item(&format!("pool=db kind=light n={n}"), "light"), |options| options.priority = priority);
+        let mut workers = Workers::new(
+            bench,
+            [worker("kind = \"light\"", Order::Priority), worker("kind = \"heavy\"", order.clone())],
+        );
+        workers.bench.try_enqueue((0..5).map(light).collect());
+        workers.receive();
+        workers.bench.enqueue(with(item("pool=db kind=heavy", "heavy"), |options| options.weight = Some(2)));
+        for n in 5..15 {
+            workers.bench.enqueue(light(n));
+            workers.receive();
+            let done = workers.running.remove(0);
+            workers.bench.ack(&done);
+            workers.receive();
+        }
+        assert!(workers.starts.contains(&"heavy".to_owned()), "{order:?}, with the share {share:?}");
+    }
+}
