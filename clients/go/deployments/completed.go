@@ -2,12 +2,16 @@ package deployments
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/types"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/log"
 )
 
 // rolledOut is the condition that names the last version whose rollout has completed. Kubernetes forgets this at a pause or a refusal, and
@@ -57,4 +61,32 @@ func (r *rollouts) noteCompletion(ctx context.Context, object *unstructured.Unst
 		"type": rolledOut, "status": "True", "reason": "RolloutDone", "message": versionOf(object),
 		"lastUpdateTime": now, "lastTransitionTime": now,
 	})
+}
+
+// hidesCompletion reports whether a refusal has just replaced the only sign that the version before was complete. That happens if [Queue]
+// comes together with a new version. All earlier versions would then count as failed repairs.
+func hidesCompletion(before, after client.Object) bool {
+	old, isUnstructured := before.(*unstructured.Unstructured)
+	return isUnstructured && before.GetUID() == after.GetUID() && conditionOf(old, "Progressing")["reason"] == "NewReplicaSetAvailable" &&
+		lastRefused(after) == strconv.Itoa(revisionNumber(old)+1) && completeRevision(after.(*unstructured.Unstructured)) < revisionNumber(old)
+}
+
+// noteEarlierCompletion writes [rolledOut] for a version whose template is gone. It does not conflict with Kubernetes or other replicas.
+func (r *rollouts) noteEarlierCompletion(ctx context.Context, old *unstructured.Unstructured) {
+	// A first installation must not leave what [hasUsedWillow] looks for.
+	if !r.restores.hasChecked.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, compareEvery)
+	defer cancel()
+	at := conditionOf(old, "Progressing")["lastUpdateTime"]
+	// These maps always have an encoding.
+	patch, _ := json.Marshal(map[string]any{"status": map[string]any{"conditions": []any{map[string]any{
+		"type": rolledOut, "status": "True", "reason": "RolloutDone", "message": "revision " + strconv.Itoa(revisionNumber(old)),
+		"lastUpdateTime": at, "lastTransitionTime": at,
+	}}}})
+	err := r.objects.Status().Patch(ctx, old.DeepCopy(), client.RawPatch(types.StrategicMergePatchType, patch))
+	if client.IgnoreNotFound(err) != nil && !processRefusals.say(ctx, err) {
+		log.FromContext(ctx).Error(err, "its next repair may not go first", "object", old.GetName())
+	}
 }

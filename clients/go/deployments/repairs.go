@@ -44,7 +44,10 @@ func (r *rollouts) inLine() handler.EventHandler {
 		CreateFunc: func(_ context.Context, e event.CreateEvent, to queue) {
 			add(e.Object, priorityOf(r.kind, e.Object), to)
 		},
-		UpdateFunc: func(_ context.Context, e event.UpdateEvent, to queue) {
+		UpdateFunc: func(ctx context.Context, e event.UpdateEvent, to queue) {
+			if hidesCompletion(e.ObjectOld, e.ObjectNew) {
+				go r.noteEarlierCompletion(context.WithoutCancel(ctx), e.ObjectOld.(*unstructured.Unstructured))
+			}
 			add(e.ObjectNew, priorityAfter(r.kind, e.ObjectOld, e.ObjectNew), to)
 		},
 		DeleteFunc: func(ctx context.Context, e event.DeleteEvent, _ queue) {

@@ -40,6 +40,7 @@ func addUndoGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
 		UpdateFunc: func(e event.UpdateEvent) bool {
 			isNew := revisionNumber(e.ObjectOld) != revisionNumber(e.ObjectNew) || lastRefused(e.ObjectOld) != lastRefused(e.ObjectNew)
 			isNew = isNew || own(e.ObjectNew, Revision) == withdrawn+own(e.ObjectOld, Revision)
+			isNew = isNew || queuedVersion(e.ObjectOld.(*unstructured.Unstructured)) != queuedVersion(e.ObjectNew.(*unstructured.Unstructured))
 			isNew = isNew || !isQueued(e.ObjectOld) || e.ObjectOld.GetAnnotations()[Tolerate] != e.ObjectNew.GetAnnotations()[Tolerate]
 			return isQueued(e.ObjectNew) && isNew || recreates(e.ObjectNew) && !recreates(e.ObjectOld)
 		},

@@ -92,7 +92,14 @@ func deadlineWhileHeld(s *stage) string {
 func repairGoesFirst(s *stage) string {
 	s.running("web", deadline(enoughSeconds), replicas(2))
 	s.running("next")
-	s.setImage("web", bad)
+	// Versions that have run outside of the queue are no failed repairs.
+	s.kubectl("annotate deployment web %s-", deployments.Queue)
+	for version := range 4 {
+		s.setImage("web", fmt.Sprintf("%s-hotfix-%d", good, version))
+		s.kubectl("rollout status deployment/web")
+	}
+	s.kubectl(`patch deployment web --patch '{"metadata": {"annotations": {%q: "yes"}}, `+
+		`"spec": {"template": {"spec": {"containers": [{"name": "web", "image": %q}]}}}}'`, deployments.Queue, bad)
 	s.until("the bad version fails", func() bool {
 		_, err := s.try("kubectl --namespace " + s.namespace + " rollout status deployment/web --timeout 20s")
 		return err != nil && strings.Contains(err.Error(), "progress deadline")
@@ -201,6 +208,15 @@ func zeroReplicas(s *stage) string {
 func scaledToZeroWhileHeld(s *stage) string {
 	free := s.held("web", good+"-2")
 	s.untilSays("web", "limited")
+	marks := func() string {
+		return s.kubectl(`get replicasets --selector app=web --output 'jsonpath={..labels.willow\.dev/runs-until}'`)
+	}
+	s.until("the running version is marked", func() bool { return marks() != "" })
+	first := marks()
+	s.setImage("web", good+"-2b")
+	s.until("the mark follows the queued version", func() bool { return marks() != first })
+	s.setImage("web", good+"-2")
+	s.until("the mark follows the queued version", func() bool { return marks() == first })
 	s.kubectl("scale deployment/web --replicas 0")
 	s.until("it has no pods", func() bool { return s.images("web") == "" })
 	s.until("the status has no pods", func() bool { return s.get("web").Status.Replicas == 0 })
