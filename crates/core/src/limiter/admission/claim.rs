@@ -19,7 +19,7 @@ use crate::{
         state::{
             counters::Amounts,
             rows::{Counter, Waiter, WaiterKind},
-            target::AppliedLimit,
+            target::{AppliedLimit, Target},
         },
     },
     table::Slot,
@@ -117,6 +117,22 @@ impl Limiter {
         if self.first_blocking(&target, NEWCOMER).is_some() {
             return Vec::new();
         }
+        self.watched_in(&target, cx)
+    }
+
+    /// The watched buckets in which a claim would count, whether or not it is blocked.
+    pub(crate) fn watched_for(
+        &self,
+        key_values: &KeyValues,
+        demand: &Demand,
+        cx: &mut Context,
+    ) -> Vec<(BucketId, u64)> {
+        let target = self.target_for(key_values, demand, cx.now_ms);
+        cx.work.spend(target.limits.len());
+        self.watched_in(&target, cx)
+    }
+
+    fn watched_in(&self, target: &Target, cx: &Context) -> Vec<(BucketId, u64)> {
         let watched = |(slot, amount)| {
             let line = self.buckets.get(slot).line.as_ref().filter(|_| self.is_watched(slot))?;
             Some((line.bucket_id?, amount))

@@ -20,7 +20,7 @@ use super::{
     waiting_claims::join_wait_queue,
 };
 use crate::{
-    Context, Feature,
+    Context, Feature, WaiterId,
     limiter::Limiter,
     queue::{
         PauseKind, Queues,
@@ -84,7 +84,7 @@ pub(super) fn reserve_for_heavier(
     for (bucket, amount) in &buckets {
         let overtaken = overtaken_by(queues, (slot, light), (*bucket, *amount), picker, cx);
         if let Some(heavy) = overtaken.filter(|_| !queues.waiting_claims.is_full()) {
-            join_wait_queue(queues, heavy, *bucket, limiter, cx);
+            reserve(queues, heavy, *bucket, limiter, cx);
         }
     }
     buckets.into_iter().map(|(bucket, _)| bucket).collect()
@@ -104,8 +104,44 @@ pub(super) fn reserve_after_request(
         && entry_without_claim(queues, *slot, cx).is_some()
 });
     if let Some(heavy) = overtaken.filter(|_| !queues.waiting_claims.is_full()) {
-        join_wait_queue(queues, heavy, bucket, limiter, cx);
+        reserve(queues, heavy, bucket, limiter, cx);
     }
+}
+
+/// Lets a heavy channel join the wait queues of its limits. A channel that is ahead of it under one of them joins first. Otherwise, one
+/// reservation could follow another, and that channel would never be tried again.
+fn reserve(queues: &mut Queues, heavy: Slot<Channel>, bucket: Id, limiter: &mut Limiter, cx: &mut Context) {
+    if cx.has(Feature::BestItemFirst) {
+        for (shared, _) in limiter.watched_for(&queues.counter_of(heavy), &queues.demand_of(heavy), cx) {
+            if let Some(rival) =
+                rival_of(queues, heavy, shared, cx).filter(|_| shared != bucket && !queues.waiting_claims.is_full())
+            {
+                join_wait_queue(queues, rival, shared, limiter, cx);
+            }
+        }
+    }
+    join_wait_queue(queues, heavy, bucket, limiter, cx);
+}
+
+/// A channel that this bucket blocks, that a consumer waits for, and that is ahead of the heavy one: by priority in its queue, or else by age.
+fn rival_of(queues: &Queues, heavy: Slot<Channel>, bucket: Id, cx: &mut Context) -> Option<Slot<Channel>> {
+    let (own_queue, entry) = (queues.channel_row(heavy).queue, queues.channel_row(heavy).state.pool_entry?);
+    queues.blocked_sets.closed_by(bucket).take(COMPARED).find_map(|(queue, blocked_by)| {
+        cx.work.spend(1);
+        let order = if queue == own_queue { ChannelOrder::Priority } else { ChannelOrder::Oldest };
+        let first = queues.state(queue).pools.blocked_set(blocked_by)?.in_order(order).next()?;
+        let other = entry_without_claim(queues, first, cx).filter(|other| !other.is_oversized)?;
+        let is_ahead = order.rank(&other, first) < order.rank(&entry, heavy);
+        (is_ahead && oldest_taker(queues, first, cx).is_some()).then_some(first)
+    })
+}
+
+/// The consumer that has waited longest for a channel, even if that is blocked.
+fn oldest_taker(queues: &Queues, slot: Slot<Channel>, cx: &mut Context) -> Option<WaiterId> {
+    let channel = queues.channel_row(slot);
+    let state = queues.state(channel.queue);
+    let wanted = (channel, &*state.taints_of(slot, channel));
+    state.groups.that_wait_for(slot, wanted, &state.index, COMPARED, &mut cx.work).first().map(|(oldest, _)| *oldest)
 }
 
 /// The first of the heavier channels that the bucket blocks, and that are ahead of this one.
@@ -124,11 +160,13 @@ fn overtaken_by(
         cx.work.spend(compared.len());
         compared.sort_by_cached_key(|other| turn_after(&queues.channels, picker, stop, *other));
     }
-    // Without turns, only age or priority says who is overtaken.
+    // Without turns, only age or priority says who is overtaken. The priorities of different queues are unrelated.
     let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
     compared.into_iter().find(|other| {
         cx.work.spend(1);
         let row = queues.channel_row(*other);
+        let is_unrelated = row.queue != picker.queue && cx.has(Feature::BestItemFirst);
+        let order = if is_unrelated { ChannelOrder::Oldest } else { order };
         let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
             let by_turn = own_turn.and_then(|own| Some(turn_after(&queues.channels, picker, stop, *other)? < own));
             let by_turn = by_turn.or_else(|| is_turn_of_other(queues, *other, picker, cx));
@@ -147,12 +185,9 @@ fn is_turn_of_other(queues: &Queues, slot: Slot<Channel>, picker: &Picker<'_>, c
     if !cx.has(Feature::BestItemFirst) {
         return None;
     }
-    let channel = queues.channel_row(slot);
-    let state = queues.state(channel.queue);
-    let wanted = (channel, &*state.taints_of(slot, channel));
-    let (other, _) = *state.groups.that_wait_for(slot, wanted, &state.index, COMPARED, &mut cx.work).first()?;
+    let other = oldest_taker(queues, slot, cx)?;
     let is_older = queues.state(picker.queue).groups.first_like(picker.dequeue).is_none_or(|own| other < own);
-    if channel.queue != picker.queue {
+    if queues.channel_row(slot).queue != picker.queue {
         return Some(is_older);
     }
     let are_ranked = picker.dequeue.is_ranked() && queues.consumers.by_key(&other)?.dequeue.is_ranked();

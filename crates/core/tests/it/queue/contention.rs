@@ -309,3 +309,44 @@ fn a_heavy_item_starts_whatever_the_order_of_its_worker_and_the_share_of_its_ten
         assert!(workers.starts.contains(&"heavy".to_owned()), "{order:?}, with the share {share:?}");
     }
 }
+
+/// A queue, key values, a weight and a priority. Each has a worker of its own.
+type Stream = (&'static str, &'static str, u32, i32);
+
+/// Whether a single item starts beside streams that never end. All are under a limit of 4, and some under one more.
+fn starts_beside(streams: &[Stream], single: Stream, second_limit: u64) -> bool {
+    let mut bench = limited_to(4);
+    bench.rule("api", "api=x", second_limit);
+    bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
+    let all: Vec<Stream> = streams.iter().copied().chain([single]).collect();
+    let queue_of = |at: usize| Selector::Name(all[at].0.into());
+    let request = |at| Dequeue { queue: queue_of(at), ..worker(&format!("stream = {at}"), Order::Priority) };
+    let mut workers = Workers::new(bench, (0..all.len()).map(request));
+    let add = |workers: &mut Workers, at: usize, n: usize| {
+        let (_, keys, weight, priority) = all[at];
+        let new = item(&format!("pool=db stream={at} n={n} {keys}"), &at.to_string());
+        let items = vec![with(new, |it| (it.weight, it.priority) = (Some(weight), Some(priority)))];
+        workers.bench.logged.call(Enqueue { queue: queue_of(at), items });
+        workers.receive();
+    };
+    (0..5 * streams.len()).for_each(|n| add(&mut workers, n % streams.len(), n));
+    for step in 0..60 {
+        if step == 5 {
+            add(&mut workers, streams.len(), 0);
+        }
+        let done = workers.running.remove(0);
+        let at = data(&done).parse().expect("a stream");
+        if at == streams.len() {
+            return true;
+        }
+        workers.bench.logged.call(queue::Ack { queue: queue_of(at), items: vec![of(&done)] });
+        add(&mut workers, at, 100 + step);
+    }
+    false
+}
+
+#[test]
+fn reservations_for_a_stream_of_heavy_items_starve_no_other_queue() {
+    assert!(starts_beside(&[("other", "api=x", 2, 1), ("q", "api=none", 1, 0)], ("q", "api=x", 2, 2), 2));
+    assert!(starts_beside(&[("q", "api=x", 2, 0)], ("other", "api=x", 1, -1), 3));
+}
