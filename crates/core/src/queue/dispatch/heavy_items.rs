@@ -160,16 +160,15 @@ fn overtaken_by(
         cx.work.spend(compared.len());
         compared.sort_by_cached_key(|other| turn_after(&queues.channels, picker, stop, *other));
     }
-    // Without turns, only age or priority says who is overtaken. The priorities of different queues are unrelated.
+    // Without turns, only age or priority says who is overtaken.
     let order = if picker.dequeue.order == Order::Priority { ChannelOrder::Priority } else { ChannelOrder::Oldest };
     compared.into_iter().find(|other| {
         cx.work.spend(1);
         let row = queues.channel_row(*other);
-        let is_unrelated = row.queue != picker.queue && cx.has(Feature::BestItemFirst);
-        let order = if is_unrelated { ChannelOrder::Oldest } else { order };
         let is_ahead = row.state.pool_entry.is_some_and(|heavy| {
             let by_turn = own_turn.and_then(|own| Some(turn_after(&queues.channels, picker, stop, *other)? < own));
-            let by_turn = by_turn.or_else(|| is_turn_of_other(queues, *other, picker, cx));
+            let is_older = ChannelOrder::Oldest.rank(&heavy, *other) < ChannelOrder::Oldest.rank(&light, slot);
+            let by_turn = is_turn_of_other(queues, *other, is_older, picker, cx).or(by_turn);
             matches!(row.blocked_by, Some(BlockedBy::Limit { weight, .. }) if weight > amount)
                 && by_turn.unwrap_or_else(|| order.rank(&heavy, *other) < order.rank(&light, slot))
         });
@@ -179,19 +178,30 @@ fn overtaken_by(
     })
 }
 
-/// Whether it is the turn of a consumer that waits for a heavy channel, if that one takes turns with this one. Within a queue, the heavy
-/// channel can also be ahead in this consumer's own order.
-fn is_turn_of_other(queues: &Queues, slot: Slot<Channel>, picker: &Picker<'_>, cx: &mut Context) -> Option<bool> {
+/// Whether a heavy channel is ahead because its consumer takes turns with this one. `None` if this consumer's own order decides. If no
+/// consumer waits for the channel, `is_older` stands in for the turn.
+fn is_turn_of_other(
+    queues: &Queues,
+    slot: Slot<Channel>,
+    is_older: bool,
+    picker: &Picker<'_>,
+    cx: &mut Context,
+) -> Option<bool> {
     if !cx.has(Feature::BestItemFirst) {
         return None;
     }
-    let other = oldest_taker(queues, slot, cx)?;
-    let is_older = queues.state(picker.queue).groups.first_like(picker.dequeue).is_none_or(|own| other < own);
-    if queues.channel_row(slot).queue != picker.queue {
-        return Some(is_older);
+    let (state, taker) = (queues.state(picker.queue), oldest_taker(queues, slot, cx));
+    let has_waited_longer = taker.map(|other| state.groups.first_like(picker.dequeue).is_none_or(|own| other < own));
+    if queues.channel_row(slot).queue == picker.queue {
+        let is_ranked = |other| queues.consumers.by_key(&other).is_some_and(|it| it.dequeue.is_ranked());
+        if picker.dequeue.is_ranked() && taker.is_none_or(is_ranked) {
+            return None;
+        }
+        if state.index.matches(slot.doc(), &picker.compiled) {
+            return has_waited_longer.filter(|has| *has && picker.own_cursor.is_none());
+        }
     }
-    let are_ranked = picker.dequeue.is_ranked() && queues.consumers.by_key(&other)?.dequeue.is_ranked();
-    (is_older && !are_ranked).then_some(true)
+    Some(has_waited_longer.unwrap_or(is_older))
 }
 
 /// The pool entry of a channel that is not paused, and whose claim is in no wait queue.

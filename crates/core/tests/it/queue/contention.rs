@@ -313,14 +313,15 @@ fn a_heavy_item_starts_whatever_the_order_of_its_worker_and_the_share_of_its_ten
 /// A queue, key values, a weight and a priority. Each has a worker of its own.
 type Stream = (&'static str, &'static str, u32, i32);
 
-/// Whether a single item starts beside streams that never end. All are under a limit of 4, and some under one more.
-fn starts_beside(streams: &[Stream], single: Stream, second_limit: u64) -> bool {
+/// Whether a single item starts beside streams that never end, whose workers have this order. All are under a limit of 4, and some under one more.
+fn starts_beside(streams: &[Stream], order: &Order, single: Stream, second_limit: u64) -> bool {
     let mut bench = limited_to(4);
     bench.rule("api", "api=x", second_limit);
     bench.logged.call(CreateQueue { name: "other".into(), key_values: None, config: config() });
     let all: Vec<Stream> = streams.iter().copied().chain([single]).collect();
     let queue_of = |at: usize| Selector::Name(all[at].0.into());
-    let request = |at| Dequeue { queue: queue_of(at), ..worker(&format!("stream = {at}"), Order::Priority) };
+    let order_of = |at| if at < streams.len() { order.clone() } else { Order::Priority };
+    let request = |at| Dequeue { queue: queue_of(at), ..worker(&format!("stream = {at}"), order_of(at)) };
     let mut workers = Workers::new(bench, (0..all.len()).map(request));
     let add = |workers: &mut Workers, at: usize, n: usize| {
         let (_, keys, weight, priority) = all[at];
@@ -346,7 +347,23 @@ fn starts_beside(streams: &[Stream], single: Stream, second_limit: u64) -> bool 
 }
 
 #[test]
-fn reservations_for_a_stream_of_heavy_items_starve_no_other_queue() {
-    assert!(starts_beside(&[("other", "api=x", 2, 1), ("q", "api=none", 1, 0)], ("q", "api=x", 2, 2), 2));
-    assert!(starts_beside(&[("q", "api=x", 2, 0)], ("other", "api=x", 1, -1), 3));
+fn reservations_for_a_stream_of_heavy_items_starve_no_other_worker() {
+    for order in orders() {
+        assert!(
+            starts_beside(&[("other", "api=x", 2, 1), ("q", "api=none", 1, 0)], &order, ("q", "api=x", 2, 2), 2),
+            "{order:?}"
+        );
+        assert!(starts_beside(&[("q", "api=x", 2, 0)], &order, ("other", "api=x", 1, -1), 3), "{order:?}");
+    }
+    for order in &orders()[1..] {
+        assert!(
+            starts_beside(
+                &[("q", "api=x tenant=a", 1, 1), ("q", "api=x tenant=c", 2, 0)],
+                order,
+                ("q", "api=x tenant=b", 3, 1),
+                3
+            ),
+            "{order:?}"
+        );
+    }
 }
