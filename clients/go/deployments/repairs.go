@@ -2,7 +2,6 @@ package deployments
 
 import (
 	"context"
-
 	"strconv"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
