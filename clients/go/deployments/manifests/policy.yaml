@@ -326,6 +326,44 @@ spec:
   policyName: willow-queue-kinds
   validationActions: [Deny]
 ---
+# Only the policies of earlier releases know the label. They may still be installed, so this is a warning.
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata:
+  name: willow-queue-label
+spec:
+  failurePolicy: Ignore
+  matchConstraints:
+    resourceRules:
+    - apiGroups: [apps]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [deployments]
+    - apiGroups: [batch]
+      apiVersions: [v1]
+      operations: [CREATE, UPDATE]
+      resources: [jobs]
+    objectSelector:
+      matchExpressions:
+      - {key: willow.dev/queue, operator: Exists}
+  matchConditions:
+  - name: new-label-or-version
+    expression: >-
+      'willow.dev/queue' in object.metadata.?labels.orValue({}) &&
+      (oldObject == null || !('willow.dev/queue' in oldObject.metadata.?labels.orValue({})) ||
+      dyn(object.spec).template != dyn(oldObject.spec).template)
+  validations:
+  - expression: object.metadata.?annotations.orValue({}).exists(name, name in ['willow.dev/queue', 'willow.dev/held'])
+    message: willow.dev/queue must be an annotation; with only the label, this object can ignore the limits and freezes of Willow
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata:
+  name: willow-queue-label
+spec:
+  policyName: willow-queue-label
+  validationActions: [Warn]
+---
 # Otherwise, a rollout with a mistake in its tolerations would stay frozen without a word.
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingAdmissionPolicy

@@ -69,6 +69,18 @@ func otherKinds(s *stage) string {
 	return "refused at once, with a cure"
 }
 
+func labelByMistake(s *stage) string {
+	s.kubectl("create deployment web --image %s", good)
+	warns := func(command string) bool { return strings.Contains(s.kubectl("%s", command), "must be an annotation") }
+	if !warns("label deployment web "+deployments.Label+"=yes") || !warns("set image deployment/web web="+good+"-2") {
+		s.fail("there is no warning")
+	}
+	if warns("scale deployment web --replicas 2") {
+		s.fail("scaling causes a warning")
+	}
+	return "a warning"
+}
+
 func willowDown(s *stage) string {
 	s.running("web")
 	s.server.Kill()

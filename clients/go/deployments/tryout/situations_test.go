@@ -64,6 +64,7 @@ var situations = []situation{
 	{"a toleration during a freeze", "only this object starts, and only within its limits", tolerated, false},
 	{"a malformed toleration", "is rejected, with a suggested fix", tolerationsRefused, false},
 	{"the annotation on a StatefulSet, a DaemonSet or a CronJob", "is rejected, with a suggested fix", otherKinds, false},
+	{"`willow.dev/queue` as a label instead of an annotation", "causes a warning at each new version", labelByMistake, false},
 	{"`kubectl set image` back to an earlier image, during a freeze", "bypasses the queue", earlierImage, false},
 	{"a second change stops a rollout with `maxSurge: 0` after it has removed the old pods", "pods come back without a turn", changedTwiceWithoutSurge, false},
 	{"a rollback with one replica and `maxSurge: 0`", "bypasses the queue", rollbackWithoutSurge, false},
