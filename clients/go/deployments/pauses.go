@@ -44,11 +44,15 @@ func resumesWithoutTurn(object *unstructured.Unstructured) bool {
 	return (updated > 0 || isAdmitted) && updated < numberIn(object, 0, "status", "replicas")
 }
 
-// mayLackOldPods reports whether a paused Deployment has no old pods, but lacks some pods. Only its ReplicaSets show of which version.
-func mayLackOldPods(object *unstructured.Unstructured) bool {
+// mayHideOldPods reports whether only its ReplicaSets show if a paused Deployment has pods to replace: its status is outdated, or has no old
+// pods but lacks some.
+func mayHideOldPods(object *unstructured.Unstructured) bool {
 	count := func(field string) int64 { return numberIn(object, 0, "status", field) }
-	return Deployment.isStopped(object) && revisionNumber(object) != 1 && count("replicas") <= count("updatedReplicas") &&
-		count("availableReplicas")+count("unavailableReplicas") > count("replicas")
+	if !Deployment.isStopped(object) {
+		return false
+	}
+	return count("observedGeneration") < object.GetGeneration() || revisionNumber(object) != 1 &&
+		count("replicas") <= count("updatedReplicas") && count("availableReplicas")+count("unavailableReplicas") > count("replicas")
 }
 
 func hasNoticedPause(object *unstructured.Unstructured) bool {

@@ -69,6 +69,21 @@ func addReplicaSet(t *testing.T, r *rollouts, memory string, pods int64) {
 	}
 }
 
+func TestAnOutdatedStatusFreesNoPausedSlot(t *testing.T) {
+	for oldPods, want := range map[int64]bool{0: false, 3: true} {
+		object := refused("2")
+		object.SetUID("uid")
+		object.Object["spec"] = map[string]any{"paused": true, "replicas": int64(3), "template": withMemory("2Gi")}
+		editCondition(object, "Progressing", map[string]any{"reason": "DeploymentPaused"})
+		r := newRollouts(t, object)
+		addReplicaSet(t, r, "1Gi", oldPods)
+		addReplicaSet(t, r, "2Gi", 1)
+		if keepsSlot := r.runsUnseen(t.Context(), r.get(t)); keepsSlot != want {
+			t.Error(oldPods, keepsSlot)
+		}
+	}
+}
+
 func TestAMissingPodKeepsAPausedSlotOnlyIfItIsOld(t *testing.T) {
 	for oldPods, want := range map[int64]bool{0: false, 1: true} {
 		object := refused("2")

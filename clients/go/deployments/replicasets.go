@@ -96,7 +96,7 @@ func mayRunUnseen(object client.Object) bool {
 	if refused := refusedRevision(object); refused != "" {
 		return refused == object.GetAnnotations()[revisionOf]
 	}
-	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods(object) && !resumesWithoutTurn(typed) || mayLackOldPods(typed)
+	return Deployment.isStopped(object) && hasNoticedPause(typed) && hasOnlyOldPods(object) && !resumesWithoutTurn(typed) || mayHideOldPods(typed)
 }
 
 // reveal reports whether such a ReplicaSet exists, and then changes the object so that it shows this, if it can.
@@ -114,7 +114,7 @@ func (r *rollouts) reveal(ctx context.Context, object *unstructured.Unstructured
 	if refusedRevision(object) != "" {
 		return true, r.askAgain(ctx, object)
 	}
-	if mayLackOldPods(object) {
+	if mayHideOldPods(object) {
 		return slices.ContainsFunc(sets, func(set unstructured.Unstructured) bool {
 			return templateHash(&set) != hash && numberIn(&set, 0, "spec", "replicas") > 0
 		}), nil
