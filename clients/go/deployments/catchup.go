@@ -120,10 +120,10 @@ func lackingPods(object *unstructured.Unstructured, sets []unstructured.Unstruct
 		return nil, 0
 	}
 	// If a person has stopped the Deployment, Kubernetes has noted 0 in the versions that had pods then.
-	wasStopped := func(set unstructured.Unstructured) bool {
+	wasScaledToZero := func(set unstructured.Unstructured) bool {
 		return revisionNumber(&set) >= completeRevision(object) && slices.Contains([]string{"", "0"}, set.GetAnnotations()[desiredReplicas])
 	}
-	if len(active) == 0 && slices.ContainsFunc(sets, wasStopped) {
+	if len(active) == 0 && slices.ContainsFunc(sets, wasScaledToZero) {
 		return nil, 0
 	}
 	return newest, missing

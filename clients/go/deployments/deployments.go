@@ -83,7 +83,7 @@ type Options struct {
 }
 
 // helpers add the controllers that look after objects outside of their turns.
-var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addCatchUp, addRepaired}
+var helpers = []func(manager ctrl.Manager, rollouts *rollouts, name string) error{addLeftovers, addUnstarted, addUndoGuard, addCatchUp, addRepaired, addZeroGuard}
 
 // addHelper adds one of the [helpers]. It runs on every replica, for the events that pass the filter.
 func (r *rollouts) addHelper(manager ctrl.Manager, name string, filter predicate.Predicate, workers int, helper reconcile.Reconciler) error {
@@ -192,7 +192,7 @@ type rollouts struct {
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
-	// written is for [rollouts.throttled].
+	// written is for [rollouts.throttled] and [zeroGuard].
 	written *cache.Expiring
 }
 

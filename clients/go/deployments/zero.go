@@ -7,15 +7,57 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
+	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/types"
+	ctrl "sigs.k8s.io/controller-runtime"
 	"sigs.k8s.io/controller-runtime/pkg/client"
+	"sigs.k8s.io/controller-runtime/pkg/predicate"
+	"sigs.k8s.io/controller-runtime/pkg/reconcile"
 )
 
 // Kubernetes scales only the new ReplicaSet, or those that have pods. So while a version is queued, the controller scales up from zero.
 // It does so only for a version that had pods when the next one was queued: one that was stopped before must stay so, for example
 // because its database has been migrated since.
+
+// explainAfter is how long a version waits before it gets [Waiting]. If a slot is free, it has had its turn by then.
+const explainAfter = 300 * time.Millisecond
+
+// zeroGuard writes [Waiting] before the reporter does, which can take minutes. Without it, the policy admits a queued version at zero replicas.
+type zeroGuard struct{ *rollouts }
+
+func addZeroGuard(manager ctrl.Manager, rollouts *rollouts, name string) error {
+	if rollouts.kind.GroupVersionKind != Deployment.GroupVersionKind {
+		return nil
+	}
+	return rollouts.addHelper(manager, name+"-zero", predicate.NewPredicateFuncs(isUnexplained), 4, &zeroGuard{rollouts})
+}
+
+func isUnexplained(object client.Object) bool {
+	return refusedRevision(object) != "" && object.GetAnnotations()[Waiting] == "" && object.GetDeletionTimestamp() == nil
+}
+
+// Reconcile looks at one Deployment.
+func (z *zeroGuard) Reconcile(ctx context.Context, request reconcile.Request) (reconcile.Result, error) {
+	object := z.kind.object()
+	if err := z.objects.Get(ctx, request.NamespacedName, object); err != nil || !isUnexplained(object) {
+		return reconcile.Result{}, client.IgnoreNotFound(err)
+	}
+	key := [...]string{string(object.GetUID()), queuedVersion(object)}
+	if _, isSeen := z.written.Get(key); !isSeen {
+		z.written.Set(key, nil, turnLease)
+		return reconcile.Result{RequeueAfter: explainAfter}, nil
+	}
+	err := z.throttled(object, Waiting, "", func() error { return z.annotate(ctx, object, waitsForTurn) })
+	if errors.Is(err, errJustWritten) {
+		return reconcile.Result{RequeueAfter: askEvery}, nil
+	}
+	if isOutdated(err) || processRefusals.say(ctx, err) {
+		return reconcile.Result{}, nil
+	}
+	return reconcile.Result{}, client.IgnoreNotFound(err)
+}
 
 // runsUntil is the label of that version's ReplicaSet, and names the queued version. `kubectl rollout undo` would spread an annotation.
 const runsUntil = "willow.dev/runs-until"

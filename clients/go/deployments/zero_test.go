@@ -30,3 +30,15 @@ func TestOnlyTheVersionThatWorkedIsScaledUpFromZero(t *testing.T) {
 		}
 	}
 }
+
+func TestAQueuedVersionSaysSoWithoutTheReporter(t *testing.T) {
+	object := refused("2")
+	object.SetAnnotations(map[string]string{Queue: "yes"})
+	r := newRollouts(t, object)
+	for _, want := range []string{"", waitsForTurn} {
+		result, err := (&zeroGuard{r}).Reconcile(t.Context(), request)
+		if got := r.get(t).GetAnnotations()[Waiting]; err != nil || got != want || result.IsZero() == (want == "") {
+			t.Errorf("it says %q: %v, %v", got, result, err)
+		}
+	}
+}
