@@ -55,12 +55,39 @@ func (r *rollouts) forgetCompletion(ctx context.Context, object *unstructured.Un
 	return r.replaceCondition(ctx, object, rolledOut)
 }
 
+// noteCompletion writes [rolledOut], unless the status is about the version before. Kubernetes keeps that if a rollback has removed all old
+// pods at once, and then applies no deadline either. Without the condition, it reports the rollback like any rollout.
 func (r *rollouts) noteCompletion(ctx context.Context, object *unstructured.Unstructured) error {
-	now := time.Now().UTC().Format(time.RFC3339)
-	return r.replaceCondition(ctx, object, rolledOut, map[string]any{
-		"type": rolledOut, "status": "True", "reason": "RolloutDone", "message": versionOf(object),
-		"lastUpdateTime": now, "lastTransitionTime": now,
-	})
+	message, _ := conditionOf(object, "Progressing")["message"].(string)
+	named := namedReplicaSet.FindStringSubmatch(message)
+	if named != nil && numberIn(object, 0, "status", "availableReplicas") < numberIn(object, 1, "spec", "replicas") {
+		current, err := r.currentReplicaSet(ctx, object)
+		if err != nil && !processRefusals.say(ctx, err) {
+			return err
+		}
+		if current != "" && current != named[1] {
+			return r.askAgain(ctx, object)
+		}
+	}
+	return r.replaceCondition(ctx, object, rolledOut, completion(versionOf(object), time.Now().UTC().Format(time.RFC3339)))
+}
+
+// completion is the condition [rolledOut].
+func completion(version string, at any) map[string]any {
+	return map[string]any{
+		"type": rolledOut, "status": "True", "reason": "RolloutDone", "message": version, "lastUpdateTime": at, "lastTransitionTime": at,
+	}
+}
+
+// wasTakenForComplete reports whether this change follows from [rollouts.noteCompletion]. A controller that has just started has then
+// missed a running rollback.
+func wasTakenForComplete(before, after client.Object) bool {
+	old, isUnstructured := before.(*unstructured.Unstructured)
+	if !isUnstructured || before.GetUID() != after.GetUID() || conditionOf(old, rolledOut) == nil {
+		return false
+	}
+	was, is := conditionOf(old, "Progressing")["reason"], conditionOf(after.(*unstructured.Unstructured), "Progressing")["reason"]
+	return was == "NewReplicaSetAvailable" && is == nil || was == nil && is == "FoundNewReplicaSet" && !Deployment.isRunning(old)
 }
 
 // hidesCompletion reports whether a refusal has just replaced the only sign that the version before was complete. That happens if [Queue]
@@ -79,12 +106,9 @@ func (r *rollouts) noteEarlierCompletion(ctx context.Context, old *unstructured.
 	}
 	ctx, cancel := context.WithTimeout(ctx, compareEvery)
 	defer cancel()
-	at := conditionOf(old, "Progressing")["lastUpdateTime"]
+	note := completion("revision "+strconv.Itoa(revisionNumber(old)), conditionOf(old, "Progressing")["lastUpdateTime"])
 	// These maps always have an encoding.
-	patch, _ := json.Marshal(map[string]any{"status": map[string]any{"conditions": []any{map[string]any{
-		"type": rolledOut, "status": "True", "reason": "RolloutDone", "message": "revision " + strconv.Itoa(revisionNumber(old)),
-		"lastUpdateTime": at, "lastTransitionTime": at,
-	}}}})
+	patch, _ := json.Marshal(map[string]any{"status": map[string]any{"conditions": []any{note}}})
 	err := r.objects.Status().Patch(ctx, old.DeepCopy(), client.RawPatch(types.StrategicMergePatchType, patch))
 	if client.IgnoreNotFound(err) != nil && !processRefusals.say(ctx, err) {
 		log.FromContext(ctx).Error(err, "its next repair may not go first", "object", old.GetName())

@@ -64,8 +64,11 @@ func (r *rollouts) ifUnchanged(item willow.ItemInfo) *willow.Search {
 	return &willow.Search{Where: where}
 }
 
-// needsNoTurn reports whether the newest version of an object runs already. A paused one keeps its position.
+// needsNoTurn reports whether an object has left the queue, or its newest version runs already. A paused one keeps its position.
 func (r *rollouts) needsNoTurn(object *unstructured.Unstructured) bool {
+	if !isSelected(object) {
+		return true
+	}
 	if r.kind.isStopped(object) || isHeld(r.kind, object) {
 		return false
 	}

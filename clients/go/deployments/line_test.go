@@ -250,6 +250,37 @@ func TestAPodThatFailsAfterTheRolloutTakesNoSlot(t *testing.T) {
 	}
 }
 
+func TestARollbackWithoutOldPodsIsNotTakenForComplete(t *testing.T) {
+	for named, want := range map[string]bool{"1Gi": true, "2Gi": false} {
+		object := runs()
+		object.SetUID("uid")
+		object.SetAnnotations(map[string]string{Queue: "yes", revisionOf: "3"})
+		object.Object["spec"].(map[string]any)["template"] = withMemory("1Gi")
+		editCondition(object, "Progressing", map[string]any{"message": `ReplicaSet "` + named + `" has successfully progressed.`})
+		status := object.Object["status"].(map[string]any)
+		status["availableReplicas"], status["conditions"] = int64(0), append(status["conditions"].([]any), completion("revision 2", nil))
+		r := newRollouts(t, object)
+		r.restores.hasChecked.Store(true)
+		addReplicaSet(t, r, "1Gi", 3)
+		_, err := (&leftovers{r}).Reconcile(t.Context(), request)
+		if after := r.get(t); err != nil || hasCompleted(after) != want || wasTakenForComplete(object, after) == want {
+			t.Error(named, after.Object["status"], err)
+		}
+	}
+}
+
+func TestAFailedRolloutLeavesTheQueueWithItsAnnotation(t *testing.T) {
+	object := runs()
+	progress(false, deadlineExceeded)(object)
+	r := newRollouts(t, object)
+	if r.needsNoTurn(object) {
+		t.Error("it is not rechecked")
+	}
+	if object.SetAnnotations(nil); !r.needsNoTurn(object) {
+		t.Error("it is still rechecked")
+	}
+}
+
 func TestOnlyAFewRepairsInARowGoFirst(t *testing.T) {
 	for revision, want := range map[string]int{"7": repairPriority, "9": repairPriority, "10": 0} {
 		object := refused(revision)

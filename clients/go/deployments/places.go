@@ -50,7 +50,7 @@ type places struct {
 	active map[client.ObjectKey]bool
 	// regaining has the running objects that tolerate every taint.
 	regaining map[client.ObjectKey]bool
-	// recovered has the running objects whose slots were freed: after a missed deadline, or before a restore of etcd.
+	// recovered has the running objects whose end was seen: a missed deadline, a false completion, or one before a restore of etcd.
 	recovered map[client.ObjectKey]bool
 	// unplaced has the running objects that have yet to regain their slots.
 	unplaced     map[client.ObjectKey]bool
@@ -91,7 +91,8 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 	return predicate.Funcs{
 		CreateFunc: func(e event.CreateEvent) bool { return note(e.Object, true, false) },
 		UpdateFunc: func(e event.UpdateEvent) bool {
-			return note(e.ObjectNew, true, hasMissedDeadline(e.ObjectOld) || isRewound(kind, e.ObjectOld, e.ObjectNew))
+			hadEnded := hasMissedDeadline(e.ObjectOld) || isRewound(kind, e.ObjectOld, e.ObjectNew) || wasTakenForComplete(e.ObjectOld, e.ObjectNew)
+			return note(e.ObjectNew, true, hadEnded)
 		},
 		DeleteFunc: func(e event.DeleteEvent) bool { return note(e.Object, false, false) },
 	}
