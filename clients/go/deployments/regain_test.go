@@ -1,6 +1,7 @@
 package deployments
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
@@ -30,11 +31,16 @@ func unattended(t *testing.T, rules string) (*willowtest.Server, *turns, willow.
 }
 
 func TestTheOwnerOfAShareWaitsForARolloutThatItHasPreempted(t *testing.T) {
+	t.Run("in a round", func(t *testing.T) { ownerWaits(t, (*turns).look) })
+	t.Run("while a round waits for Kubernetes", func(t *testing.T) { ownerWaits(t, (*turns).renewRunning) })
+}
+
+func ownerWaits(t *testing.T, renew func(*turns, context.Context) error) {
 	server, turns, item := unattended(t, "willow rule create one 'namespace=*' --limit 1 && willow share create one name=report --guarantee 1")
 	shell(t, server, "willow item enqueue deployments cluster=main kind=Job namespace=shop name=report --updatable true")
 	for began := time.Now(); ; time.Sleep(100 * time.Millisecond) {
 		waiting, err := turns.waitingForSlots(t.Context())
-		if err := errors.Join(err, turns.look(t.Context())); err != nil || time.Since(began) > patience {
+		if err := errors.Join(err, renew(turns, t.Context())); err != nil || time.Since(began) > patience {
 			t.Fatal("nothing prepares for the preemption", err)
 		} else if len(waiting) > 0 {
 			break

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	apierrors "k8s.io/apimachinery/pkg/api/errors"
@@ -77,18 +78,22 @@ func (r *rollouts) reporterLock(keys willow.KV) willow.KV {
 	return lock
 }
 
+// reportAll has a loop for each job, because Kubernetes can delay a report for minutes, and a preemption leaves only seconds.
 func (r *reporter) reportAll(ctx context.Context, _ *willow.Lock) error {
-	for ctx.Err() == nil {
-		// There is no queue before the first rollout.
-		if err := r.turns.look(ctx); err != nil && !errors.Is(err, willow.ErrQueueNotFound) {
-			log.FromContext(ctx).Error(err, "cannot look after the rollouts of other replicas")
-		}
-		if err := r.report(ctx); err != nil && !errors.Is(err, willow.ErrQueueNotFound) {
-			log.FromContext(ctx).Error(err, "cannot say why objects wait")
-		}
-		wait.For(ctx.Done(), reportEvery)
-	}
+	var loops sync.WaitGroup
+	loops.Go(func() { repeat(ctx, "cannot look after the rollouts of other replicas", r.turns.lookInTime) })
+	loops.Go(func() { repeat(ctx, "cannot say why objects wait", r.report) })
+	loops.Wait()
 	return ctx.Err()
+}
+
+func repeat(ctx context.Context, failure string, round func(context.Context) error) {
+	for ; ctx.Err() == nil; wait.For(ctx.Done(), reportEvery) {
+		// There is no queue before the first rollout.
+		if err := round(ctx); err != nil && !errors.Is(err, willow.ErrQueueNotFound) {
+			log.FromContext(ctx).Error(err, failure)
+		}
+	}
 }
 
 func (r *reporter) report(ctx context.Context) error {

@@ -106,15 +106,52 @@ func (t *turns) look(ctx context.Context) error {
 		}
 	}
 	t.known = known
+	return t.settle(ctx, settlements)
+}
+
+// lookInTime is [turns.look], which waits for Kubernetes. Meanwhile, it renews the leases of running rollouts, to learn of preemptions.
+func (t *turns) lookInTime(ctx context.Context) error {
+	looked := make(chan error, 1)
+	go func() { looked <- t.look(ctx) }()
+	for {
+		select {
+		case err := <-looked:
+			return err
+		case <-time.After(reportEvery):
+			if err := t.renewRunning(ctx); err != nil {
+				log.FromContext(ctx).V(1).Info("cannot renew the leases of rollouts", "error", err.Error())
+			}
+		}
+	}
+}
+
+// renewRunning needs only the cache and Willow.
+func (r *rollouts) renewRunning(ctx context.Context) error {
+	var renewals []willow.Settlement
+	for item, err := range r.queue.Items(ctx, &willow.Search{Where: r.where()}, willow.InStates(willow.ItemStateInFlight)) {
+		if err != nil {
+			return err
+		}
+		if object, err := r.objectOf(ctx, item); err == nil && r.kind.needsSlot(object) && tokenOf(object, item.ID) != "" {
+			renewals = append(renewals, willow.Settlement{
+				Item: item.ID, LeaseToken: tokenOf(object, item.ID), Action: willow.SettleActionExtend, Lease: willow.MillisOf(turnLease),
+			})
+		}
+	}
+	return r.settle(ctx, renewals)
+}
+
+// settle also prepares for the losses that the replies announce.
+func (r *rollouts) settle(ctx context.Context, settlements []willow.Settlement) error {
 	var failures []error
 	for batch := range slices.Chunk(settlements, mostSettled) {
 		// If a turn has ended meanwhile, Willow refuses this, as it should.
-		reply, err := t.queue.Settle(ctx, willow.SettleRequest{Items: batch})
+		reply, err := r.queue.Settle(ctx, willow.SettleRequest{Items: batch})
 		if err != nil {
 			return err
 		}
 		for _, result := range reply.Results {
-			failures = append(failures, t.expectLoss(ctx, result))
+			failures = append(failures, r.expectLoss(ctx, result))
 		}
 	}
 	return errors.Join(failures...)
@@ -170,6 +207,8 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		isOver, failure = t.kind.isOver(object)
 		if withdrawnRevision(object) != "" {
 			_, failure = t.kind.Progress(object)
+			// The reporter counts only the pods of waiting items.
+			processRefusals.say(ctx, t.count(ctx, object))
 		}
 		wasOld := turn.isRefusalOld
 		turn.isRefusalOld = isRefusalOld(object)
