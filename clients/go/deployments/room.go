@@ -64,11 +64,11 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys, Amount: uint64(start.Weight), Costs: start.Costs})
 	switch {
 	case !grant.Allowed || errors.Is(err, willow.ErrForbidden):
-		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameOf(running[0]))
+		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameFor(start, running[0]))
 	case err != nil:
 		return err
 	case explanation.Truncated:
-		return fmt.Errorf("%w: %s, and too many rules apply to tell which they share", errNotRegained, r.nameOf(running[0]))
+		return fmt.Errorf("%w: %s, and too many rules apply to tell which they share", errNotRegained, r.nameFor(start, running[0]))
 	}
 	for _, rule := range explanation.Rules {
 		for _, limit := range rule.Limits {
@@ -81,7 +81,7 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 			// The usage includes the start.
 			sharing := slices.DeleteFunc(slices.Clone(running), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
 			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {
-				return fmt.Errorf("%w: %s, under %s", errNotRegained, r.nameOf(sharing[0]), rule.Name)
+				return fmt.Errorf("%w: %s, under %s", errNotRegained, r.nameFor(start, sharing[0]), rule.Name)
 			}
 		}
 	}
@@ -108,7 +108,7 @@ func (r *rollouts) runningWithoutSlots(ctx context.Context) ([]willow.ItemInfo, 
 	}
 	without := func(item willow.ItemInfo) []willow.ItemInfo {
 		return slices.DeleteFunc(items, func(other willow.ItemInfo) bool {
-			return r.nameOf(other) == r.nameOf(item) && other.KeyValues["kind"] == item.KeyValues["kind"]
+			return keyOf(other) == keyOf(item) && other.KeyValues["cluster"] == item.KeyValues["cluster"] && other.KeyValues["kind"] == item.KeyValues["kind"]
 		})
 	}
 	for _, item := range waiting {
@@ -131,12 +131,16 @@ func (r *rollouts) isLocal(item willow.ItemInfo) bool {
 	return item.KeyValues["cluster"] == r.restores.cluster
 }
 
-// nameOf names the object of an item, and its cluster if that is another one.
-func (r *rollouts) nameOf(item willow.ItemInfo) string {
-	if r.isLocal(item) {
-		return keyOf(item).String()
+// nameFor names the object of an item, and its cluster if that is another one. The readers of `start` may not know other namespaces.
+func (r *rollouts) nameFor(start *willow.ItemInfo, item willow.ItemInfo) string {
+	name := keyOf(item).String()
+	if keyOf(item).Namespace != keyOf(*start).Namespace {
+		name = "one in another namespace"
 	}
-	return fmt.Sprintf("%s in the cluster %v", keyOf(item), item.KeyValues["cluster"])
+	if r.isLocal(item) {
+		return name
+	}
+	return fmt.Sprintf("%s in the cluster %v", name, item.KeyValues["cluster"])
 }
 
 // mayCountIn is false if an item has another value for a key of a bucket.

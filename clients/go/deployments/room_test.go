@@ -106,6 +106,8 @@ func TestAStartLeavesRoomIfItCannotReadItsLimits(t *testing.T) {
 		lacksGrant := status == http.StatusForbidden
 		if err := tryStart(t, r, "other"); !errors.Is(err, errNotRegained) || strings.Contains(err.Error(), "limits.read") != lacksGrant {
 			t.Error(status, err)
+		} else if strings.Contains(err.Error(), "shop") {
+			t.Error("another tenant learns its name:", err)
 		}
 		// The rollout is in another cluster, whose controller runs.
 		other := willow.KV{"cluster": "eu", "kind": "Deployment", "namespace": "shop", "name": "web"}
