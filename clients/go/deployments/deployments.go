@@ -192,7 +192,7 @@ type rollouts struct {
 	// items has the items of the running rollouts of this replica. It is set when the controller starts.
 	items  heldItems
 	places places
-	// written is for [rollouts.throttled] and [zeroGuard].
+	// written has what was done a moment ago, for example by [rollouts.throttled].
 	written *cache.Expiring
 }
 

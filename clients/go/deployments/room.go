@@ -46,8 +46,16 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 		}
 	}
 	running, err := r.runningWithoutSlots(ctx)
-	if err != nil || len(running) == 0 {
+	if err != nil {
 		return err
+	}
+	return r.leaveRoom(ctx, item, running)
+}
+
+// leaveRoom fails if a start, which has this item, would exceed a limit together with these others.
+func (r *rollouts) leaveRoom(ctx context.Context, item willow.ID, others []willow.ItemInfo) error {
+	if len(others) == 0 {
+		return nil
 	}
 	start, err := r.queue.GetItem(ctx, item)
 	if err != nil {
@@ -64,11 +72,11 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 	explanation, err := r.servers.Rules().Explain(ctx, willow.ExplainRequest{KeyValues: keys, Amount: uint64(start.Weight), Costs: start.Costs})
 	switch {
 	case !grant.Allowed || errors.Is(err, willow.ErrForbidden):
-		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameFor(start, running[0]))
+		return fmt.Errorf("%w: %s, whose limits the controller cannot read; it needs limits.read for all rules", errNotRegained, r.nameFor(start, others[0]))
 	case err != nil:
 		return err
 	case explanation.Truncated:
-		return fmt.Errorf("%w: %s, and too many rules apply to tell which they share", errNotRegained, r.nameFor(start, running[0]))
+		return fmt.Errorf("%w: %s, and too many rules apply to tell which they share", errNotRegained, r.nameFor(start, others[0]))
 	}
 	for _, rule := range explanation.Rules {
 		for _, limit := range rule.Limits {
@@ -79,7 +87,7 @@ func (r *rollouts) checkRoom(ctx context.Context, item willow.ID) error {
 				limit.Limit = willow.Limit(limit.Adaptive.Limit)
 			}
 			// The usage includes the start.
-			sharing := slices.DeleteFunc(slices.Clone(running), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
+			sharing := slices.DeleteFunc(slices.Clone(others), func(other willow.ItemInfo) bool { return !mayCountIn(limit.Bucket, other) })
 			if len(sharing) > 0 && limit.Used+uint64(len(sharing))*limit.Requested > uint64(limit.Limit) {
 				return fmt.Errorf("%w: %s, under %s", errNotRegained, r.nameFor(start, sharing[0]), rule.Name)
 			}

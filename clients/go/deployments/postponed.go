@@ -1,0 +1,40 @@
+package deployments
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	willow "github.com/willow-project/willow/clients/go"
+)
+
+// checkOrder fails if a start, which has this item, would take the slot of one that is before it, and was postponed for lack of room.
+// Otherwise, the first delay to end would win. It fails once, which gives each of those another try: they may still lack room.
+func (r *rollouts) checkOrder(ctx context.Context, item willow.ID) error {
+	key := [...]string{string(item), "has yielded"}
+	if _, hasYielded := r.written.Get(key); hasYielded {
+		return nil
+	}
+	page, err := r.queue.Query(ctx, &willow.Search{Limit: mostSettled}, willow.InStates(willow.ItemStateDelayed))
+	if err != nil {
+		return err
+	}
+	earlier := slices.DeleteFunc(page.Items, func(other willow.ItemInfo) bool { return !strings.Contains(other.Reason, errNotRegained.Error()) })
+	if len(earlier) == 0 {
+		return nil
+	}
+	start, err := r.queue.GetItem(ctx, item)
+	if err != nil {
+		return err
+	}
+	earlier = slices.DeleteFunc(earlier, func(other willow.ItemInfo) bool {
+		return other.Priority < start.Priority || other.Priority == start.Priority && other.Age <= start.Age
+	})
+	if err := r.leaveRoom(ctx, item, earlier); !errors.Is(err, errNotRegained) {
+		return err
+	}
+	r.written.Set(key, nil, 3*compareEvery)
+	return fmt.Errorf("%w: others have waited longer for that", errNotRegained)
+}
