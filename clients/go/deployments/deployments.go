@@ -264,7 +264,7 @@ func (r *rollouts) hasStarted(ctx context.Context, begun *unstructured.Unstructu
 		return false
 	}
 	object := r.kind.object()
-	if r.objects.Get(ctx, client.ObjectKeyFromObject(begun), object) != nil || object.GetGeneration() < begun.GetGeneration() {
+	if r.places.hasUsed(begun) || r.objects.Get(ctx, client.ObjectKeyFromObject(begun), object) != nil || object.GetGeneration() < begun.GetGeneration() {
 		return true
 	}
 	revision := own(begun, Revision)

@@ -52,6 +52,8 @@ type places struct {
 	regaining map[client.ObjectKey]bool
 	// recovered has the running objects whose end was seen: a missed deadline, a false completion, or one before a restore of etcd.
 	recovered map[client.ObjectKey]bool
+	// used has the last [Turn] of each object that was seen to have its ReplicaSet.
+	used map[client.ObjectKey]string
 	// unplaced has the running objects that have yet to regain their slots.
 	unplaced     map[client.ObjectKey]bool
 	unplacedAsOf time.Time
@@ -72,6 +74,7 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 			p.active, p.regaining, p.recovered = map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}, map[client.ObjectKey]bool{}
 		}
 		key, tolerations := client.ObjectKeyFromObject(object), []willow.Toleration(nil)
+		p.noteUse(key, typed, exists && isUnstructured)
 		if exists && !kind.isGone(object) && (isRunning || isHeld(kind, object)) {
 			p.active[key], tolerations = isRunning, tolerationsOf(object)
 		} else {
@@ -96,6 +99,26 @@ func (p *places) noteAll(kind Kind) predicate.Predicate {
 		},
 		DeleteFunc: func(e event.DeleteEvent) bool { return note(e.Object, false, false) },
 	}
+}
+
+// noteUse needs the lock.
+func (p *places) noteUse(key client.ObjectKey, object *unstructured.Unstructured, exists bool) {
+	if p.used == nil {
+		p.used = map[client.ObjectKey]string{}
+	}
+	if !exists {
+		delete(p.used, key)
+	} else if showsUse(object) {
+		p.used[key] = own(object, Turn)
+	}
+}
+
+// hasUsed reports whether the turn that this object names was seen to start a rollout.
+func (p *places) hasUsed(object client.Object) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	turn, isKnown := p.used[client.ObjectKeyFromObject(object)]
+	return isKnown && turn == own(object, Turn)
 }
 
 // isRewound reports whether an object that runs again may come from a restore of etcd.

@@ -250,7 +250,7 @@ func (t *turns) lookAt(ctx context.Context, item willow.ItemInfo) (turn, *willow
 		return turn, nil, nil
 	case failure != nil:
 		settlement.Action, settlement.Reason = willow.SettleActionNack, calls.Truncate(failure.Error())
-		if withdrawnRevision(object) != "" && !t.mayHaveReplicaSet(ctx, object, admittedHash(object)) {
+		if withdrawnRevision(object) != "" && !t.places.hasUsed(object) && !t.mayHaveReplicaSet(ctx, object, admittedHash(object)) {
 			settlement.Used = map[string]uint64{"weight": 0}
 		}
 		t.report(object, failure)

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"sigs.k8s.io/controller-runtime/pkg/client"
 	"sigs.k8s.io/controller-runtime/pkg/event"
 
 	willow "github.com/willow-project/willow/clients/go"
@@ -96,6 +97,24 @@ func TestACancelledTurnGoesBackToTheRunningVersion(t *testing.T) {
 		}
 		if own(r.get(t), turnTemplate) != templateHash(r.get(t)) {
 			t.Error("the cancelled version would keep a slot if it is paused")
+		}
+	}
+}
+
+func TestATurnCountsAfterItsReplicaSetIsDeleted(t *testing.T) {
+	turn := map[string]string{Revision: "3", Turn: "item/1-token"}
+	begun, _ := replacedIn(createError, turn)
+	for message, want := range map[string]bool{`Created new replica set "web-3"`: true, "Deployment is paused": false} {
+		seen, _ := replacedIn("NewReplicaSetCreated", turn)
+		editCondition(seen, "Progressing", map[string]any{"message": message})
+		undone, _ := replacedIn("NewReplicaSetAvailable", map[string]string{revisionOf: "2"})
+		r := newRollouts(t, undone)
+		r.live = asStored(undone, replicaSet("web-2", "2", "mine", 3, 3), false)
+		for _, object := range []client.Object{begun, seen, undone} {
+			r.places.noteAll(Deployment).Create(event.CreateEvent{Object: object})
+		}
+		if r.hasStarted(t.Context(), begun, &claim{sent: time.Now(), token: "1-token"}) != want {
+			t.Error(message)
 		}
 	}
 }

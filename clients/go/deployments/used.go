@@ -61,6 +61,13 @@ func binding(object client.Object) string {
 	return ""
 }
 
+// showsUse reports whether the last turn of an object has got its ReplicaSet. An undo and a deletion of that can remove every trace later.
+func showsUse(object *unstructured.Unstructured) bool {
+	admitted, _ := strconv.Atoi(own(object, Revision))
+	message, _ := conditionOf(object, "Progressing")["message"].(string)
+	return own(object, Turn) != "" && admitted > 0 && admitted <= revisionNumber(object) && namedReplicaSet.MatchString(message)
+}
+
 // mayBeBoundToOther reports whether the binding of a completed rollout names another ReplicaSet than the status, and is for another template.
 func mayBeBoundToOther(object *unstructured.Unstructured, name string) bool {
 	return hasCompleted(object) && !strings.HasSuffix(own(object, usedBy), "/"+name) && own(object, turnTemplate) != templateHash(object)
